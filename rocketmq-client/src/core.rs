@@ -32,7 +32,7 @@ use crate::{
     read_limits::ReadLimits,
     registration::{ClientGroup, Registration, ReplyConnections},
     routes::{NameServers, Routes},
-    subscriptions::{Subscription, Subscriptions},
+    subscriptions::Subscription,
     tasks::{BackgroundTasks, RestartableTask},
     transaction_checks::{CheckFunction, TransactionChecker, TransactionCheckers},
     wait::until,
@@ -72,9 +72,9 @@ impl ClientCore {
         let (addresses, namespace) = (settings.checked_addresses()?, settings.checked_namespace()?);
         let reads = ReadLimits::new(settings.max_reads_per_broker);
         let trace_topic = settings.checked_trace_topic()?;
-        let (transaction_checkers, replies) = (TransactionCheckers::default(), PendingReplies::default());
-        let requests =
-            BrokerRequests { transaction_checkers: transaction_checkers.clone(), replies: replies.clone() };
+        let requests = BrokerRequests { namespace: namespace.clone(), ..BrokerRequests::default() };
+        let BrokerRequests { transaction_checkers, replies, subscriptions, other_members, .. } =
+            requests.clone();
         let transport = settings.build_transport(requests)?;
         let tasks = BackgroundTasks::new(transport.clone());
         let routes = Routes::new(
@@ -93,7 +93,8 @@ impl ClientCore {
             transport: transport.clone(),
             routes: routes.clone(),
             members: members.clone(),
-            subscriptions: Subscriptions::default(),
+            subscriptions,
+            other_members,
             log: log.clone(),
             reply_connections: ReplyConnections::default(),
             client_id: identity::client_id(address).into(),

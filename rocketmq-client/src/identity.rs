@@ -15,7 +15,15 @@ pub(crate) fn local_address() -> IpAddr {
     routed().map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip())
 }
 
-/// A unique client id: `address@process#number`.
+/// A unique client id: `address@process#number@noshare`.
 pub(crate) fn client_id(address: IpAddr) -> String {
-    format!("{address}@{}#{:x}", std::process::id(), random::number())
+    format!("{address}@{}#{:x}{NO_SHARE}", std::process::id(), random::number())
 }
+
+/// Whether the member of a consumer group with this id may divide the queues by the list of members, as those of Java and Go do.
+pub(crate) fn takes_a_share(client_id: &str) -> bool {
+    !client_id.ends_with(NO_SHARE)
+}
+
+/// Lets the clients of this crate recognise each other in a list of members. Other versions rely on it.
+const NO_SHARE: &str = "@noshare";

@@ -1,8 +1,14 @@
 //! Registering the groups of a client with the brokers.
 
+mod other_members;
 mod reply_connections;
 
-use std::{borrow::Cow, collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -11,13 +17,14 @@ use rocketmq_transport::{
 };
 use tokio::task::JoinSet;
 
-pub(crate) use self::reply_connections::ReplyConnections;
+pub(crate) use self::{other_members::OtherMembers, reply_connections::ReplyConnections};
 use crate::{
     failure_logger::FailureLogger,
     members::ClientMembers,
     operation::{self, Operation},
     operation_error::OperationError,
     protocol::{
+        consumer_list::ConsumerGroup,
         heartbeat::{Heartbeat, ProducerData, Unregister},
         json::JsonBody,
     },
@@ -32,6 +39,7 @@ pub(crate) struct Registration {
     pub(crate) routes: Routes,
     pub(crate) members: ClientMembers,
     pub(crate) subscriptions: Subscriptions,
+    pub(crate) other_members: OtherMembers,
     pub(crate) log: FailureLogger,
     pub(crate) reply_connections: ReplyConnections,
     pub(crate) client_id: Arc<str>,
@@ -60,9 +68,58 @@ impl Registration {
         producers.chain(self.subscriptions.groups().into_iter().map(ClientGroup::Consumer)).collect()
     }
 
-    /// Registers all groups of the client with `broker`.
+    /// The masters that the client sends to or receives from.
+    pub(crate) fn masters(&self) -> HashSet<Peer> {
+        let topics = self.subscriptions.topics();
+        let read = topics.iter().flat_map(|topic| self.routes.brokers(topic)).map(|broker| broker.peer);
+        read.chain(self.routes.masters()).collect()
+    }
+
+    /// Registers the producer groups of the client with `broker`, and the consumer groups in which that harms nobody.
     pub(crate) async fn register(&self, broker: &Peer) -> Confirmation {
-        let heartbeat = self.heartbeat();
+        let (groups, namespace) = (self.subscriptions.groups(), self.routes.namespace());
+        let may_join = join_all(groups.iter().map(|group| self.check_members(broker, group))).await;
+        let joined: HashSet<_> = groups
+            .iter()
+            .zip(may_join)
+            .filter(|(_, may_join)| *may_join)
+            .map(|(group, _)| namespace.qualify(group))
+            .collect();
+        let mut consumer_data_set = self.subscriptions.consumer_data(namespace);
+        consumer_data_set.retain(|data| joined.contains(&*data.group_name));
+        self.send_heartbeat(broker, Heartbeat { consumer_data_set, ..self.heartbeat() }).await
+    }
+
+    /// Leaves the consumer `group` at `broker` if other members divide its queues. Returns whether it is known that none does.
+    ///
+    /// The proxy fails to list an empty group, so nobody registers there. It would not tell of new members either.
+    pub(crate) async fn check_members(&self, broker: &Peer, group: &Arc<str>) -> bool {
+        let deadline = RequestDeadline::after(REQUEST_TIMEOUT);
+        let request = ConsumerGroup { group: self.routes.namespace().qualify(group) };
+        let members = match operation::call(
+            &self.transport,
+            broker,
+            &request,
+            Bytes::new(),
+            control(deadline),
+        )
+        .await
+        {
+            Ok(members) => members,
+            Err(error) => {
+                tracing::debug!(peer = %broker, group = &**group, %error, "the members of a group are not known");
+                return false;
+            }
+        };
+        let is_divided = self.other_members.record(group, &members);
+        if is_divided && members.iter().any(|id| **id == *self.client_id) {
+            self.unregister_at(broker, &BTreeSet::from([ClientGroup::Consumer(group.clone())]), deadline)
+                .await;
+        }
+        !is_divided
+    }
+
+    async fn send_heartbeat(&self, broker: &Peer, heartbeat: Heartbeat) -> Confirmation {
         let body = heartbeat.to_json();
         self.send(broker, &heartbeat, body, RequestDeadline::after(REQUEST_TIMEOUT)).await
     }
@@ -93,7 +150,7 @@ impl Registration {
     pub(crate) async fn unregister(&self, groups: BTreeSet<ClientGroup>, deadline: RequestDeadline) -> usize {
         let deadline = deadline.capped(REQUEST_TIMEOUT);
         let mut brokers = JoinSet::new();
-        for broker in self.routes.masters() {
+        for broker in self.masters() {
             let (registration, groups) = (self.clone(), groups.clone());
             brokers.spawn(async move { registration.unregister_at(&broker, &groups, deadline).await });
         }
@@ -117,7 +174,7 @@ impl Registration {
         let registered = brokers.into_iter().filter(unknown).map(|broker| async move {
             let groups = BTreeSet::from([ClientGroup::Producer(group.clone())]);
             self.unregister_at(&broker, &groups, RequestDeadline::after(REQUEST_TIMEOUT)).await;
-            if self.register(&broker).await == Confirmation::Confirmed {
+            if self.send_heartbeat(&broker, self.heartbeat()).await == Confirmation::Confirmed {
                 self.reply_connections.record(&self.transport, broker);
             }
         });
@@ -145,6 +202,7 @@ impl Registration {
         !groups.is_empty()
     }
 
+    /// A heartbeat with the producer groups. It does not change the consumer groups at a broker.
     fn heartbeat(&self) -> Heartbeat {
         let (groups, namespace) = (self.members.groups(), self.routes.namespace());
         Heartbeat {
@@ -153,7 +211,7 @@ impl Registration {
                 .iter()
                 .map(|group| ProducerData { group_name: namespace.qualify(group).into_owned() })
                 .collect(),
-            consumer_data_set: self.subscriptions.consumer_data(namespace),
+            consumer_data_set: Vec::new(),
         }
     }
 

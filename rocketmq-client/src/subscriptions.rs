@@ -2,19 +2,23 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem,
     sync::{
-        Arc,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{SystemTime, UNIX_EPOCH},
 };
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::{
     build_error::BuildError,
     namespace::Namespace,
-    protocol::heartbeat::{ConsumerData, SubscriptionData},
+    protocol::{
+        heartbeat::{ConsumerData, SubscriptionData},
+        reset_offset::{QueueOffset, ResetOffsets},
+    },
+    queue::MessageQueue,
 };
 
 /// The messages that a consumer receives. Heartbeats register it with the brokers.
@@ -29,8 +33,9 @@ pub(crate) struct Subscription {
     sharing: Sharing,
     /// Whether the consumer was closed.
     is_closed: AtomicBool,
-    /// The time of its creation, in milliseconds since the Unix epoch. Brokers replace a filter by one with a higher version.
-    version: i64,
+    /// Offsets that an operator has set, and the consumer has not taken yet.
+    resets: Mutex<BTreeMap<MessageQueue, i64>>,
+    was_reset: Notify,
 }
 
 /// How the consumers of a group divide the messages of a topic.
@@ -51,8 +56,6 @@ impl Subscription {
         (expression_type, expression): (&'static str, String),
         sharing: Sharing,
     ) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let version = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
         Self {
             group,
             topic,
@@ -60,13 +63,25 @@ impl Subscription {
             expression_type,
             sharing,
             is_closed: AtomicBool::new(false),
-            version,
+            resets: Mutex::default(),
+            was_reset: Notify::new(),
         }
     }
 
     /// Marks the consumer as closed. Brokers know it until it is dropped, because its messages can still be acked.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Relaxed);
+    }
+
+    /// Waits until an operator resets offsets at a broker that leaves this to the consumers, and returns them. Cancel safe.
+    pub(crate) async fn next_reset(&self) -> BTreeMap<MessageQueue, i64> {
+        self.was_reset.notified().await;
+        mem::take(&mut self.resets())
+    }
+
+    fn resets(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, i64>> {
+        // No code that can panic runs under the lock.
+        self.resets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether two consumers share messages, but select them in different ways. Messages that one of them does not select would be lost for
@@ -115,6 +130,24 @@ impl Subscriptions {
         self.0.borrow().iter().map(|subscription| subscription.group.clone()).collect()
     }
 
+    pub(crate) fn topics(&self) -> BTreeSet<Arc<str>> {
+        self.0.borrow().iter().map(|subscription| subscription.topic.clone()).collect()
+    }
+
+    /// Passes new offsets on to the consumers of their group and topic.
+    pub(crate) fn reset(&self, reset: &ResetOffsets, namespace: &Namespace) {
+        let list = self.0.borrow().clone();
+        for subscription in list.iter().filter(|it| namespace.qualify(&it.group) == reset.group) {
+            let topic = namespace.qualify(&subscription.topic);
+            let offsets = reset.offsets.iter().filter_map(|QueueOffset { queue, offset }| {
+                let id = u32::try_from(queue.queue_id).ok().filter(|_| queue.topic == topic)?;
+                Some((MessageQueue::new(subscription.topic.clone(), &*queue.broker_name, id), *offset))
+            });
+            subscription.resets().extend(offsets);
+            subscription.was_reset.notify_one();
+        }
+    }
+
     /// Returns a receiver that is notified when a subscription is added.
     pub(crate) fn changes(&self) -> watch::Receiver<Vec<Arc<Subscription>>> {
         self.0.subscribe()
@@ -125,13 +158,9 @@ impl Subscriptions {
         let list = self.0.borrow();
         let mut groups: BTreeMap<&str, BTreeMap<&str, SubscriptionData>> = BTreeMap::new();
         for subscription in &*list {
-            let Subscription { group, topic, expression, expression_type, version, .. } = &**subscription;
-            let data = SubscriptionData {
-                topic: namespace.qualify(topic).into_owned(),
-                sub_string: expression.clone(),
-                sub_version: *version,
-                expression_type: (*expression_type).into(),
-            };
+            let Subscription { group, topic, expression, expression_type, .. } = &**subscription;
+            let data =
+                SubscriptionData::new(namespace.qualify(topic).into_owned(), expression_type, expression);
             groups.entry(group).or_default().insert(topic, data);
         }
         let data = |(group, topics): (&str, BTreeMap<_, SubscriptionData>)| {

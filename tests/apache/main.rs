@@ -13,6 +13,7 @@ mod dead_letters;
 mod embedded;
 mod failing;
 mod harness;
+mod java_member;
 mod messages;
 mod moved;
 mod name_servers;

@@ -34,6 +34,7 @@ pub(crate) const QUERY: i32 = 12;
 pub(crate) const ROUTE: i32 = 105;
 pub(crate) const HEARTBEAT: i32 = 34;
 pub(crate) const UNREGISTER: i32 = 35;
+pub(crate) const MEMBERS: i32 = 38;
 pub(crate) const PULL: i32 = 11;
 pub(crate) const COMMITTED: i32 = 14;
 pub(crate) const COMMIT: i32 = 15;
@@ -107,7 +108,7 @@ pub(crate) enum Reply {
 }
 
 impl Network {
-    /// Adds a peer at `address` that replies as `script` says. Heartbeats and requests to unregister always succeed.
+    /// Adds a peer at `address` that replies as `script` says. Heartbeats and requests to unregister always succeed, and groups have no members.
     pub(crate) fn peer(
         &self,
         address: &str,
@@ -271,6 +272,7 @@ impl Scripted {
         lock(&self.state.seen).push((Instant::now(), request.clone()));
         match request.code().0 {
             HEARTBEAT | UNREGISTER => Reply::Answer(Duration::ZERO, 0, ""),
+            MEMBERS => answer(1, "no consumer for this group"),
             _ => (self.script)(request, number),
         }
     }

@@ -4,13 +4,32 @@ use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Response};
 
 use super::replies::PendingReplies;
-use crate::{protocol::code, transaction_checks::TransactionCheckers};
+use crate::{
+    namespace::Namespace,
+    protocol::{code, consumer_list::ConsumerGroup, header::DecodeHeader, reset_offset::ResetOffsets},
+    registration::OtherMembers,
+    subscriptions::Subscriptions,
+    transaction_checks::TransactionCheckers,
+};
 
 /// Responds to the requests of brokers.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct BrokerRequests {
     pub(super) transaction_checkers: TransactionCheckers,
     pub(super) replies: PendingReplies,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) other_members: OtherMembers,
+    pub(super) namespace: Namespace,
+}
+
+impl BrokerRequests {
+    fn members_changed(&self, broker: &Peer, request: &Command) {
+        let Ok(changed) = ConsumerGroup::decode(request) else { return };
+        let mut groups = self.subscriptions.groups().into_iter();
+        if let Some(group) = groups.find(|group| self.namespace.qualify(group) == changed.group) {
+            self.other_members.notify(broker.clone(), group);
+        }
+    }
 }
 
 impl PeerRequestHandler for BrokerRequests {
@@ -23,8 +42,13 @@ impl PeerRequestHandler for BrokerRequests {
                 }
                 // Confirmed in any case: the client that has replied would send a refused reply again.
                 code::PUSH_REPLY_MESSAGE_TO_CLIENT => self.replies.receive(broker, &request),
-                // No consumer of this client depends on the other members of its group.
-                code::NOTIFY_CONSUMER_IDS_CHANGED => {}
+                code::NOTIFY_CONSUMER_IDS_CHANGED => self.members_changed(broker, &request),
+                code::RESET_CONSUMER_CLIENT_OFFSET => match ResetOffsets::decode(&request) {
+                    Some(reset) => self.subscriptions.reset(&reset, &self.namespace),
+                    None => {
+                        tracing::warn!(peer = %broker, "a reset of offsets cannot be read and is not followed")
+                    }
+                },
                 unsupported => return Some(Response::not_supported(unsupported)),
             }
             Some(Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body: Bytes::new() })

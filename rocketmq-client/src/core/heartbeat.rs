@@ -24,13 +24,21 @@ pub(super) async fn send_heartbeats(registration: Registration, brokers: HealthM
         (registration.members.subscribe(), registration.subscriptions.changes());
     let mut registered = HashSet::new();
     // Each request has a timeout, and none delays the registration with a new broker.
-    let mut requests = JoinSet::new();
+    let (mut requests, mut checks) = (JoinSet::new(), JoinSet::new());
     loop {
         tokio::select! {
             _ = interval.tick() => registered.clear(),
             Ok(()) = members.changed() => registered.clear(),
             Ok(()) = subscriptions.changed() => registered.clear(),
             () = registration.routes.changed() => {}
+            changes = registration.other_members.changes() => {
+                for (broker, group) in changes {
+                    let registration = registration.clone();
+                    checks.spawn(async move { registration.check_members(&broker, &group).await });
+                }
+                continue;
+            }
+            Some(_) = checks.join_next() => continue,
             Some(request) = requests.join_next() => {
                 if let Ok((broker, Confirmation::Silent)) = request {
                     brokers.request_probe(&broker);
@@ -41,7 +49,7 @@ pub(super) async fn send_heartbeats(registration: Registration, brokers: HealthM
         if registration.groups().is_empty() {
             continue;
         }
-        let masters = registration.routes.masters();
+        let masters = registration.masters();
         for broker in masters.difference(&registered).cloned() {
             let registration = registration.clone();
             requests.spawn(async move {

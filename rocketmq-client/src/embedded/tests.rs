@@ -38,12 +38,8 @@ use crate::protocol::{
 
 /// The heartbeat of a client in the consumer group `g`, which reads the tags `a` and `b` of the topic `t`.
 fn heartbeat(client_id: &str, version: i64) -> Bytes {
-    let subscription = SubscriptionData {
-        topic: "t".into(),
-        sub_string: "a || b".into(),
-        sub_version: version,
-        expression_type: "TAG".into(),
-    };
+    let subscription =
+        SubscriptionData { sub_version: version, ..SubscriptionData::new("t".into(), "TAG", "a || b") };
     let group = ConsumerData::new("g".into(), vec![subscription]);
     let heartbeat =
         Heartbeat { client_id: client_id.into(), producer_data_set: vec![], consumer_data_set: vec![group] };

@@ -30,10 +30,14 @@ pub(crate) const UNREGISTER_CLIENT: Code = Code(35);
 pub(crate) const CONSUMER_SEND_MSG_BACK: Code = Code(36);
 /// Commits a half message, or rolls it back.
 pub(crate) const END_TRANSACTION: Code = Code(37);
+/// Returns the clients of a consumer group.
+pub(crate) const GET_CONSUMER_LIST_BY_GROUP: Code = Code(38);
 /// Asks a producer whether a half message is to be committed. Brokers send it.
 pub(crate) const CHECK_TRANSACTION_STATE: Code = Code(39);
 /// Notifies a client that the clients of a consumer group have changed. Brokers send it.
 pub(crate) const NOTIFY_CONSUMER_IDS_CHANGED: Code = Code(40);
+/// Tells the clients of a consumer group the offsets that an operator has chosen. Brokers send it.
+pub(crate) const RESET_CONSUMER_CLIENT_OFFSET: Code = Code(220);
 /// Passes the reply to a request on to the client of the requester, and stores it. The field names are long.
 pub(crate) const SEND_REPLY_MESSAGE: Code = Code(324);
 /// Passes the reply to a request on to the client of the requester, and stores it. The field names have one letter each. Clients send this one.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     code,
     header::DecodeHeader,
+    java_hash::java_hash,
     json::{JsonBody, null_as_default},
 };
 use crate::operation::Operation;
@@ -73,6 +74,30 @@ pub(crate) struct SubscriptionData {
     /// The language of the filter. Empty means `TAG`.
     #[serde(default, deserialize_with = "null_as_default")]
     pub(crate) expression_type: String,
+    /// The tags in a filter by tags.
+    #[serde(default, deserialize_with = "null_as_default")]
+    pub(crate) tags_set: Vec<String>,
+    /// Their hashes. Brokers filter by these, and do not derive them from the expression.
+    #[serde(default, deserialize_with = "null_as_default")]
+    pub(crate) code_set: Vec<i32>,
+}
+
+impl SubscriptionData {
+    /// A subscription of the lowest version. It replaces no other one at a broker, and that of any Java or Go consumer replaces it.
+    pub(crate) fn new(topic: String, expression_type: &str, expression: &str) -> Self {
+        let tags_set: Vec<String> = match (expression_type, expression) {
+            ("TAG", tags) if tags != "*" => tags.split("||").map(|tag| tag.trim().to_owned()).collect(),
+            _ => Vec::new(),
+        };
+        Self {
+            topic,
+            sub_string: expression.into(),
+            sub_version: 0,
+            expression_type: expression_type.into(),
+            code_set: tags_set.iter().map(|tag| java_hash(tag)).collect(),
+            tags_set,
+        }
+    }
 }
 
 impl JsonBody for Heartbeat {}
@@ -141,10 +166,8 @@ mod tests {
             consumer_data_set: vec![ConsumerData::new(
                 "x".into(),
                 vec![SubscriptionData {
-                    topic: "T".into(),
-                    sub_string: "a || b".into(),
                     sub_version: 123,
-                    expression_type: "TAG".into(),
+                    ..SubscriptionData::new("T".into(), "TAG", "a || b")
                 }],
             )],
         };

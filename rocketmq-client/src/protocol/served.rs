@@ -1,10 +1,8 @@
 //! Operations that this client does not send yet. The embedded broker serves them to other clients.
 
 pub(crate) mod code;
-pub(crate) mod consumer_list;
 pub(crate) mod earliest_time;
 pub(crate) mod index_state;
 pub(crate) mod lock_queues;
-pub(crate) mod queue_name;
 pub(crate) mod topic_config;
 pub(crate) mod topic_stats;

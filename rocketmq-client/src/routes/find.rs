@@ -185,12 +185,15 @@ impl Routes {
             // Another name server may have a newer route.
             self.name_servers().current().did_not_help(&found.source);
         }
+        if outcome.is_ok() {
+            // Also if sends see no change: consumers register with brokers that are closed for writing.
+            self.0.changed.notify_one();
+        }
         match outcome.as_ref().map(|found| &found.publish) {
             Ok(Ok(route)) if has_changed => {
                 for broker in route.unusable() {
                     tracing::debug!(%topic, %broker, "a broker of the topic cannot be sent to");
                 }
-                self.0.changed.notify_one();
             }
             Ok(Ok(_)) => {}
             Ok(Err(error)) | Err(error) => tracing::debug!(%topic, %error, "route lookup failed"),

@@ -18,6 +18,7 @@ use super::{
 use crate::{
     broker_address::BrokerAddress,
     protocol::{
+        java_hash::java_hash,
         route::{BrokerData, DEFAULT_TOPIC_QUEUES, QueueData, TopicRoute},
         static_topic::static_queues,
     },
@@ -154,9 +155,7 @@ impl PublishRoute {
 
     /// The queue for messages with a sharding key (`SelectMessageQueueByHash`).
     pub(crate) fn queue_of_key(&self, key: &str) -> MessageQueue {
-        // `String.hashCode` of Java.
-        let hash =
-            key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+        let hash = java_hash(key);
         if let Some(total) = self.static_queues {
             // The queue of a key stays the same, wherever it is. `find` returns its broker.
             return self.brokers[0].queue(hash.unsigned_abs() % total);

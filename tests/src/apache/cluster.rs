@@ -1,5 +1,6 @@
 //! Starts name servers and brokers.
 
+mod clients;
 mod faults;
 
 use std::{fs, net::SocketAddr, path::Path, time::Duration};

@@ -2,6 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
+    process::Command,
     time::Duration,
 };
 
@@ -68,16 +69,27 @@ pub fn java_program(version: &str, source: &Path, home: &Path) -> Result<Vec<Str
 ///
 /// [`HarnessError`] if the download or the compilation fails, or if the program fails or takes more than two minutes.
 pub fn run_java(version: &str, source: &Path, arguments: &[&str]) -> Result<String, HarnessError> {
+    let folder = RunFolder::new()?;
+    let java = java_command(version, source, folder.path(), arguments)?;
+    let printed = run("java", java, folder.path(), RUN_LIMIT)?;
+    Ok(String::from_utf8_lossy(&printed).into_owned())
+}
+
+/// The command that runs the class in the file `source` with the jars of `version`, and keeps its files in `home`.
+pub(crate) fn java_command(
+    version: &str,
+    source: &Path,
+    home: &Path,
+    arguments: &[&str],
+) -> Result<Command, HarnessError> {
     let Distribution { jars, .. } = Distribution::fetch(version)?;
     let classes = compile(version, &jars, source)?;
-    let folder = RunFolder::new()?;
     let class_path = format!("{}:{}/*", classes.display(), jars.display());
-    let machine = jvm::arguments(folder.path(), &class_path);
+    let machine = jvm::arguments(home, &class_path);
     let mut java = watched("java");
     java.arg("-Xmx256m").args(machine.map_err(HarnessError::io(|| "write to the folder of a run"))?);
     java.args(source.file_stem()).args(arguments);
-    let printed = run("java", java, folder.path(), RUN_LIMIT)?;
-    Ok(String::from_utf8_lossy(&printed).into_owned())
+    Ok(java)
 }
 
 /// Returns the folder with the compiled classes of `source`.

@@ -19,7 +19,9 @@ pub(super) async fn run(shared: Arc<PullShared>) {
     // The shutdown of the client waits until the offsets are committed.
     let _finishing = shared.client.tasks.finishing_token();
     let mut pulls = JoinSet::new();
-    let pull = async { tokio::join!(pull_all(&shared, &mut pulls), commit_regularly(&shared)) };
+    let pull = async {
+        tokio::join!(pull_all(&shared, &mut pulls), commit_regularly(&shared), follow_resets(&shared))
+    };
     shared.closing.run_until_cancelled(pull).await;
     pulls.shutdown().await;
     drop(shared.window.close());
@@ -29,6 +31,16 @@ pub(super) async fn run(shared: Arc<PullShared>) {
 async fn commit_regularly(shared: &PullShared) {
     loop {
         sleep(shared.settings.commit_interval).await;
+        drop(shared.commit().await);
+    }
+}
+
+/// Moves queues to the offsets that an operator has chosen. The broker has not stored them.
+async fn follow_resets(shared: &PullShared) {
+    loop {
+        for (queue, offset) in shared.subscription.next_reset().await {
+            shared.assignment.queue(queue).seek(QueuePosition::Offset(offset));
+        }
         drop(shared.commit().await);
     }
 }

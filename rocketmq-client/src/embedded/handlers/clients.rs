@@ -12,13 +12,11 @@ use crate::{
         state::clients::{ChangedGroup, ClientGroups},
     },
     protocol::{
+        consumer_list::{ConsumerGroup, ConsumerList, NO_MEMBERS},
         header::DecodeHeader,
         heartbeat::{Heartbeat, Unregister},
         json::JsonBody,
-        served::{
-            code,
-            consumer_list::{ConsumerGroup, ConsumerList},
-        },
+        served::code,
     },
 };
 
@@ -65,7 +63,7 @@ pub(super) fn consumer_list(
     let group = ConsumerGroup::decode(request)?.group;
     let clients = broker.state.clients.consumers(broker.index, &group);
     if clients.is_empty() {
-        let remark = format!("no consumer for this group, {group}");
+        let remark = format!("{NO_MEMBERS}, {group}");
         return Err(RequestRefusal::new(Code::SYSTEM_ERROR, remark));
     }
     Ok(success((), ConsumerList { consumer_id_list: clients.into_iter().collect() }.to_json()))

@@ -13,6 +13,7 @@ use crate::{
     },
     protocol::{
         header::DecodeHeader,
+        java_hash::java_hash,
         pull::{PullRequest, PullResponse},
         route::BrokerData,
         served::code,
@@ -74,7 +75,12 @@ fn filter(broker: BrokerContext<'_>, header: &PullRequest<'_>) -> Result<Filter,
         let remark = "the consumer's subscription not latest";
         return Err(RequestRefusal::new(code::SUBSCRIPTION_NOT_LATEST, remark));
     }
-    Filter::parse(&known.sub_string, &known.expression_type)
+    let mut filter = Filter::parse(&known.sub_string, &known.expression_type)?;
+    if let Filter::Tags(tags) = &mut filter {
+        // A real broker compares only the hashes in the heartbeat.
+        tags.retain(|tag| known.code_set.contains(&java_hash(tag)));
+    }
+    Ok(filter)
 }
 
 /// The part of a pull that is the same for each read of the queue.

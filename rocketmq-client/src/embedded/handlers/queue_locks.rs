@@ -8,10 +8,8 @@ use crate::{
     embedded::{refusal::RequestRefusal, state::queue_locks::LockOwner},
     protocol::{
         json::JsonBody,
-        served::{
-            lock_queues::{LockQueues, LockedQueues},
-            queue_name::QueueName,
-        },
+        queue_name::QueueName,
+        served::lock_queues::{LockQueues, LockedQueues},
     },
 };
 

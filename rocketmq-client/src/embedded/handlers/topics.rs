@@ -12,8 +12,8 @@ use crate::{
         create_topic::CreateTopic,
         header::DecodeHeader,
         json::JsonBody,
+        queue_name::QueueName,
         served::{
-            queue_name::QueueName,
             topic_config::TopicSettings,
             topic_stats::{QueueOffsets, TopicStats},
         },

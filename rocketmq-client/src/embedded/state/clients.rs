@@ -28,10 +28,10 @@ struct ClientConnection {
 }
 
 /// The groups of one client.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClientGroups {
     pub(crate) producers: BTreeSet<String>,
-    /// With the subscriptions of each group.
+    /// With the subscriptions of each group, which are the same for all its members at a broker.
     pub(crate) consumers: BTreeMap<String, Vec<SubscriptionData>>,
 }
 
@@ -49,23 +49,32 @@ impl Clients {
         self.lock().entry(connection).or_default().handle = Some(handle);
     }
 
-    /// Sets the groups of a client, in place of those it had.
+    /// Adds `groups` to those of a client.
     pub(crate) fn register(
         &self,
         connection: ConnectionKey,
         client_id: String,
         groups: ClientGroups,
     ) -> Result<Vec<ChangedGroup>, RequestRefusal> {
-        groups.validate(&client_id)?;
         let mut table = self.lock();
         let clients = &mut table.entry(connection).or_default().clients;
         if clients.len() >= MAX_CLIENTS && !clients.contains_key(&client_id) {
             let remark = format!("more than {MAX_CLIENTS} clients on one connection");
             return Err(RequestRefusal::invalid_parameter(remark));
         }
-        let new: BTreeSet<_> = groups.consumers.keys().cloned().collect();
-        let old = clients.insert(client_id, groups).map(ClientGroups::into_consumers).unwrap_or_default();
-        Ok(changed_groups(&table, connection.0, new.symmetric_difference(&old).cloned()))
+        let mut all = clients.get(&client_id).cloned().unwrap_or_default();
+        let joined: Vec<_> =
+            groups.consumers.keys().filter(|group| !all.consumers.contains_key(*group)).cloned().collect();
+        all.producers.extend(groups.producers);
+        all.consumers.extend(joined.iter().map(|group| (group.clone(), Vec::new())));
+        all.validate(&client_id)?;
+        if all != ClientGroups::default() {
+            clients.insert(client_id, all);
+        }
+        for (group, subscriptions) in groups.consumers {
+            subscribe(&mut table, connection.0, &group, subscriptions);
+        }
+        Ok(changed_groups(&table, connection.0, joined))
     }
 
     /// Removes a producer group and a consumer group of a client, and the client with its last group. An empty name
@@ -132,14 +141,13 @@ impl Clients {
         connection.handle.clone()
     }
 
-    /// The newest subscription of a consumer group to `topic` that `broker` knows.
+    /// The subscription of a consumer group to `topic` that `broker` knows.
     pub(crate) fn subscription(&self, broker: usize, group: &str, topic: &str) -> Option<SubscriptionData> {
         let table = self.lock();
         let connections = table.iter().filter(|((at, _), _)| *at == broker);
         let clients = connections.flat_map(|(_, connection)| connection.clients.values());
-        let subscriptions = clients.filter_map(|groups| groups.consumers.get(group)).flatten();
-        let of_topic = subscriptions.filter(|subscription| subscription.topic == topic);
-        of_topic.max_by_key(|subscription| subscription.sub_version).cloned()
+        let mut subscriptions = clients.filter_map(|groups| groups.consumers.get(group)).flatten();
+        subscriptions.find(|subscription| subscription.topic == topic).cloned()
     }
 
     fn lock(&self) -> MutexGuard<'_, ConnectionTable> {
@@ -168,6 +176,21 @@ impl ClientGroups {
         }
         Ok(())
     }
+}
+
+/// Applies the subscriptions in a heartbeat to the whole `group`, as `ConsumerGroupInfo` does: other topics are removed, and only a higher
+/// version replaces a filter.
+fn subscribe(table: &mut ConnectionTable, broker: usize, group: &str, mut new: Vec<SubscriptionData>) {
+    let connections = table.iter_mut().filter(|((at, _), _)| *at == broker);
+    let clients = connections.flat_map(|(_, connection)| connection.clients.values_mut());
+    let members: Vec<_> = clients.filter_map(|groups| groups.consumers.get_mut(group)).collect();
+    for new in &mut new {
+        let mut known = members.iter().flat_map(|subscriptions| subscriptions.iter());
+        if let Some(kept) = known.find(|old| old.topic == new.topic && old.sub_version >= new.sub_version) {
+            new.clone_from(kept);
+        }
+    }
+    members.into_iter().for_each(|subscriptions| subscriptions.clone_from(&new));
 }
 
 /// Each of `groups` with the connections of the members that `broker` knows.

@@ -2,13 +2,11 @@
 
 use super::*;
 use crate::protocol::{
+    consumer_list::{ConsumerGroup, ConsumerList},
     header::DecodeHeader,
     json::JsonBody,
-    served::{
-        consumer_list::{ConsumerGroup, ConsumerList},
-        lock_queues::{LockQueues, LockedQueues},
-        queue_name::QueueName,
-    },
+    queue_name::QueueName,
+    served::lock_queues::{LockQueues, LockedQueues},
 };
 
 const GROUP: ConsumerGroup<'static> = ConsumerGroup { group: Cow::Borrowed("g") };

@@ -10,8 +10,6 @@ pub(crate) const SEND_BATCH_MESSAGE: Code = Code(320);
 pub(crate) const GET_EARLIEST_MSG_STORETIME: Code = Code(32);
 /// Returns a message by its position in the broker's log.
 pub(crate) const VIEW_MESSAGE_BY_ID: Code = Code(33);
-/// Returns the clients of a consumer group.
-pub(crate) const GET_CONSUMER_LIST_BY_GROUP: Code = Code(38);
 /// Locks queues for one client of a consumer group.
 pub(crate) const LOCK_BATCH_MQ: Code = Code(41);
 /// Releases such locks.

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::queue_name::QueueName;
 use crate::protocol::json::{JsonBody, null_as_default};
+use crate::protocol::queue_name::QueueName;
 
 /// The body of both requests (`LockBatchRequestBody`, `UnlockBatchRequestBody`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

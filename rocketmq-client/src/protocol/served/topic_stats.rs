@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::queue_name::QueueName;
+use crate::protocol::queue_name::QueueName;
 
 /// The body of the response (`TopicStatsTable`). The header of the request has the topic.
 #[derive(Debug, Clone, PartialEq, Eq)]

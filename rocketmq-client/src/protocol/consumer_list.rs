@@ -2,10 +2,11 @@
 
 use std::borrow::Cow;
 
-use rocketmq_transport::{Command, FieldError, Fields, Header};
+use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::{header::DecodeHeader, json::JsonBody};
+use super::{code, header::DecodeHeader, json::JsonBody};
+use crate::operation::Operation;
 
 /// The header of the request (`GetConsumerListByGroupRequestHeader`) and of the notification
 /// (`NotifyConsumerIdsChangedRequestHeader`).
@@ -26,6 +27,20 @@ impl Header for ConsumerGroup<'_> {
     }
 }
 
+impl Operation for ConsumerGroup<'_> {
+    const CODE: Code = code::GET_CONSUMER_LIST_BY_GROUP;
+    /// The client ids of the members.
+    type Response = Vec<String>;
+
+    fn decode_response(response: &Command) -> Option<Vec<String>> {
+        match response.code() {
+            Code::SUCCESS => Some(ConsumerList::parse(response.body()).ok()?.consumer_id_list),
+            Code::SYSTEM_ERROR if response.remark()?.starts_with(NO_MEMBERS) => Some(Vec::new()),
+            _ => None,
+        }
+    }
+}
+
 /// The body of the response (`GetConsumerListByGroupResponseBody`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -34,3 +49,6 @@ pub(crate) struct ConsumerList {
 }
 
 impl JsonBody for ConsumerList {}
+
+/// The start of the remark about an empty group, which brokers report as an error (`ConsumerManageProcessor`).
+pub(crate) const NO_MEMBERS: &str = "no consumer for this group";

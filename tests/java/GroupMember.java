@@ -1,0 +1,34 @@
+import java.nio.charset.StandardCharsets;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
+import org.apache.rocketmq.common.message.MessageExt;
+
+/**
+ * GroupMember NAME_SERVER GROUP (TOPIC TAGS)...: runs Apache's push consumer until it is killed. Prints "started", and the id of each message
+ * that it has processed. A message with the body "later" fails in its first attempt.
+ */
+public class GroupMember {
+    public static void main(String[] args) throws Exception {
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
+        consumer.setNamesrvAddr(args[0]);
+        // Its id comes first, so that its share does not depend on process ids.
+        consumer.setClientIP("0.0.0.0");
+        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        for (int topic = 2; topic < args.length; topic += 2) {
+            consumer.subscribe(args[topic], args[topic + 1]);
+        }
+        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+            MessageExt message = messages.get(0);
+            if (new String(message.getBody(), StandardCharsets.UTF_8).equals("later") && message.getReconsumeTimes() == 0) {
+                context.setDelayLevelWhenNextConsume(1);
+                return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+            }
+            System.out.println(message.getMsgId());
+            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        });
+        consumer.start();
+        System.out.println("started");
+    }
+}

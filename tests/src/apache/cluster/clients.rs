@@ -1,0 +1,40 @@
+//! Others who use a cluster: operators, and Java programs that keep running.
+
+use std::{fs, path::Path};
+
+use super::Cluster;
+use crate::apache::{distribution::java_command, error::HarnessError, process::Process, rpc};
+
+impl Cluster {
+    /// Sends the request `code` to the broker with the index `broker`, and returns the body of the response.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if the broker refuses.
+    ///
+    /// # Panics
+    ///
+    /// If the cluster has no such broker.
+    pub fn request(
+        &self,
+        broker: usize,
+        code: i32,
+        fields: &[(&str, &str)],
+        body: &str,
+    ) -> Result<String, HarnessError> {
+        let response = rpc::call(self.brokers[broker].address(), code, fields, body)?;
+        Ok(String::from_utf8_lossy(&response).into_owned())
+    }
+
+    /// Starts the class in the file `source` with Apache's client 5.5.0. Its output is kept in the folder `name` of the cluster, so each
+    /// program needs another one.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if it cannot be compiled or started.
+    pub fn start_java(&self, name: &str, source: &Path, arguments: &[&str]) -> Result<Process, HarnessError> {
+        let folder = self.folder.path().join(name);
+        fs::create_dir(&folder).map_err(HarnessError::io(|| format!("create {folder:?}")))?;
+        Process::spawn(name, java_command("5.5.0", source, &folder, arguments)?, &folder)
+    }
+}
