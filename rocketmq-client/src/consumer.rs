@@ -19,6 +19,7 @@ mod receive_all;
 mod report;
 mod settle;
 mod source;
+mod unreadable;
 mod window;
 
 use std::{
@@ -150,6 +151,8 @@ impl ConsumerBuilder {
                 invisible_time: self.invisible_time,
                 poll_time: self.poll_time,
                 max_attempts: self.max_attempts,
+                limits: self.limits,
+                on_unreadable: self.on_unreadable,
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
             }),
         };
@@ -202,13 +205,20 @@ impl Consumer {
             poller.running.track_future(received)
         };
         client.tasks.ensure_running(polling, receive);
-        let next = tokio::select! {
-            biased;
-            next = poller.window.next() => next?,
-            () = poller.closing.cancelled() => return Err(ReceiveError::Closed),
-        };
-        poller.settler.observer.consumed();
-        Ok(Delivery::new(next.message, next.lease, poller.settler.clone()))
+        loop {
+            let next = tokio::select! {
+                biased;
+                next = poller.window.next() => next?,
+                () = poller.closing.cancelled() => return Err(ReceiveError::Closed),
+            };
+            match next.message.unpack() {
+                Ok(message) => {
+                    poller.settler.observer.consumed();
+                    return Ok(Delivery::new(message, next.lease, poller.settler.clone()));
+                }
+                Err(error) => poller.report_unreadable(&error),
+            }
+        }
     }
 
     /// The messages as a stream, which ends when the consumer is closed. After an error it continues.

@@ -3,11 +3,15 @@
 mod corrupt;
 mod decode;
 mod message;
+mod packed;
 
-pub(crate) use self::decode::{DecodeLimits, decode, decode_single};
 pub use self::{
     corrupt::{CorruptMessage, CorruptMessageKind},
     message::ReceivedMessage,
+};
+pub(crate) use self::{
+    decode::{DecodeLimits, decode, decode_packed, decode_single},
+    packed::PackedMessage,
 };
 
 #[cfg(test)]

@@ -5,14 +5,17 @@ use std::{fmt, sync::Arc, time::Duration};
 use rocketmq_transport::Excerpt;
 use tracing::Span;
 
-use super::{filter::MessageFilter, settle::MAX_INVISIBLE_TIME, source::DeliveryOrder, window::WindowLimits};
+use super::{
+    filter::MessageFilter, settle::MAX_INVISIBLE_TIME, source::DeliveryOrder, unreadable::OnUnreadable,
+    window::WindowLimits,
+};
 use crate::{
     build_error::{BuildError, DEFAULT_CONSUMER_GROUP},
     core::ClientCore,
     message::validate,
     protocol::pop::StartPosition,
     queue::RETRY_PREFIX,
-    received::ReceivedMessage,
+    received::{CorruptMessage, DecodeLimits, ReceivedMessage},
 };
 
 /// The settings of a [`Consumer`](crate::Consumer), returned by [`Client::consumer`](crate::Client::consumer).
@@ -31,6 +34,8 @@ pub struct ConsumerBuilder {
     pub(super) max_attempts: u32,
     pub(super) max_buffered: usize,
     pub(super) max_buffered_bytes: usize,
+    pub(super) limits: DecodeLimits,
+    pub(super) on_unreadable: OnUnreadable,
     pub(super) before_process: Option<BeforeProcess>,
     pub(super) on_expired: Option<OnExpired>,
 }
@@ -55,6 +60,8 @@ impl ConsumerBuilder {
             max_attempts: 16,
             max_buffered: 32,
             max_buffered_bytes: 16 << 20,
+            limits: DecodeLimits::default(),
+            on_unreadable: OnUnreadable::default(),
             before_process: None,
             on_expired: None,
         }
@@ -123,8 +130,25 @@ impl ConsumerBuilder {
     }
 
     /// Sets the number of bytes in the buffer from which no more messages are requested. Default 16 MiB. The requests in flight can exceed it.
+    ///
+    /// Bodies and properties count as they are stored. A compressed body is decompressed when its message is handed out.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.max_buffered_bytes = bytes;
+        self
+    }
+
+    /// Sets the maximum length of a compressed body after its decompression. Default 32 MiB, at least 1. A message with a longer one is
+    /// [unreadable](Self::on_unreadable). Bodies that are not compressed are limited by the length of a frame only.
+    pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
+        self.limits.max_body_bytes = bytes;
+        self
+    }
+
+    /// Sets a function that is called for each delivery of a message that cannot be read. Default: none. The message is logged in any case.
+    ///
+    /// The function should not block. Its panic is caught.
+    pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
+        self.on_unreadable = OnUnreadable::new(report);
         self
     }
 
@@ -197,6 +221,7 @@ impl ConsumerBuilder {
         check("topic", !is_retry, "must be no retry topic, which only a pull consumer can receive")?;
         let invisible_times = Duration::from_secs(5)..=MAX_INVISIBLE_TIME;
         check("invisible_time", invisible_times.contains(&self.invisible_time), "must be 5 s to 3 days")?;
+        check("max_body_bytes", self.limits.max_body_bytes > 0, "must be at least 1")?;
         check("max_attempts", self.max_attempts > 0, "must be at least 1")?;
         check("ack_timeout", !self.ack_timeout.is_zero(), "must be longer than zero")
     }

@@ -7,18 +7,18 @@ use super::{
     lease::Lease,
     window::{Buffered, Window},
 };
-use crate::received::ReceivedMessage;
+use crate::received::PackedMessage;
 
 /// A message that the broker has made invisible to other consumers.
 #[derive(Debug)]
 pub(super) struct Leased {
-    pub(super) message: ReceivedMessage,
+    pub(super) message: PackedMessage,
     pub(super) lease: Lease,
 }
 
 impl Buffered for Leased {
     fn body_len(&self) -> usize {
-        self.message.body().len()
+        self.message.stored_len()
     }
 }
 

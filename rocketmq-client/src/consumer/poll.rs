@@ -17,6 +17,7 @@ use super::{
     report::Counters,
     settle::Settler,
     source::Source,
+    unreadable::OnUnreadable,
     window::{Room, Window},
 };
 use crate::{
@@ -27,7 +28,7 @@ use crate::{
         pop::{PopRequest, PopResponse, PoppedMessage, StartPosition},
         status::StatusClass,
     },
-    received::{DecodeLimits, ReceivedMessage, decode},
+    received::{CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
     tasks::BackgroundTasks,
 };
 
@@ -56,6 +57,8 @@ pub(super) struct PollSettings {
     pub(super) batch_size: BatchSize,
     /// The number of deliveries after which a message is a dead letter.
     pub(super) max_attempts: u32,
+    pub(super) limits: DecodeLimits,
+    pub(super) on_unreadable: OnUnreadable,
 }
 
 impl Poller {
@@ -176,7 +179,7 @@ impl Poller {
         let messages = self.decode(response, broker);
         let handles = response.receipt_handles(
             broker,
-            messages.iter().map(|message| PoppedMessage {
+            messages.iter().map(|PackedMessage { header: message, .. }| PoppedMessage {
                 topic: message.queue().topic(),
                 queue_id: message.queue().id(),
                 queue_offset: message.record_offset(),
@@ -193,9 +196,9 @@ impl Poller {
                 }
             };
             if let Some(earlier) = response.order_count(&handle) {
-                message.set_attempt(earlier.cast_unsigned().saturating_add(1));
+                message.header.set_attempt(earlier.cast_unsigned().saturating_add(1));
             }
-            let queue_offset = message.queue_offset();
+            let queue_offset = message.header.queue_offset();
             let previous = leased.last().map(|previous| &previous.lease);
             let lease = match previous.filter(|previous| previous.record.has_handle(&handle)) {
                 Some(previous) => previous.add(queue_offset),
@@ -207,31 +210,37 @@ impl Poller {
             leased.push(Leased { message, lease });
         }
         let (accepted, rejected): (Vec<_>, Vec<_>) =
-            leased.into_iter().partition(|leased| self.settings.filter.accepts(&leased.message));
+            leased.into_iter().partition(|leased| self.settings.filter.accepts(&leased.message.header));
         rejected.iter().for_each(|leased| self.settle(&leased.lease, None, None));
-        let (exhausted, accepted) =
-            accepted.into_iter().partition(|leased| leased.message.attempt() > self.settings.max_attempts);
+        let (exhausted, accepted) = accepted
+            .into_iter()
+            .partition(|leased| leased.message.header.attempt() > self.settings.max_attempts);
         self.discard(exhausted);
         accepted
     }
 
-    fn decode(&self, response: &PopResponse, broker: &Arc<str>) -> Vec<ReceivedMessage> {
+    fn decode(&self, response: &PopResponse, broker: &Arc<str>) -> Vec<PackedMessage> {
         let mut messages = Vec::new();
-        for message in decode(response.body.clone(), broker, DecodeLimits::default()) {
+        for message in decode_packed(response.body.clone(), broker, self.settings.limits) {
             match message {
                 Ok(mut message) => {
-                    message.strip_namespace(self.settler.routes.namespace());
+                    message.header.strip_namespace(self.settler.routes.namespace());
                     // Brokers of version 5.0 deliver a retry under the name of its retry topic.
-                    if message.topic() != &*self.settler.topic {
-                        message.set_topic(Arc::clone(&self.settler.topic));
+                    if message.header.topic() != &*self.settler.topic {
+                        message.header.set_topic(Arc::clone(&self.settler.topic));
                     }
                     messages.push(message);
                 }
                 // It is delivered again.
-                Err(error) => tracing::warn!(%error, "a message cannot be read"),
+                Err(error) => self.report_unreadable(&error),
             }
         }
         messages
+    }
+
+    pub(super) fn report_unreadable(&self, error: &CorruptMessage) {
+        tracing::warn!(%error, "a message cannot be read");
+        self.settings.on_unreadable.call(error);
     }
 
     /// Returns messages that nobody will receive here to their brokers, so that others get them at once.
@@ -267,7 +276,8 @@ impl Poller {
             // The messages of a batch are in one record, which is moved as a whole.
             if lease.settle(None) {
                 let settler = self.settler.clone();
-                let moved = async move { move_to_dead_letters(&settler, &message, &lease.record).await };
+                let moved =
+                    async move { move_to_dead_letters(&settler, &message.header, &lease.record).await };
                 self.tasks.spawn_to_end(self.running.track_future(moved));
             }
         }

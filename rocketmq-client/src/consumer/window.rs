@@ -52,7 +52,7 @@ struct WindowState<M> {
 
 /// A message in a window.
 pub(super) trait Buffered {
-    /// The length of its body.
+    /// The bytes that it takes while it is buffered.
     fn body_len(&self) -> usize;
 }
 

@@ -14,7 +14,7 @@ pub(crate) use self::{
     batch::BatchEntry, error::RecordError, position::RecordPosition, slices::RecordSlices,
 };
 use self::{
-    fields::{counted, host, put_host, text, value},
+    fields::{counted, encoded_properties, host, put_host, text, value},
     position::{MAGIC_V1, MAGIC_V2},
 };
 use crate::message::{OffsetMessageId, properties};
@@ -65,13 +65,12 @@ impl StoredRecord {
         StoredRecords(RecordSlices::new(body))
     }
 
-    /// Reads a record, and checks its body against its checksum if it has one.
-    pub(crate) fn decode_checked(record: Bytes) -> Result<Self, RecordError> {
+    /// Checks the body against the checksum in `record`, the bytes that it was read from, if they have one.
+    pub(crate) fn check(&self, record: &[u8]) -> Result<(), RecordError> {
         let stored = record.get(CHECKSUM_AT..).unwrap_or_default().try_get_u32()?;
-        let record = Self::decode(record)?;
-        match checksum(&record.body) {
+        match checksum(&self.body) {
             actual if stored != 0 && stored != actual => Err(RecordError::Checksum { stored, actual }),
-            _ => Ok(record),
+            _ => Ok(()),
         }
     }
 
@@ -85,7 +84,7 @@ impl StoredRecord {
         OffsetMessageId::new(self.store_host, self.log_offset).to_string()
     }
 
-    fn decode(mut record: Bytes) -> Result<Self, RecordError> {
+    pub(crate) fn decode(mut record: Bytes) -> Result<Self, RecordError> {
         record.try_get_i32()?;
         let topic_length = match record.try_get_u32()? {
             MAGIC_V1 => TopicLength::Byte,
@@ -118,10 +117,7 @@ impl StoredRecord {
                 let length = topic_length.read(&mut record)?;
                 text(&counted(&mut record, "the topic's length", length)?, "the topic")?
             },
-            properties: {
-                let length = record.try_get_i16()?.into();
-                text(&counted(&mut record, "the properties' length", length)?, "the properties")?
-            },
+            properties: encoded_properties(&mut record)?,
         })
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rocketmq_transport::Excerpt;
 
+use super::message::ReceivedMessage;
 use crate::{
     compression::DecompressError,
     protocol::stored::{RecordError, RecordPosition},
@@ -17,6 +18,8 @@ use crate::{
 pub struct CorruptMessage {
     broker: Arc<str>,
     position: Option<RecordPosition>,
+    /// The message without its body, if that much can be read.
+    header: Option<ReceivedMessage>,
     #[source]
     cause: Arc<Corruption>,
 }
@@ -33,13 +36,35 @@ pub enum CorruptMessageKind {
     Checksum,
     /// The body cannot be decompressed.
     Compression,
-    /// The body is longer than the limit after its decompression.
+    /// The body is longer than the limit after its decompression, see [`ConsumerBuilder::max_body_bytes`](crate::ConsumerBuilder::max_body_bytes).
     TooLarge,
 }
 
 impl CorruptMessage {
     pub(super) fn new(broker: &Arc<str>, position: Option<RecordPosition>, cause: Corruption) -> Self {
-        Self { broker: Arc::clone(broker), position, cause: Arc::new(cause) }
+        Self { broker: Arc::clone(broker), position, header: None, cause: Arc::new(cause) }
+    }
+
+    /// The error of a message of which everything but the body is known.
+    pub(super) fn of(header: ReceivedMessage, cause: Corruption) -> Self {
+        let position = Some(RecordPosition {
+            queue_id: header.queue().id().cast_signed(),
+            queue_offset: header.queue_offset(),
+            log_offset: header.log_offset(),
+        });
+        let broker = Arc::clone(header.queue().shared_broker());
+        Self { broker, position, header: Some(header), cause: Arc::new(cause) }
+    }
+
+    /// The same error for a message that is in no queue.
+    pub(super) fn without_position(self) -> Self {
+        Self { position: None, ..self }
+    }
+
+    /// The id of the message, see [`ReceivedMessage::message_id`]. `None` if it cannot be read either.
+    #[must_use]
+    pub fn message_id(&self) -> Option<&str> {
+        self.header.as_ref().map(ReceivedMessage::message_id)
     }
 
     /// The name of the broker that has the message.

@@ -8,11 +8,12 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    corrupt::{CorruptMessage, Corruption},
+    corrupt::CorruptMessage,
     message::{Content, ReceivedMessage},
+    packed::{CompressedBatch, CompressedBody, PackedBody, PackedMessage, release_shared},
 };
 use crate::{
-    compression::{COMPRESSED, decompress},
+    compression::COMPRESSED,
     message::properties::{POP_CK, RETRY_TOPIC},
     protocol::stored::{BatchEntry, RecordError, RecordPosition, RecordSlices, StoredRecord},
     queue::{MessageQueue, RETRY_PREFIX},
@@ -36,7 +37,16 @@ impl Default for DecodeLimits {
 ///
 /// A message is only read when it is requested, and only then takes memory of its own. A corrupt one is an error and does
 /// not affect the others, unless its length is corrupt: then those after it, in the response or the batch, are lost.
-pub(crate) fn decode(body: Bytes, broker: &Arc<str>, limits: DecodeLimits) -> ReceivedMessages {
+pub(crate) fn decode(
+    body: Bytes,
+    broker: &Arc<str>,
+    limits: DecodeLimits,
+) -> impl Iterator<Item = Result<ReceivedMessage, CorruptMessage>> + use<> {
+    decode_packed(body, broker, limits).map(|message| message?.unpack())
+}
+
+/// As [`decode`], but bodies stay compressed. For messages that wait in a buffer.
+pub(crate) fn decode_packed(body: Bytes, broker: &Arc<str>, limits: DecodeLimits) -> ReceivedMessages {
     ReceivedMessages {
         response_len: body.len(),
         records: RecordSlices::new(body),
@@ -53,11 +63,11 @@ pub(crate) fn decode_single(
     broker: &Arc<str>,
     limits: DecodeLimits,
 ) -> Result<ReceivedMessage, CorruptMessage> {
-    let mut messages = decode(Bytes::new(), broker, limits);
+    let mut messages = decode_packed(Bytes::new(), broker, limits);
     messages.response_len = record.body.len();
-    let message = messages.read(record, None);
-    let message = message.and_then(|message| message.ok_or_else(|| RecordError::CutShort.into()));
-    message.map_err(|cause| CorruptMessage::new(broker, None, cause))
+    let message = messages.read(record).map_err(CorruptMessage::without_position)?;
+    let message = message.ok_or_else(|| CorruptMessage::new(broker, None, RecordError::CutShort.into()))?;
+    message.unpack().map_err(CorruptMessage::without_position)
 }
 
 /// The messages of a response.
@@ -76,13 +86,15 @@ struct Batch {
     entries: RecordSlices,
     /// The length of the memory that the entries share.
     shared_len: usize,
-    position: Option<RecordPosition>,
+    compressed: Option<Arc<CompressedBatch>>,
+    /// The length of the entries that were read.
+    read_len: usize,
     /// What all messages have in common, with the queue offset of the next one.
     next: Content,
 }
 
 impl Iterator for ReceivedMessages {
-    type Item = Result<ReceivedMessage, CorruptMessage>;
+    type Item = Result<PackedMessage, CorruptMessage>;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
@@ -90,46 +102,61 @@ impl Iterator for ReceivedMessages {
                 return Some(next);
             }
             self.batch = None;
-            let (position, message) = match self.records.next()? {
-                Ok(record) => {
-                    let position = RecordPosition::read(&record);
-                    let record = StoredRecord::decode_checked(record).map_err(Corruption::from);
-                    (position, record.and_then(|record| self.read(record, position)))
-                }
-                Err(error) => (None, Err(error.into())),
+            let message = match self.records.next()? {
+                Ok(record) => self.check_and_read(&record),
+                Err(error) => Err(CorruptMessage::new(&self.broker, None, error.into())),
             };
-            match message {
-                Ok(Some(message)) => return Some(Ok(message)),
-                Ok(None) => {}
-                Err(cause) => return Some(Err(CorruptMessage::new(&self.broker, position, cause))),
+            if let Some(message) = message.transpose() {
+                return Some(message);
             }
         }
     }
 }
 
 impl ReceivedMessages {
+    fn check_and_read(&mut self, bytes: &Bytes) -> Result<Option<PackedMessage>, CorruptMessage> {
+        let record = StoredRecord::decode(bytes.clone())
+            .map_err(|error| CorruptMessage::new(&self.broker, RecordPosition::read(bytes), error.into()))?;
+        match record.check(bytes) {
+            Ok(()) => self.read(record),
+            Err(error) => Err(CorruptMessage::of(ReceivedMessage::new(self.content(record)), error.into())),
+        }
+    }
+
     /// Returns the message of a record. `None` if it is a batch, which is now in `self.batch`.
-    fn read(
-        &mut self,
-        mut record: StoredRecord,
-        position: Option<RecordPosition>,
-    ) -> Result<Option<ReceivedMessage>, Corruption> {
-        let (mut body, mut shared_len) = (mem::take(&mut record.body), self.response_len);
-        if record.sys_flag & COMPRESSED != 0 {
-            body = decompress(&body, record.sys_flag, self.limits.max_body_bytes)?;
-            shared_len = body.len();
-        }
-        let is_batch = record.sys_flag & BATCH == BATCH;
+    fn read(&mut self, mut record: StoredRecord) -> Result<Option<PackedMessage>, CorruptMessage> {
+        let (body, sys_flag) = (mem::take(&mut record.body), record.sys_flag);
         let content = self.content(record);
-        if !is_batch {
-            let body = release_shared(body, shared_len);
-            return Ok(Some(ReceivedMessage::new(Content { body, ..content })));
+        let compressed = (sys_flag & COMPRESSED != 0).then(|| CompressedBody {
+            stored: release_shared(body.clone(), self.response_len),
+            sys_flag,
+            max_bytes: self.limits.max_body_bytes,
+        });
+        if sys_flag & BATCH != BATCH {
+            let (body, packed) = match compressed {
+                Some(compressed) => (Bytes::new(), PackedBody::Compressed(Box::new(compressed))),
+                None => (release_shared(body, self.response_len), PackedBody::Plain),
+            };
+            return Ok(Some(PackedMessage {
+                header: ReceivedMessage::new(Content { body, ..content }),
+                body: packed,
+            }));
         }
-        if body.is_empty() {
-            return Err(RecordError::CutShort.into());
+        // The properties of its messages are in the body, so a batch is decompressed twice.
+        let corrupt = |cause| CorruptMessage::of(ReceivedMessage::new(content.clone()), cause);
+        let entries = compressed.as_ref().map_or(Ok(body), CompressedBody::decompress);
+        let entries = entries.map_err(|error| corrupt(error.into()))?;
+        if entries.is_empty() {
+            return Err(corrupt(RecordError::CutShort.into()));
         }
-        let next = Content { properties: String::new(), ..content };
-        self.batch = Some(Batch { entries: RecordSlices::new(body), shared_len, position, next });
+        let shared = |body| CompressedBatch { body, original_len: entries.len(), original: OnceLock::new() };
+        self.batch = Some(Batch {
+            compressed: compressed.map(shared).map(Arc::new),
+            entries: RecordSlices::new(entries),
+            shared_len: self.response_len,
+            read_len: 0,
+            next: Content { properties: String::new(), ..content },
+        });
         Ok(None)
     }
 
@@ -165,27 +192,23 @@ impl ReceivedMessages {
 }
 
 impl Batch {
-    fn next(&mut self) -> Option<Result<ReceivedMessage, CorruptMessage>> {
-        let queue_offset = self.next.queue_offset;
-        let message = match self.entries.next()?.and_then(BatchEntry::decode) {
+    fn next(&mut self) -> Option<Result<PackedMessage, CorruptMessage>> {
+        let body_at = self.read_len + BatchEntry::BODY_AT;
+        let entry = self.entries.next()?.inspect(|entry| self.read_len += entry.len());
+        let message = match entry.and_then(BatchEntry::decode) {
             Ok(BatchEntry { flag, body, properties }) => {
-                let body = release_shared(body, self.shared_len);
-                Ok(ReceivedMessage::new(Content { flag, body, properties, ..self.next.clone() }))
+                let (body, packed) = match self.compressed.clone() {
+                    Some(batch) => (Bytes::new(), PackedBody::InBatch(batch, body_at..body_at + body.len())),
+                    None => (release_shared(body, self.shared_len), PackedBody::Plain),
+                };
+                let header = ReceivedMessage::new(Content { flag, body, properties, ..self.next.clone() });
+                Ok(PackedMessage { header, body: packed })
             }
-            Err(error) => {
-                let position = self.position.map(|position| RecordPosition { queue_offset, ..position });
-                Err(CorruptMessage::new(self.next.queue.shared_broker(), position, error.into()))
-            }
+            Err(error) => Err(CorruptMessage::of(ReceivedMessage::new(self.next.clone()), error.into())),
         };
-        self.next.queue_offset = queue_offset.saturating_add(1);
+        self.next.queue_offset = self.next.queue_offset.saturating_add(1);
         Some(message)
     }
-}
-
-/// Copies `body` if it is less than half of the memory that it shares with others, so that a message that is kept does not
-/// keep a whole response.
-fn release_shared(body: Bytes, shared_len: usize) -> Bytes {
-    if body.len() < shared_len.div_ceil(2) { Bytes::copy_from_slice(&body) } else { body }
 }
 
 /// The bits of `sysFlag` for a record with several messages, which the client separates (`MessageSysFlag`).

@@ -54,6 +54,15 @@ impl ReceivedMessage {
         Self(Arc::new(content))
     }
 
+    pub(super) fn with_body(mut self, body: Bytes) -> Self {
+        Arc::make_mut(&mut self.0).body = body;
+        self
+    }
+
+    pub(super) fn properties_len(&self) -> usize {
+        self.0.properties.len()
+    }
+
     /// The same message in `queue` of a static topic, where its offset is `delta` later than in the store of the broker.
     pub(crate) fn located(mut self, queue: &MessageQueue, delta: i64) -> Self {
         let content = Arc::make_mut(&mut self.0);
@@ -88,6 +97,8 @@ impl ReceivedMessage {
     }
 
     /// The value of property `name`. Tag, keys and values from clients and brokers are properties too.
+    ///
+    /// Bytes that are not UTF-8 are replaced by U+FFFD, as in the Java client.
     #[must_use]
     pub fn property(&self, name: &str) -> Option<&str> {
         properties::get(&self.0.properties, name)

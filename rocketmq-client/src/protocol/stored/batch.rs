@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes};
 
 use super::{
     error::RecordError,
-    fields::{counted, text},
+    fields::{counted, encoded_properties},
 };
 
 /// One message in the body of a batch. What is missing here is the same for all of them, and in the record.
@@ -18,6 +18,9 @@ pub(crate) struct BatchEntry {
 }
 
 impl BatchEntry {
+    /// Where an entry has its body.
+    pub(crate) const BODY_AT: usize = 20;
+
     pub(crate) fn decode(mut entry: Bytes) -> Result<Self, RecordError> {
         // The length, and a magic and a checksum that are always 0.
         entry.try_get_i32()?;
@@ -25,8 +28,7 @@ impl BatchEntry {
         let flag = entry.try_get_i32()?;
         let length = entry.try_get_i32()?.into();
         let body = counted(&mut entry, "the body's length", length)?;
-        let length = entry.try_get_i16()?.into();
-        let properties = text(&counted(&mut entry, "the properties' length", length)?, "the properties")?;
+        let properties = encoded_properties(&mut entry)?;
         Ok(Self { flag, body, properties })
     }
 }

@@ -41,3 +41,11 @@ pub(super) fn value<T: TryFrom<i64>>(name: &'static str, value: i64) -> Result<T
 pub(super) fn text(bytes: &[u8], name: &'static str) -> Result<String, RecordError> {
     str::from_utf8(bytes).map(str::to_owned).map_err(|_: Utf8Error| RecordError::NotUtf8(name))
 }
+
+/// Reads properties. Brokers store those of a batch as their producer has encoded them, so they may not be UTF-8.
+pub(super) fn encoded_properties(record: &mut Bytes) -> Result<String, RecordError> {
+    let length = record.try_get_i16()?.into();
+    let bytes = counted(record, "the properties' length", length)?;
+    // The strict check is several times faster.
+    Ok(str::from_utf8(&bytes).map_or_else(|_| String::from_utf8_lossy(&bytes).into_owned(), str::to_owned))
+}

@@ -68,14 +68,16 @@ fn the_properties_of_a_message_without_a_body_do_not_keep_its_response() {
 
 #[test]
 fn a_body_is_checked_against_a_checksum_that_is_not_zero() {
+    let checked =
+        |bytes: Bytes| StoredRecord::decode(bytes.clone()).and_then(|it| it.check(&bytes).map(|()| it));
     let mut changed = java().to_vec();
     changed[88] = b'H';
-    let error = StoredRecord::decode_checked(changed.clone().into()).unwrap_err();
+    let error = checked(changed.clone().into()).unwrap_err();
     assert_eq!(error.to_string(), "the body's checksum is 0x4D170E0E, not 0x58932AAC");
     changed[8..12].fill(0);
-    assert_eq!(StoredRecord::decode_checked(changed.into()).unwrap().body, "Hi");
-    assert_eq!(StoredRecord::decode_checked(java()).unwrap().body, "hi");
-    assert_eq!(StoredRecord::decode_checked(java().slice(..11)), Err(RecordError::CutShort));
+    assert_eq!(checked(changed.into()).unwrap().body, "Hi");
+    assert_eq!(checked(java()).unwrap().body, "hi");
+    assert_eq!(checked(java().slice(..11)), Err(RecordError::CutShort));
 }
 
 #[test]
@@ -88,7 +90,6 @@ fn each_impossible_field_is_named() {
         (90, &[0x80], "the topic's length is -128"),
         (91, &[0xFF], "bytes that are not UTF-8 in the topic"),
         (97, &[0x80, 0], "the properties' length is -32768"),
-        (99, &[0xFF], "bytes that are not UTF-8 in the properties"),
     ] {
         let mut bad = java().to_vec();
         bad[at..at + bytes.len()].copy_from_slice(bytes);

@@ -2,10 +2,15 @@
 
 use bytes::Bytes;
 
-use super::{read, record, response};
+use allocation_counter::measure;
+
+use super::{
+    compressed::{ZLIB, compress},
+    read, record, response,
+};
 use crate::{
     protocol::stored::{BatchEntry, StoredRecord},
-    received::CorruptMessageKind,
+    received::{CorruptMessageKind, DecodeLimits, decode_packed},
 };
 
 /// The bits of `sysFlag` for a batch.
@@ -67,4 +72,30 @@ fn an_empty_batch_is_corrupt() {
     let messages = read(response([&batch(0), &record(101, "after")]));
     assert_eq!(messages[0].as_ref().unwrap_err().kind(), CorruptMessageKind::Field);
     assert_eq!(messages[1].as_ref().unwrap().queue_offset(), 101);
+}
+
+#[test]
+fn the_messages_of_a_compressed_batch_stay_compressed_until_they_are_unpacked() {
+    let entries = [1, 2, 3].map(|byte| BatchEntry { body: vec![byte; 100_000].into(), ..entry(0) });
+    let body = compress(&entries.iter().flat_map(Vec::from).collect::<Vec<u8>>(), ZLIB);
+    let stored = response([&StoredRecord { sys_flag: BATCH | ZLIB, ..record(100, body) }]);
+    let mut packed = Vec::new();
+    let memory = measure(|| packed.extend(decode_packed(stored, &"b".into(), DecodeLimits::default())));
+    assert!(memory.bytes_current < 10_000, "{} bytes", memory.bytes_current);
+    let bodies = packed.into_iter().map(|message| message.unwrap().unpack().unwrap().body().clone());
+    assert!(bodies.eq(entries.map(|entry| entry.body)));
+}
+
+#[test]
+fn a_property_that_is_not_utf8_is_read_as_java_reads_it() {
+    let properties = "city\u{1}K?ln".to_owned();
+    let latin1 = |mut bytes: Vec<u8>| {
+        *bytes.iter_mut().nth_back(2).unwrap() = 0xF6;
+        bytes
+    };
+    let single = latin1(Vec::from(&StoredRecord { properties: properties.clone(), ..record(0, "") }));
+    let entry = latin1(Vec::from(&BatchEntry { properties, ..entry(0) }));
+    for body in [single.into(), response([&StoredRecord { body: entry.into(), ..batch(0) }])] {
+        assert_eq!(read(body).remove(0).unwrap().property("city"), Some("K\u{FFFD}ln"));
+    }
 }
