@@ -3,6 +3,7 @@
 mod access;
 mod acks;
 mod admin;
+mod audit;
 mod consumer;
 mod consumer_filter;
 mod consumer_full;
@@ -20,6 +21,7 @@ mod name_servers;
 mod namespaces;
 mod offsets;
 mod pair;
+mod proxy;
 mod pull;
 mod refused;
 mod replaced;

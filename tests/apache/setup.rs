@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::OnceLock, time::Duration};
 
 use rocketmq_client::{Client, Producer, ProducerBuilder};
-use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, wait_for};
+use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, Proxy, wait_for};
 use tokio::sync::Mutex;
 
 /// A cluster with default settings, for tests that do not change it.
@@ -15,7 +15,20 @@ pub(crate) fn cluster() -> &'static Cluster {
 /// The same for consumers. The timer wheel needs so much memory that a broker cannot take the load of the other tests as well.
 pub(crate) fn cluster_for_consumers() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    CLUSTER.get_or_init(|| cluster_of(serving_consumers("broker-a")))
+    CLUSTER.get_or_init(|| {
+        let broker = serving_consumers("broker-a").with("enablePropertyFilter", "true");
+        let broker = broker.with("transactionTimeOut", "1000").with("transactionCheckInterval", "1000");
+        // The broker asks about an ended transaction, too, until it has recorded the end.
+        cluster_of(broker.with("transactionOpBatchInterval", "100"))
+    })
+}
+
+/// [`cluster_for_consumers`] and the address of a proxy in front of it, which clients use as their name server. The broker checks
+/// transactions every second. Create a topic before its first use: the proxy remembers that it was missing.
+pub(crate) fn proxied() -> (&'static Cluster, SocketAddr) {
+    static PROXY: OnceLock<Proxy> = OnceLock::new();
+    let cluster = cluster_for_consumers();
+    (cluster, PROXY.get_or_init(|| cluster.start_proxy().unwrap_or_else(|error| panic!("{error}"))).address())
 }
 
 /// The same with version 4.
@@ -52,7 +65,12 @@ pub(crate) fn start(spec: ClusterSpec) -> Cluster {
 
 /// A client with default settings.
 pub(crate) fn client(cluster: &Cluster) -> Client {
-    Client::builder().namesrv(&cluster.namesrv().to_string()).build().expect("the settings are valid")
+    client_at(cluster.namesrv())
+}
+
+/// The same for the address of a name server or proxy.
+pub(crate) fn client_at(namesrv: SocketAddr) -> Client {
+    Client::builder().namesrv(&namesrv.to_string()).build().expect("the settings are valid")
 }
 
 /// A producer whose timeout is long enough for a busy machine.

@@ -2,12 +2,13 @@
 
 mod clients;
 mod faults;
+mod proxy;
 
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
 use serde_json::json;
 
-pub use self::faults::Member;
+pub use self::{faults::Member, proxy::Proxy};
 use super::{
     distribution::Distribution,
     dump::{self, Dumped},
@@ -74,7 +75,7 @@ impl Cluster {
         let wait = |name_server: Node| name_server.wait_until_ready(check_name_server);
         let name_servers = name_servers.into_iter().map(wait).collect::<Result<Vec<_>, _>>()?;
         let addresses: Vec<_> = name_servers.iter().map(Node::address).collect();
-        let list = addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(";");
+        let list = list(&addresses);
         let start = |(number, broker)| {
             let folder = folder.path().join(format!("broker-{number}"));
             Node::broker(&distribution, folder, broker, &list)
@@ -132,7 +133,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if a broker refuses, or if the route is not complete within 30 seconds.
+    /// [`HarnessError`] if a broker refuses, or if the route is not complete within two minutes.
     pub fn create_topic(&self, topic: &str, queues: u32) -> Result<(), HarnessError> {
         self.create_topic_with(topic, queues, "")
     }
@@ -144,6 +145,20 @@ impl Cluster {
     /// As [`create_topic`](Self::create_topic).
     pub fn create_topic_of_batches(&self, topic: &str, queues: u32) -> Result<(), HarnessError> {
         self.create_topic_with(topic, queues, "+queue.type=BatchCQ")
+    }
+
+    /// The same for a topic whose `message.type` is `NORMAL`, `FIFO`, `DELAY` or `TRANSACTION`. Only a proxy enforces it.
+    ///
+    /// # Errors
+    ///
+    /// As [`create_topic`](Self::create_topic).
+    pub fn create_typed_topic(
+        &self,
+        topic: &str,
+        queues: u32,
+        message_type: &str,
+    ) -> Result<(), HarnessError> {
+        self.create_topic_with(topic, queues, &format!("+message.type={message_type}"))
     }
 
     fn create_topic_with(&self, topic: &str, queues: u32, attributes: &str) -> Result<(), HarnessError> {
@@ -243,7 +258,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if a broker has none within 30 seconds.
+    /// [`HarnessError`] if a broker has none within two minutes.
     pub fn wait_for_heartbeat(&self, name: &str) -> Result<(), HarnessError> {
         let fields = [("producerGroup", name)];
         self.brokers().into_iter().try_for_each(|broker| {
@@ -256,7 +271,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if a broker is not registered or has not indexed its log within 30 seconds.
+    /// [`HarnessError`] if a broker is not registered or has not indexed its log within two minutes.
     pub fn wait_for_index(&self) -> Result<(), HarnessError> {
         let name_servers = self.name_servers();
         self.brokers().into_iter().try_for_each(|broker| {
@@ -274,6 +289,19 @@ impl Cluster {
     pub fn dump(&self, topic: &str) -> Result<Vec<Dumped>, HarnessError> {
         self.wait_for_index()?;
         dump::dump(&self.distribution, self.folder.path(), self.namesrv(), topic)
+    }
+
+    /// Reads the dead letters of the consumer group `name`.
+    ///
+    /// # Errors
+    ///
+    /// As [`dump`](Self::dump).
+    pub fn dead_letters(&self, name: &str) -> Result<Vec<Dumped>, HarnessError> {
+        let topic = format!("%DLQ%{name}");
+        match rpc::call(self.namesrv(), GET_ROUTEINFO_BY_TOPIC, &[("topic", &topic)], "") {
+            Err(HarnessError::Refused { code: TOPIC_NOT_EXIST, .. }) => Ok(Vec::new()),
+            route => route.and_then(|_| self.dump(&topic)),
+        }
     }
 
     /// Checks that all name servers have all brokers in the route of `topic`. The error is the incomplete route.
@@ -316,6 +344,10 @@ fn text(response: Result<Vec<u8>, HarnessError>) -> Result<String, String> {
     response.map(|body| String::from_utf8_lossy(&body).into_owned()).map_err(|error| error.to_string())
 }
 
+fn list(addresses: &[SocketAddr]) -> String {
+    addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(";")
+}
+
 fn quoted(address: SocketAddr) -> String {
     format!("\"{address}\"")
 }
@@ -330,4 +362,7 @@ const GET_PRODUCER_CONNECTION_LIST: i32 = 204;
 const INVOKE_BROKER_TO_RESET_OFFSET: i32 = 222;
 const UPDATE_AND_CREATE_STATIC_TOPIC: i32 = 513;
 
-const LIMIT: Duration = Duration::from_secs(30);
+// From Apache's `ResponseCode`.
+const TOPIC_NOT_EXIST: i32 = 17;
+
+const LIMIT: Duration = Duration::from_secs(120);

@@ -17,6 +17,7 @@ use super::{
 /// A version of Apache RocketMQ.
 #[derive(Clone, Debug)]
 pub(crate) struct Distribution {
+    version: String,
     jars: PathBuf,
     programs: PathBuf,
 }
@@ -24,17 +25,14 @@ pub(crate) struct Distribution {
 impl Distribution {
     /// Returns `version` from the cache, after downloading and compiling missing files.
     pub(crate) fn fetch(version: &str) -> Result<Self, HarnessError> {
-        let java = Path::new(env!("CARGO_MANIFEST_DIR")).join("java");
-        let (pom, dump) = (java.join("pom.xml"), java.join("Dump.java"));
-        let jars = cache::cached(version, "jars", &pom, |target| {
-            let mut maven = watched("mvn");
-            maven.args(["-q", "-B", "--strict-checksums", "-f"]).arg(&pom);
-            maven.arg(format!("-Drocketmq.version={version}")).arg("dependency:copy-dependencies");
-            maven.arg(format!("-DoutputDirectory={}", target.display()));
-            run("mvn", maven, target, FETCH_LIMIT).map(drop)
-        })?;
-        let programs = compile(version, &jars, &dump)?;
-        Ok(Self { jars, programs })
+        let jars = download(version, "pom.xml")?;
+        let programs = compile(version, &jars, &source("Dump.java"))?;
+        Ok(Self { version: version.to_owned(), jars, programs })
+    }
+
+    /// The class path of the proxy, after downloading missing files.
+    pub(crate) fn proxy_class_path(&self) -> Result<String, HarnessError> {
+        Ok(format!("{}/*", download(&self.version, "proxy-pom.xml")?.display()))
     }
 
     /// The class path of the jars and our programs.
@@ -67,7 +65,7 @@ pub fn java_program(version: &str, source: &Path, home: &Path) -> Result<Vec<Str
 ///
 /// # Errors
 ///
-/// [`HarnessError`] if the download or the compilation fails, or if the program fails or takes more than two minutes.
+/// [`HarnessError`] if the download or the compilation fails, or if the program fails or takes more than five minutes.
 pub fn run_java(version: &str, source: &Path, arguments: &[&str]) -> Result<String, HarnessError> {
     let folder = RunFolder::new()?;
     let java = java_command(version, source, folder.path(), arguments)?;
@@ -92,6 +90,22 @@ pub(crate) fn java_command(
     Ok(java)
 }
 
+/// Returns the folder with the dependencies of the file `pom`.
+fn download(version: &str, pom: &str) -> Result<PathBuf, HarnessError> {
+    let pom = source(pom);
+    cache::cached(version, "jars", &pom, |target| {
+        let mut maven = watched("mvn");
+        maven.args(["-q", "-B", "--strict-checksums", "-f"]).arg(&pom);
+        maven.arg(format!("-Drocketmq.version={version}")).arg("dependency:copy-dependencies");
+        maven.arg(format!("-DoutputDirectory={}", target.display()));
+        run("mvn", maven, target, FETCH_LIMIT).map(drop)
+    })
+}
+
+fn source(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("java").join(name)
+}
+
 /// Returns the folder with the compiled classes of `source`.
 fn compile(version: &str, jars: &Path, source: &Path) -> Result<PathBuf, HarnessError> {
     cache::cached(version, "classes", source, |target| {
@@ -102,5 +116,5 @@ fn compile(version: &str, jars: &Path, source: &Path) -> Result<PathBuf, Harness
 }
 
 const FETCH_LIMIT: Duration = Duration::from_secs(600);
-const RUN_LIMIT: Duration = Duration::from_secs(120);
-const COMPILE_LIMIT: Duration = Duration::from_secs(120);
+const RUN_LIMIT: Duration = Duration::from_secs(300);
+const COMPILE_LIMIT: Duration = Duration::from_secs(300);

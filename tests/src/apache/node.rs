@@ -1,4 +1,4 @@
-//! A name server or broker: its configuration, port and process.
+//! A name server, broker or proxy: its configuration, port and process.
 
 use std::{
     fs,
@@ -8,6 +8,8 @@ use std::{
     path::PathBuf,
     time::Duration,
 };
+
+use serde_json::json;
 
 use super::{
     distribution::Distribution,
@@ -84,7 +86,7 @@ impl Node {
     ) -> Result<Self, HarnessError> {
         let store = folder.join("store");
         let fixed = [
-            ("brokerClusterName", "c1".to_owned()),
+            ("brokerClusterName", CLUSTER_NAME.to_owned()),
             ("brokerName", spec.name.clone()),
             ("namesrvAddr", name_servers.to_owned()),
             ("storePathRootDir", store.display().to_string()),
@@ -96,6 +98,18 @@ impl Node {
         let (files, options) = (spec.files.clone(), spec.options.clone());
         let class_path = distribution.class_path();
         NodeConfig { folder, settings, files, options, class_path, program: &BROKER }.start()
+    }
+
+    /// Starts a proxy in cluster mode for the brokers of `name_servers`, which are separated by semicolons.
+    pub(crate) fn proxy(
+        distribution: &Distribution,
+        folder: PathBuf,
+        name_servers: &str,
+    ) -> Result<Self, HarnessError> {
+        let class_path = distribution.proxy_class_path()?;
+        let settings = vec![("namesrvAddr".to_owned(), name_servers.to_owned())];
+        let options = vec![format!("-Drocketmq.namesrv.addr={name_servers}")];
+        NodeConfig { folder, settings, files: Vec::new(), options, class_path, program: &PROXY }.start()
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -208,23 +222,42 @@ impl NodeConfig {
             .args(self.program.memory)
             .args(&self.options)
             .args(machine);
-        command.args([self.program.class, "-c"]).arg(self.folder.join(SETTINGS));
+        command.args([self.program.class, self.program.settings_flag]).arg(self.folder.join(SETTINGS));
         Process::spawn("java", command, &self.folder)
     }
 
     /// Writes the configuration files, and returns the arguments for Java.
     fn prepare(&self, address: SocketAddr) -> io::Result<Vec<String>> {
         let machine = jvm::arguments(&self.folder, &self.class_path)?;
-        // Name servers ignore the settings of brokers.
-        let ip = ["bindAddress", "brokerIP1", "brokerIP2"].map(|key| format!("{key}={}\n", address.ip()));
-        let settings = self.settings.iter().map(|(key, value)| format!("{key}={value}\n"));
-        let port = format!("listenPort={}\n", address.port());
-        let lines: String = ip.into_iter().chain(settings).chain([port]).collect();
-        fs::write(self.folder.join(SETTINGS), lines)?;
+        fs::write(self.folder.join(SETTINGS), (self.program.settings_file)(self, address))?;
         for (path, text) in &self.files {
             fs::write(self.folder.join(path), text)?;
         }
         Ok(machine)
+    }
+
+    fn properties(&self, address: SocketAddr) -> String {
+        // Name servers ignore the settings of brokers.
+        let ip = ["bindAddress", "brokerIP1", "brokerIP2"].map(|key| format!("{key}={}\n", address.ip()));
+        let settings = self.settings.iter().map(|(key, value)| format!("{key}={value}\n"));
+        let port = format!("listenPort={}\n", address.port());
+        ip.into_iter().chain(settings).chain([port]).collect()
+    }
+
+    fn proxy_json(&self, address: SocketAddr) -> String {
+        let mut settings = json!({
+            "proxyMode": "cluster", "rocketMQClusterName": CLUSTER_NAME, "enablePrintJstack": false,
+            "localServeAddr": address.ip(), "remotingAccessAddr": address.ip(),
+            "remotingListenPort": address.port(), "grpcServerPort": address.port() + 1,
+        });
+        // No flow control on a slow machine.
+        for queue in ["Send", "Pull", "Heartbeat", "UpdateOffset", "TopicRoute", "Default"] {
+            settings[format!("remotingWaitTimeMillsIn{queue}Queue")] = 30_000.into();
+        }
+        for (key, value) in &self.settings {
+            settings[key] = value.as_str().into();
+        }
+        settings.to_string()
     }
 }
 
@@ -233,6 +266,8 @@ struct NodeProgram {
     name: &'static str,
     class: &'static str,
     memory: &'static [&'static str],
+    settings_flag: &'static str,
+    settings_file: fn(&NodeConfig, SocketAddr) -> String,
 }
 
 /// A free port of `ip`, with the other ports that a broker uses: two below for its second listener, one above for its slaves.
@@ -253,13 +288,28 @@ const NAME_SERVER: NodeProgram = NodeProgram {
     name: "name server",
     class: "org.apache.rocketmq.namesrv.NamesrvStartup",
     memory: &["-Xmx32m"],
+    settings_flag: "-c",
+    settings_file: NodeConfig::properties,
 };
 
 const BROKER: NodeProgram = NodeProgram {
     name: "broker",
     class: "org.apache.rocketmq.broker.BrokerStartup",
     memory: &["-Xms32m", "-Xmx768m", "-XX:MaxDirectMemorySize=768m"],
+    settings_flag: "-c",
+    settings_file: NodeConfig::properties,
 };
+
+const PROXY: NodeProgram = NodeProgram {
+    name: "proxy",
+    class: "org.apache.rocketmq.proxy.ProxyStartup",
+    memory: &["-Xms64m", "-Xmx384m"],
+    settings_flag: "-pc",
+    settings_file: NodeConfig::proxy_json,
+};
+
+/// Each broker also has a topic of this name.
+pub(crate) const CLUSTER_NAME: &str = "c1";
 
 const BROKER_SETTINGS: [(&str, &str); 7] = [
     ("brokerId", "0"),
@@ -279,5 +329,5 @@ const SETTINGS: &str = "node.conf";
 const FIRST_PORT: u16 = 10_000;
 const PORTS: u16 = 20_000;
 
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_LIMIT: Duration = Duration::from_secs(300);
 const MAX_STARTS: u32 = 5;

@@ -71,4 +71,4 @@ fn split(frame: &[u8]) -> io::Result<(&[u8], &[u8])> {
 }
 
 const SUCCESS: i32 = 0;
-const LIMIT: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_secs(30);
