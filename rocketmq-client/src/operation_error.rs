@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
-use rocketmq_transport::{Code, ErrorChain, Excerpt, Peer, TransportError};
+use rocketmq_transport::{Certainty, Code, ErrorChain, Excerpt, Peer, TransportError};
 
 use crate::addresses::{AddressTranslation, AnnouncedAddress};
 
@@ -71,17 +71,25 @@ pub struct PeerFailure {
     error: OperationError,
     /// The address, if the broker should announce another one.
     announced: Option<AnnouncedAddress>,
+    /// The certainty over the requests before the last one.
+    pub(crate) earlier: Certainty,
 }
 
 impl PeerFailure {
     /// A failure at a name server.
     pub(crate) const fn name_server(peer: Peer, error: OperationError) -> Self {
-        Self { broker: None, peer, error, announced: None }
+        Self { broker: None, peer, error, announced: None, earlier: Certainty::NotSent }
     }
 
     /// A failure at the broker `name`.
     pub(crate) fn broker_named(name: &Arc<str>, peer: Peer, error: OperationError) -> Self {
-        Self { broker: Some(Excerpt::name(name).into()), peer, error, announced: None }
+        Self {
+            broker: Some(Excerpt::name(name).into()),
+            peer,
+            error,
+            announced: None,
+            earlier: Certainty::NotSent,
+        }
     }
 
     /// Adds whether the broker should announce another address.

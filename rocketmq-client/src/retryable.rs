@@ -1,22 +1,34 @@
-//! When an operation that changes nothing at its broker is repeated.
+//! Repeats an operation at one broker, and decides what the broker may have done.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc, time::Duration};
 
-use rocketmq_transport::{Admission, CallOptions, Certainty, Peer, RequestDeadline, TransportErrorKind};
+use bytes::Bytes;
+use rocketmq_transport::{
+    Admission, CallOptions, Certainty, Peer, RequestDeadline, Transport, TransportErrorKind,
+};
 use tokio::time::{Instant, sleep};
 
-use crate::{operation_error::OperationError, protocol::status::StatusClass, routes::Routes};
+use crate::{
+    operation::{self, Operation},
+    operation_error::{OperationError, PeerFailure},
+    protocol::status::StatusClass,
+    routes::Routes,
+};
 
-/// The address of a broker for the requests of one operation, with the pauses between them. Follows the broker when it moves.
+/// The requests of one operation to one broker, with the pauses between them. Follows the broker when it moves.
 #[derive(Debug)]
 pub(crate) struct BrokerRetry<'a> {
     routes: &'a Routes,
     topic: &'a Arc<str>,
     /// The name of the broker.
     broker: &'a str,
-    pub(crate) peer: Peer,
+    peer: Peer,
     deadline: RequestDeadline,
     pause: Duration,
+    /// Whether a request may follow one whose outcome is unknown.
+    repeats_unknown: bool,
+    /// The certainty over all requests so far. One that is in progress counts as unknown.
+    certainty: Certainty,
 }
 
 impl<'a> BrokerRetry<'a> {
@@ -28,11 +40,72 @@ impl<'a> BrokerRetry<'a> {
         peer: Peer,
         deadline: RequestDeadline,
     ) -> Self {
-        Self { routes, topic, broker, peer, deadline, pause: MIN_PAUSE }
+        Self {
+            routes,
+            topic,
+            broker,
+            peer,
+            deadline,
+            pause: MIN_PAUSE,
+            repeats_unknown: true,
+            certainty: Certainty::NotSent,
+        }
+    }
+
+    /// Sends no request after one that the broker may have carried out.
+    pub(crate) const fn at_most_once(mut self) -> Self {
+        self.repeats_unknown = false;
+        self
+    }
+
+    /// The latest address of the broker.
+    pub(crate) const fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
+    /// Whether the broker may have carried out a request so far. Also valid after the future of [`run`](Self::run) was dropped.
+    pub(crate) const fn certainty(&self) -> Certainty {
+        self.certainty
+    }
+
+    /// [Runs](Self::run) an operation that has no body.
+    pub(crate) async fn call<O: Operation>(
+        &mut self,
+        transport: &Transport,
+        request: &O,
+    ) -> Result<O::Response, PeerFailure> {
+        let options = call_options(self.deadline);
+        self.run(
+            |peer| async move { operation::call(transport, &peer, request, Bytes::new(), options).await },
+        )
+        .await
+    }
+
+    /// Calls `request` with the address of the broker until it succeeds, its failure is final, or no time is left. The failure has the
+    /// last error, and the certainty over all requests.
+    pub(crate) async fn run<T, F>(&mut self, mut request: impl FnMut(Peer) -> F) -> Result<T, PeerFailure>
+    where
+        F: Future<Output = Result<T, OperationError>>,
+    {
+        loop {
+            let earlier = self.certainty;
+            self.certainty = Certainty::Unknown;
+            let error = match request(self.peer.clone()).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            self.certainty = combined(earlier, certainty(&error));
+            let may_repeat = self.repeats_unknown || self.certainty != Certainty::Unknown;
+            if !may_repeat || !self.wait(&error).await {
+                let mut failure = PeerFailure::broker_named(&self.broker.into(), self.peer.clone(), error);
+                failure.earlier = earlier;
+                return Err(failure.with_addresses(self.routes.addresses()));
+            }
+        }
     }
 
     /// Waits until the next request after a failure, unless the broker has another address now. Returns false if none may follow.
-    pub(crate) async fn wait(&mut self, error: &OperationError) -> bool {
+    async fn wait(&mut self, error: &OperationError) -> bool {
         let Some(min_pause) = retry_after(error) else { return false };
         if self.follow() {
             return true;
@@ -57,6 +130,15 @@ impl<'a> BrokerRetry<'a> {
     }
 }
 
+impl PeerFailure {
+    /// Whether the peer may have carried out the operation all the same. This covers every request of the operation, while
+    /// [`error`](Self::error) is about the last one.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        combined(self.earlier, certainty(self.error()))
+    }
+}
+
 /// The options of a request until `deadline` that may wait for its admission, and for a dial until the route should be checked.
 pub(crate) fn call_options(deadline: RequestDeadline) -> CallOptions {
     let mut options = CallOptions::from(deadline);
@@ -65,7 +147,16 @@ pub(crate) fn call_options(deadline: RequestDeadline) -> CallOptions {
     options
 }
 
-/// Whether the broker may have carried out a failed operation.
+/// The certainty over two failed requests: `Unknown` if one of them is, else `Refused` if one of them is.
+pub(crate) const fn combined(one: Certainty, other: Certainty) -> Certainty {
+    match (one, other) {
+        (Certainty::Unknown, _) | (_, Certainty::Unknown) => Certainty::Unknown,
+        (Certainty::Refused, _) | (_, Certainty::Refused) => Certainty::Refused,
+        (Certainty::NotSent, Certainty::NotSent) => Certainty::NotSent,
+    }
+}
+
+/// Whether the broker may have carried out one failed request.
 pub(crate) fn certainty(error: &OperationError) -> Certainty {
     match error {
         OperationError::Transport(error) => error.certainty(),

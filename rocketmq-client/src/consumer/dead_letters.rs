@@ -2,16 +2,12 @@
 
 use std::borrow::Cow;
 
-use bytes::Bytes;
 use rocketmq_transport::RequestDeadline;
 
 use super::{lease::LeasedRecord, settle::Settler};
 use crate::{
-    operation,
-    operation_error::OperationError,
-    protocol::send_back::SendBack,
-    received::ReceivedMessage,
-    retryable::{BrokerRetry, call_options},
+    operation_error::PeerFailure, protocol::send_back::SendBack, received::ReceivedMessage,
+    retryable::BrokerRetry,
 };
 
 /// Copies the record of `message` to the dead letters of the group, and acks it then. After a failure the broker delivers it again.
@@ -35,7 +31,10 @@ pub(super) async fn move_to_dead_letters(
                 tracing::warn!(message_id, %error, "a dead letter was not acked, and is moved again");
             }
         }
-        Err(error) => tracing::warn!(message_id, %error, "a message was not moved to the dead letters"),
+        Err(error) => {
+            let certainty = error.certainty().as_str();
+            tracing::warn!(message_id, %error, certainty, "a message was not moved to the dead letters");
+        }
     }
 }
 
@@ -44,7 +43,7 @@ async fn copy(
     settler: &Settler,
     message: &ReceivedMessage,
     record: &LeasedRecord,
-) -> Result<(), OperationError> {
+) -> Result<(), PeerFailure> {
     let Settler { acks, transport, routes, topic, timeout, .. } = settler;
     let broker = message.queue().broker();
     let request = SendBack {
@@ -56,13 +55,5 @@ async fn copy(
         broker: broker.into(),
     };
     let deadline = RequestDeadline::after(*timeout);
-    let mut retry = BrokerRetry::new(routes, topic, broker, record.peer.clone(), deadline);
-    loop {
-        let options = call_options(deadline);
-        match operation::call(transport, &retry.peer, &request, Bytes::new(), options).await {
-            Ok(()) => return Ok(()),
-            Err(error) if retry.wait(&error).await => {}
-            Err(error) => return Err(error),
-        }
-    }
+    BrokerRetry::new(routes, topic, broker, record.peer.clone(), deadline).call(transport, &request).await
 }

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use rocketmq_transport::{Certainty, RequestDeadline, Transport};
 use tokio::time::Instant;
 
@@ -14,10 +13,9 @@ use super::{
 use crate::{
     broker_address::BrokerAddress,
     observe::ConsumerObserver,
-    operation,
-    operation_error::OperationError,
+    operation_error::{OperationError, PeerFailure},
     protocol::{ack::AckMessage, invisible_time::ChangeInvisibleTime, receipt_handle::ReceiptHandle},
-    retryable::{BrokerRetry, call_options, certainty},
+    retryable::BrokerRetry,
     routes::Routes,
 };
 
@@ -65,14 +63,10 @@ impl Settler {
     /// Sends an ack until its outcome is final. A repeated ack changes nothing.
     async fn ack(&self, record: &LeasedRecord, handle: &ReceiptHandle) -> Result<(), SettleError> {
         let deadline = RequestDeadline::after(self.timeout);
-        let mut attempts = self.attempts(record, handle, deadline);
-        loop {
-            let broker = BrokerAddress { name: handle.broker.clone(), peer: attempts.broker.peer.clone() };
-            match self.acks.ack(&broker, handle, deadline).await {
-                Ok(()) => return Ok(()),
-                Err(error) => attempts.wait(error).await?,
-            }
-        }
+        let ack = |peer| async move {
+            self.acks.ack(&BrokerAddress { name: handle.broker.clone(), peer }, handle, deadline).await
+        };
+        self.retry(record, handle, deadline).run(ack).await.map_err(|failure| settle_error(&failure))
     }
 
     /// Changes the invisible time, to [`MAX_INVISIBLE_TIME`] at most. A repeated request can cause one more delivery, which is also possible without it.
@@ -84,15 +78,8 @@ impl Settler {
             invisible_ms: i64::try_from(duration.as_millis()).unwrap_or(i64::MAX),
         };
         let deadline = RequestDeadline::after(self.timeout);
-        let mut attempts = self.attempts(record, &handle, deadline);
-        let changed = loop {
-            let (peer, options) = (&attempts.broker.peer, call_options(deadline));
-            match operation::call(&self.transport, peer, &request, Bytes::new(), options).await {
-                Ok(changed) => break changed,
-                Err(error) => attempts.wait(error).await?,
-            }
-        };
-        let changed = changed.map_err(|error| {
+        let changed = self.retry(record, &handle, deadline).call(&self.transport, &request).await;
+        let changed = changed.map_err(|failure| settle_error(&failure))?.map_err(|error| {
             let error = OperationError::Unreadable { content: "invisible time", reason: Arc::new(error) };
             SettleError::new(error, Certainty::Unknown)
         })?;
@@ -100,36 +87,18 @@ impl Settler {
         Ok(())
     }
 
-    fn attempts<'a>(
+    fn retry<'a>(
         &'a self,
         record: &LeasedRecord,
         handle: &'a ReceiptHandle,
         deadline: RequestDeadline,
-    ) -> Attempts<'a> {
-        let peer = record.peer.clone();
-        let broker = BrokerRetry::new(&self.routes, &self.topic, &handle.broker, peer, deadline);
-        Attempts { broker, may_be_done: false }
+    ) -> BrokerRetry<'a> {
+        BrokerRetry::new(&self.routes, &self.topic, &handle.broker, record.peer.clone(), deadline)
     }
 }
 
-/// The requests of one operation.
-struct Attempts<'a> {
-    broker: BrokerRetry<'a>,
-    /// Whether the broker may have carried out an earlier one.
-    may_be_done: bool,
-}
-
-impl Attempts<'_> {
-    /// Waits until the next request after a failure. Returns the error if it is final, or no time is left.
-    async fn wait(&mut self, error: OperationError) -> Result<(), SettleError> {
-        let certainty = certainty(&error);
-        self.may_be_done |= certainty == Certainty::Unknown;
-        if self.broker.wait(&error).await {
-            return Ok(());
-        }
-        let certainty = if self.may_be_done { Certainty::Unknown } else { certainty };
-        Err(SettleError::new(error, certainty))
-    }
+fn settle_error(failure: &PeerFailure) -> SettleError {
+    SettleError::new(failure.error().clone(), failure.certainty())
 }
 
 /// Brokers cannot store the end of a longer one (`timerMaxDelaySec`), and deliver the message at once if the time overflows.

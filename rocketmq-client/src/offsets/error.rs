@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use rocketmq_transport::{Stage, TransportErrorKind};
+use rocketmq_transport::{Certainty, Stage, TransportErrorKind};
 
 use crate::{
     message::MessageError,
     operation_error::OperationError,
+    retryable::certainty,
     routes::{LookupError, RouteError},
 };
 
@@ -38,6 +39,25 @@ pub enum OffsetError {
     /// The offset to commit is negative.
     #[error("the offset {0} is negative")]
     NegativeOffset(i64),
+}
+
+impl OffsetError {
+    /// Whether the broker may have stored the offset of a failed commit all the same.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        match self {
+            // No commit follows one whose outcome is unknown, so the last error decides.
+            Self::Operation(error) => certainty(error),
+            Self::DeadlineExpired(OffsetStage::Reading) => Certainty::Unknown,
+            Self::DeadlineExpired(OffsetStage::NotStarted | OffsetStage::Queued)
+            | Self::Route(_)
+            | Self::NoSuchQueue
+            | Self::NoSuchBroker
+            | Self::InvalidTopic(_)
+            | Self::InvalidGroup
+            | Self::NegativeOffset(_) => Certainty::NotSent,
+        }
+    }
 }
 
 /// How far the operation on a queue was when the deadline of the call passed.

@@ -6,8 +6,6 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use rocketmq_transport::Certainty;
-
 use super::error::OffsetError;
 use crate::{message::validate, queue::MessageQueue};
 
@@ -43,9 +41,9 @@ impl OffsetOperation {
         Self::AtTime { timestamp_ms: i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX), boundary }
     }
 
-    /// Whether the operation may be repeated after a failure of this `certainty`. A repeated commit could replace a later one.
-    pub(super) const fn may_repeat(&self, certainty: Certainty) -> bool {
-        !(matches!(self, Self::Commit { .. }) && matches!(certainty, Certainty::Unknown))
+    /// Whether the operation changes nothing at the broker.
+    pub(super) const fn is_read(&self) -> bool {
+        !matches!(self, Self::Commit { .. })
     }
 
     /// The queue to reserve for the operation on `queue`, so that operations that may not overlap follow each other.

@@ -26,7 +26,7 @@ use crate::{
     },
     queue::MessageQueue,
     read_limits::ReadPermit,
-    retryable::{BrokerRetry, call_options, certainty},
+    retryable::{BrokerRetry, call_options},
     tasks::BackgroundTasks,
     wait::until,
 };
@@ -51,24 +51,24 @@ impl QueueReader {
     /// If the future is dropped, a request that was not started is withdrawn.
     pub(super) async fn run(&self, peer: Peer, queue: &MessageQueue) -> QueueOutcome {
         let (routes, topic) = (&self.client.routes, queue.topic().into());
-        let reserved = self.operation.reserved_queue(queue);
+        let reserved = &self.operation.reserved_queue(queue);
         let mut retry = BrokerRetry::new(routes, &topic, queue.broker(), peer, self.deadline);
-        loop {
-            let permit = until(self.deadline.at(), self.client.reads.acquire(&retry.peer, &reserved)).await;
-            let permit = permit.ok_or(OffsetError::DeadlineExpired(OffsetStage::Queued))?;
-            let error = match self.send(&retry.peer, queue, permit).await {
-                Ok(offset) => return Ok(offset),
-                Err(error) => error,
-            };
-            if !self.operation.may_repeat(certainty(&error)) || !retry.wait(&error).await {
-                if let OperationError::Transport(error) = &error
-                    && let Some(announced) = routes.addresses().announced(error)
-                {
-                    self.announced.get_or_init(|| announced);
-                }
-                return Err(error.into());
-            }
+        if !self.operation.is_read() {
+            // A repeated commit could replace a later one.
+            retry = retry.at_most_once();
         }
+        let request = |peer| async move {
+            match until(self.deadline.at(), self.client.reads.acquire(&peer, reserved)).await {
+                Some(permit) => self.send(&peer, queue, permit).await.map(Ok),
+                None => Ok(Err(OffsetError::DeadlineExpired(OffsetStage::Queued))),
+            }
+        };
+        retry.run(request).await.unwrap_or_else(|failure| {
+            if let Some(announced) = failure.announced() {
+                self.announced.get_or_init(|| announced.clone());
+            }
+            Err(failure.error().clone().into())
+        })
     }
 
     async fn send(

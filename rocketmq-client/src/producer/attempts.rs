@@ -5,6 +5,7 @@ use std::{fmt, mem, slice};
 use rocketmq_transport::Certainty;
 
 use super::attempt::Attempt;
+use crate::retryable::combined;
 
 /// The attempts of one send, with the certainty over all of them. The list is bounded.
 #[derive(Clone, Debug, Default)]
@@ -100,15 +101,6 @@ impl AttemptList {
                 attempts.push(attempt);
             }
         }
-    }
-}
-
-/// The certainty over two failed attempts: `Unknown` if one of them is, else `Refused` if one of them is.
-const fn combined(one: Certainty, other: Certainty) -> Certainty {
-    match (one, other) {
-        (Certainty::Unknown, _) | (_, Certainty::Unknown) => Certainty::Unknown,
-        (Certainty::Refused, _) | (_, Certainty::Refused) => Certainty::Refused,
-        (Certainty::NotSent, Certainty::NotSent) => Certainty::NotSent,
     }
 }
 

@@ -2,19 +2,17 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use bytes::Bytes;
 use rocketmq_transport::{Certainty, Code, Excerpt, RequestDeadline};
 
 use super::{handle::Producer, state::ProducerState};
 use crate::{
     message::validate,
-    operation,
     operation_error::{OperationError, PeerFailure},
     protocol::{
         code,
         recall::{RecallHandle, RecallMessage},
     },
-    retryable::{BrokerRetry, call_options, certainty},
+    retryable::BrokerRetry,
     routes::{LookupError, RouteError},
 };
 
@@ -36,11 +34,14 @@ pub enum RecallError {
     NoSuchBroker(String),
     /// The broker has not confirmed that the message is recalled. Status 3 means that it is older than version 5.3.2, status 16 that it
     /// does not allow recalls, and status 604 that the message is due already.
-    #[error("{}{}", .0, hint(.0.error()))]
+    #[error("{} ({}){}", .0, .0.certainty(), hint(.0.error()))]
     Broker(PeerFailure),
-    /// The producer was shut down.
+    /// The producer was shut down, and the message was not recalled.
     #[error("the producer was shut down")]
     Closed,
+    /// The producer was shut down while the outcome of a request was unknown. The message may be recalled.
+    #[error("the producer was shut down before the broker confirmed the recall (Unknown)")]
+    Interrupted,
 }
 
 impl RecallError {
@@ -48,7 +49,8 @@ impl RecallError {
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         match self {
-            Self::Broker(failure) => certainty(failure.error()),
+            Self::Broker(failure) => failure.certainty(),
+            Self::Interrupted => Certainty::Unknown,
             Self::InvalidHandle
             | Self::Route(_)
             | Self::DeadlineExpired
@@ -101,11 +103,7 @@ impl Producer {
         let message = RecallHandle::decode(handle).ok_or(RecallError::InvalidHandle)?;
         validate::topic(&message.topic).map_err(|_| RecallError::InvalidHandle)?;
         producer.client.ensure_running();
-        tokio::select! {
-            biased;
-            recalled = recall(producer, handle, message) => recalled,
-            () = producer.member.stopped() => Err(RecallError::Closed),
-        }
+        recall(producer, handle, message).await
     }
 }
 
@@ -115,7 +113,11 @@ async fn recall(producer: &ProducerState, handle: &str, message: RecallHandle) -
     let (namespace, deadline) =
         (client.routes.namespace(), RequestDeadline::after(producer.settings.timeout));
     let topic: Arc<str> = namespace.strip(&topic).unwrap_or(Cow::Borrowed(&topic)).into();
-    let found = client.routes.publish(&topic, deadline).await;
+    let found = tokio::select! {
+        biased;
+        found = client.routes.publish(&topic, deadline) => found,
+        () = producer.member.stopped() => return Err(RecallError::Closed),
+    };
     // A topic that is closed for writing may still have the message.
     let peer = match (client.routes.master(&topic, &broker), found) {
         (Some(peer), _) => peer,
@@ -130,19 +132,21 @@ async fn recall(producer: &ProducerState, handle: &str, message: RecallHandle) -
         broker: (&*broker).into(),
     };
     let mut retry = BrokerRetry::new(&client.routes, &topic, &broker, peer, deadline);
-    loop {
-        let options = call_options(deadline);
-        match operation::call(&client.transport, &retry.peer, &request, Bytes::new(), options).await {
-            Ok(()) => return Ok(()),
-            Err(error) if retry.wait(&error).await => {}
-            Err(error) => {
-                if let OperationError::Transport(error) = &error {
-                    client.log.record_request(error);
-                }
-                let failure = PeerFailure::broker_named(&Arc::from(&*broker), retry.peer.clone(), error);
-                return Err(RecallError::Broker(failure.with_addresses(client.routes.addresses())));
+    let recalled = tokio::select! {
+        biased;
+        recalled = retry.call(&client.transport, &request) => Some(recalled),
+        () = producer.member.stopped() => None,
+    };
+    match recalled {
+        Some(Ok(())) => Ok(()),
+        Some(Err(failure)) => {
+            if let OperationError::Transport(error) = failure.error() {
+                client.log.record_request(error);
             }
+            Err(RecallError::Broker(failure))
         }
+        None if retry.certainty() == Certainty::Unknown => Err(RecallError::Interrupted),
+        None => Err(RecallError::Closed),
     }
 }
 

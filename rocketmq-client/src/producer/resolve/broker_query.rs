@@ -45,7 +45,7 @@ impl BrokerQuery {
         let BrokerAddress { name, peer } = &self.broker;
         let mut retry = BrokerRetry::new(&self.routes, &self.topic, name, peer.clone(), self.deadline);
         let outcome = self.find(&mut retry).await;
-        (BrokerAddress { name: name.clone(), peer: retry.peer }, outcome)
+        (BrokerAddress { name: name.clone(), peer: retry.peer().clone() }, outcome)
     }
 
     /// Sends requests until the broker has the message, has not found it for [`INDEX_DELAY`], or has refused the query,
@@ -54,7 +54,8 @@ impl BrokerQuery {
     async fn find(&self, retry: &mut BrokerRetry<'_>) -> Result<Option<StoredCopy>, OperationError> {
         let (mut key_kind, mut pause, mut final_at) = (KeyKind::Unique, MIN_PAUSE, None);
         loop {
-            match self.send(&retry.peer, key_kind).await {
+            let outcome = retry.run(|peer| async move { self.send(&peer, key_kind).await }).await;
+            match outcome.map_err(|failure| failure.error().clone()) {
                 Ok(None) => {
                     let now = Instant::now();
                     let final_at = *final_at.get_or_insert(now + INDEX_DELAY);
@@ -68,7 +69,6 @@ impl BrokerQuery {
                 Err(error) if key_kind == KeyKind::Unique && is_signature_refused(&error) => {
                     key_kind = KeyKind::Unspecified;
                 }
-                Err(error) if retry.wait(&error).await => {}
                 outcome => return outcome,
             }
         }
