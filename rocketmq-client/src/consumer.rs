@@ -12,13 +12,18 @@ mod lease;
 mod leased;
 mod long_poll;
 mod message_stream;
+mod monitor;
 mod observed_process;
 mod poll;
+mod proxy;
 mod pull;
 mod receive_all;
 mod report;
+mod route_watcher;
 mod settle;
 mod source;
+mod start;
+mod status;
 mod unreadable;
 mod window;
 
@@ -60,11 +65,13 @@ pub use self::{
         InvalidOffset, PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, QueuePosition,
     },
     report::{ConsumerReport, ConsumerShutdownReport},
+    status::{BrokerStatus, ConsumerStatus},
 };
 use crate::{
     build_error::BuildError,
     core::ClientCore,
     observe::{ConsumerObserver, ConsumerOperation},
+    offsets::Offsets,
     received::ReceivedMessage,
     subscriptions::Subscription,
     tasks::RestartableTask,
@@ -119,6 +126,7 @@ impl ConsumerBuilder {
     /// the topic.
     pub fn build(self) -> Result<Consumer, BuildError> {
         self.check()?;
+        let monitor = self.monitor();
         let client = self.client;
         let subscription = self.filter.subscription(&self.group, &self.topic, self.order.sharing());
         let subscription = client.subscribe(subscription)?;
@@ -136,7 +144,7 @@ impl ConsumerBuilder {
         let stop = client.tasks.shutdown_token();
         let poller = Poller {
             settler,
-            log: client.log.clone(),
+            monitor,
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),
             closing: stop.child_token(),
@@ -173,12 +181,38 @@ impl ConsumerBuilder {
 }
 
 impl Consumer {
+    /// Waits until each broker of the topic has accepted the consumer and has a position for its group. So the group receives every message that
+    /// is sent afterwards. No message is requested yet, so no invisible time begins.
+    ///
+    /// The call is optional. Without it, a new group gets its positions some time after the first [`receive`](Self::receive) has begun.
+    ///
+    /// # Errors
+    ///
+    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one if it lasts for 10 s, also at only one of the brokers; so does a
+    /// missing topic with `wait_for_topic`. The consumer can be used after an error, and the method can be called again.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn start(&self) -> Result<(), ReceiveError> {
+        let ConsumerState { client, poller, .. } = &*self.0;
+        client.ensure_running();
+        let started = start::start(poller, Offsets::repeated(Arc::clone(client)));
+        poller.closing.run_until_cancelled(started).await.unwrap_or(Err(ReceiveError::Closed))
+    }
+
+    /// Returns which name servers and brokers cannot be asked for messages at the moment, and why.
+    #[must_use]
+    pub fn status(&self) -> ConsumerStatus {
+        self.0.poller.monitor.status()
+    }
+
     /// Waits for the next message.
     ///
     /// # Errors
     ///
-    /// A broker refuses to deliver messages, or the topic does not exist. A broker that cannot be reached is no error: the call waits
-    /// for it, and the failure is logged.
+    /// Only [permanent](ReceiveError::is_permanent) ones: a broker rejects the consumer, or the topic does not exist. During other failures the
+    /// consumer continues at the remaining brokers. They are logged, and [`status`](Self::status) has them.
     ///
     /// # Cancel safety
     ///

@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep_until};
 use self::repeated::LoggedBrokers;
 use crate::{
     addresses::{AddressTranslation, AnnouncedAddress},
-    operation_error::OperationError,
     tasks::BackgroundTasks,
 };
 
@@ -92,20 +91,10 @@ impl FailureLogger {
         self.record(FailedRequest { announced: self.0.addresses.announced(error), error: error.clone() });
     }
 
-    /// Logs a failed request for messages. It is repeated until it succeeds, so only one failure a minute is logged for each broker.
-    pub(crate) fn record_poll(&self, broker: &str, error: &OperationError) {
-        if !self.is_due(broker) {
-            return;
-        }
-        match error {
-            OperationError::Transport(failed) => self.record_request(failed),
-            error => tracing::warn!(broker, %error, "a broker delivers no messages at the moment"),
-        }
-    }
-
-    /// Whether to log the failure of an operation that is repeated until it succeeds. If so, further ones at `broker` are not logged for a minute.
-    pub(crate) fn is_due(&self, broker: &str) -> bool {
-        self.0.repeated.is_due(broker, Instant::now())
+    /// Whether to log the failure of an operation that is repeated until it succeeds. If so, further ones of `subject`, such as a
+    /// broker, are not logged for a minute.
+    pub(crate) fn is_due(&self, subject: &str) -> bool {
+        self.0.repeated.is_due(subject, Instant::now())
     }
 
     /// Writes the shared lines now.

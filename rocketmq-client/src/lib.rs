@@ -99,9 +99,9 @@ pub use build_error::BuildError;
 pub use client::{Client, ClientBuilder};
 pub use compression::{Compression, CompressionFormat};
 pub use consumer::{
-    Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, Delivery, InvalidOffset,
-    MessageFilter, PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, QueuePosition,
-    ReceiveError, SettleError,
+    BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, ConsumerStatus,
+    Delivery, InvalidOffset, MessageFilter, PullConsumer, PullConsumerBuilder, PullShutdownReport,
+    PulledMessage, QueuePosition, ReceiveError, SettleError,
 };
 #[cfg(feature = "embedded-broker")]
 pub use embedded::{

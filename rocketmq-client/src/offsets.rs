@@ -35,7 +35,6 @@ use crate::{
         static_topic::static_queues,
     },
     queue::MessageQueue,
-    routes::{LookupError, RouteError, RouteErrorKind},
 };
 
 /// Reads and commits the offsets of many queues, each call under one deadline. A handle is cheap to clone.
@@ -123,14 +122,8 @@ impl Offsets {
         let deadline = RequestDeadline::after(self.limits.timeout);
         let topic: Arc<str> = topic.into();
         let has_queues = |route: &TopicRoute| !route.queue_datas.is_empty();
-        let route =
-            self.client.routes.whole(&topic, deadline, has_queues).await.map_err(|error| match error {
-                LookupError::Failed(error) => error,
-                LookupError::DeadlineExpired(silent) => {
-                    RouteError::new(RouteErrorKind::Unavailable, topic.clone(), silent)
-                }
-            });
-        let route = route.map_err(OffsetError::Route)?;
+        let route = self.client.routes.whole(&topic, deadline, has_queues).await;
+        let route = route.map_err(|error| OffsetError::Route(error.into_route_error(&topic)))?;
         Ok(readable_queues(&topic, &route))
     }
 
@@ -228,7 +221,7 @@ impl fmt::Debug for Offsets {
 }
 
 /// The readable queues of a route, ordered by broker and number.
-fn readable_queues(topic: &Arc<str>, route: &TopicRoute) -> Vec<MessageQueue> {
+pub(crate) fn readable_queues(topic: &Arc<str>, route: &TopicRoute) -> Vec<MessageQueue> {
     let mut entries: Vec<_> =
         route.queue_datas.iter().filter(|entry| entry.perm & TopicRoute::PERM_READ != 0).collect();
     entries.sort_by(|one, other| one.broker_name.cmp(&other.broker_name));

@@ -283,13 +283,12 @@ async fn the_drop_of_the_last_handle_returns_buffered_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_final_or_lasting_refusal_is_an_error_and_a_temporary_one_is_not() {
+async fn a_final_refusal_is_an_error_and_a_temporary_one_is_not() {
     for (code, remark, longest) in [
         (26, "subscription group [billing] does not exist", Duration::ZERO),
         (23, "parse the consumer's subscription failed", Duration::ZERO),
         (1, "The broker does not support consumer to filter message by SQL92", Duration::ZERO),
         (1, "pop message is forbidden because timerWheelEnable is false", Duration::ZERO),
-        (1, "went wrong", 10 * SECOND),
     ] {
         let cluster = Cluster::new(move |_, _| answer(code, remark));
         let began = Instant::now();

@@ -6,7 +6,11 @@ use rocketmq_transport::Excerpt;
 use tracing::Span;
 
 use super::{
-    filter::MessageFilter, settle::MAX_INVISIBLE_TIME, source::DeliveryOrder, unreadable::OnUnreadable,
+    filter::MessageFilter,
+    monitor::{Monitor, MonitorSettings},
+    settle::MAX_INVISIBLE_TIME,
+    source::DeliveryOrder,
+    unreadable::OnUnreadable,
     window::WindowLimits,
 };
 use crate::{
@@ -27,6 +31,7 @@ pub struct ConsumerBuilder {
     pub(super) topic: Arc<str>,
     pub(super) filter: MessageFilter,
     pub(super) start: StartPosition,
+    pub(super) wait_for_topic: bool,
     pub(super) order: DeliveryOrder,
     pub(super) invisible_time: Duration,
     pub(super) poll_time: Duration,
@@ -53,6 +58,7 @@ impl ConsumerBuilder {
             topic,
             filter: MessageFilter::All,
             start: StartPosition::Latest,
+            wait_for_topic: false,
             order: DeliveryOrder::Any,
             invisible_time: Duration::from_secs(60),
             poll_time: Duration::from_secs(15),
@@ -96,6 +102,14 @@ impl ConsumerBuilder {
     /// 60 s, at least 5 s, at most 3 days.
     pub const fn invisible_time(mut self, time: Duration) -> Self {
         self.invisible_time = time;
+        self
+    }
+
+    /// Waits for the topic if it does not exist yet, with a warning a minute. By default, a missing topic is an error of `receive`.
+    ///
+    /// The topic is looked up every 3 s. A new group then begins at its first message, also with [`StartPosition::Latest`].
+    pub const fn wait_for_topic(mut self) -> Self {
+        self.wait_for_topic = true;
         self
     }
 
@@ -209,6 +223,16 @@ impl ConsumerBuilder {
     pub fn on_expired(mut self, stop: impl Fn(&ReceivedMessage) + Send + Sync + 'static) -> Self {
         self.on_expired = Some(Arc::new(stop));
         self
+    }
+
+    pub(super) fn monitor(&self) -> Monitor {
+        Monitor::new(MonitorSettings {
+            log: self.client.log.clone(),
+            group: Arc::clone(&self.group),
+            topic: Arc::clone(&self.topic),
+            brokers: None,
+            wait_for_topic: self.wait_for_topic,
+        })
     }
 
     pub(super) fn check(&self) -> Result<(), BuildError> {

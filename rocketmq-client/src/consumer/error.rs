@@ -1,22 +1,27 @@
 //! Why a message cannot be received or settled.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
-use rocketmq_transport::{Certainty, Code};
+use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
 
 use crate::{
-    observe::ErrorType, offsets::OffsetError, operation_error::OperationError, protocol::status::POP_IS_OFF,
-    queue::MessageQueue, routes::RouteError,
+    observe::ErrorType,
+    offsets::OffsetError,
+    operation_error::OperationError,
+    protocol::status::{POP_IS_OFF, is_rejection},
+    queue::MessageQueue,
+    routes::RouteError,
 };
 
-/// Why [`Consumer::receive`](crate::Consumer::receive) or [`PullConsumer::receive`](crate::PullConsumer::receive) has failed. Its text includes
-/// the causes, so it has no source.
+/// Why a consumer cannot receive messages. Its text includes the causes, so it has no source.
 ///
-/// The consumer continues: a later call can succeed.
+/// [`Consumer::receive`](crate::Consumer::receive) and [`PullConsumer::receive`](crate::PullConsumer::receive) only return errors that are
+/// [permanent](Self::is_permanent). The others are in the log and the [status](crate::ConsumerStatus), and `start` returns them if they last. The
+/// consumer continues in both cases: a later call can succeed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiveError {
-    /// A broker refuses to deliver messages, for example because the group has no permission, the filter is invalid, or the broker is older
+    /// A broker refuses to deliver messages, for example because the user has no permission, the filter is invalid, or the broker is older
     /// than 5.0. Or the TLS handshake fails until a certificate or a setting is changed.
     #[error("{}{}", .0, hint(.0))]
     Refused(OperationError),
@@ -47,12 +52,71 @@ pub enum ReceiveError {
     /// The consumer was shut down.
     #[error("the consumer was shut down")]
     Closed,
+    /// A broker delivers no messages at the moment: it is unreachable, silent or busy, or an operator has turned off reading.
+    #[error("broker {}: {error}", Excerpt::name(broker))]
+    #[non_exhaustive]
+    Unavailable {
+        /// The name of the broker.
+        broker: Arc<str>,
+        /// Why the last request has failed.
+        error: OperationError,
+    },
+    /// The route says that the topic is closed for reading at a broker.
+    #[error("broker {}: the topic is closed for reading", Excerpt::name(broker))]
+    #[non_exhaustive]
+    NotReadable {
+        /// The name of the broker.
+        broker: Arc<str>,
+    },
+    /// A broker has left the route, or has no master.
+    #[error("broker {}: the route has no master of this name", Excerpt::name(broker))]
+    #[non_exhaustive]
+    NoMaster {
+        /// The name of the broker.
+        broker: Arc<str>,
+    },
+    /// The route leads to Apache's proxy, which does not serve a [`Consumer`](crate::Consumer).
+    #[error(
+        "{peer} is a RocketMQ proxy, which does not serve POP: use a PullConsumer, or the name servers behind the proxy"
+    )]
+    #[non_exhaustive]
+    Proxy {
+        /// The address of the proxy.
+        peer: Peer,
+    },
+}
+
+impl ReceiveError {
+    /// The error for a failed request to `broker`.
+    pub(super) fn at(broker: &Arc<str>, error: OperationError) -> Self {
+        if is_rejection(&error) {
+            Self::Refused(error)
+        } else {
+            Self::Unavailable { broker: Arc::clone(broker), error }
+        }
+    }
+
+    /// Whether waiting alone does not help, because the consumer does not fit the cluster: its credentials, its filter, its kind, or a topic,
+    /// group, queue or offset that does not exist.
+    ///
+    /// Outages are not permanent. Neither is a broker, topic or group for which an operator has turned off reading.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            Self::Refused(_) | Self::InvalidOffset { .. } | Self::Closed | Self::Proxy { .. } => true,
+            Self::Unavailable { .. } | Self::NotReadable { .. } | Self::NoMaster { .. } => false,
+            Self::Route(error) => error.is_permanent(),
+            Self::Position { error, .. } => error.is_permanent(),
+        }
+    }
 }
 
 impl ErrorType for ReceiveError {
     fn error_type(&self) -> Option<&'static str> {
         match self {
-            Self::Refused(error) => Some(error.code_id()),
+            Self::Refused(error) | Self::Unavailable { error, .. } => Some(error.code_id()),
+            Self::Proxy { .. } => Some("RMQ-C08"),
+            Self::NotReadable { .. } | Self::NoMaster { .. } => Some("RMQ-C04"),
             Self::Route(error) => Some(error.code_id()),
             Self::Position { .. } => Some("position"),
             Self::InvalidOffset { .. } => Some("invalid_offset"),

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use rocketmq_transport::{Admission, CallOptions, Class, RequestDeadline, TransportErrorKind};
+use rocketmq_transport::{Admission, CallOptions, Class, RequestDeadline};
 
 use super::{
     error::ReceiveError,
+    monitor::SourceMonitor,
     window::{Buffered, Room, Window},
 };
-use crate::{failure_logger::FailureLogger, operation_error::OperationError, protocol::status::StatusClass};
 
 /// The options of a request for the messages in `room`. A broker without messages may hold it for [`CallOptions::suspend`], which is
 /// `poll_time`, or less if others wait for the room.
@@ -55,35 +55,16 @@ impl PollPauses {
         self.next == MAX_PAUSE
     }
 
-    /// Logs a failed request to `broker`, or makes a receiver fail if repetitions will fail as well. An unknown status may be temporary, so it
-    /// has to last for that. Returns the pause before the next request.
+    /// Records a failure of `source`, and makes a receiver fail if it is permanent. Returns the pause before the next request.
     pub(super) fn after<M: Buffered>(
         &mut self,
-        error: OperationError,
-        broker: &str,
+        error: ReceiveError,
+        source: &SourceMonitor,
         window: &Window<M>,
-        log: &FailureLogger,
     ) -> Duration {
-        match &error {
-            _ if error.is_permanent() => window.fail(ReceiveError::Refused(error)),
-            OperationError::Transport(failed) => {
-                // A broker that does not respond within the poll time and its margin has lost the request.
-                if !matches!(failed.kind(), TransportErrorKind::Closed) {
-                    log.record_poll(broker, &error);
-                }
-            }
-            OperationError::Answer { code, remark } => match StatusClass::of(*code, remark) {
-                StatusClass::Rejected => window.fail(ReceiveError::Refused(error)),
-                StatusClass::Unknown if self.are_longest() => window.fail(ReceiveError::Refused(error)),
-                StatusClass::Unknown | StatusClass::Unavailable | StatusClass::Misdirected => {
-                    log.record_poll(broker, &error);
-                }
-            },
-            OperationError::Unreadable { .. }
-            | OperationError::Silent { .. }
-            | OperationError::NoNameServerList { .. } => {
-                log.record_poll(broker, &error);
-            }
+        source.failed(error.clone());
+        if error.is_permanent() {
+            window.fail(error);
         }
         self.next()
     }
@@ -96,7 +77,5 @@ const MAX_TURN: Duration = Duration::from_secs(1);
 /// The first pause. A broker that responds at once that it has no message is asked again after the same time.
 pub(super) const MIN_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(3);
-/// How long a broker that is not in the route any more is looked for. After that, it is found with the next regular lookup.
-pub(super) const MAX_ABSENCE: Duration = Duration::from_secs(60);
 /// The maximum number of messages in a response (`PopMessageProcessor`, `MessageStoreConfig`).
 pub(super) const MAX_BATCH: usize = 32;

@@ -13,7 +13,9 @@ use super::{
     filter::MessageFilter,
     lease::{Lease, LeasedRecord},
     leased::Leased,
-    long_poll::{MAX_ABSENCE, MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
+    long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
+    monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
+    proxy::pop_error,
     report::Counters,
     settle::Settler,
     source::Source,
@@ -21,7 +23,6 @@ use super::{
     window::{Room, Window},
 };
 use crate::{
-    failure_logger::FailureLogger,
     operation::{self, Operation},
     operation_error::OperationError,
     protocol::{
@@ -36,7 +37,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(super) struct Poller {
     pub(super) settler: Settler,
-    pub(super) log: FailureLogger,
+    pub(super) monitor: Monitor,
     pub(super) tasks: BackgroundTasks,
     /// The tasks that receive messages, or return them to their brokers.
     pub(super) running: TaskTracker,
@@ -66,7 +67,7 @@ impl Poller {
     /// route for [`MAX_ABSENCE`].
     ///
     /// Ordered messages are received one at a time, each after the previous one was acked or its invisible time has ended.
-    pub(super) async fn run(self, source: Source) {
+    pub(super) async fn run(self, source: Source, monitor: SourceMonitor) {
         let (broker, max_messages) = (&source.broker, if source.is_ordered() { 1 } else { MAX_BATCH });
         let (mut pauses, mut last_in_route) = (PollPauses::new(), Instant::now());
         let mut attempt_id = source.new_attempt_id();
@@ -75,6 +76,7 @@ impl Poller {
             let Some(room) = room else { return };
             let Some(peer) = self.settler.routes.master(&self.settler.topic, broker) else {
                 drop(room);
+                monitor.absent(last_in_route.elapsed());
                 if last_in_route.elapsed() > MAX_ABSENCE {
                     return;
                 }
@@ -85,10 +87,11 @@ impl Poller {
             };
             let began = Instant::now();
             last_in_route = began;
-            let polled = self.poll(&source, &attempt_id, &peer, &room).await;
+            let polled = self.poll((&source, &monitor), &attempt_id, &peer, &room).await;
             match polled {
                 Ok(messages) => {
                     pauses.reset();
+                    monitor.responded();
                     attempt_id = source.new_attempt_id();
                     let last = messages.last().map(|leased| Arc::clone(&leased.lease.record));
                     self.release(self.window.push(messages));
@@ -105,7 +108,8 @@ impl Poller {
                 Err(error) => {
                     drop(room);
                     let is_misdirected = is_misdirected(&error);
-                    let pause = pauses.after(error, broker, &self.window, &self.log);
+                    let error = pop_error(&self.settler, &monitor, &peer, error).await;
+                    let pause = pauses.after(error, &monitor, &self.window);
                     self.settler.routes.request_refresh(&self.settler.topic);
                     if is_misdirected && source.is_ordered() {
                         // The queue may not exist any more. If it does, the next lookup of the route finds it.
@@ -120,7 +124,7 @@ impl Poller {
 
     async fn poll(
         &self,
-        source: &Source,
+        (source, monitor): (&Source, &SourceMonitor),
         attempt_id: &str,
         peer: &Peer,
         room: &Room<'_, Leased>,
@@ -129,7 +133,7 @@ impl Poller {
         let Settler { acks, transport, .. } = &self.settler;
         let PollSettings { filter, start, invisible_time, poll_time, batch_size, .. } = &*self.settings;
         let (expression_type, expression) = filter.expression();
-        let options = call_options(*poll_time, room);
+        let options = call_options(monitor.poll_time(*poll_time), room);
         let poll_time = options.suspend;
         let request = PopRequest {
             group: Cow::Borrowed(&acks.group),
@@ -139,7 +143,7 @@ impl Poller {
             invisible_ms: millis(*invisible_time),
             poll_ms: millis(poll_time),
             born_ms: 0,
-            start: *start,
+            start: self.monitor.start_position(*start),
             expression,
             expression_type: expression_type.into(),
             order: source.is_ordered(),

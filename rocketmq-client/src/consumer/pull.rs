@@ -25,7 +25,7 @@ pub use self::{
     message::PulledMessage,
     position::{InvalidOffset, QueuePosition},
 };
-use super::{error::ReceiveError, window::Window};
+use super::{error::ReceiveError, status::ConsumerStatus, window::Window};
 use crate::{
     build_error::BuildError,
     observe::{ConsumerObserver, ConsumerOperation},
@@ -76,13 +76,15 @@ struct PullConsumerState {
 }
 
 impl PullConsumerBuilder {
-    /// Checks the settings and creates the consumer. No message is requested before the first [`PullConsumer::receive`].
+    /// Checks the settings and creates the consumer. No message is requested before [`PullConsumer::start`] or the first
+    /// [`PullConsumer::receive`].
     ///
     /// # Errors
     ///
     /// The first invalid setting.
     pub fn build(self) -> Result<PullConsumer, BuildError> {
         self.check()?;
+        let monitor = self.monitor();
         let Self { client, settings } = self;
         let closing = client.tasks.shutdown_token();
         let subscription = settings.filter.subscription(&settings.group, &settings.topic, Sharing::None);
@@ -90,6 +92,7 @@ impl PullConsumerBuilder {
         let shared = PullShared {
             observer: ConsumerObserver::new(&settings.topic, &settings.group),
             subscription,
+            monitor,
             offsets: Offsets::repeated(Arc::clone(&client)),
             window: Window::new(settings.limits),
             settings,
@@ -107,13 +110,38 @@ impl PullConsumerBuilder {
 }
 
 impl PullConsumer {
+    /// Begins to request messages, and waits until each queue that is not paused has its position. So every message that is sent afterwards is
+    /// received.
+    ///
+    /// The call is optional: the first [`receive`](Self::receive) begins the requests as well.
+    ///
+    /// # Errors
+    ///
+    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one if it lasts for 10 s, also at only one of the brokers; so does a
+    /// missing topic with `wait_for_topic`. The consumer can be used after an error, and the method can be called again.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn start(&self) -> Result<(), ReceiveError> {
+        let shared = self.ensure_running()?;
+        let ready = shared.closing.run_until_cancelled(shared.monitor.ready()).await;
+        ready.filter(|_| !shared.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed))
+    }
+
+    /// Returns which name servers and brokers cannot be asked for messages at the moment, and why.
+    #[must_use]
+    pub fn status(&self) -> ConsumerStatus {
+        self.0.shared.monitor.status()
+    }
+
     /// Waits for the next message.
     ///
     /// # Errors
     ///
     /// The topic or a queue does not exist, a broker refuses to deliver messages, or a queue does not have the offset and the consumer has
-    /// [`InvalidOffset::Fail`]. The consumer continues with the other queues: a later call can succeed. A broker that cannot be reached is no error:
-    /// the call waits for it, and the failure is logged.
+    /// [`InvalidOffset::Fail`]. The consumer continues with the other queues: a later call can succeed. Failures that are not
+    /// [permanent](ReceiveError::is_permanent) are no errors of this call. They are logged, and [`status`](Self::status) has them.
     ///
     /// # Cancel safety
     ///
@@ -131,13 +159,18 @@ impl PullConsumer {
         received
     }
 
-    async fn next(&self) -> Result<PulledMessage, ReceiveError> {
+    fn ensure_running(&self) -> Result<&Arc<PullShared>, ReceiveError> {
         let PullConsumerState { shared, pulling, .. } = &*self.0;
         if shared.closing.is_cancelled() {
             return Err(ReceiveError::Closed);
         }
         shared.client.ensure_running();
         shared.client.tasks.ensure_running(pulling, || run(Arc::clone(shared)));
+        Ok(shared)
+    }
+
+    async fn next(&self) -> Result<PulledMessage, ReceiveError> {
+        let shared = self.ensure_running()?;
         tokio::select! {
             biased;
             next = shared.window.next() => next,

@@ -1,19 +1,17 @@
 //! Receiving messages from all brokers of a topic.
 
-use std::{collections::HashSet, time::Duration};
+use std::collections::HashSet;
 
-use rocketmq_transport::RequestDeadline;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    error::ReceiveError,
     poll::Poller,
+    route_watcher::RouteWatcher,
     source::{DeliveryOrder, Source},
 };
-use crate::{protocol::route::TopicRoute, routes::LookupError};
 
-/// Receives messages from all brokers of the topic until `stop`. Checks the route for new brokers every [`ROUTE_INTERVAL`].
+/// Receives messages from all brokers of the topic until `stop`.
 pub(super) async fn receive_from_all(poller: Poller, order: DeliveryOrder, stop: CancellationToken) {
     // The shutdown of the client waits until the messages are returned.
     let _finishing = poller.tasks.finishing_token();
@@ -29,38 +27,29 @@ pub(super) async fn receive_from_all(poller: Poller, order: DeliveryOrder, stop:
 
 /// Starts a task for each source that is in the route and has none. A task returns its source.
 async fn add_sources(poller: &Poller, order: DeliveryOrder, tasks: &mut JoinSet<Source>) {
-    let topic = &poller.settler.topic;
-    let has_queues = |route: &TopicRoute| !route.queue_datas.is_empty();
+    let mut watcher = RouteWatcher::new(&poller.settler.routes, &poller.monitor);
     let mut running = HashSet::new();
     loop {
-        let lookup = poller.settler.routes.whole(topic, RequestDeadline::after(LOOKUP_TIMEOUT), has_queues);
-        match lookup.await {
-            Ok(route) => {
-                let sources: HashSet<_> = Source::all(&route, order).collect();
-                poller.window.set_requesters(sources.len());
-                for source in sources {
-                    if running.insert(source.clone()) {
-                        let received = poller.clone().run(source.clone());
-                        tasks.spawn(poller.running.track_future(async move {
-                            received.await;
-                            source
-                        }));
-                    }
-                }
-            }
-            Err(LookupError::Failed(error)) => poller.window.fail(ReceiveError::Route(error)),
-            Err(LookupError::DeadlineExpired(_)) => {}
-        }
-        tokio::select! {
-            () = sleep(ROUTE_INTERVAL) => {}
+        let route = tokio::select! {
+            route = watcher.next(&poller.window) => route,
             Some(Ok(ended)) = tasks.join_next() => {
                 running.remove(&ended);
+                watcher.check_now();
+                continue;
             }
+        };
+        let new: Vec<_> =
+            Source::all(&route, order).filter(|source| running.insert(source.clone())).collect();
+        // A broker that was closed for reading is still asked, and needs room for that.
+        let is_listed =
+            |source: &&Source| route.queue_datas.iter().any(|queues| *queues.broker_name == *source.broker);
+        poller.window.set_requesters(running.iter().filter(is_listed).count());
+        for source in new {
+            let received = poller.clone().run(source.clone(), poller.monitor.source(&source.broker));
+            tasks.spawn(poller.running.track_future(async move {
+                received.await;
+                source
+            }));
         }
     }
 }
-
-/// How often the route is checked for new brokers.
-const ROUTE_INTERVAL: Duration = Duration::from_secs(5);
-/// The time limit for the lookup of a route.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);

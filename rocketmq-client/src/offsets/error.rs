@@ -7,6 +7,7 @@ use rocketmq_transport::{Certainty, Stage, TransportErrorKind};
 use crate::{
     message::MessageError,
     operation_error::OperationError,
+    protocol::status::is_rejection,
     retryable::certainty,
     routes::{LookupError, RouteError},
 };
@@ -56,6 +57,17 @@ impl OffsetError {
             | Self::InvalidTopic(_)
             | Self::InvalidGroup
             | Self::NegativeOffset(_) => Certainty::NotSent,
+        }
+    }
+
+    /// Whether waiting alone does not help: an argument is invalid, the topic or queue does not exist, or the broker rejects the request.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            Self::DeadlineExpired(_) | Self::NoSuchBroker => false,
+            Self::Operation(error) => is_rejection(error),
+            Self::Route(error) => error.is_permanent(),
+            Self::NoSuchQueue | Self::InvalidTopic(_) | Self::InvalidGroup | Self::NegativeOffset(_) => true,
         }
     }
 }

@@ -3,6 +3,7 @@
 use rocketmq_transport::{Certainty, Code};
 
 use super::code;
+use crate::operation_error::OperationError;
 
 /// The meaning of a status other than success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +36,14 @@ impl StatusClass {
     }
 }
 
+/// Whether a repetition fails as well: the peer rejects the request itself, or no connection succeeds until a setting is changed.
+pub(crate) fn is_rejection(error: &OperationError) -> bool {
+    match error {
+        OperationError::Answer { code, remark } => StatusClass::of(*code, remark) == StatusClass::Rejected,
+        error => error.is_permanent(),
+    }
+}
+
 /// A row of the table of statuses. If several rows match, the first one counts.
 struct Row {
     code: Code,
@@ -48,13 +57,19 @@ const fn row(code: Code, remark: &'static str, class: StatusClass) -> Row {
 }
 
 /// Every status with a known meaning. After any other one the broker may have carried out the request.
-const CLASSES: [Row; 22] = [
+const CLASSES: &[Row] = &[
     row(Code::SYSTEM_BUSY, "", StatusClass::Unavailable),
     row(Code::GO_AWAY, "", StatusClass::Misdirected),
     // Replicas respond with this status, too.
     row(code::SERVICE_NOT_AVAILABLE, "", StatusClass::Misdirected),
     row(code::TOPIC_NOT_EXIST, "", StatusClass::Misdirected),
     row(code::NO_PERMISSION, "sending message is forbidden", StatusClass::Misdirected),
+    // An operator has turned off reading for the broker, the topic or the group (`PullMessageProcessor`, `PopMessageProcessor`).
+    row(code::NO_PERMISSION, "pulling message is forbidden", StatusClass::Unavailable),
+    row(code::NO_PERMISSION, "peeking message is forbidden", StatusClass::Unavailable),
+    row(code::NO_PERMISSION, "pop message is forbidden", StatusClass::Unavailable),
+    row(code::NO_PERMISSION, "subscription group no permission", StatusClass::Unavailable),
+    row(code::NO_PERMISSION, "is forbidden for topic[", StatusClass::Unavailable),
     row(code::NO_PERMISSION, "", StatusClass::Rejected),
     // Brokers before 5.3: the sender is not authorised.
     row(Code::SYSTEM_ERROR, "AclException", StatusClass::Rejected),

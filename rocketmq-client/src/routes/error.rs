@@ -5,7 +5,10 @@ use std::{error::Error, fmt, sync::Arc};
 use rocketmq_transport::{ErrorChain, TransportErrorKind};
 
 use super::unusable::UnusableBroker;
-use crate::operation_error::{OperationError, PeerFailure};
+use crate::{
+    operation_error::{OperationError, PeerFailure},
+    protocol::status::is_rejection,
+};
 
 /// The route of a topic was not found. Cheap to clone, because one lookup serves many senders.
 ///
@@ -28,6 +31,18 @@ pub(crate) enum LookupError {
     Failed(RouteError),
     /// The deadline of the caller came first. Lists the name servers that were asked by then.
     DeadlineExpired(Vec<PeerFailure>),
+}
+
+impl LookupError {
+    /// The error for a caller that reports an expired deadline as silent name servers.
+    pub(crate) fn into_route_error(self, topic: &Arc<str>) -> RouteError {
+        match self {
+            Self::Failed(error) => error,
+            Self::DeadlineExpired(silent) => {
+                RouteError::new(RouteErrorKind::Unavailable, Arc::clone(topic), silent)
+            }
+        }
+    }
 }
 
 impl RouteError {
@@ -72,6 +87,19 @@ impl RouteError {
     #[must_use]
     pub fn brokers(&self) -> &[UnusableBroker] {
         &self.0.brokers
+    }
+
+    /// Whether waiting alone does not help: the topic does not exist, or all name servers reject the request or the TLS handshake.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        match self.kind() {
+            RouteErrorKind::TopicNotFound => true,
+            RouteErrorKind::NoUsableBroker => false,
+            RouteErrorKind::Unavailable => {
+                !self.failures().is_empty()
+                    && self.failures().iter().all(|failure| is_rejection(failure.error()))
+            }
+        }
     }
 
     /// Whether an operator has closed the topic for writing. The other causes are faults that may pass.

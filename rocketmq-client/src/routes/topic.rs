@@ -9,6 +9,7 @@ use rocketmq_transport::with_jitter;
 use tokio::time::Instant;
 
 use super::{
+    error::RouteError,
     lookup::{Lookup, LookupOutcome, LookupTask},
     publish::{PublishRoute, TurnCounter},
 };
@@ -21,6 +22,8 @@ pub(super) struct CachedTopic {
     pub(super) route: Option<Arc<TopicRoute>>,
     /// The writable queues. `None` if the topic is closed for writing. A fault that may pass keeps the previous queues.
     pub(super) publish: Option<Arc<PublishRoute>>,
+    /// The error of the last lookup that has ended.
+    pub(super) failure: Option<RouteError>,
     pub(super) turns: TurnCounter,
     /// When the route was last requested.
     pub(super) used: Instant,
@@ -42,6 +45,7 @@ impl CachedTopic {
         Self {
             route: None,
             publish: None,
+            failure: None,
             turns: Arc::new(AtomicU64::new(random::number())),
             used: now,
             fresh_until: now,
@@ -97,6 +101,7 @@ impl CachedTopic {
     pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, now: Instant) -> bool {
         self.fresh_until = now + MAX_AGE;
         self.refresh_at = now + MIN_REFRESH + with_jitter(MIN_REFRESH / 10);
+        self.failure = outcome.as_ref().err().cloned();
         let Ok(found) = outcome else { return false };
         self.route = Some(found.route.clone());
         match (&mut found.publish, &self.publish) {
@@ -143,7 +148,7 @@ mod tests {
     use super::*;
     use crate::{
         protocol::json::JsonBody,
-        routes::{RouteError, RouteErrorKind, lookup::FoundRoute},
+        routes::{RouteErrorKind, lookup::FoundRoute},
     };
 
     const SECOND: Duration = Duration::from_secs(1);

@@ -1,8 +1,9 @@
 //! The whole route of a topic, for operations other than sends.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use rocketmq_transport::RequestDeadline;
+use tokio::time::Instant;
 
 use super::{
     cache::Routes,
@@ -39,15 +40,28 @@ impl Routes {
         match (route.filter(has_queues), published) {
             (Some(route), _) => Ok(route),
             (None, Err(error)) => Err(error),
-            (None, Ok(_)) => Err(LookupError::Failed(RouteError::new(
-                RouteErrorKind::TopicNotFound,
-                topic.clone(),
-                Vec::new(),
-            ))),
+            (None, Ok(_)) => {
+                let not_found = || RouteError::new(RouteErrorKind::TopicNotFound, topic.clone(), Vec::new());
+                Err(LookupError::Failed(self.lookup_failure(topic).unwrap_or_else(not_found)))
+            }
         }
+    }
+
+    /// Why the cached route of `topic` may be outdated: the last lookup has failed, or the current one has lasted for [`MAX_SILENCE`].
+    pub(crate) fn lookup_failure(&self, topic: &Arc<str>) -> Option<RouteError> {
+        let (lookup, failure) =
+            self.topics().get(topic).map(|cached| (cached.in_flight().cloned(), cached.failure.clone()))?;
+        let now = Instant::now();
+        let silent = lookup.filter(|lookup| lookup.began + MAX_SILENCE <= now);
+        silent
+            .map(|lookup| RouteError::new(RouteErrorKind::Unavailable, topic.clone(), lookup.unanswered(now)))
+            .or(failure)
     }
 
     fn cached_whole(&self, topic: &str) -> Option<Arc<TopicRoute>> {
         self.topics().get(topic)?.route.clone()
     }
 }
+
+/// How long a lookup may last before its name servers count as silent.
+const MAX_SILENCE: Duration = Duration::from_secs(2);

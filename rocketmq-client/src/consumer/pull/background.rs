@@ -3,7 +3,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 
 use tokio::{
@@ -12,7 +12,9 @@ use tokio::{
 };
 
 use super::{poll::QueuePuller, position::QueuePosition, shared::PullShared};
-use crate::{consumer::error::ReceiveError, offsets::OffsetError, queue::MessageQueue, tasks::joined};
+use crate::{
+    consumer::route_watcher::RouteWatcher, offsets::readable_queues, queue::MessageQueue, tasks::joined,
+};
 
 /// Pulls and commits until the consumer closes, and then commits once more.
 pub(super) async fn run(shared: Arc<PullShared>) {
@@ -45,40 +47,31 @@ async fn follow_resets(shared: &PullShared) {
     }
 }
 
-/// Starts a task for each queue. Checks the route for new queues every [`ROUTE_INTERVAL`].
+/// Starts a task for each queue, also for those that the route gets later.
 async fn pull_all(shared: &Arc<PullShared>, pulls: &mut JoinSet<()>) {
     let (mut running, mut start) = (HashMap::new(), shared.settings.start);
-    let began = SystemTime::now();
+    let (began, mut is_first) = (SystemTime::now(), true);
+    let mut watcher = RouteWatcher::new(&shared.client.routes, &shared.monitor);
     loop {
+        let route = watcher.next(&shared.window).await;
         while let Some(ended) = pulls.try_join_next() {
             joined(ended);
         }
-        match assigned(shared).await {
-            Ok(queues) => {
-                end_removed(shared, &queues, &mut running);
-                shared.window.set_requesters(queues.len());
-                for queue in queues {
-                    running.entry(queue).or_insert_with_key(|queue| {
-                        let queue = shared.assignment.queue(queue.clone());
-                        pulls.spawn(QueuePuller::new(Arc::clone(shared), queue, start).run())
-                    });
-                }
-                if start == QueuePosition::Latest {
-                    // A queue that is found later may have messages already.
-                    start = QueuePosition::Time(began);
-                }
-            }
-            Err(OffsetError::Route(error)) => shared.window.fail(ReceiveError::Route(error)),
-            Err(error) => tracing::warn!(%error, "the queues of a consumer are not known"),
+        if start == QueuePosition::Latest && (watcher.has_failed() || !is_first) {
+            // A queue that is found later may have messages already.
+            start = QueuePosition::Time(began);
         }
-        sleep(ROUTE_INTERVAL).await;
-    }
-}
-
-async fn assigned(shared: &PullShared) -> Result<Vec<MessageQueue>, OffsetError> {
-    match &shared.settings.queues {
-        Some(queues) => Ok(queues.clone()),
-        None => shared.offsets.queues(&shared.settings.topic).await,
+        is_first = false;
+        let all = || readable_queues(&shared.settings.topic, &route);
+        let queues = shared.settings.queues.clone().unwrap_or_else(all);
+        end_removed(shared, &queues, &mut running);
+        shared.window.set_requesters(queues.len());
+        for queue in queues {
+            running.entry(queue).or_insert_with_key(|queue| {
+                let queue = shared.assignment.queue(queue.clone());
+                pulls.spawn(QueuePuller::new(Arc::clone(shared), queue, start).run())
+            });
+        }
     }
 }
 
@@ -99,6 +92,3 @@ fn end_removed(
         is_kept
     });
 }
-
-/// How often the route is checked for new queues.
-const ROUTE_INTERVAL: Duration = Duration::from_secs(5);

@@ -10,6 +10,7 @@ use crate::{
     consumer::{
         builder::{check, check_group, check_polls},
         filter::MessageFilter,
+        monitor::{Monitor, MonitorSettings},
         window::WindowLimits,
     },
     core::ClientCore,
@@ -33,6 +34,7 @@ pub(super) struct PullSettings {
     pub(super) queues: Option<Vec<MessageQueue>>,
     pub(super) filter: MessageFilter,
     pub(super) start: QueuePosition,
+    pub(super) wait_for_topic: bool,
     pub(super) invalid_offset: InvalidOffset,
     pub(super) poll_time: Duration,
     pub(super) limits: WindowLimits,
@@ -47,6 +49,7 @@ impl PullConsumerBuilder {
             queues: None,
             filter: MessageFilter::All,
             start: QueuePosition::Latest,
+            wait_for_topic: false,
             invalid_offset: InvalidOffset::Earliest,
             poll_time: Duration::from_secs(15),
             limits: WindowLimits { messages: 1_024, bytes: 16 << 20 },
@@ -84,6 +87,14 @@ impl PullConsumerBuilder {
         self
     }
 
+    /// Waits for the topic if it does not exist yet, with a warning a minute. By default, a missing topic is an error of `receive`.
+    ///
+    /// The topic is looked up every 3 s. Messages that are sent before it is found are received, also with [`QueuePosition::Latest`].
+    pub const fn wait_for_topic(mut self) -> Self {
+        self.settings.wait_for_topic = true;
+        self
+    }
+
     /// Sets how long a broker without messages holds a request. Default 15 s, at most 30 s.
     pub const fn poll_time(mut self, time: Duration) -> Self {
         self.settings.poll_time = time;
@@ -109,6 +120,19 @@ impl PullConsumerBuilder {
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
         self.settings.commit_interval = interval;
         self
+    }
+
+    pub(super) fn monitor(&self) -> Monitor {
+        let PullSettings { group, topic, queues, wait_for_topic, .. } = &self.settings;
+        Monitor::new(MonitorSettings {
+            log: self.client.log.clone(),
+            group: Arc::clone(group),
+            topic: Arc::clone(topic),
+            brokers: queues
+                .as_ref()
+                .map(|queues| queues.iter().map(MessageQueue::shared_broker).cloned().collect()),
+            wait_for_topic: *wait_for_topic,
+        })
     }
 
     pub(super) fn check(&self) -> Result<(), BuildError> {

@@ -16,7 +16,8 @@ use super::{
 use crate::{
     consumer::{
         error::ReceiveError,
-        long_poll::{MAX_ABSENCE, MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
+        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
+        monitor::{MAX_ABSENCE, SourceMonitor},
         window::Room,
     },
     offsets::OffsetError,
@@ -25,7 +26,6 @@ use crate::{
     protocol::{
         pull::{PullRequest, PullResponse, PullStatus},
         route::BrokerData,
-        status::StatusClass,
     },
     received::ReceivedMessage,
 };
@@ -37,6 +37,7 @@ pub(super) struct QueuePuller {
     /// Where the queue begins without a committed offset.
     start: QueuePosition,
     pauses: PollPauses,
+    monitor: SourceMonitor,
     /// The id of the broker to read from: the master, or the replica that it has suggested.
     source: i64,
     /// When the broker was last in the route.
@@ -49,6 +50,7 @@ impl QueuePuller {
     pub(super) fn new(shared: Arc<PullShared>, queue: Arc<AssignedQueue>, start: QueuePosition) -> Self {
         let now = Instant::now();
         Self {
+            monitor: shared.monitor.source(queue.queue.shared_broker()),
             shared,
             queue,
             start,
@@ -63,7 +65,7 @@ impl QueuePuller {
     pub(super) async fn run(mut self) {
         let queue = Arc::clone(&self.queue);
         loop {
-            let (series, start) = queue.next_pull().await;
+            let (series, start) = self.monitor.paused_until(queue.next_pull()).await;
             tokio::select! {
                 biased;
                 // A seek or a pause ends the request. A pull changes nothing at the broker.
@@ -78,6 +80,7 @@ impl QueuePuller {
             sleep_until(self.next_request).await;
         }
         if let PullStart::At(QueuePosition::Offset(offset)) = start {
+            self.monitor.positioned();
             return self.pull(series, offset).await;
         }
         match self.find(start).await {
@@ -86,13 +89,21 @@ impl QueuePuller {
                 self.queue.begin(series, offset, committed);
             }
             Err(error) => {
-                let is_temporary =
-                    matches!(error, OffsetError::DeadlineExpired(_) | OffsetError::Operation(_));
-                if is_refused(&error) || !is_temporary && self.pauses.are_longest() {
-                    let queue = self.queue.queue.clone();
-                    self.shared.window.fail(ReceiveError::Position { queue, error });
-                }
-                self.next_request = Instant::now() + self.pauses.next();
+                // The route watcher reports a missing route, and ends the task of a queue that was removed.
+                let is_reported = match error {
+                    OffsetError::Route(_) => false,
+                    OffsetError::NoSuchQueue => {
+                        self.shared.settings.queues.is_some() && self.pauses.are_longest()
+                    }
+                    _ => true,
+                };
+                let error = ReceiveError::Position { queue: self.queue.queue.clone(), error };
+                let pause = if is_reported {
+                    self.pauses.after(error, &self.monitor, &self.shared.window)
+                } else {
+                    self.pauses.next()
+                };
+                self.next_request = Instant::now() + pause;
             }
         }
     }
@@ -119,6 +130,7 @@ impl QueuePuller {
         let (routes, topic) = (&shared.client.routes, &shared.settings.topic);
         let (broker, began) = (self.queue.queue.broker(), Instant::now());
         let Some((id, peer)) = routes.reader(topic, broker, self.source) else {
+            self.monitor.absent(self.last_in_route.elapsed());
             if self.last_in_route.elapsed() < MAX_ABSENCE {
                 routes.request_refresh(topic);
             }
@@ -133,6 +145,7 @@ impl QueuePuller {
                 self.source = BrokerData::MASTER;
             }
             Ok((status, response)) => {
+                self.monitor.responded();
                 self.source = response.suggested_broker;
                 self.accept(series, offset, status, response);
             }
@@ -141,7 +154,8 @@ impl QueuePuller {
                 self.source = BrokerData::MASTER;
             }
             Err(error) => {
-                let pause = self.pauses.after(error, broker, &shared.window, &shared.client.log);
+                let error = ReceiveError::at(&self.monitor.broker, error);
+                let pause = self.pauses.after(error, &self.monitor, &shared.window);
                 routes.request_refresh(topic);
                 self.next_request = Instant::now() + pause;
             }
@@ -155,7 +169,7 @@ impl QueuePuller {
         room: &Room<'_, Pulled>,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
         let PullShared { client, settings, .. } = &*self.shared;
-        let options = call_options(settings.poll_time, room);
+        let options = call_options(self.monitor.poll_time(settings.poll_time), room);
         let (expression_type, subscription) = settings.filter.expression();
         let request = PullRequest {
             group: client.routes.namespace().qualify(&settings.group),
@@ -239,14 +253,5 @@ impl QueuePuller {
                 self.push(series, [Err(error)]);
             }
         }
-    }
-}
-
-/// Whether a repetition fails as well: the broker refuses the request itself, or no connection succeeds until a setting is changed.
-fn is_refused(error: &OffsetError) -> bool {
-    let OffsetError::Operation(error) = error else { return false };
-    match error {
-        OperationError::Answer { code, remark } => StatusClass::of(*code, remark) == StatusClass::Rejected,
-        error => error.is_permanent(),
     }
 }

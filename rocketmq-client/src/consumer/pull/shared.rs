@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{assignment::Assignment, builder::PullSettings, message::Pulled};
 use crate::{
-    consumer::window::Window,
+    consumer::{monitor::Monitor, window::Window},
     core::ClientCore,
     observe::ConsumerObserver,
     offsets::{OffsetResults, Offsets},
@@ -21,6 +21,7 @@ pub(super) struct PullShared {
     pub(super) client: Arc<ClientCore>,
     pub(super) observer: ConsumerObserver,
     pub(super) subscription: Arc<Subscription>,
+    pub(super) monitor: Monitor,
     pub(super) offsets: Offsets,
     pub(super) settings: PullSettings,
     pub(super) window: Window<Pulled>,

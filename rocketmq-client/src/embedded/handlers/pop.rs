@@ -67,8 +67,8 @@ impl<'a> GroupPop<'a> {
         let queue = broker.queue(&request.topic, if all { 0 } else { request.queue_id });
         let config = broker.readable_topic(&request.group, queue)?;
         let max_messages = usize::try_from(request.max_messages).ok();
-        let Some(max_messages) = max_messages.filter(|max| (1..=MAX_MESSAGES).contains(max)) else {
-            let remark = format!("maxMsgNums is {}, not between 1 and {MAX_MESSAGES}", request.max_messages);
+        let Some(max_messages) = max_messages.filter(|max| *max <= MAX_MESSAGES) else {
+            let remark = format!("maxMsgNums is {}, not between 0 and {MAX_MESSAGES}", request.max_messages);
             return Err(RequestRefusal::invalid_parameter(remark));
         };
         let filter = Filter::parse(&request.expression, &request.expression_type)?;
@@ -83,6 +83,15 @@ impl<'a> GroupPop<'a> {
         } else {
             vec![queue]
         };
+        // The first request fixes where the group begins, also in queues that it takes no message from.
+        let offsets = &broker.state.committed_offsets;
+        for queue in queues.iter().filter(|queue| offsets.get(&queue.group, queue.key()).is_none()) {
+            let start = match request.start {
+                StartPosition::Earliest => 0,
+                StartPosition::Latest => broker.state.store.queue_len(queue.key()),
+            };
+            offsets.set(&queue.group, queue.key(), start)?;
+        }
         Ok(Self { broker, request, max_messages, filter, queues, retries })
     }
 
@@ -182,11 +191,7 @@ impl<'a> GroupPop<'a> {
     fn scan(&self, queue: &GroupQueue, known: Option<i64>, room: usize) -> (i64, Scan) {
         let store = &self.broker.state.store;
         // A client can commit any offset.
-        let known = known.map(|offset| offset.max(0));
-        let mut start_offset = known.unwrap_or_else(|| match self.request.start {
-            StartPosition::Latest if *queue != self.retries => store.queue_len(queue.key()),
-            StartPosition::Earliest | StartPosition::Latest => 0,
-        });
+        let mut start_offset = known.map_or(0, |offset| offset.max(0));
         loop {
             let matches = |content: &_| self.filter.matches(content);
             let scan = store.scan(queue.key(), start_offset, room, matches);

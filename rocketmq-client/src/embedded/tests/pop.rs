@@ -259,7 +259,7 @@ async fn an_impossible_request_is_refused_with_the_reason() {
         (PopRequest { queue_id: 4, ..pop("g") }, 29, "queueId[4]"),
         (PopRequest { queue_id: -2, ..pop("g") }, 29, "queueId[-2]"),
         (PopRequest { max_messages: 33, ..pop("g") }, 29, "maxMsgNums is 33"),
-        (PopRequest { max_messages: 0, ..pop("g") }, 29, "maxMsgNums is 0"),
+        (PopRequest { max_messages: -1, ..pop("g") }, 29, "maxMsgNums is -1"),
         (PopRequest { expression_type: "SQL92".into(), ..pop("g") }, 1, "SQL92"),
         (PopRequest { group: "a b".into(), ..pop("g") }, 29, "no topic of a consumer group"),
     ] {

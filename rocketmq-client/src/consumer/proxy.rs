@@ -1,0 +1,39 @@
+//! Recognising Apache's proxy, which does not serve POP.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rocketmq_transport::{Code, Peer};
+
+use super::{error::ReceiveError, monitor::SourceMonitor, settle::Settler};
+use crate::{operation, operation_error::OperationError, protocol::route::RouteRequest};
+
+/// The error of a failed POP request to `peer`.
+///
+/// The proxy reads the request as a pull, and responds with the text of the exception that follows. Before Java 15 that text is empty. The proxy
+/// is then known by serving routes, which brokers do not.
+pub(super) async fn pop_error(
+    settler: &Settler,
+    source: &SourceMonitor,
+    peer: &Peer,
+    error: OperationError,
+) -> ReceiveError {
+    let is_proxy = match &error {
+        OperationError::Answer { code: Code::SYSTEM_ERROR, remark } if remark.is_empty() => {
+            let request = RouteRequest { topic: settler.routes.namespace().qualify(&settler.topic) };
+            let route = operation::call(&settler.transport, peer, &request, Bytes::new(), TIMEOUT);
+            matches!(Box::pin(route).await, Ok(Ok(_)))
+        }
+        OperationError::Answer { code: Code::SYSTEM_ERROR, remark } => {
+            remark.contains("PullMessageRequestHeader")
+        }
+        _ => false,
+    };
+    if is_proxy {
+        ReceiveError::Proxy { peer: peer.clone() }
+    } else {
+        ReceiveError::at(&source.broker, error)
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(1);

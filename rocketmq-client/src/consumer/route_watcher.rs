@@ -1,0 +1,105 @@
+//! Following the route of a consumer's topic.
+
+use std::{sync::Arc, time::Duration};
+
+use rocketmq_transport::RequestDeadline;
+use tokio::time::{Instant, sleep_until};
+
+use super::{
+    error::ReceiveError,
+    long_poll::PollPauses,
+    monitor::Monitor,
+    window::{Buffered, Window},
+};
+use crate::{protocol::route::TopicRoute, routes::Routes};
+
+/// Returns the route every [`ROUTE_INTERVAL`], repeats failed lookups, and tells the monitor about both.
+pub(super) struct RouteWatcher<'a> {
+    routes: &'a Routes,
+    monitor: &'a Monitor,
+    pauses: PollPauses,
+    /// `None` for at once.
+    next_check: Option<Instant>,
+    has_route: bool,
+    has_failed: bool,
+}
+
+impl<'a> RouteWatcher<'a> {
+    pub(super) const fn new(routes: &'a Routes, monitor: &'a Monitor) -> Self {
+        Self {
+            routes,
+            monitor,
+            pauses: PollPauses::new(),
+            next_check: None,
+            has_route: false,
+            has_failed: false,
+        }
+    }
+
+    /// As [`try_next`](Self::try_next), but errors go to the receivers of `window`.
+    pub(super) async fn next<M: Buffered>(&mut self, window: &Window<M>) -> Arc<TopicRoute> {
+        let mut has_failed = false;
+        loop {
+            match self.try_next().await {
+                Ok(route) => {
+                    if has_failed {
+                        // No receiver is told that the topic is missing after it was found.
+                        drop(window.take_failure());
+                    }
+                    return route;
+                }
+                Err(error) => window.fail(error),
+            }
+            has_failed = true;
+        }
+    }
+
+    /// Waits for the next route, which may be the same, or a permanent error. The caller adds the sources of a route to the monitor before it
+    /// calls again. Cancel safe.
+    pub(super) async fn try_next(&mut self) -> Result<Arc<TopicRoute>, ReceiveError> {
+        if self.has_route {
+            self.monitor.sources_added();
+        }
+        let topic = &self.monitor.settings.topic;
+        let has_queues = |route: &TopicRoute| !route.queue_datas.is_empty();
+        loop {
+            if let Some(due) = self.next_check {
+                sleep_until(due).await;
+            }
+            match self.routes.whole(topic, RequestDeadline::after(LOOKUP_TIMEOUT), has_queues).await {
+                Ok(route) => {
+                    let failure = self.routes.lookup_failure(topic);
+                    if !self.monitor.set_route(&route) || failure.is_some() {
+                        self.routes.request_refresh(topic);
+                    }
+                    self.monitor.looked_up(failure);
+                    self.pauses.reset();
+                    (self.next_check, self.has_route) = (Some(Instant::now() + ROUTE_INTERVAL), true);
+                    return Ok(route);
+                }
+                Err(error) => {
+                    self.has_failed = true;
+                    self.next_check = Some(Instant::now() + self.pauses.next());
+                    if let Some(error) = self.monitor.looked_up(Some(error.into_route_error(topic))) {
+                        return Err(error);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether a lookup has failed, so that messages may have been sent while the consumer waited for its route.
+    pub(super) const fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
+    /// Makes the next check without a wait.
+    pub(super) const fn check_now(&mut self) {
+        self.next_check = None;
+    }
+}
+
+/// How often the route is checked for new brokers and queues.
+const ROUTE_INTERVAL: Duration = Duration::from_secs(5);
+/// The time limit for the lookup of a route.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
