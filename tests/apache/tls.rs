@@ -1,5 +1,8 @@
 //! Brokers that require TLS, with and without client certificates.
 
+#[path = "../../rocketmq-transport/tests/support/version_1.rs"]
+mod version_1;
+
 use std::{
     fs,
     num::NonZeroU16,
@@ -35,11 +38,14 @@ struct TlsCluster {
     authority: Authority,
     /// The files of the first broker.
     encrypted: Issued,
+    /// A certificate of X.509 version 1, whose issuer the brokers trust.
+    version_1: Issued,
 }
 
 impl TlsCluster {
     fn start(version: &str) -> Self {
         let authority = Authority::new();
+        let version_1 = version_1::issue(&authority);
         let issue = || authority.issue(&["localhost", "127.0.0.1"]);
         let options = |name: &str, issued: &Issued, mode: &str, clients: &str| {
             let file = authority.file(&format!("{name}.properties"));
@@ -60,7 +66,7 @@ impl TlsCluster {
             ],
             ..ClusterSpec::default()
         });
-        Self { cluster, authority, encrypted }
+        Self { cluster, authority, encrypted, version_1 }
     }
 
     async fn check(&self) {
@@ -106,6 +112,20 @@ impl TlsCluster {
         self.create_topic(&self.client(None), &[PLAIN]).await;
         assert_fails_at_once(&client, PLAIN, "it may not accept TLS").await;
         self.check_replaced_files(&foreign).await;
+        self.check_version_1().await;
+    }
+
+    /// Gives a certificate of version 1 to a client, and then to a broker.
+    async fn check_version_1(&self) {
+        let trusted = TlsConfig::new().root_certificates(self.authority.root());
+        let Issued { certificate, key } = &self.version_1;
+        let client = self.client(Some(trusted.client_certificate(certificate, key)));
+        send(&client, MUTUAL).await.unwrap_or_else(|error| panic!("{error}"));
+
+        replace(&self.encrypted, &self.version_1);
+        wait_for_failure(&client, "issue it again with a subjectAltName").await;
+        let client = self.client(Some(TlsConfig::new().accept_any_certificate()));
+        send(&client, ENCRYPTED).await.unwrap_or_else(|error| panic!("{error}"));
     }
 
     /// Replaces the files of a broker and those of a running client.

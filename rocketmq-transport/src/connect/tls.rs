@@ -7,6 +7,7 @@ mod files;
 mod handshake;
 mod stream;
 mod verifier;
+mod version_1;
 
 use std::{io, sync::Arc};
 

@@ -10,6 +10,9 @@ mod server;
 #[cfg(feature = "socks5")]
 #[path = "../support/socks5_proxy.rs"]
 mod socks5_proxy;
+mod unusual_peers;
+#[path = "../support/version_1.rs"]
+mod version_1;
 
 use std::{sync::Arc, time::Duration};
 

@@ -52,7 +52,7 @@ impl TlsConfig {
     }
 
     /// Sets the certificate of this client, for brokers that require one. `certificate` has the certificate, followed by those of its issuers
-    /// up to the root. `key` is its private key, without a password. Both can be in one file.
+    /// up to the root. `key` is its private key, without a password. Both can be in one file. X.509 version 1 is accepted.
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         self.client_certificate = Some(CertificateFiles { chain: certificate.into(), key: key.into() });
         self
@@ -66,7 +66,8 @@ impl TlsConfig {
 
     /// Accepts every certificate. Use it for tests only: anybody on the network can then read and change all messages.
     ///
-    /// Brokers that have no certificate of their own make one at each start, which nobody can verify.
+    /// Brokers that have no certificate of their own make one at each start, which nobody can verify. Certificates of X.509 version 1
+    /// have no `subjectAltName`, and are accepted from peers only with this setting.
     pub fn accept_any_certificate(mut self) -> Self {
         self.trust = Trust::Any;
         self

@@ -4,6 +4,7 @@ use std::{io, net::SocketAddr, path::PathBuf};
 
 use rustls::{AlertDescription, CertificateError, Error};
 
+use super::version_1;
 use crate::tls_error::{TlsError, TlsErrorKind};
 
 /// Why the settings of TLS cannot be used.
@@ -39,7 +40,7 @@ pub enum TlsConfigError {
         file: PathBuf,
     },
     /// The private key has a password.
-    #[error("the private key in {} has a password, which is not supported", file.display())]
+    #[error("the private key in {} has a password, which is not supported: `openssl pkey` writes it without one", file.display())]
     EncryptedKey {
         /// The file.
         file: PathBuf,
@@ -81,6 +82,9 @@ pub enum TlsConfigError {
 /// The failure of a handshake with the server at `remote`.
 pub(super) fn failed_handshake(error: &io::Error, remote: Option<SocketAddr>) -> TlsError {
     let kind = match (error.get_ref().and_then(|inner| inner.downcast_ref()), error.kind()) {
+        (Some(tls), _) if version_1::is_cause_of(tls) => {
+            return TlsError::new(TlsErrorKind::InvalidCertificate, remote, VERSION_1);
+        }
         (Some(tls), _) => kind_of(tls),
         (None, io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) => {
             TlsErrorKind::Closed
@@ -119,3 +123,6 @@ fn kind_of(error: &Error) -> TlsErrorKind {
         _ => TlsErrorKind::Failed,
     }
 }
+
+const VERSION_1: &str = "it has X.509 version 1, so its host cannot be verified: issue it again with a subjectAltName, \
+    for example with `openssl x509 -req -extfile`, or accept any certificate in a test";

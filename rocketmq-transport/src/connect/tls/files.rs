@@ -9,7 +9,7 @@ use std::{
 };
 
 use rustls::{
-    ClientConfig, RootCertStore,
+    ClientConfig, InconsistentKeys, RootCertStore,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
     crypto::{CryptoProvider, ring},
     pki_types::{
@@ -25,6 +25,7 @@ use super::{
     config::{CertificateFiles, TlsConfig, Trust},
     error::TlsConfigError,
     verifier::AcceptAny,
+    version_1,
 };
 use crate::{core::sync::Mutex, tls_error::FileStamps};
 
@@ -223,7 +224,16 @@ fn certified_key(
         // The text of the error could contain a part of the key.
         _ => TlsConfigError::Key { file: file.clone() },
     })?;
-    CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
+    let certified = match chain.first().and_then(version_1::public_key) {
+        None => CertifiedKey::from_der(chain, key, provider),
+        Some(public) => provider.key_provider.load_private_key(key).and_then(|key| {
+            if key.public_key().is_some_and(|own| own != public) {
+                return Err(InconsistentKeys::KeyMismatch.into());
+            }
+            Ok(CertifiedKey::new(chain, key))
+        }),
+    };
+    certified.map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {
             TlsConfigError::KeyMismatch { certificate: files.chain.clone(), key: file }
         }

@@ -75,7 +75,10 @@ where
 fn receive(connection: &mut ClientConnection, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         connection.read_tls(&mut bytes)?;
-        connection.process_new_packets().map_err(io::Error::other)?;
+        // After a `close_notify`, rustls takes no more bytes.
+        if connection.process_new_packets().map_err(io::Error::other)?.peer_has_closed() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
     }
     Ok(())
 }
