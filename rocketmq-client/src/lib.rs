@@ -65,6 +65,7 @@ mod client;
 mod compression;
 mod consumer;
 mod core;
+mod deprecated;
 #[cfg(feature = "embedded-broker")]
 mod embedded;
 mod failure_logger;
@@ -103,6 +104,7 @@ pub use consumer::{
     Delivery, InvalidOffset, MessageFilter, PullConsumer, PullConsumerBuilder, PullShutdownReport,
     PulledMessage, QueuePosition, ReceiveError, SettleError,
 };
+pub use deprecated::*;
 #[cfg(feature = "embedded-broker")]
 pub use embedded::{
     AutoCreateTopics, EmbeddedBroker, EmbeddedBrokerBuilder, EmbeddedBrokerError, FaultSite, KnownClient,

@@ -52,6 +52,7 @@ mod config;
 mod connect;
 mod connection;
 mod core;
+mod deprecated;
 mod error;
 mod excerpt;
 #[cfg(feature = "fault-script")]
@@ -105,6 +106,7 @@ pub use self::{
         pending::Counters,
         stage::{Certainty, Stage, StageClock},
     },
+    deprecated::*,
     error::TransportError,
     excerpt::{ErrorChain, Excerpt},
     in_flight::{InFlight, InFlightRequest},

@@ -66,3 +66,11 @@ pub use self::{
     table::{Completion, Generation, PendingRequest, PendingTable},
     timing::settle,
 };
+
+#[doc(hidden)]
+#[deprecated(note = "use `AtLimit`")]
+pub type Then = AtLimit;
+
+#[doc(hidden)]
+#[deprecated(note = "use `Completion`")]
+pub type Verdict = Completion;

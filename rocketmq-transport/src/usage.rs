@@ -50,6 +50,9 @@ pub struct PeerUsage {
     /// Requests sent by the peer so far that no handler has taken, because there is none or its limits were reached, or whose response was
     /// dropped because the peer does not read.
     pub dropped_peer_requests: u64,
+    #[doc(hidden)]
+    #[deprecated(note = "use `dropped_peer_requests`")]
+    pub peer_requests: u64,
     /// Responses so far that were received after their request had ended, and were still matched to it.
     pub late: u64,
     /// Responses so far without a pending request or tombstone.
@@ -84,6 +87,8 @@ mod tests {
             queued: 0,
             tombstones: 0,
             dropped_peer_requests: 1,
+            #[expect(deprecated, reason = "the earlier name")]
+            peer_requests: 1,
             late: 1,
             unsolicited: 1,
         };

@@ -18,6 +18,7 @@ mod consumer_run;
 mod consumer_schedules;
 mod consumer_shutdown;
 mod consumer_stream;
+mod deprecated;
 mod evidence;
 mod failure_log;
 mod guarantees;

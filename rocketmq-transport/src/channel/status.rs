@@ -123,6 +123,8 @@ impl Channel {
             queued,
             tombstones,
             dropped_peer_requests,
+            #[expect(deprecated, reason = "the earlier name")]
+            peer_requests: dropped_peer_requests,
             late,
             unsolicited,
         }
