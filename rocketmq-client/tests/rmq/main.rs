@@ -12,6 +12,7 @@ mod offsets;
 mod oneway;
 mod process;
 mod produce;
+mod released;
 mod report;
 mod request;
 #[path = "../../../rocketmq-transport/tests/support/socks5_proxy.rs"]

@@ -51,7 +51,9 @@ impl Handler for StubBroker {
             SEND => {
                 self.arrived.add_permits(1);
                 self.allowed.acquire().await.expect("it is never closed").forget();
-                respond(Code::SUCCESS, Box::new(StubReceipt), Bytes::new())
+                let is_unreplicated = request.field("b").is_some_and(|topic| topic == "unreplicated");
+                let status = if is_unreplicated { SLAVE_NOT_AVAILABLE } else { Code::SUCCESS };
+                respond(status, Box::new(StubReceipt), Bytes::new())
             }
             _ => respond(Code::SUCCESS, Box::new(()), Bytes::new()),
         }
@@ -71,4 +73,5 @@ impl Header for StubReceipt {
 
 const ROUTE: Code = Code(105);
 const SEND: Code = Code(310);
+const SLAVE_NOT_AVAILABLE: Code = Code(11);
 const NO_PERMISSION: Code = Code(16);

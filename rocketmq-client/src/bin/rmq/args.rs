@@ -6,6 +6,8 @@ mod network;
 mod offsets;
 mod produce;
 mod recall;
+#[cfg(test)]
+mod released;
 mod request;
 mod topic;
 
