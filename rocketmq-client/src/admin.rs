@@ -15,7 +15,7 @@ pub use self::{
     brokers::BrokerSelection,
     error::AdminError,
     topic_broker::TopicBroker,
-    topic_options::{TopicOptions, TopicPermission},
+    topic_options::{TopicMessageType, TopicOptions, TopicPermission},
 };
 use crate::{
     core::ClientCore,
@@ -127,7 +127,7 @@ impl Admin {
         options: impl Into<TopicOptions>,
         brokers: &BrokerSelection,
     ) -> Result<Vec<Arc<str>>, AdminError> {
-        let TopicOptions { queues, permission } = options.into();
+        let TopicOptions { queues, permission, message_type } = options.into();
         validate::topic(topic).map_err(AdminError::InvalidTopic)?;
         let deadline = RequestDeadline::after(self.timeout);
         let info = self.ask_name_servers(ListBrokers, "list of brokers", deadline).await;
@@ -143,6 +143,7 @@ impl Admin {
             perm: permission.bits(),
             sys_flag: 0,
             order: false,
+            attributes: message_type.map(|message_type| message_type.attribute().into()),
         });
         let mut requests = JoinSet::new();
         for master in masters {

@@ -95,7 +95,9 @@ mod wait;
 
 pub use self::core::ShutdownReport;
 pub use addresses::AddressMapError;
-pub use admin::{Admin, AdminError, BrokerSelection, TopicBroker, TopicOptions, TopicPermission};
+pub use admin::{
+    Admin, AdminError, BrokerSelection, TopicBroker, TopicMessageType, TopicOptions, TopicPermission,
+};
 pub use build_error::BuildError;
 pub use client::{Client, ClientBuilder};
 pub use compression::{Compression, CompressionFormat};

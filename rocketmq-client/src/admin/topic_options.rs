@@ -22,11 +22,14 @@ pub struct TopicOptions {
     pub queues: NonZeroU16,
     /// What clients may do. Default [`TopicPermission::ReadWrite`].
     pub permission: TopicPermission,
+    /// The kind of messages that the topic is for. Default `None`: a new topic is [`Normal`](TopicMessageType::Normal), and an existing
+    /// one keeps its type.
+    pub message_type: Option<TopicMessageType>,
 }
 
 impl From<NonZeroU16> for TopicOptions {
     fn from(queues: NonZeroU16) -> Self {
-        Self { queues, permission: TopicPermission::default() }
+        Self { queues, permission: TopicPermission::default(), message_type: None }
     }
 }
 
@@ -50,6 +53,37 @@ impl TopicPermission {
             Self::ReadWrite => TopicRoute::PERM_READ | TopicRoute::PERM_WRITE,
             Self::Read => TopicRoute::PERM_READ,
             Self::Write => TopicRoute::PERM_WRITE,
+        }
+    }
+}
+
+/// The kind of messages that a topic is for: its attribute `message.type`.
+///
+/// Apache's proxy refuses other messages. Brokers do not check it, and version 4 and the embedded broker do not store it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum TopicMessageType {
+    /// Messages without a delay or a transaction.
+    Normal,
+    /// The same, each with a [sharding key](crate::Message::with_sharding_key).
+    Fifo,
+    /// Messages with a delay.
+    Delay,
+    /// Messages of transactions.
+    Transaction,
+    /// All messages. Brokers need `enableMixedMessageType=true`.
+    Mixed,
+}
+
+impl TopicMessageType {
+    /// The change of attributes that sets this type (`AttributeParser`).
+    pub(super) const fn attribute(self) -> &'static str {
+        match self {
+            Self::Normal => "+message.type=NORMAL",
+            Self::Fifo => "+message.type=FIFO",
+            Self::Delay => "+message.type=DELAY",
+            Self::Transaction => "+message.type=TRANSACTION",
+            Self::Mixed => "+message.type=MIXED",
         }
     }
 }

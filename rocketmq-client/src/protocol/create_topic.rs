@@ -19,11 +19,14 @@ pub(crate) struct CreateTopic<'a> {
     pub(crate) perm: i32,
     pub(crate) sys_flag: i32,
     pub(crate) order: bool,
+    /// Changes of attributes, such as `+message.type=FIFO`.
+    pub(crate) attributes: Option<Cow<'a, str>>,
 }
 
 impl DecodeHeader for CreateTopic<'static> {
     fn decode(command: &Command) -> Result<Self, FieldError> {
-        let [topic, default_topic, order] = command.select(["topic", "defaultTopic", "order"]);
+        let [topic, default_topic, order, attributes] =
+            command.select(["topic", "defaultTopic", "order", "attributes"]);
         let [read_queue_nums, write_queue_nums, perm, sys_flag] =
             command.select(["readQueueNums", "writeQueueNums", "perm", "topicSysFlag"]);
         Ok(Self {
@@ -34,6 +37,7 @@ impl DecodeHeader for CreateTopic<'static> {
             perm: perm.require()?,
             sys_flag: sys_flag.parse()?.unwrap_or(0),
             order: order.value().is_some_and(|value| value.eq_ignore_ascii_case("true")),
+            attributes: attributes.into_value().map(|attributes| Cow::Owned(attributes.into_owned())),
         })
     }
 }
@@ -48,6 +52,7 @@ impl Header for CreateTopic<'_> {
         fields.str("topicFilterType", "SINGLE_TAG");
         fields.int("topicSysFlag", self.sys_flag.into());
         fields.bool("order", self.order);
+        fields.opt_str("attributes", self.attributes.as_deref());
     }
 }
 

@@ -129,6 +129,7 @@ fn the_other_headers_are_read_as_they_were_written() {
             perm: 6,
             sys_flag: 0,
             order: true,
+            attributes: Some("+message.type=FIFO".into()),
         };
         let read = CreateTopic::decode(&received(code::UPDATE_AND_CREATE_TOPIC, &topic, encoding));
         assert_eq!(read, Ok(topic));

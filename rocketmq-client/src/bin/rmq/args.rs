@@ -27,7 +27,7 @@ pub(crate) use self::{
     },
     recall::RecallArgs,
     request::RequestArgs,
-    topic::{CreateTopicArgs, PermissionArg, RouteArgs, TopicCommand},
+    topic::{CreateTopicArgs, MessageTypeArg, PermissionArg, RouteArgs, TopicCommand},
 };
 use crate::{
     fault::{self, FaultSpec},

@@ -2,12 +2,12 @@
 
 use std::process::ExitCode;
 
-use rocketmq_client::{AdminError, BrokerSelection, TopicOptions, TopicPermission};
+use rocketmq_client::{AdminError, BrokerSelection, TopicMessageType, TopicOptions, TopicPermission};
 use rocketmq_transport::Excerpt;
 use tokio::time::Instant;
 
 use crate::{
-    args::{ClientArgs, CreateTopicArgs, PermissionArg, TopicCommand},
+    args::{ClientArgs, CreateTopicArgs, MessageTypeArg, PermissionArg, TopicCommand},
     client::client,
     error::CommandError,
     stdout,
@@ -46,6 +46,13 @@ async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
         PermissionArg::Read => TopicPermission::Read,
         PermissionArg::Write => TopicPermission::Write,
     };
+    options.message_type = args.message_type.map(|message_type| match message_type {
+        MessageTypeArg::Normal => TopicMessageType::Normal,
+        MessageTypeArg::Fifo => TopicMessageType::Fifo,
+        MessageTypeArg::Delay => TopicMessageType::Delay,
+        MessageTypeArg::Transaction => TopicMessageType::Transaction,
+        MessageTypeArg::Mixed => TopicMessageType::Mixed,
+    });
     let created = admin.create_topic(&args.topic, options, &brokers).await;
     let names = match &created {
         Ok(names) | Err(AdminError::Incomplete { created: names, .. }) => &names[..],

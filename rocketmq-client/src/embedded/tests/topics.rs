@@ -36,6 +36,7 @@ async fn a_topic_created_by_request_exists_at_that_broker_only() {
         perm: 4,
         sys_flag: 0,
         order: false,
+        attributes: None,
     };
     assert_eq!(client.call(code::UPDATE_AND_CREATE_TOPIC, &create, "").await.code(), Code::SUCCESS);
     let route = TopicRoute::parse(name_server.route("orders").await.body()).unwrap();

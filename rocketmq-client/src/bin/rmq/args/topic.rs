@@ -44,6 +44,10 @@ pub(crate) struct CreateTopicArgs {
     #[arg(long, value_enum, default_value_t = PermissionArg::ReadWrite)]
     pub(crate) permission: PermissionArg,
 
+    /// The kind of messages that the topic is for. Apache's proxy refuses others [default: normal, or the type that it has]
+    #[arg(long, value_enum, value_name = "TYPE")]
+    pub(crate) message_type: Option<MessageTypeArg>,
+
     /// Creates it only at these brokers, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
     pub(crate) brokers: Vec<String>,
@@ -65,4 +69,13 @@ pub(crate) enum PermissionArg {
     ReadWrite,
     Read,
     Write,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum MessageTypeArg {
+    Normal,
+    Fifo,
+    Delay,
+    Transaction,
+    Mixed,
 }
