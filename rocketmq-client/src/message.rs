@@ -139,6 +139,9 @@ impl Message {
     /// The queue is the one that `SelectMessageQueueByHash` of the Java client selects. It can be another one after the
     /// number of queues or brokers has changed. A message with a key is sent to the broker of its queue only.
     ///
+    /// Apache's proxy requires a key for topics of the type [`Fifo`](crate::TopicMessageType::Fifo). For those of the type
+    /// [`Normal`](crate::TopicMessageType::Normal) behind it, the key selects the queue, but consumers may not see it.
+    ///
     /// # Errors
     ///
     /// The key is blank, or contains U+0001 or U+0002.

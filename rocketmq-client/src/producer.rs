@@ -35,6 +35,7 @@ mod select;
 mod send_permits;
 mod send_state;
 mod sending;
+mod sharding_key;
 mod state;
 mod transaction;
 
@@ -174,6 +175,8 @@ impl Producer {
     ///
     /// Success means that a socket has accepted the last byte. The broker may never read it. The send is not repeated
     /// after a byte of it was written.
+    ///
+    /// Behind Apache's proxy, a message with a sharding key does wait for its response, because the proxy may refuse the key.
     ///
     /// # Errors
     ///

@@ -113,13 +113,13 @@ impl SendState<'_> {
     }
 
     /// Makes attempts until one succeeds, or no other may follow.
-    async fn deliver(&mut self, mode: SendMode) -> Result<(), SendErrorKind> {
+    async fn deliver(&mut self, mut mode: SendMode) -> Result<(), SendErrorKind> {
         let _permit = match &self.producer.permits {
             Some(permits) => Some(Box::pin(self.wait_for_permit(permits)).await?),
             None => None,
         };
         let cached = self.producer.client.routes.cached(self.message.topic(), self.now);
-        let prepared = self.prepare(cached.as_deref())?;
+        let mut prepared = self.prepare(cached.as_deref())?;
         let mut route = match cached {
             Some(route) => route,
             None => self.look_up_route().await?,
@@ -127,8 +127,16 @@ impl SendState<'_> {
         if self.queue.is_none() {
             self.queue = self.message.sharding_key().map(|key| route.queue_of_key(key));
         }
-        if self.queue.as_ref().is_some_and(|queue| route.find(queue).is_none()) {
-            route = self.look_up_queue(&route).await?;
+        if let Some(queue) = &self.queue {
+            if route.find(queue).is_none() {
+                route = self.look_up_queue(&route).await?;
+            }
+            if route.refuses_sharding_keys() {
+                prepared.remove_sharding_key();
+            }
+            if matches!(mode, SendMode::Oneway) && self.may_be_refused_for_key(&route) {
+                mode = SendMode::Confirmed;
+            }
         }
         if let Some(compressor) = self.compressor() {
             Box::pin(self.compress(compressor)).await?;
@@ -152,6 +160,7 @@ impl SendState<'_> {
                 Ok(()) => return Ok(()),
                 Err(Decision::Next(_)) if self.resends() => continue,
                 Err(Decision::Next(retry_after)) => retry_after,
+                Err(Decision::Stop) if self.resends_as_other_type(&route, &mut prepared) => continue,
                 Err(Decision::Stop) => return Err(self.last_failure()),
             };
             self.made += u32::from(self.is_request(retry_after));

@@ -5,7 +5,7 @@ use std::{
     num::NonZeroU32,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -35,6 +35,8 @@ pub(crate) struct PublishRoute {
     /// The brokers of the route that cannot be sent to.
     unusable: Box<[UnusableBroker]>,
     turns: TurnCounter,
+    /// Relaxed: a send that reads an old value is refused and repeated.
+    refuses_sharding_keys: AtomicBool,
 }
 
 /// The round-robin counter of a topic. All versions of its route share it.
@@ -164,6 +166,16 @@ impl PublishRoute {
         self.brokers[index].queue(queue_id)
     }
 
+    /// Whether a proxy has refused the property of a sharding key for this topic.
+    pub(crate) fn refuses_sharding_keys(&self) -> bool {
+        self.refuses_sharding_keys.load(Ordering::Relaxed)
+    }
+
+    /// Records whether it has.
+    pub(crate) fn set_refuses_sharding_keys(&self, refuses: bool) {
+        self.refuses_sharding_keys.store(refuses, Ordering::Relaxed);
+    }
+
     /// The first turn of the broker with this name. Without such a broker, the turn is that of the first one.
     pub(crate) fn turn_of(&self, name: &str) -> u64 {
         let before = self.brokers.iter().take_while(|broker| **broker.name() != *name);
@@ -207,7 +219,13 @@ impl PublishRoute {
         if usable.is_empty() {
             return Err(unusable.into());
         }
-        Ok(Self { brokers: usable.into(), static_queues: None, unusable: unusable.into(), turns })
+        Ok(Self {
+            brokers: usable.into(),
+            static_queues: None,
+            unusable: unusable.into(),
+            turns,
+            refuses_sharding_keys: AtomicBool::new(false),
+        })
     }
 }
 
