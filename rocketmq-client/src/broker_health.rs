@@ -2,10 +2,12 @@
 
 mod evidence;
 mod monitor;
+mod ping;
 mod table;
 
 pub(crate) use self::{
     evidence::{Evidence, SLOW},
     monitor::{HealthMonitor, RouteHealth},
+    ping::ping_proxies,
     table::Health,
 };

@@ -171,7 +171,8 @@ impl ClientCore {
     /// Starts the heartbeats and the regular lookups unless they are running. Each use of the client calls this.
     #[inline]
     pub(crate) fn ensure_running(&self) {
-        let heartbeats = || send_heartbeats(self.registration.clone(), self.brokers.clone());
+        let heartbeats =
+            || send_heartbeats(self.registration.clone(), self.brokers.clone(), self.config.min_silence);
         self.tasks.ensure_running(&self.heartbeats, heartbeats);
         self.tasks.ensure_running(&self.route_refresh, || self.routes.clone().keep_fresh());
     }

@@ -37,6 +37,7 @@ mod network;
 mod offsets;
 mod offsets_guarantees;
 mod own_code;
+mod proxy_sends;
 mod pull;
 mod pull_network;
 mod pull_positions;

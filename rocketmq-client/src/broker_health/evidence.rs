@@ -36,6 +36,11 @@ impl Evidence {
         }
     }
 
+    /// The evidence of a request that got no response through a proxy. Other responses on the connection say nothing about this broker.
+    pub(super) fn behind_proxy(self) -> Self {
+        if self == Self::Overloaded { Self::Unreachable } else { self }
+    }
+
     fn of_silence(error: &TransportError, waited: Duration) -> Self {
         // While the client's process stood still, it could not receive a response.
         let waited = waited.saturating_sub(error.client_stalled().unwrap_or_default());

@@ -8,7 +8,8 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::{Excerpt, LateAnswer, Peer, RequestDeadline, TransportError};
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Class, Code, Excerpt, LateAnswer, Peer, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -17,6 +18,10 @@ use super::{
 };
 use crate::{
     broker_address::BrokerAddress,
+    operation,
+    operation_error::OperationError,
+    protocol::{offset::MaxOffset, status::StatusClass},
+    queue::MessageQueue,
     registration::Registration,
     routes::{PublishBroker, PublishRoute, Routes},
     tasks::BackgroundTasks,
@@ -24,7 +29,7 @@ use crate::{
 
 /// The health of a client's brokers. Cheap to clone.
 ///
-/// While an unreachable broker is in a route, a task of its own probes it with heartbeats, so that one broker does not
+/// While an unreachable broker is in a route, a task of its own probes it, so that one broker does not
 /// delay the probes of another.
 #[derive(Clone, Debug)]
 pub(crate) struct HealthMonitor(Arc<MonitorState>);
@@ -81,7 +86,9 @@ impl HealthMonitor {
     /// Records the `evidence` of a request to `broker`, whose `late` response may still come.
     #[cold]
     pub(crate) fn record(&self, broker: &PublishBroker, evidence: Evidence, late: Option<&LateAnswer>) {
-        self.update(&broker.address(), evidence, late);
+        let broker = broker.address();
+        let is_proxied = late.is_some() && self.0.routes.proxied_queue(&broker).is_some();
+        self.update(&broker, if is_proxied { evidence.behind_proxy() } else { evidence }, late);
     }
 
     /// Records that the caller has dropped a request to `broker`. The probe starts with the next send, because a drop
@@ -94,7 +101,7 @@ impl HealthMonitor {
         self.0.is_all_healthy.store(table.is_all_healthy(now), Ordering::Relaxed);
     }
 
-    /// Probes the brokers at `peer`, which has not responded to a heartbeat.
+    /// Probes the brokers at `peer`, for which a heartbeat has proved nothing.
     pub(crate) fn request_probe(&self, peer: &Peer) {
         for broker in self.0.routes.brokers_at(peer) {
             self.update(&broker, Evidence::Inconclusive, None);
@@ -153,7 +160,9 @@ impl HealthMonitor {
                 }
                 Some(Duration::ZERO) => {
                     let Err(error) = self.probe(broker).await else { continue };
-                    late = error.late_answer().cloned().or(late);
+                    if let OperationError::Transport(error) = &error {
+                        late = error.late_answer().cloned().or(late);
+                    }
                     if !is_reported {
                         let (name, peer) = (Excerpt::name(&broker.name), &broker.peer);
                         tracing::info!(broker = %name, %peer, %error, "the broker does not respond; others are preferred");
@@ -161,7 +170,7 @@ impl HealthMonitor {
                     }
                 }
                 Some(wait) => tokio::select! {
-                    Some(_) = late_response(late.as_ref()) => self.update(broker, Evidence::Responded, None),
+                    Some(_) = self.late_response(broker, late.as_ref()) => self.update(broker, Evidence::Responded, None),
                     () = sleep(wait) => {}
                 },
             }
@@ -173,13 +182,27 @@ impl HealthMonitor {
     }
 
     /// Probes a broker once. The failure is not logged, because there may be many.
-    async fn probe(&self, broker: &BrokerAddress) -> Result<(), TransportError> {
+    async fn probe(&self, broker: &BrokerAddress) -> Result<(), OperationError> {
         let started = Instant::now();
         let deadline = RequestDeadline::from(started, PROBE_TIMEOUT);
-        let probed = self.0.registration.probe(&broker.peer, deadline).await;
+        let proxied = self.0.routes.proxied_queue(broker);
+        let probed = match &proxied {
+            None => self.0.registration.probe(&broker.peer, deadline).await.map_err(OperationError::from),
+            Some(queue) => self.probe_through(&broker.peer, queue, deadline).await,
+        };
         let evidence = match &probed {
             Ok(()) => Some(Evidence::Responded),
-            Err(error) => Evidence::of(error, started.elapsed()),
+            Err(OperationError::Transport(error)) => {
+                let evidence = Evidence::of(error, started.elapsed());
+                if proxied.is_some() { evidence.map(Evidence::behind_proxy) } else { evidence }
+            }
+            Err(OperationError::Answer { code, remark })
+                if StatusClass::of(*code, remark) == StatusClass::Unknown =>
+            {
+                Some(Evidence::Unreachable)
+            }
+            // The proxy may refuse the probe without asking the broker.
+            Err(_) => return Ok(()),
         };
         if let Some(evidence) = evidence {
             self.update(broker, evidence, None);
@@ -187,15 +210,38 @@ impl HealthMonitor {
         probed
     }
 
+    /// Asks for the latest offset of `queue`. A proxy passes that on to the broker, unlike a heartbeat.
+    async fn probe_through(
+        &self,
+        proxy: &Peer,
+        queue: &MessageQueue,
+        deadline: RequestDeadline,
+    ) -> Result<(), OperationError> {
+        let request = MaxOffset {
+            topic: self.0.routes.namespace().qualify(queue.topic()),
+            queue_id: queue.id().cast_signed(),
+            timestamp: None,
+            boundary: None,
+            broker: queue.broker().into(),
+        };
+        let mut options = CallOptions::from(deadline);
+        options.class = Class::Control;
+        operation::call(&self.0.registration.transport, proxy, &request, Bytes::new(), options)
+            .await
+            .map(drop)
+    }
+
+    /// Waits for a late response of `broker`. `None` if none can come any more.
+    async fn late_response(&self, broker: &BrokerAddress, late: Option<&LateAnswer>) -> Option<()> {
+        let response = late?.wait().await?;
+        // An error may be the timeout of a proxy.
+        (response.code() == Code::SUCCESS || self.0.routes.proxied_queue(broker).is_none()).then_some(())
+    }
+
     fn table(&self) -> MutexGuard<'_, HealthTable> {
         // No code that can panic runs under the lock while a record is inconsistent.
         self.0.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Waits for a late response. `None` if none can come any more.
-async fn late_response(late: Option<&LateAnswer>) -> Option<()> {
-    late?.wait().await.map(drop)
 }
 
 /// The timeout of a probe.

@@ -1,14 +1,15 @@
 //! The heartbeats of a client.
 
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashSet, pin::pin, time::Duration};
 
 use tokio::{
+    sync::watch,
     task::JoinSet,
     time::{Instant, MissedTickBehavior, interval_at},
 };
 
 use crate::{
-    broker_health::HealthMonitor,
+    broker_health::{HealthMonitor, ping_proxies},
     registration::{Confirmation, Registration},
 };
 
@@ -16,8 +17,12 @@ use crate::{
 /// and at once when a producer or a consumer joins the client. Never ends.
 ///
 /// A broker that does not respond is probed, so that a producer notices a hanging broker even if it is idle or sends
-/// one-way messages.
-pub(super) async fn send_heartbeats(registration: Registration, brokers: HealthMonitor) {
+/// one-way messages. So are all brokers behind a proxy, which answers heartbeats itself.
+pub(super) async fn send_heartbeats(
+    registration: Registration,
+    brokers: HealthMonitor,
+    min_silence: Duration,
+) {
     let mut interval = interval_at(Instant::now() + INTERVAL, INTERVAL);
     interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut members, mut subscriptions) =
@@ -25,8 +30,11 @@ pub(super) async fn send_heartbeats(registration: Registration, brokers: HealthM
     let mut registered = HashSet::new();
     // Each request has a timeout, and none delays the registration with a new broker.
     let (mut requests, mut checks) = (JoinSet::new(), JoinSet::new());
+    let proxies = watch::Sender::new(HashSet::new());
+    let mut pings = pin!(ping_proxies(registration.clone(), proxies.subscribe(), min_silence));
     loop {
         tokio::select! {
+            () = &mut pings => unreachable!("the sender of the proxies is alive"),
             _ = interval.tick() => registered.clear(),
             Ok(()) = members.changed() => registered.clear(),
             Ok(()) = subscriptions.changed() => registered.clear(),
@@ -40,12 +48,13 @@ pub(super) async fn send_heartbeats(registration: Registration, brokers: HealthM
             }
             Some(_) = checks.join_next() => continue,
             Some(request) = requests.join_next() => {
-                if let Ok((broker, Confirmation::Silent)) = request {
+                if let Ok((broker, confirmation)) = request && (confirmation == Confirmation::Silent || proxies.borrow().contains(&broker)) {
                     brokers.request_probe(&broker);
                 }
                 continue;
             }
         }
+        proxies.send_replace(registration.routes.proxies());
         if registration.groups().is_empty() {
             continue;
         }

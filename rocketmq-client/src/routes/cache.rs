@@ -1,7 +1,7 @@
 //! The cached routes of a client.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -148,6 +148,27 @@ impl Routes {
         brokers.sort();
         brokers.dedup();
         brokers
+    }
+
+    /// The addresses that several brokers share.
+    pub(crate) fn proxies(&self) -> HashSet<Peer> {
+        let topics = self.topics();
+        let brokers =
+            topics.values().filter_map(|cached| cached.publish.as_ref()).flat_map(|route| route.brokers());
+        let mut names = HashMap::new();
+        let shared =
+            brokers.filter(|broker| *names.entry(&broker.master).or_insert(broker.name()) != broker.name());
+        shared.map(|broker| broker.master.clone()).collect()
+    }
+
+    /// A queue of `broker`, if it shares its address with another broker.
+    pub(crate) fn proxied_queue(&self, broker: &BrokerAddress) -> Option<MessageQueue> {
+        let topics = self.topics();
+        let routes = topics.values().filter_map(|cached| cached.publish.as_ref());
+        let mut at_peer =
+            routes.flat_map(|route| route.brokers()).filter(|known| known.master == broker.peer);
+        let own = at_peer.clone().find(|known| *known.name() == broker.name)?;
+        at_peer.any(|known| *known.name() != broker.name).then(|| own.queue(own.queue_at(0)))
     }
 
     /// Waits until a route may have a new broker. Only one task may wait at a time. A change before the call ends the
