@@ -63,6 +63,12 @@ impl Audit {
         record.sent.difference(&record.handled).filter(|id| !record.failed.contains(*id)).count()
     }
 
+    /// The number of handled messages that were not recorded as sent.
+    pub(crate) fn unexpected(&self) -> usize {
+        let record = self.record();
+        record.handled.difference(&record.sent).count()
+    }
+
     /// Waits for running consumers until all messages are accounted for, and panics with the others after three minutes.
     pub(crate) async fn assert_complete(&self, cluster: &Cluster) {
         let (group, sent) = (&self.group, self.record().sent.len());
@@ -118,5 +124,5 @@ async fn the_audit_finds_planted_losses_and_nothing_else() {
         ("not retried".to_owned(), Finding::LostAfterFailure),
         (unseen.clone(), Finding::DeadWithoutFailure),
     ]);
-    assert_eq!((audit.findings(cluster), audit.undelivered()), (expected, 2));
+    assert_eq!((audit.findings(cluster), audit.undelivered(), audit.unexpected()), (expected, 2, 1));
 }

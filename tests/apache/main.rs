@@ -3,6 +3,7 @@
 mod access;
 mod acks;
 mod admin;
+mod applications;
 mod audit;
 mod consumer;
 mod consumer_filter;
@@ -13,6 +14,8 @@ mod consumer_restart;
 mod dead_letters;
 mod embedded;
 mod failing;
+#[cfg(feature = "slow")]
+mod failover;
 mod harness;
 mod java_member;
 mod messages;

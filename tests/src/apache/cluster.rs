@@ -1,6 +1,7 @@
 //! Starts name servers and brokers.
 
 mod clients;
+mod controller;
 mod faults;
 mod proxy;
 
@@ -13,7 +14,7 @@ use super::{
     distribution::Distribution,
     dump::{self, Dumped},
     error::HarnessError,
-    node::{BrokerSpec, Node},
+    node::{BrokerSpec, CONTROLLER, NAME_SERVER, Node},
     process::{Process, watched},
     rpc,
     run_folder::RunFolder,
@@ -29,7 +30,9 @@ pub struct ClusterSpec {
     pub name_servers: usize,
     /// The options of the name servers for Java.
     pub name_server_options: Vec<String>,
-    /// The brokers. Their names must be different.
+    /// Whether the first name server has a controller, which elects a master among the brokers of each name. Version 4 has none.
+    pub has_controller: bool,
+    /// The brokers. Those with the same name are a master and its replicas.
     pub brokers: Vec<BrokerSpec>,
 }
 
@@ -39,6 +42,7 @@ impl Default for ClusterSpec {
             version: "5.5.0".to_owned(),
             name_servers: 1,
             name_server_options: Vec::new(),
+            has_controller: false,
             brokers: vec![BrokerSpec::new("broker-a")],
         }
     }
@@ -64,17 +68,21 @@ impl Cluster {
     /// # Errors
     ///
     /// [`HarnessError`] has the output of the process that failed.
-    pub fn start(spec: ClusterSpec) -> Result<Self, HarnessError> {
+    pub fn start(mut spec: ClusterSpec) -> Result<Self, HarnessError> {
         let distribution = Distribution::fetch(&spec.version)?;
         let folder = RunFolder::new()?;
         let start = |number| {
             let folder = folder.path().join(format!("namesrv-{number}"));
-            Node::name_server(&distribution, folder, &spec.name_server_options)
+            let program = if spec.has_controller && number == 0 { &CONTROLLER } else { &NAME_SERVER };
+            Node::name_server(&distribution, folder, program, &spec.name_server_options)
         };
         let name_servers = (0..spec.name_servers).map(start).collect::<Result<Vec<_>, _>>()?;
         let wait = |name_server: Node| name_server.wait_until_ready(check_name_server);
         let name_servers = name_servers.into_iter().map(wait).collect::<Result<Vec<_>, _>>()?;
         let addresses: Vec<_> = name_servers.iter().map(Node::address).collect();
+        if spec.has_controller {
+            spec.brokers = controller::controlled(spec.brokers, addresses[0])?;
+        }
         let list = list(&addresses);
         let start = |(number, broker)| {
             let folder = folder.path().join(format!("broker-{number}"));

@@ -70,11 +70,12 @@ impl Node {
     pub(crate) fn name_server(
         distribution: &Distribution,
         folder: PathBuf,
+        program: &'static NodeProgram,
         options: &[String],
     ) -> Result<Self, HarnessError> {
         let class_path = distribution.class_path();
         let (settings, files, options) = (Vec::new(), Vec::new(), options.to_vec());
-        NodeConfig { folder, settings, files, options, class_path, program: &NAME_SERVER }.start()
+        NodeConfig { folder, settings, files, options, class_path, program }.start()
     }
 
     /// Starts a broker that registers with all `name_servers`, which are separated by semicolons.
@@ -244,6 +245,16 @@ impl NodeConfig {
         ip.into_iter().chain(settings).chain([port]).collect()
     }
 
+    fn controller_properties(&self, address: SocketAddr) -> String {
+        let (peer, store) = (controller_address(address), self.folder.join("controller"));
+        format!(
+            "{}enableControllerInNamesrv=true\ncontrollerDLegerGroup=g\ncontrollerDLegerSelfId=n0\n\
+             controllerDLegerPeers=n0-{peer}\ncontrollerStorePath={}\nmappedFileSize=16777216\n",
+            self.properties(address),
+            store.display(),
+        )
+    }
+
     fn proxy_json(&self, address: SocketAddr) -> String {
         let mut settings = json!({
             "proxyMode": "cluster", "rocketMQClusterName": CLUSTER_NAME, "enablePrintJstack": false,
@@ -262,12 +273,17 @@ impl NodeConfig {
 }
 
 #[derive(Debug)]
-struct NodeProgram {
+pub(crate) struct NodeProgram {
     name: &'static str,
     class: &'static str,
     memory: &'static [&'static str],
     settings_flag: &'static str,
     settings_file: fn(&NodeConfig, SocketAddr) -> String,
+}
+
+/// The address of the controller in a name server.
+pub(crate) fn controller_address(name_server: SocketAddr) -> SocketAddr {
+    (name_server.ip(), name_server.port() + 1).into()
 }
 
 /// A free port of `ip`, with the other ports that a broker uses: two below for its second listener, one above for its slaves.
@@ -284,13 +300,17 @@ fn free_port(ip: Ipv4Addr) -> u16 {
     }
 }
 
-const NAME_SERVER: NodeProgram = NodeProgram {
+pub(crate) const NAME_SERVER: NodeProgram = NodeProgram {
     name: "name server",
     class: "org.apache.rocketmq.namesrv.NamesrvStartup",
     memory: &["-Xmx32m"],
     settings_flag: "-c",
     settings_file: NodeConfig::properties,
 };
+
+/// A name server with a controller.
+pub(crate) const CONTROLLER: NodeProgram =
+    NodeProgram { memory: &["-Xmx128m"], settings_file: NodeConfig::controller_properties, ..NAME_SERVER };
 
 const BROKER: NodeProgram = NodeProgram {
     name: "broker",
