@@ -96,7 +96,9 @@ impl Client {
     /// unregisters all groups, and closes the connections. Sends that are still in progress then end with an error of
     /// their own.
     ///
-    /// Consumers end at once, and return their buffered messages to the brokers within `bound`.
+    /// Consumers hand out no more messages, and return their buffered ones. Messages that [`Consumer::run`](crate::Consumer::run) processes
+    /// are finished first, and sends are accepted until then. Those that are left 500 ms before the bound (at most a tenth of it) are stopped
+    /// and returned. So a handler must not wait for this call. Deliveries from `receive` are not waited for.
     ///
     /// After that, sends of all producers of this client fail at once as closed. A second call returns the report of
     /// the first. If the first call takes longer than the bound of the second, the second call ends what is left and
@@ -104,7 +106,7 @@ impl Client {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the client accepts no more sends. Another call continues the shutdown.
+    /// If the future is dropped, no more messages are received, and no more sends accepted unless handlers were still running. Another call continues the shutdown.
     pub async fn shutdown(&self, bound: Duration) -> ShutdownReport {
         self.0.shut_down(bound).await
     }

@@ -11,6 +11,7 @@ mod handler;
 mod lease;
 mod leased;
 mod long_poll;
+mod message_log;
 mod message_stream;
 mod monitor;
 mod observed_process;
@@ -31,28 +32,31 @@ use std::{
     fmt,
     num::NonZeroUsize,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
-    sync::Arc,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use futures_core::Stream;
 use rocketmq_transport::Excerpt;
 use tokio::{task::JoinSet, time::timeout};
-use tokio_util::{
-    sync::{CancellationToken, DropGuard},
-    task::TaskTracker,
-};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
 use self::{
     batch_size::BatchSize,
+    dead_letters::AttemptLimit,
     handler::Handlers,
+    message_log::MessageLog,
     message_stream::MessageStream,
     observed_process::ProcessObserver,
     poll::{PollSettings, Poller},
     receive_all::receive_from_all,
-    report::{Counters, Handled},
-    settle::Settler,
+    report::Counters,
+    settle::{Settler, SettlerState},
     source::DeliveryOrder,
     window::{Window, WindowLimits},
 };
@@ -69,7 +73,7 @@ pub use self::{
 };
 use crate::{
     build_error::BuildError,
-    core::ClientCore,
+    core::{ClientCore, DrainedConsumer, ShutdownReport},
     observe::{ConsumerObserver, ConsumerOperation},
     offsets::Offsets,
     received::ReceivedMessage,
@@ -80,7 +84,7 @@ use crate::{
 /// Receives the messages of a topic for a consumer group. A handle is cheap to clone.
 ///
 /// The consumers of a group share the messages of the topic: each message is delivered to one of them, and again after its invisible time
-/// unless it was acked. After 16 deliveries ([`ConsumerBuilder::max_attempts`]) it is moved to the topic `%DLQ%<group>`. Needs brokers of
+/// unless it was acked. If it fails in attempt 16 ([`ConsumerBuilder::max_attempts`]) it is moved to the topic `%DLQ%<group>`. Needs brokers of
 /// version 5.0 or later.
 ///
 /// Messages are requested before the application receives them, up to [`ConsumerBuilder::max_buffered`]. Acks and all other requests of the
@@ -113,8 +117,8 @@ struct ConsumerState {
     polling: RestartableTask,
     handlers: Handlers,
     order: DeliveryOrder,
+    /// Ends the requests in flight.
     stop: CancellationToken,
-    _stop_on_drop: DropGuard,
 }
 
 impl ConsumerBuilder {
@@ -140,25 +144,32 @@ impl ConsumerBuilder {
             group: self.group,
             topic: self.topic,
             timeout: self.ack_timeout,
+            state: Arc::new(SettlerState {
+                attempts: AttemptLimit::new(self.max_attempts),
+                counters: Counters::default(),
+                has_abandoned_polls: AtomicBool::new(false),
+            }),
         };
-        let stop = client.tasks.shutdown_token();
         let poller = Poller {
+            log: MessageLog::new(
+                Arc::clone(&settler.group),
+                Arc::clone(&settler.topic),
+                client.tasks.clone(),
+            ),
             settler,
             monitor,
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),
-            closing: stop.child_token(),
+            closing: client.tasks.shutdown_token(),
             window: Arc::new(Window::new(WindowLimits {
                 messages: self.max_buffered,
                 bytes: self.max_buffered_bytes,
             })),
-            counters: Counters::default(),
             settings: Arc::new(PollSettings {
                 filter: self.filter,
                 start: self.start,
                 invisible_time: self.invisible_time,
                 poll_time: self.poll_time,
-                max_attempts: self.max_attempts,
                 limits: self.limits,
                 on_unreadable: self.on_unreadable,
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
@@ -166,17 +177,17 @@ impl ConsumerBuilder {
         };
         let observer = ProcessObserver::new(&poller.settler, self.before_process, client.trace.clone());
         let handlers = Handlers::new(poller.clone(), observer, self.on_expired);
-        let stop_on_drop = stop.clone().drop_guard();
-        Ok(Consumer(Arc::new(ConsumerState {
+        let state = Arc::new(ConsumerState {
             client,
             subscription,
             poller,
             polling: RestartableTask::default(),
             handlers,
             order: self.order,
-            stop,
-            _stop_on_drop: stop_on_drop,
-        })))
+            stop: CancellationToken::new(),
+        });
+        state.client.consumers.add(&state);
+        Ok(Consumer(state))
     }
 }
 
@@ -245,12 +256,8 @@ impl Consumer {
                 next = poller.window.next() => next?,
                 () = poller.closing.cancelled() => return Err(ReceiveError::Closed),
             };
-            match next.message.unpack() {
-                Ok(message) => {
-                    poller.settler.observer.consumed();
-                    return Ok(Delivery::new(message, next.lease, poller.settler.clone()));
-                }
-                Err(error) => poller.report_unreadable(&error),
+            if let Some(delivery) = poller.hand_out(next) {
+                return Ok(delivery);
             }
         }
     }
@@ -294,6 +301,10 @@ impl Consumer {
     /// later each time, as with the Java client. After a panic it is delivered again when its invisible time ends. That is extended while a
     /// message is processed, however long that takes. [`ConsumerBuilder::on_expired`] says if that has failed.
     ///
+    /// Each failure is logged as a warning, and many share a line. The line has the causes of a `Box<dyn Error + Send + Sync>` or an
+    /// `io::Error`. Other types are formatted with `{:#}`, which has the causes for `anyhow` and `eyre`. So box an error of your own to
+    /// see its sources.
+    ///
     /// After [`close`](Self::close), the messages in progress are finished. [`shutdown`](Self::shutdown) stops those that take too long.
     ///
     /// # Errors
@@ -331,33 +342,31 @@ impl Consumer {
         E: fmt::Display + Send + 'static,
     {
         let handlers = &self.0.handlers;
-        let (mut report, mut in_progress) = (ConsumerReport::default(), JoinSet::new());
+        let (counters, mut in_progress) = (self.0.poller.settler.state.counters.of_run(), JoinSet::new());
         let result = loop {
             tokio::select! {
-                Some(ended) = in_progress.join_next() => report.count(ended.unwrap_or(Handled::Failed)),
+                Some(_) = in_progress.join_next() => {}
                 received = self.next(), if in_progress.len() < concurrency.get() => match received {
                     Ok(delivery) => {
+                        let Some(_admitted) = handlers.admit(&delivery) else { continue };
+                        let counted = counters.begin_processing();
                         let processed = catch_unwind(AssertUnwindSafe(|| process(delivery.message().clone())));
                         // A panic of the function counts as one of its future.
                         let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
-                        in_progress.spawn(handlers.handle(delivery, processed));
+                        in_progress.spawn(handlers.handle(delivery, processed, counted));
                     }
                     Err(error) => break error,
                 },
             }
         };
-        while let Some(ended) = in_progress.join_next().await {
-            report.count(ended.unwrap_or(Handled::Failed));
-        }
-        if matches!(result, ReceiveError::Closed) { Ok(report) } else { Err(result) }
+        while in_progress.join_next().await.is_some() {}
+        if matches!(result, ReceiveError::Closed) { Ok(counters.ended()) } else { Err(result) }
     }
 
     /// Ends all requests for messages, and returns buffered messages to the brokers. Calls of [`receive`](Self::receive) then fail as closed.
     /// Deliveries can still be acked.
     pub fn close(&self) {
-        self.0.stop.cancel();
-        self.0.subscription.close();
-        self.0.poller.release(self.0.poller.window.close());
+        self.0.close();
     }
 
     /// Closes the consumer within `bound`, and returns what has become of its messages.
@@ -366,8 +375,8 @@ impl Consumer {
     /// acked, and buffered messages are returned to their brokers, so that other consumers receive them at once. At the bound, `run` stops
     /// what is still processed, and these messages are returned, too.
     ///
-    /// A broker without messages holds a request for up to [`ConsumerBuilder::poll_time`]. The shutdown waits for it up to three quarters
-    /// of `bound`, because the broker would deliver a returned message to this request.
+    /// Requests that brokers hold are abandoned after half a second, or up to 1.5 s if [`ConsumerBuilder::poll_time`] is at most 1 s. Messages
+    /// that arrive for them later are returned as long as the client runs.
     ///
     /// # Cancel safety
     ///
@@ -385,25 +394,70 @@ impl Consumer {
     /// # }
     /// ```
     pub async fn shutdown(&self, bound: Duration) -> ConsumerShutdownReport {
-        let ConsumerState { poller, handlers, .. } = &*self.0;
+        self.0.shut_down(bound).await
+    }
+}
+
+impl ConsumerState {
+    fn close(&self) {
+        self.poller.closing.cancel();
+        self.stop.cancel();
+        self.subscription.close();
+        self.poller.release(self.poller.window.close());
+    }
+
+    async fn shut_down(&self, bound: Duration) -> ConsumerShutdownReport {
+        let Self { poller, handlers, .. } = self;
         poller.closing.cancel();
         poller.running.close();
         let returned = async {
-            let _ = timeout(bound / 4 * 3, poller.running.wait()).await;
+            let short_poll = Some(poller.settings.poll_time).filter(|time| *time <= MAX_AWAITED_POLL);
+            let wait = RESPONSE_WAIT + short_poll.unwrap_or_default();
+            if timeout(wait.min(bound / 4 * 3), poller.running.wait()).await.is_err() {
+                poller.settler.state.has_abandoned_polls.store(true, Relaxed);
+            }
             self.close();
+        };
+        let finished = async {
+            tokio::join!(returned, handlers.finished());
             poller.running.wait().await;
         };
-        let finished = async { tokio::join!(returned, handlers.finished()) };
         if timeout(bound, finished).await.is_err() {
             self.close();
             handlers.stop().await;
         }
-        poller.counters.report()
+        poller.settler.state.counters.report()
+    }
+}
+
+impl DrainedConsumer for ConsumerState {
+    fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
+        self.poller.closing.cancel();
+        let before = self.poller.settler.state.counters.ended();
+        Box::pin(async move {
+            let ConsumerShutdownReport { processed: after, unreturned, .. } = self.shut_down(bound).await;
+            let growth = |count: fn(ConsumerReport) -> u64| {
+                usize::try_from(count(after).saturating_sub(count(before))).unwrap_or(usize::MAX)
+            };
+            let unfinished = growth(|it| it.stopped) + growth(|it| it.unconfirmed);
+            ShutdownReport {
+                finished: growth(|it| it.acked + it.failed + it.unconfirmed + it.stopped) - unfinished,
+                unfinished,
+                unreturned: usize::try_from(unreturned).unwrap_or(usize::MAX),
+                ..ShutdownReport::default()
+            }
+        })
+    }
+
+    fn handlers(&self) -> &TaskTracker {
+        &self.handlers.running
     }
 }
 
 impl Drop for ConsumerState {
     fn drop(&mut self) {
+        self.poller.closing.cancel();
+        self.stop.cancel();
         self.poller.release(self.poller.window.close());
         self.client.unsubscribe(&self.subscription);
     }
@@ -418,3 +472,8 @@ impl fmt::Debug for Consumer {
             .finish_non_exhaustive()
     }
 }
+
+/// How long a shutdown waits for responses with messages that may be on their way.
+const RESPONSE_WAIT: Duration = Duration::from_millis(500);
+/// The longest poll time whose end a shutdown waits for.
+const MAX_AWAITED_POLL: Duration = Duration::from_secs(1);

@@ -18,9 +18,12 @@ use self::{
     broker_requests::BrokerRequests,
     heartbeat::send_heartbeats,
     replies::PendingReplies,
-    shutdown::{drain, stop},
+    shutdown::{ClientConsumers, drain, stop},
 };
-pub(crate) use self::{settings::ClientSettings, shutdown::Shutdown};
+pub(crate) use self::{
+    settings::ClientSettings,
+    shutdown::{DrainedConsumer, Shutdown},
+};
 use crate::{
     broker_health::HealthMonitor,
     build_error::BuildError,
@@ -51,6 +54,7 @@ pub(crate) struct ClientCore {
     /// The address of this machine.
     pub(crate) address: IpAddr,
     members: ClientMembers,
+    pub(crate) consumers: ClientConsumers,
     transaction_checkers: TransactionCheckers,
     pub(crate) replies: PendingReplies,
     pub(crate) registration: Registration,
@@ -109,6 +113,7 @@ impl ClientCore {
             trace,
             address,
             members,
+            consumers: ClientConsumers::default(),
             transaction_checkers,
             replies,
             registration,
@@ -182,14 +187,20 @@ impl ClientCore {
     pub(crate) async fn shut_down(&self, bound: Duration) -> ShutdownReport {
         let deadline = RequestDeadline::after(bound);
         let shut_down = async {
+            let (consumers, handlers) = self.consumers.drain(bound);
             let leave = async {
+                // Handlers may send until they end.
+                until(deadline.at(), handlers).await;
                 let mut report = drain(&self.members.close(), deadline).await;
                 report.unregistered =
                     self.registration.unregister(self.registration.groups(), deadline).await;
                 report
             };
             // Consumers return their messages meanwhile.
-            let (mut report, ()) = tokio::join!(leave, self.tasks.finish(deadline));
+            let (report, ()) = tokio::join!(leave, self.tasks.finish(deadline));
+            let mut report = report.with(consumers).await;
+            // The messages of handlers that were stopped.
+            self.tasks.finish(deadline).await;
             if let Some(trace) = &self.trace {
                 until(deadline.at(), trace.flush()).await;
             }
@@ -199,7 +210,8 @@ impl ClientCore {
             report
         };
         let cut_short = async {
-            let report = stop(&self.members.close());
+            let (consumers, _) = self.consumers.drain(Duration::ZERO);
+            let report = stop(&self.members.close()).with(consumers).await;
             ShutdownReport { transport: self.transport.close(Duration::ZERO).await, ..report }
         };
         self.shutdown.run(deadline, shut_down, cut_short).await

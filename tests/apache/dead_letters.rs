@@ -25,7 +25,6 @@ async fn a_message_is_found_in_the_dead_letters_after_its_last_attempt() {
         let returned = delivery.retry_after(Duration::from_millis(1)).await;
         returned.unwrap_or_else(|error| panic!("{error}"));
     }
-    // The consumer moves the message when it is delivered for the third time.
     let dead = from_start(&client, "undertakers", "%DLQ%victims").build().expect("the settings are valid");
     let letter = next(&dead).await;
     assert_eq!((&letter.body()[..], letter.keys().collect()), (&b"poison"[..], vec!["k1"]));

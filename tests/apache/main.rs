@@ -24,6 +24,9 @@ mod name_servers;
 mod namespaces;
 mod offsets;
 mod pair;
+mod pop_outcomes;
+#[path = "../client/pop_scenarios.rs"]
+mod pop_scenarios;
 mod proxy;
 mod pull;
 mod refused;

@@ -231,7 +231,7 @@ async fn a_message_is_a_dead_letter_after_its_last_attempt() {
     timeout(500 * MS, consumer.receive()).await.expect_err("there is no fourth attempt");
     let dead = cluster.client.consumer("undertaker", "%DLQ%billing").start(StartPosition::Earliest);
     let letter = receive(&dead.build().unwrap()).await;
-    assert_eq!((&letter.body()[..], letter.attempt()), (&b"poison"[..], 5));
+    assert_eq!((&letter.body()[..], letter.attempt()), (&b"poison"[..], 4));
     letter.ack().await.unwrap();
     assert_eq!(cluster.broker.stored_count("%DLQ%billing"), 1);
 }

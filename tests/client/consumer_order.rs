@@ -104,8 +104,11 @@ async fn a_queue_continues_when_its_message_is_a_dead_letter() {
     send_to_each_queue(&cluster, 2).await;
     let consumer = cluster.client.consumer("billing", "orders").start(StartPosition::Earliest).ordered();
     let consumer = consumer.max_attempts(1).build().unwrap();
+    let mut first = Vec::new();
     for _ in 0..4 {
-        let delivery = receive(&consumer).await;
+        first.push(receive(&consumer).await);
+    }
+    for delivery in first {
         assert_eq!(delivery.queue_offset(), 0);
         delivery.retry_after(MS).await.unwrap();
     }

@@ -78,7 +78,7 @@ async fn the_application_can_stop_a_message_whose_invisible_time_could_not_be_ex
         }
     };
     let report = consumer.run(NonZeroUsize::MIN, process).await.unwrap();
-    assert_eq!((report.acked, report.unconfirmed, broker.count(ACK)), (0, 1, 0));
+    assert_eq!((report.acked, report.failed, broker.count(ACK)), (0, 1, 0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -52,11 +52,11 @@ async fn a_shutdown_finishes_what_it_can_returns_the_buffer_and_counts_each_mess
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_ends_as_soon_as_everything_is_settled() {
     let cluster = Cluster::new(once(Popped::singles(0, 3)));
-    let consumer = cluster.builder().poll_time(2 * SECOND).build().unwrap();
+    let consumer = cluster.builder().poll_time(SECOND).build().unwrap();
     let held = receive(&consumer).await;
     let began = Instant::now();
     let report = consumer.shutdown(60 * SECOND).await;
-    assert_eq!(began.elapsed(), 2 * SECOND, "the broker holds a request");
+    assert_eq!(began.elapsed(), SECOND, "the broker holds a request");
     assert_eq!((report.returned, report.unreturned), (2, 0));
     held.ack().await.unwrap();
     assert_eq!(consumer.shutdown(60 * SECOND).await, report);

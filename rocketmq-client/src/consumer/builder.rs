@@ -125,10 +125,14 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets how many times a message is delivered. Default 16, at least 1.
+    /// Sets the [attempt](ReceivedMessage::attempt) from which a failure makes a message a dead letter. Default 16, at least 1.
     ///
-    /// After that it is a dead letter: the consumer that would get the next delivery copies the message to the topic `%DLQ%<group>` and
-    /// acks it. All consumers of a group should have the same number.
+    /// The consumer then copies it to the topic `%DLQ%<group>` and acks it. Failures are an error or a panic in
+    /// [`Consumer::run`](crate::Consumer::run), [`Delivery::retry_after`](crate::Delivery::retry_after), a delivery that is dropped without
+    /// an ack, and a message that [cannot be read](Self::on_unreadable). A dropped one is moved when this consumer receives it again.
+    ///
+    /// Brokers also count deliveries that never reach the application, such as those in the buffer of a process that crashes. Such a
+    /// message is still handed out, so its attempt can exceed this number.
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = attempts;
         self
@@ -159,6 +163,9 @@ impl ConsumerBuilder {
     }
 
     /// Sets a function that is called for each delivery of a message that cannot be read. Default: none. The message is logged in any case.
+    ///
+    /// The delivery counts as a failure. The next one follows after 1 s, and after [`max_attempts`](Self::max_attempts) the message is a dead
+    /// letter.
     ///
     /// The function should not block. Its panic is caught.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {

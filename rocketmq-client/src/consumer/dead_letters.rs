@@ -1,59 +1,67 @@
-//! Messages that were delivered too often.
+//! Which messages become dead letters.
+//!
+//! Brokers count deliveries, also those that have ended in a buffer. So the count alone makes no dead letter: the application must have
+//! failed the message in this consumer.
 
-use std::borrow::Cow;
-
-use rocketmq_transport::RequestDeadline;
-
-use super::{lease::LeasedRecord, settle::Settler};
-use crate::{
-    operation_error::PeerFailure, protocol::send_back::SendBack, received::ReceivedMessage,
-    retryable::BrokerRetry,
+use std::{
+    collections::VecDeque,
+    hash::{BuildHasher, RandomState},
+    sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// Copies the record of `message` to the dead letters of the group, and acks it then. After a failure the broker delivers it again.
-///
-/// Brokers do this by themselves only for messages that are pulled.
-pub(super) async fn move_to_dead_letters(
-    settler: &Settler,
-    message: &ReceivedMessage,
-    record: &LeasedRecord,
-) {
-    let (message_id, attempts) = (message.message_id(), message.attempt().saturating_sub(1));
-    match copy(settler, message, record).await {
-        Ok(()) => {
-            tracing::warn!(
-                message_id,
-                attempts,
-                group = &*settler.group,
-                "a message was moved to the dead letters"
-            );
-            if let Err(error) = settler.finish(record).await {
-                tracing::warn!(message_id, %error, "a dead letter was not acked, and is moved again");
-            }
+use crate::{message::properties::UNIQ_KEY, received::ReceivedMessage};
+
+/// A message that has failed in its last attempt.
+#[derive(Debug)]
+pub(super) struct DeadLetter {
+    pub(super) message: ReceivedMessage,
+    /// For the log. The request that moves a message has no field for it.
+    pub(super) reason: String,
+}
+
+/// The limit of attempts, and the messages that have failed in their last one and could not be moved at that time.
+#[derive(Debug)]
+pub(super) struct AttemptLimit {
+    max: u32,
+    hasher: RandomState,
+    /// The hashes of the last [`MAX_REMEMBERED`] of them. One that is forgotten gets another attempt.
+    exhausted: Mutex<VecDeque<u64>>,
+}
+
+impl AttemptLimit {
+    pub(super) fn new(max: u32) -> Self {
+        Self { max, hasher: RandomState::new(), exhausted: Mutex::default() }
+    }
+
+    /// Whether a failure makes this message a dead letter.
+    pub(super) fn is_last(&self, message: &ReceivedMessage) -> bool {
+        message.attempt() >= self.max
+    }
+
+    /// Remembers a failure until the next delivery, if it was the last attempt.
+    pub(super) fn remember_failure(&self, message: &ReceivedMessage) {
+        if self.is_last(message) {
+            let (hash, mut exhausted) = (self.hash(message), self.exhausted());
+            exhausted.truncate(MAX_REMEMBERED - 1);
+            exhausted.push_front(hash);
         }
-        Err(error) => {
-            let certainty = error.certainty().as_str();
-            tracing::warn!(message_id, %error, certainty, "a message was not moved to the dead letters");
-        }
+    }
+
+    /// Whether an earlier delivery of this message has failed as the last attempt.
+    pub(super) fn is_exhausted(&self, message: &ReceivedMessage) -> bool {
+        let hash = (message.attempt() > self.max).then(|| self.hash(message));
+        hash.is_some_and(|hash| self.exhausted().contains(&hash))
+    }
+
+    /// Each delivery has other offsets, and not every message has a unique key.
+    fn hash(&self, message: &ReceivedMessage) -> u64 {
+        self.hasher.hash_one((message.property(UNIQ_KEY), message.born_at(), message.body()))
+    }
+
+    fn exhausted(&self) -> MutexGuard<'_, VecDeque<u64>> {
+        // No code that can panic runs under the lock.
+        self.exhausted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Repeats the request until its outcome is final. If a response is lost, there are two dead letters.
-async fn copy(
-    settler: &Settler,
-    message: &ReceivedMessage,
-    record: &LeasedRecord,
-) -> Result<(), PeerFailure> {
-    let Settler { acks, transport, routes, topic, timeout, .. } = settler;
-    let broker = message.queue().broker();
-    let request = SendBack {
-        group: Cow::Borrowed(&acks.group),
-        log_offset: message.log_offset(),
-        delay_level: SendBack::DEAD_LETTER,
-        message_id: message.message_id().into(),
-        topic: Cow::Borrowed(&acks.topic),
-        broker: broker.into(),
-    };
-    let deadline = RequestDeadline::after(*timeout);
-    BrokerRetry::new(routes, topic, broker, record.peer.clone(), deadline).call(transport, &request).await
-}
+const MAX_REMEMBERED: usize = 65_536;

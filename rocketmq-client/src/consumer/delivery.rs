@@ -1,11 +1,23 @@
 //! A message that was handed out.
 
-use std::{fmt, ops::Deref, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::{error::SettleError, lease::Lease, settle::Settler};
+use super::{
+    error::SettleError,
+    lease::{Lease, Outcome},
+    settle::Settler,
+};
 use crate::{
     message_trace::{MessageTrace, TracedProcessing},
     observe::ConsumerOperation,
@@ -14,8 +26,8 @@ use crate::{
 
 /// A message that [`Consumer::receive`](crate::Consumer::receive) has returned.
 ///
-/// The broker delivers it again, to any consumer of the group, unless it is acked before its invisible time ends. Dropping a delivery does
-/// nothing else.
+/// The broker delivers it again, to any consumer of the group, unless it is acked before its invisible time ends. Dropping a delivery sends
+/// no request. It counts as a failure, see [`ConsumerBuilder::max_attempts`](crate::ConsumerBuilder::max_attempts).
 #[must_use = "a message that is not acked is delivered again"]
 pub struct Delivery {
     message: ReceivedMessage,
@@ -23,11 +35,18 @@ pub struct Delivery {
     settler: Settler,
     /// If its processing is recorded in a trace topic.
     traced: Option<Box<TracedProcessing>>,
+    /// `Relaxed`, because only the drop reads it.
+    fails_on_drop: AtomicBool,
 }
 
 impl Delivery {
     pub(super) const fn new(message: ReceivedMessage, lease: Lease, settler: Settler) -> Self {
-        Self { message, lease, settler, traced: None }
+        Self { message, lease, settler, traced: None, fails_on_drop: AtomicBool::new(true) }
+    }
+
+    /// Keeps the drop from counting as a failure of the application.
+    pub(super) fn disarm(&self) {
+        self.fails_on_drop.store(false, Relaxed);
     }
 
     /// Records the processing of the message in a trace topic, from now until it is settled.
@@ -72,10 +91,12 @@ impl Delivery {
     /// If the future is dropped, the ack is not sent if it still waits for its request. Otherwise the broker may have accepted it. It can be
     /// repeated.
     pub async fn ack(&self) -> Result<(), SettleError> {
-        self.settle(ConsumerOperation::Ack, None).await
+        self.settle(ConsumerOperation::Ack, Outcome::Ack).await
     }
 
     /// Returns the message to the broker, which delivers it again after `delay`, or after 3 days if that is longer.
+    ///
+    /// This is a failure: in the [last attempt](crate::ConsumerBuilder::max_attempts) the message is moved to the dead letters instead.
     ///
     /// # Errors
     ///
@@ -85,19 +106,37 @@ impl Delivery {
     ///
     /// As for [`ack`](Self::ack).
     pub async fn retry_after(self, delay: Duration) -> Result<(), SettleError> {
-        self.settle(ConsumerOperation::RetryAfter, Some(delay)).await
+        self.fail(delay, "the application has asked for another attempt").await
     }
 
-    async fn settle(
-        &self,
-        operation: ConsumerOperation,
-        retry_after: Option<Duration>,
-    ) -> Result<(), SettleError> {
+    /// Returns a message that was not processed, so that a consumer of the group receives it at once.
+    ///
+    /// This is no failure, and never makes a dead letter. At a broker of version 5.5 the next delivery has the same
+    /// [`attempt`](ReceivedMessage::attempt), unless it is ordered.
+    ///
+    /// # Errors
+    ///
+    /// As for [`ack`](Self::ack). The message is then delivered again after its invisible time.
+    ///
+    /// # Cancel safety
+    ///
+    /// As for [`ack`](Self::ack).
+    pub async fn release(self) -> Result<(), SettleError> {
+        self.settle(ConsumerOperation::RetryAfter, Outcome::Release).await
+    }
+
+    pub(super) async fn fail(&self, delay: Duration, reason: &str) -> Result<(), SettleError> {
+        self.settle(ConsumerOperation::RetryAfter, self.settler.failure(&self.message, delay, reason)).await
+    }
+
+    async fn settle(&self, operation: ConsumerOperation, outcome: Outcome) -> Result<(), SettleError> {
+        self.disarm();
+        let is_ack = matches!(outcome, Outcome::Ack);
         let settling = self.settler.observer.begin(operation, Some(&self.message));
-        let settled = self.settler.settle(&self.lease, retry_after).instrument(settling.span.clone()).await;
+        let settled = self.settler.settle(&self.lease, outcome).instrument(settling.span.clone()).await;
         settling.end(&settled);
         if let (Some(traced), Ok(())) = (&self.traced, &settled) {
-            traced.end(retry_after.is_none());
+            traced.end(is_ack);
         }
         settled
     }
@@ -117,6 +156,14 @@ impl Delivery {
         let extended = extension.instrument(extending.span.clone()).await;
         extending.end(&extended);
         extended
+    }
+}
+
+impl Drop for Delivery {
+    fn drop(&mut self) {
+        if *self.fails_on_drop.get_mut() {
+            self.settler.state.attempts.remember_failure(&self.message);
+        }
     }
 }
 

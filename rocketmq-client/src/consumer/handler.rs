@@ -1,16 +1,29 @@
 //! Processing a message with a function of the application.
 
-use std::{fmt, future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::{Future, poll_fn},
+    panic::{AssertUnwindSafe, catch_unwind},
+    pin::pin,
+    sync::Arc,
+    task::Poll,
+    time::Duration,
+};
 
 use tokio::time::{sleep, timeout};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::{
+    sync::CancellationToken,
+    task::{TaskTracker, task_tracker::TaskTrackerToken},
+};
 
 use super::{
     builder::OnExpired,
     delivery::Delivery,
+    lease::Outcome,
+    message_log::describe_error,
     observed_process::ProcessObserver,
-    poll::{Poller, RELEASE_AFTER},
-    report::Handled,
+    poll::Poller,
+    report::{Handled, InProgress},
 };
 use crate::received::ReceivedMessage;
 
@@ -19,7 +32,7 @@ pub(super) struct Handlers {
     poller: Arc<Poller>,
     observer: ProcessObserver,
     on_expired: Option<OnExpired>,
-    running: TaskTracker,
+    pub(super) running: TaskTracker,
     /// Cancelled when no more time is left.
     stop: CancellationToken,
 }
@@ -30,26 +43,50 @@ impl Handlers {
         Self { poller: Arc::new(poller), observer, on_expired, running, stop }
     }
 
+    /// Returns a token that a shutdown waits for. Releases the message instead if the shutdown has begun, and may not see the token.
+    pub(super) fn admit(&self, delivery: &Delivery) -> Option<TaskTrackerToken> {
+        // A handler that is stopped has not failed.
+        delivery.disarm();
+        let token = self.running.token();
+        if self.poller.closing.is_cancelled() {
+            self.poller.release_buffered(delivery.lease());
+            return None;
+        }
+        Some(token)
+    }
+
     /// Processes a delivery with `process`, settles it and counts its outcome. If no more time is left, the message is returned to its broker.
-    pub(super) fn handle<E: fmt::Display, F: Future<Output = Result<(), E>>>(
+    pub(super) fn handle<E: fmt::Display + 'static, F: Future<Output = Result<(), E>>>(
         &self,
-        delivery: Delivery,
+        mut delivery: Delivery,
         process: F,
-    ) -> impl Future<Output = Handled> + use<E, F> {
+        in_progress: InProgress,
+    ) -> impl Future<Output = ()> + use<E, F> {
         let (poller, stop) = (Arc::clone(&self.poller), self.stop.clone());
         let on_expired = self.on_expired.clone();
         let process = self.observer.clone().observe(delivery.message().clone(), process);
-        let in_progress = poller.counters.begin_processing();
         self.running.track_future(async move {
             let mut in_progress = in_progress;
-            let handled = tokio::select! {
-                biased;
-                handled = handle(delivery, &poller, on_expired, stop.run_until_cancelled(process)) => handled,
-                // It was processed, and waits for the response of its broker.
-                () = stop.cancelled() => Handled::Unconfirmed,
+            let process =
+                stop.run_until_cancelled(async { process.await.map_err(|error| describe_error(&error)) });
+            let processed = {
+                let mut processing = pin!(keep_invisible(&mut delivery, &poller, on_expired, &stop, process));
+                // This also catches the panics of the hooks.
+                poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| processing.as_mut().poll(cx))) {
+                    Ok(polled) => {
+                        polled.map(|ended| ended.map(|result| result.map_err(HandlerFailure::Error)))
+                    }
+                    Err(_) => Poll::Ready(Some(Err(HandlerFailure::Panic))),
+                })
+                .await
             };
-            in_progress.outcome = Some(handled);
-            handled
+            let Some(result) = processed else { return poller.settle(delivery.lease(), Outcome::Release) };
+            in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
+            tokio::select! {
+                biased;
+                () = settle(&delivery, &poller, result, in_progress) => {}
+                () = stop.cancelled() => {}
+            }
         })
     }
 
@@ -66,52 +103,76 @@ impl Handlers {
     }
 }
 
-/// Processes a delivery with `process`. Acks it after a success, and returns it to the broker after an error, or if `process` was stopped.
+enum HandlerFailure {
+    /// The text of the error, with its causes.
+    Error(String),
+    /// Its text may contain a message of a user, so only the panic hook has it.
+    Panic,
+}
+
+/// Runs `process`, which returns `None` if it was stopped.
 ///
 /// While `process` runs, the invisible time is extended each time that half of what is left has passed. So a message that has waited in the
 /// buffer is extended in time, and an extension that fails is repeated. It is completed before the ack, because it replaces the handle. If the
 /// invisible time ends all the same, `on_expired` is called.
-async fn handle<E: fmt::Display>(
-    mut delivery: Delivery,
+async fn keep_invisible<T>(
+    delivery: &mut Delivery,
     poller: &Poller,
     mut on_expired: Option<OnExpired>,
-    process: impl Future<Output = Option<Result<(), E>>>,
-) -> Handled {
+    stop: &CancellationToken,
+    process: impl Future<Output = Option<T>>,
+) -> Option<T> {
     let (invisible_time, mut process) = (poller.settings.invisible_time, pin!(process));
-    let result = loop {
+    loop {
         tokio::select! {
             biased;
             result = &mut process => break result,
-            () = sleep(time_left(&delivery).unwrap_or(invisible_time) / 2) => {}
+            () = sleep(time_left(delivery).unwrap_or(invisible_time) / 2) => {}
         }
-        let mut extension = pin!(extend(&mut delivery, invisible_time, &mut on_expired));
+        let mut extension = pin!(extend(delivery, invisible_time, &mut on_expired));
         tokio::select! {
             biased;
             result = &mut process => {
-                if result.is_some() {
-                    extension.await;
-                }
+                stop.run_until_cancelled(extension).await;
                 break result;
             }
             () = &mut extension => {}
         }
-    };
-    let Some(result) = result else {
-        poller.give_back(delivery.lease());
-        return Handled::Stopped;
-    };
-    let settled = match result {
-        Ok(()) => delivery.ack().await.map(|()| Handled::Acked),
-        Err(error) => {
-            let delay = retry_delay(delivery.message(), poller.settings.max_attempts);
-            tracing::debug!(message_id = delivery.message_id(), %error, ?delay, "a message is delivered again");
-            delivery.retry_after(delay).await.map(|()| Handled::Failed)
+    }
+}
+
+/// Acks a message after a success, and logs and returns it after a failure.
+async fn settle(
+    delivery: &Delivery,
+    poller: &Poller,
+    result: Result<(), HandlerFailure>,
+    mut in_progress: InProgress,
+) {
+    let (log, record) = (&poller.log, &delivery.lease().record);
+    let settled = match &result {
+        Ok(()) => delivery.ack().await,
+        Err(HandlerFailure::Error(error)) => {
+            log.warn("the handler has failed", Some(delivery), error);
+            delivery.fail(retry_delay(delivery), error).await
+        }
+        Err(HandlerFailure::Panic) => {
+            log.warn("the handler has failed", Some(delivery), PANICKED);
+            if !poller.settler.state.attempts.is_last(delivery) {
+                // It is delivered again when its invisible time ends.
+                return;
+            }
+            delivery.fail(Duration::ZERO, PANICKED).await
         }
     };
-    settled.unwrap_or_else(|error| {
-        tracing::warn!(%error, "the outcome of a message was not confirmed");
-        Handled::Unconfirmed
-    })
+    match settled {
+        Err(error) => {
+            log.warn("the outcome of a message was not confirmed", Some(delivery), &error.to_string())
+        }
+        Ok(()) if result.is_err() => {}
+        Ok(()) if record.is_acked() => in_progress.outcome = Some(Handled::Acked),
+        // Other messages of its batch are not settled yet.
+        Ok(()) => record.count_when_acked(in_progress.end()),
+    }
 }
 
 /// The rest of the invisible time. `None` if it has ended, or does not end.
@@ -132,16 +193,13 @@ async fn extend(delivery: &mut Delivery, duration: Duration, on_expired: &mut Op
     }
 }
 
-/// The time after which a message is delivered again. It grows with each attempt, as in the Java client. After the last one the message
-/// becomes a dead letter at once.
-fn retry_delay(message: &ReceivedMessage, max_attempts: u32) -> Duration {
-    if message.attempt() >= max_attempts {
-        return RELEASE_AFTER;
-    }
+/// The time after which a message is delivered again. It grows with each attempt, as in the Java client.
+fn retry_delay(message: &ReceivedMessage) -> Duration {
     let index = usize::try_from(message.attempt().saturating_sub(1)).unwrap_or(usize::MAX);
     Duration::from_secs(RETRY_DELAYS[index.min(RETRY_DELAYS.len() - 1)])
 }
 
+const PANICKED: &str = "the handler has panicked";
 /// A task needs one poll to end. One that blocks its thread cannot be stopped.
 const STOP_LIMIT: Duration = Duration::from_millis(100);
 /// In seconds (`ConsumeMessagePopConcurrentlyService`).

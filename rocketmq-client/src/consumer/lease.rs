@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -12,6 +13,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use super::{dead_letters::DeadLetter, report::Counters};
 use crate::protocol::receipt_handle::ReceiptHandle;
 
 /// One message of a [`LeasedRecord`]. Cheap to clone.
@@ -43,14 +45,49 @@ struct LeaseState {
     valid_until: Option<Instant>,
     /// The queue offsets of the messages of a batch that are not settled. Empty for a single message.
     unsettled: BTreeSet<i64>,
-    /// Set once a message was returned: the longest of the delays.
-    retry_after: Option<Duration>,
+    /// The outcome over the messages that are settled.
+    outcome: Outcome,
+    /// Whether it counts as a buffered record whose return is not confirmed.
+    is_returning: bool,
+    is_acked: bool,
+    /// For each processed message of a batch, the counters that wait for the ack of the record.
+    awaiting_ack: Vec<Counters>,
+}
+
+/// What becomes of a message, or of its record.
+#[derive(Clone, Debug)]
+pub(super) enum Outcome {
+    Ack,
+    /// It was not processed. It is delivered again soon, if possible in the same attempt.
+    Release,
+    /// It has failed, and is delivered again after this time.
+    Retry(Duration),
+    DeadLetter(Arc<DeadLetter>),
+}
+
+impl Outcome {
+    /// The outcome of a record with two such messages. It is no dead letter while one of them is to be delivered again.
+    fn and(&self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Retry(one), Self::Retry(other)) => Self::Retry(other.max(*one)),
+            (Self::Retry(_), _) | (_, Self::Ack) | (Self::Release, Self::DeadLetter(_)) => self.clone(),
+            (Self::Ack | Self::Release | Self::DeadLetter(_), other) => other,
+        }
+    }
 }
 
 impl LeasedRecord {
     /// A record with one message so far.
     pub(super) const fn new(handle: ReceiptHandle, peer: Peer, valid_until: Option<Instant>) -> Self {
-        let state = LeaseState { handle, valid_until, unsettled: BTreeSet::new(), retry_after: None };
+        let state = LeaseState {
+            handle,
+            valid_until,
+            unsettled: BTreeSet::new(),
+            outcome: Outcome::Ack,
+            is_returning: false,
+            is_acked: false,
+            awaiting_ack: Vec::new(),
+        };
         let (extension, changed) = (tokio::sync::Mutex::const_new(()), Notify::const_new());
         Self { peer, state: Mutex::new(state), extension, changed }
     }
@@ -69,10 +106,48 @@ impl LeasedRecord {
         self.valid_until().is_none_or(|until| now < until)
     }
 
-    /// The current handle. With a delay if the record is to be delivered again, and not acked.
-    pub(super) fn outcome(&self) -> (ReceiptHandle, Option<Duration>) {
+    /// The current handle and outcome.
+    pub(super) fn outcome(&self) -> (ReceiptHandle, Outcome) {
         let state = self.state();
-        (state.handle.clone(), state.retry_after)
+        (state.handle.clone(), state.outcome.clone())
+    }
+
+    /// Records that it was copied to the dead letters, so that only its ack is left.
+    pub(super) fn copied(&self) {
+        self.state().outcome = Outcome::Ack;
+    }
+
+    /// Records that the broker has confirmed its ack.
+    pub(super) fn acked(&self) {
+        let mut state = self.state();
+        (state.is_acked, state.valid_until) = (true, Some(Instant::now()));
+        mem::take(&mut state.awaiting_ack).iter().for_each(Counters::confirm_ack);
+        drop(state);
+        self.changed.notify_waiters();
+    }
+
+    pub(super) fn is_acked(&self) -> bool {
+        self.state().is_acked
+    }
+
+    /// Confirms one ack in `counters` once the record is acked.
+    pub(super) fn count_when_acked(&self, counters: Counters) {
+        let mut state = self.state();
+        if state.is_acked { counters.confirm_ack() } else { state.awaiting_ack.push(counters) }
+    }
+
+    /// Counts it as a buffered record that is returned, once for all its messages.
+    pub(super) fn begin_return(&self, counters: &Counters) {
+        if !mem::replace(&mut self.state().is_returning, true) {
+            counters.begin_return();
+        }
+    }
+
+    /// Counts the confirmation, if the return was counted.
+    pub(super) fn confirm_return(&self, counters: &Counters) {
+        if mem::take(&mut self.state().is_returning) {
+            counters.confirm_return();
+        }
     }
 
     /// Sets the result of a change of the invisible time. `None` keeps the handle.
@@ -114,11 +189,11 @@ impl Lease {
         Self { record: Arc::clone(&self.record), queue_offset }
     }
 
-    /// Marks the message as processed, or as returned with a delay. Returns whether all messages of its record are settled now.
-    pub(super) fn settle(&self, retry_after: Option<Duration>) -> bool {
+    /// Sets the outcome of the message. Returns whether all messages of its record are settled now.
+    pub(super) fn settle(&self, outcome: Outcome) -> bool {
         let mut state = self.record.state();
         state.unsettled.remove(&self.queue_offset);
-        state.retry_after = state.retry_after.max(retry_after);
+        state.outcome = state.outcome.and(outcome);
         state.unsettled.is_empty()
     }
 }

@@ -33,7 +33,7 @@ impl Window<Leased> {
                 tracing::warn!(messages = expired, "the invisible time of buffered messages has ended");
             }
             if expired > 0 || (next.is_none() && !is_adapted) {
-                // Each delivery counts as an attempt. Without this, messages would be dead letters that were never processed.
+                // Without this, messages would expire again and again, and use up their attempts.
                 self.adapt(expired);
                 is_adapted = true;
             }

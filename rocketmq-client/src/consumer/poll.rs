@@ -3,20 +3,20 @@
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rocketmq_transport::{Code, Completed, LateAnswer, Peer, RequestFuture, Stage};
+use rocketmq_transport::{Code, Completed, ErrorChain, LateAnswer, Peer, RequestFuture, Stage};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     batch_size::BatchSize,
-    dead_letters::move_to_dead_letters,
+    delivery::Delivery,
     filter::MessageFilter,
-    lease::{Lease, LeasedRecord},
+    lease::{Lease, LeasedRecord, Outcome},
     leased::Leased,
     long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
+    message_log::MessageLog,
     monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
     proxy::pop_error,
-    report::Counters,
     settle::Settler,
     source::Source,
     unreadable::OnUnreadable,
@@ -44,7 +44,7 @@ pub(super) struct Poller {
     /// Cancelled when no more requests are made. Those in flight are completed.
     pub(super) closing: CancellationToken,
     pub(super) window: Arc<Window<Leased>>,
-    pub(super) counters: Counters,
+    pub(super) log: Arc<MessageLog>,
     pub(super) settings: Arc<PollSettings>,
 }
 
@@ -56,8 +56,6 @@ pub(super) struct PollSettings {
     /// How long a broker holds a request while it has no message.
     pub(super) poll_time: Duration,
     pub(super) batch_size: BatchSize,
-    /// The number of deliveries after which a message is a dead letter.
-    pub(super) max_attempts: u32,
     pub(super) limits: DecodeLimits,
     pub(super) on_unreadable: OnUnreadable,
 }
@@ -171,8 +169,7 @@ impl Poller {
         Ok(popped.map_or_else(Vec::new, |popped| self.read(&popped, broker, peer, valid_until)))
     }
 
-    /// The messages of a response, with their leases. Messages that the filter rejects are acked, and those that were delivered too often
-    /// become dead letters.
+    /// The messages of a response, with their leases. Messages that the filter rejects are acked.
     fn read(
         &self,
         response: &PopResponse,
@@ -213,20 +210,17 @@ impl Poller {
             };
             leased.push(Leased { message, lease });
         }
-        let (accepted, rejected): (Vec<_>, Vec<_>) =
-            leased.into_iter().partition(|leased| self.settings.filter.accepts(&leased.message.header));
-        rejected.iter().for_each(|leased| self.settle(&leased.lease, None, None));
-        let (exhausted, accepted) = accepted
-            .into_iter()
-            .partition(|leased| leased.message.header.attempt() > self.settings.max_attempts);
-        self.discard(exhausted);
+        let (accepted, rejected): (Vec<_>, Vec<_>) = leased.into_iter().partition(|leased| {
+            leased.message.is_corrupt() || self.settings.filter.accepts(&leased.message.header)
+        });
+        rejected.iter().for_each(|leased| self.settle(&leased.lease, Outcome::Ack));
         accepted
     }
 
     fn decode(&self, response: &PopResponse, broker: &Arc<str>) -> Vec<PackedMessage> {
         let mut messages = Vec::new();
         for message in decode_packed(response.body.clone(), broker, self.settings.limits) {
-            match message {
+            match message.or_else(PackedMessage::corrupt) {
                 Ok(mut message) => {
                     message.header.strip_namespace(self.settler.routes.namespace());
                     // Brokers of version 5.0 deliver a retry under the name of its retry topic.
@@ -235,56 +229,66 @@ impl Poller {
                     }
                     messages.push(message);
                 }
-                // It is delivered again.
-                Err(error) => self.report_unreadable(&error),
+                // It has no handle, so it is delivered again.
+                Err(error) => drop(self.report_unreadable(&error)),
             }
         }
         messages
     }
 
-    pub(super) fn report_unreadable(&self, error: &CorruptMessage) {
-        tracing::warn!(%error, "a message cannot be read");
+    /// The delivery of a message from the window. `None` if it cannot be read, or has no attempt left: then it is settled here.
+    pub(super) fn hand_out(&self, Leased { message, lease }: Leased) -> Option<Delivery> {
+        let settler = &self.settler;
+        let outcome = match message.unpack() {
+            Ok(message) if settler.state.attempts.is_exhausted(&message) => {
+                settler.failure(&message, Duration::ZERO, "the application has not acked its last attempt")
+            }
+            Ok(message) => {
+                settler.observer.consumed();
+                return Some(Delivery::new(message, lease, settler.clone()));
+            }
+            Err(error) => {
+                let reason = self.report_unreadable(&error);
+                settler.failure(error.header()?, UNREADABLE_DELAY, &reason)
+            }
+        };
+        self.settle(&lease, outcome);
+        None
+    }
+
+    /// Returns the text of the error with its causes.
+    fn report_unreadable(&self, error: &CorruptMessage) -> String {
+        let text = ErrorChain::new(error).to_string();
+        self.log.warn("a message cannot be read", error.header(), &text);
+        self.settler.state.counters.add_unreadable();
         self.settings.on_unreadable.call(error);
+        text
     }
 
     /// Returns messages that nobody will receive here to their brokers, so that others get them at once.
     pub(super) fn release(&self, messages: impl IntoIterator<Item = Leased>) {
-        for Leased { lease, .. } in messages {
-            self.settle(&lease, Some(RELEASE_AFTER), Some(self.counters.clone()));
+        messages.into_iter().for_each(|leased| self.release_buffered(&leased.lease));
+    }
+
+    /// Returns and counts a message that the application has not seen, unless its broker has taken it back.
+    pub(super) fn release_buffered(&self, lease: &Lease) {
+        if lease.record.is_valid(Instant::now()) {
+            lease.record.begin_return(&self.settler.state.counters);
+            self.settle(lease, Outcome::Release);
         }
     }
 
-    /// Returns a message whose processing was stopped.
-    pub(super) fn give_back(&self, lease: &Lease) {
-        self.settle(lease, Some(RELEASE_AFTER), None);
-    }
-
-    /// Settles a message in the background, also while the client shuts down. `returns` counts it as a buffered one that is returned.
-    fn settle(&self, lease: &Lease, retry_after: Option<Duration>, returns: Option<Counters>) {
-        if !lease.settle(retry_after) {
+    /// Settles a message in the background, also while the client shuts down.
+    pub(super) fn settle(&self, lease: &Lease, outcome: Outcome) {
+        if !lease.settle(outcome) {
             return;
         }
-        returns.iter().for_each(Counters::begin_return);
-        let (settler, record) = (self.settler.clone(), Arc::clone(&lease.record));
-        let finished = async move {
-            if settler.finish(&record).await.is_ok() {
-                returns.iter().for_each(Counters::confirm_return);
+        let (settler, record, log) = (self.settler.clone(), Arc::clone(&lease.record), Arc::clone(&self.log));
+        self.tasks.spawn_to_end(self.running.track_future(async move {
+            if let Err(error) = settler.finish(&record).await {
+                log.warn("a message is delivered again after its invisible time", None, &error.to_string());
             }
-        };
-        self.tasks.spawn_to_end(self.running.track_future(finished));
-    }
-
-    /// Moves messages to the dead letters of the group in the background.
-    fn discard(&self, exhausted: Vec<Leased>) {
-        for Leased { message, lease } in exhausted {
-            // The messages of a batch are in one record, which is moved as a whole.
-            if lease.settle(None) {
-                let settler = self.settler.clone();
-                let moved =
-                    async move { move_to_dead_letters(&settler, &message.header, &lease.record).await };
-                self.tasks.spawn_to_end(self.running.track_future(moved));
-            }
-        }
+        }));
     }
 
     /// Returns the messages of a response that arrives after its request has ended.
@@ -296,7 +300,8 @@ impl Poller {
             {
                 let messages = poller.read(&popped, &broker, &peer, None);
                 tracing::info!(broker = &*broker, messages = messages.len(), "late messages are returned");
-                poller.release(messages);
+                // Not counted: they may be those that were returned from the buffer.
+                messages.iter().for_each(|leased| poller.settle(&leased.lease, Outcome::Release));
             }
         });
     }
@@ -329,5 +334,5 @@ fn unreadable(error: rocketmq_transport::FieldError) -> OperationError {
 
 /// How long after the poll time a broker may respond, because it checks the requests that it holds at intervals.
 const MAX_DELAY: Duration = Duration::from_secs(5);
-/// The invisible time of messages that are returned.
-pub(super) const RELEASE_AFTER: Duration = Duration::from_millis(1);
+/// When an unreadable message is delivered again. Another consumer may be able to read it, but waiting does not help.
+const UNREADABLE_DELAY: Duration = Duration::from_secs(1);

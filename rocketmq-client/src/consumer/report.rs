@@ -11,9 +11,10 @@ use std::{
 pub struct ConsumerReport {
     /// Messages that the broker has confirmed as processed.
     pub acked: u64,
-    /// Messages for which the function returned an error or panicked. They are delivered again.
+    /// Messages for which the function returned an error or panicked. They are delivered again, or have become dead letters.
     pub failed: u64,
-    /// Messages that were processed, but whose ack was not confirmed. They may be delivered again.
+    /// Messages that were processed, but whose ack was not confirmed. They may be delivered again. This includes those of a batch
+    /// whose record was not acked because of another message.
     pub unconfirmed: u64,
     /// Messages whose processing was stopped. At the bound of a shutdown they are returned to their brokers, and delivered again at once.
     /// If the future of `run` was dropped, they are delivered again after their invisible time.
@@ -33,6 +34,10 @@ pub struct ConsumerShutdownReport {
     pub returned: u64,
     /// The same whose return was not confirmed within the bound. They are delivered again after their invisible time at the latest.
     pub unreturned: u64,
+    /// Messages that this consumer has moved to the dead letters. A batch that is stored as one record counts once.
+    pub dead_letters: u64,
+    /// Deliveries of messages that [cannot be read](crate::ConsumerBuilder::on_unreadable).
+    pub unreadable: u64,
 }
 
 /// The outcome of a message that was processed.
@@ -46,7 +51,11 @@ pub(super) enum Handled {
 
 /// The counters of a consumer. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Counters(Arc<Mutex<Counts>>);
+pub(super) struct Counters {
+    own: Arc<Mutex<Counts>>,
+    /// Those of the consumer, if these are of one run.
+    total: Option<Arc<Mutex<Counts>>>,
+}
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -63,7 +72,7 @@ pub(super) struct InProgress {
 }
 
 impl ConsumerReport {
-    pub(super) const fn count(&mut self, handled: Handled) {
+    const fn count(&mut self, handled: Handled) {
         match handled {
             Handled::Acked => self.acked += 1,
             Handled::Failed => self.failed += 1,
@@ -74,42 +83,81 @@ impl ConsumerReport {
 }
 
 impl Counters {
+    /// New counters for one run, whose changes also apply to these.
+    pub(super) fn of_run(&self) -> Self {
+        Self { own: Arc::default(), total: Some(Arc::clone(&self.own)) }
+    }
+
     pub(super) fn begin_processing(&self) -> InProgress {
-        self.counts().in_progress += 1;
+        self.update(|counts| counts.in_progress += 1);
         InProgress { counters: self.clone(), outcome: None }
+    }
+
+    /// Counts the confirmation of an ack that was counted as unconfirmed.
+    pub(super) fn confirm_ack(&self) {
+        self.update(|counts| {
+            counts.report.processed.unconfirmed -= 1;
+            counts.report.processed.acked += 1;
+        });
     }
 
     /// Counts a buffered message that is returned to its broker.
     pub(super) fn begin_return(&self) {
-        self.counts().report.unreturned += 1;
+        self.update(|counts| counts.report.unreturned += 1);
     }
 
     /// Counts the confirmation of a return.
     pub(super) fn confirm_return(&self) {
-        let mut counts = self.counts();
-        counts.report.unreturned -= 1;
-        counts.report.returned += 1;
+        self.update(|counts| {
+            counts.report.unreturned -= 1;
+            counts.report.returned += 1;
+        });
+    }
+
+    pub(super) fn add_dead_letter(&self) {
+        self.update(|counts| counts.report.dead_letters += 1);
+    }
+
+    pub(super) fn add_unreadable(&self) {
+        self.update(|counts| counts.report.unreadable += 1);
     }
 
     /// The numbers at this moment. Messages that are still processed count as stopped.
     pub(super) fn report(&self) -> ConsumerShutdownReport {
-        let counts = self.counts();
+        let counts = lock(&self.own);
         let mut report = counts.report;
         report.processed.stopped += counts.in_progress;
         report
     }
 
-    fn counts(&self) -> MutexGuard<'_, Counts> {
-        // No code that can panic runs under the lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The messages whose processing has ended.
+    pub(super) fn ended(&self) -> ConsumerReport {
+        lock(&self.own).report.processed
+    }
+
+    fn update(&self, change: impl Fn(&mut Counts)) {
+        self.total.iter().chain([&self.own]).for_each(|counts| change(&mut lock(counts)));
+    }
+}
+
+impl InProgress {
+    /// Counts the outcome, and returns the counters.
+    pub(super) fn end(self) -> Counters {
+        self.counters.clone()
     }
 }
 
 impl Drop for InProgress {
     fn drop(&mut self) {
         let unfinished = if thread::panicking() { Handled::Failed } else { Handled::Stopped };
-        let mut counts = self.counters.counts();
-        counts.in_progress -= 1;
-        counts.report.processed.count(self.outcome.unwrap_or(unfinished));
+        self.counters.update(|counts| {
+            counts.in_progress -= 1;
+            counts.report.processed.count(self.outcome.unwrap_or(unfinished));
+        });
     }
+}
+
+fn lock(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
+    // No code that can panic runs under the lock.
+    counts.lock().unwrap_or_else(PoisonError::into_inner)
 }

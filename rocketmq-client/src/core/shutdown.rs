@@ -1,9 +1,14 @@
 //! The shutdown of a client or a producer.
 
-use std::time::Duration;
+use std::{
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    time::Duration,
+};
 
 use rocketmq_transport::{CloseReport, RequestDeadline};
-use tokio::sync::OnceCell;
+use tokio::{sync::OnceCell, task::JoinSet};
+use tokio_util::task::TaskTracker;
 
 use crate::{members::ClientMember, wait::until};
 
@@ -11,17 +16,77 @@ use crate::{members::ClientMember, wait::until};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownReport {
-    /// Sends that were in progress when the shutdown began, and ended by themselves.
+    /// Sends that were in progress when the shutdown began, and ended by themselves. For a client, also such messages of
+    /// [`Consumer::run`](crate::Consumer::run).
     pub finished: usize,
-    /// Sends that were still in progress at the bound. Each ends with an error of its own.
+    /// Sends that were still in progress at the bound. Each ends with an error of its own. For a client, also the messages of
+    /// [`Consumer::run`](crate::Consumer::run) that were stopped, or whose ack was not confirmed during the shutdown.
     ///
     /// If the shutdown is that of one producer of a [`Client`](crate::Client), a request that was sent before the bound
     /// continues until its response or its deadline, because the connections stay open for the other producers.
     pub unfinished: usize,
+    /// Buffered messages of consumers whose return was not confirmed. They are delivered again after their invisible time at the latest.
+    pub unreturned: usize,
     /// Brokers that have confirmed that the group, or all groups of the client, are unregistered.
     pub unregistered: usize,
     /// The result of closing the connections. All zero if they stay open for other producers.
     pub transport: CloseReport,
+}
+
+impl ShutdownReport {
+    /// Adds the reports of consumers.
+    pub(super) async fn with(mut self, consumers: JoinSet<Self>) -> Self {
+        for consumer in consumers.join_all().await {
+            self.finished += consumer.finished;
+            self.unfinished += consumer.unfinished;
+            self.unreturned += consumer.unreturned;
+        }
+        self
+    }
+}
+
+/// A consumer that runs handlers, as the layer below it sees it.
+pub(crate) trait DrainedConsumer: Send + Sync {
+    /// Starts no more handlers. The future shuts the consumer down within `bound`.
+    fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>>;
+
+    /// The handlers in progress.
+    fn handlers(&self) -> &TaskTracker;
+}
+
+/// The consumers that the shutdown of their client drains.
+#[derive(Debug, Default)]
+pub(crate) struct ClientConsumers(Mutex<Vec<Weak<dyn DrainedConsumer>>>);
+
+impl ClientConsumers {
+    pub(crate) fn add<C: DrainedConsumer + 'static>(&self, consumer: &Arc<C>) {
+        let mut all = self.lock();
+        all.retain(|known| known.strong_count() > 0);
+        all.push(Arc::<C>::downgrade(consumer));
+    }
+
+    /// Begins the shutdown of each consumer. The future waits for their handlers only.
+    pub(super) fn drain(
+        &self,
+        bound: Duration,
+    ) -> (JoinSet<ShutdownReport>, impl Future<Output = ()> + use<>) {
+        let all: Vec<_> = self.lock().iter().filter_map(Weak::upgrade).collect();
+        // Handlers are stopped early enough to return their messages.
+        let bound = bound - MAX_RETURN_TIME.min(bound / 10);
+        let reports = all.iter().map(|consumer| Arc::clone(consumer).drain(bound)).collect();
+        let handlers: Vec<_> = all.iter().map(|consumer| consumer.handlers().clone()).collect();
+        (reports, async {
+            for handlers in handlers {
+                handlers.close();
+                handlers.wait().await;
+            }
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Weak<dyn DrainedConsumer>>> {
+        // No code that can panic runs under the lock.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A shutdown that runs once. Later calls share its report.
@@ -77,5 +142,7 @@ fn in_progress(members: &[ClientMember]) -> usize {
     members.iter().map(ClientMember::in_progress).sum()
 }
 
+/// The part of the bound of a client that is kept for returning the messages of stopped handlers.
+const MAX_RETURN_TIME: Duration = Duration::from_millis(500);
 /// Longer than a shutdown ever takes beyond its deadline, in which tasks get their last poll.
 const GRACE: Duration = Duration::from_millis(300);

@@ -72,7 +72,7 @@ impl ServerHandler {
             code::PULL_MESSAGE | code::LITE_PULL_MESSAGE => {
                 Box::pin(pull::pull_message(broker, request)).await
             }
-            code::POP_MESSAGE => Box::pin(pop::pop_message(broker, request)).await,
+            code::POP_MESSAGE => Box::pin(pop::pop_message(broker, request, remote)).await,
             code::ACK_MESSAGE => ack::ack_message(broker, request),
             code::BATCH_ACK_MESSAGE => ack::ack_batch(broker, request),
             code::CHANGE_MESSAGE_INVISIBLETIME => ack::change_invisible_time(broker, request),

@@ -9,7 +9,7 @@ use crate::{
         refusal::RequestRefusal,
         state::{
             ClusterState,
-            deliveries::GroupQueue,
+            deliveries::{Delivery, GroupQueue},
             store::{MessageContent, NewMessage},
             topic::{TopicConfig, TopicName},
         },
@@ -22,10 +22,14 @@ use crate::{
 pub(super) async fn run(state: Arc<ClusterState>) {
     loop {
         let now = Instant::now();
-        while let Some((queue, offset)) = state.deliveries.take_expired(now) {
-            if move_message(&state, &queue, offset).is_err() {
+        while let Some((queue, offset, delivery)) = state.deliveries.take_expired(now) {
+            if move_message(&state, &queue, offset, delivery).is_err() {
                 // The store is full, or has too many topics.
-                state.deliveries.postpone(queue, offset, now + FULL_STORE_PAUSE);
+                state.deliveries.postpone(
+                    queue,
+                    offset,
+                    Delivery { expires: now + FULL_STORE_PAUSE, ..delivery },
+                );
             }
         }
         until(state.deliveries.next_expiry(), state.deliveries.expiry_changed()).await;
@@ -33,11 +37,16 @@ pub(super) async fn run(state: Arc<ClusterState>) {
 }
 
 /// Copies a message to the retry topic of its group.
-fn move_message(state: &ClusterState, queue: &GroupQueue, offset: i64) -> Result<(), RequestRefusal> {
+fn move_message(
+    state: &ClusterState,
+    queue: &GroupQueue,
+    offset: i64,
+    delivery: Delivery,
+) -> Result<(), RequestRefusal> {
     let scan = state.store.scan(queue.key(), offset, 1, |_| true);
     let Some(message) = scan.messages.first() else { return Ok(()) };
     let content = MessageContent {
-        reconsume_times: message.content.reconsume_times.saturating_add(1),
+        reconsume_times: message.content.reconsume_times.saturating_add((!delivery.is_suspended).into()),
         store_timestamp_ms: now_ms(),
         ..MessageContent::clone(&message.content)
     };

@@ -12,11 +12,17 @@ pub(crate) struct ChangeInvisibleTime<'a> {
     pub(crate) message: AckMessage<'a>,
     /// The new time, in milliseconds from the arrival of the request on.
     pub(crate) invisible_ms: i64,
+    /// Whether the next delivery has the same attempt as this one. Brokers before 5.5 may ignore it, and all do for ordered messages.
+    pub(crate) suspend: bool,
 }
 
 impl DecodeHeader for ChangeInvisibleTime<'static> {
     fn decode(command: &Command) -> Result<Self, FieldError> {
-        Ok(Self { message: AckMessage::decode(command)?, invisible_ms: command.require("invisibleTime")? })
+        Ok(Self {
+            message: AckMessage::decode(command)?,
+            invisible_ms: command.require("invisibleTime")?,
+            suspend: command.field("suspend").is_some_and(|value| value.eq_ignore_ascii_case("true")),
+        })
     }
 }
 
@@ -24,6 +30,7 @@ impl Header for ChangeInvisibleTime<'_> {
     fn write(&self, fields: &mut Fields<'_>) {
         self.message.write(fields);
         fields.int("invisibleTime", self.invisible_ms);
+        fields.bool("suspend", self.suspend);
     }
 }
 

@@ -19,9 +19,9 @@ pub struct CorruptMessage {
     broker: Arc<str>,
     position: Option<RecordPosition>,
     /// The message without its body, if that much can be read.
-    header: Option<ReceivedMessage>,
+    pub(super) header: Option<ReceivedMessage>,
     #[source]
-    cause: Arc<Corruption>,
+    pub(super) cause: Arc<Corruption>,
 }
 
 /// What is wrong with a message.
@@ -47,13 +47,22 @@ impl CorruptMessage {
 
     /// The error of a message of which everything but the body is known.
     pub(super) fn of(header: ReceivedMessage, cause: Corruption) -> Self {
+        Self::with_shared_cause(header, Arc::new(cause))
+    }
+
+    pub(super) fn with_shared_cause(header: ReceivedMessage, cause: Arc<Corruption>) -> Self {
         let position = Some(RecordPosition {
             queue_id: header.queue().id().cast_signed(),
             queue_offset: header.queue_offset(),
             log_offset: header.log_offset(),
         });
         let broker = Arc::clone(header.queue().shared_broker());
-        Self { broker, position, header: Some(header), cause: Arc::new(cause) }
+        Self { broker, position, header: Some(header), cause }
+    }
+
+    /// The message without its body, if that much can be read.
+    pub(crate) const fn header(&self) -> Option<&ReceivedMessage> {
+        self.header.as_ref()
     }
 
     /// The same error for a message that is in no queue.

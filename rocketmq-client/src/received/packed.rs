@@ -8,7 +8,10 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{corrupt::CorruptMessage, message::ReceivedMessage};
+use super::{
+    corrupt::{CorruptMessage, Corruption},
+    message::ReceivedMessage,
+};
 use crate::compression::{DecompressError, decompress};
 
 /// A message whose body is still compressed, if it is stored so. A body can be a thousand times as long after its decompression, so
@@ -25,6 +28,7 @@ pub(super) enum PackedBody {
     Compressed(Box<CompressedBody>),
     /// A range of a batch after its decompression.
     InBatch(Arc<CompressedBatch>, Range<usize>),
+    Corrupt(Arc<Corruption>),
 }
 
 pub(super) struct CompressedBody {
@@ -41,10 +45,23 @@ pub(super) struct CompressedBatch {
 }
 
 impl PackedMessage {
+    /// A message that fails with `error` when it is unpacked. Returns the error if it has no header.
+    pub(crate) fn corrupt(error: CorruptMessage) -> Result<Self, CorruptMessage> {
+        match error.header {
+            Some(header) => Ok(Self { header, body: PackedBody::Corrupt(error.cause) }),
+            None => Err(error),
+        }
+    }
+
+    /// Whether it is known to be corrupt. Its header may lack the tag then.
+    pub(crate) const fn is_corrupt(&self) -> bool {
+        matches!(self.body, PackedBody::Corrupt(_))
+    }
+
     /// The bytes of its body and properties, as they are kept.
     pub(crate) fn stored_len(&self) -> usize {
         let body = match &self.body {
-            PackedBody::Plain => self.header.body().len(),
+            PackedBody::Plain | PackedBody::Corrupt(_) => self.header.body().len(),
             PackedBody::Compressed(body) => body.stored.len(),
             PackedBody::InBatch(batch, range) => {
                 range.len().saturating_mul(batch.body.stored.len()).div_ceil(batch.original_len)
@@ -59,6 +76,7 @@ impl PackedMessage {
             PackedBody::Plain => return Ok(self.header),
             PackedBody::Compressed(body) => body.decompress(),
             PackedBody::InBatch(batch, range) => batch.part(range),
+            PackedBody::Corrupt(cause) => return Err(CorruptMessage::with_shared_cause(self.header, cause)),
         };
         match body {
             Ok(body) => Ok(self.header.with_body(body)),

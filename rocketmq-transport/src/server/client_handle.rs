@@ -6,6 +6,7 @@ use std::sync::{
 };
 
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::config::ServerConfig;
 use crate::{
@@ -21,14 +22,28 @@ pub struct ClientHandle {
     next_opaque: Arc<AtomicI32>,
     options: EncodeOptions,
     limits: FrameLimits,
+    end_of_stream: CancellationToken,
 }
 
 impl ClientHandle {
     /// A handle, and the receiver of its frames.
-    pub(super) fn new(config: &ServerConfig) -> (Self, mpsc::Receiver<Vec<u8>>) {
+    pub(super) fn new(
+        config: &ServerConfig,
+        end_of_stream: CancellationToken,
+    ) -> (Self, mpsc::Receiver<Vec<u8>>) {
         let (frames, queue) = mpsc::channel(MAX_QUEUED);
         let options = EncodeOptions { version: config.version, ..EncodeOptions::default() };
-        (Self { frames, next_opaque: Arc::default(), options, limits: config.limits }, queue)
+        (Self { frames, next_opaque: Arc::default(), options, limits: config.limits, end_of_stream }, queue)
+    }
+
+    /// Waits until the client has closed its side of the connection, or the connection has ended. A handler that holds a request can stop
+    /// waiting then.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn closed(&self) {
+        self.end_of_stream.run_until_cancelled(self.frames.closed()).await;
     }
 
     /// Queues `request` as a one-way request, without waiting for the socket.

@@ -58,6 +58,7 @@ pub(super) struct ServerConnection<R: Responder> {
     due: HashMap<Id, DueResponse>,
     output: OutputBuffer,
     drain: Option<Drain>,
+    end_of_stream: CancellationToken,
     /// The last field, because fields are dropped in order and the requests must end first.
     open: OpenConnection<R>,
 }
@@ -85,6 +86,7 @@ impl<R: Responder> ServerConnection<R> {
             due: HashMap::new(),
             output: OutputBuffer::default(),
             drain: None,
+            end_of_stream: CancellationToken::new(),
             open: OpenConnection::new(shared, remote),
         }
     }
@@ -92,7 +94,7 @@ impl<R: Responder> ServerConnection<R> {
     /// Serves the client until it closes the connection or is idle for too long, the stream fails, or `stop` is cancelled.
     pub(super) async fn run(mut self, stream: Stream, stop: CancellationToken) -> CloseCause {
         let (mut read, mut write) = stream.into_halves();
-        let (client, notifications) = ClientHandle::new(&self.open.shared.config);
+        let (client, notifications) = ClientHandle::new(&self.open.shared.config, self.end_of_stream.clone());
         self.open.call_handler(|responder, remote| responder.connected(remote, client));
         let cause = match self.exchange(&mut read, &mut write, notifications, &stop).await {
             Ok(Drain { cause, deadline }) => {
@@ -140,6 +142,7 @@ impl<R: Responder> ServerConnection<R> {
             tokio::select! {
                 read = self.input.fill(read), if can_read => {
                     if read.map_err(lost)? == 0 {
+                        self.end_of_stream.cancel();
                         self.start_drain(CloseCause::EndOfStream);
                     }
                 }

@@ -6,7 +6,10 @@ use super::{context::BrokerContext, response::success};
 use crate::{
     embedded::{
         refusal::RequestRefusal,
-        state::{deliveries::GroupQueue, ordered_deliveries::REVIVE_QUEUE},
+        state::{
+            deliveries::{Delivery, GroupQueue},
+            ordered_deliveries::REVIVE_QUEUE,
+        },
     },
     protocol::{
         ack::AckMessage,
@@ -78,7 +81,7 @@ pub(super) fn change_invisible_time(
     let header = ChangeInvisibleTime::decode(request)?;
     let (queue, handle) = delivered(broker, &header.message)?;
     let deliveries = &broker.state.deliveries;
-    let delivery = deliveries.begin(header.invisible_ms);
+    let delivery = Delivery { is_suspended: header.suspend, ..deliveries.begin(header.invisible_ms) };
     if handle.revive_queue == REVIVE_QUEUE {
         let (offset, pop_time) = (header.message.queue_offset, handle.pop_time);
         let committed = broker.state.committed_offsets.get(&queue.group, queue.key());

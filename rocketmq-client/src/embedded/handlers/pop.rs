@@ -1,10 +1,10 @@
 //! Receiving messages for a consumer group, with a wait for messages that have not arrived yet.
 
-use std::{future::Future, pin::pin, time::Duration};
+use std::{future::Future, net::SocketAddr, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Response};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{context::BrokerContext, filter::Filter, response::record};
 use crate::{
@@ -28,17 +28,21 @@ use crate::{
 };
 
 /// Messages that the group has not received yet, or not acked in time. Without one the request is held as long as it
-/// allows.
+/// allows, or until its client has gone.
 pub(super) async fn pop_message(
     broker: BrokerContext<'_>,
     request: &Command,
+    remote: SocketAddr,
 ) -> Result<Response, RequestRefusal> {
     let header = PopRequest::decode(request)?;
     let poll_ms = u64::try_from(header.poll_ms).unwrap_or(0);
     let pop = GroupPop::new(broker, header)?;
     let mut response = pop.read()?;
-    if response.body.is_empty() && poll_ms > 0 {
-        response = pop.wait(sleep(Duration::from_millis(poll_ms))).await?;
+    if response.body.is_empty()
+        && poll_ms > 0
+        && let Some(client) = broker.state.clients.handle((broker.index, remote))
+    {
+        response = pop.wait(timeout(Duration::from_millis(poll_ms), client.closed())).await?;
     }
     let (code, remark) = match response.body.is_empty() {
         true => (code::POLLING_TIMEOUT, "no new message"),
@@ -237,7 +241,7 @@ impl<'a> GroupPop<'a> {
 
     /// Reads again after each message that arrives, and when a blocked queue is free, until one is delivered, `timeout` completes or the
     /// broker closes.
-    async fn wait(&self, timeout: impl Future<Output = ()>) -> Result<PopResponse, RequestRefusal> {
+    async fn wait(&self, timeout: impl Future) -> Result<PopResponse, RequestRefusal> {
         let (store, ordered) = (&self.broker.state.store, &self.broker.state.ordered_deliveries);
         let new = store.arrivals(self.broker.queue(&self.request.topic, self.request.queue_id));
         let retried = store.arrivals(self.retries.key());
@@ -254,11 +258,12 @@ impl<'a> GroupPop<'a> {
             }
             let free_at = if self.request.order { ordered.next_free(&self.queues) } else { None };
             tokio::select! {
+                biased;
+                _ = &mut timeout => return Ok(response),
                 () = new => {}
                 () = retried => {}
                 () = changed, if self.request.order => {}
                 Some(()) = until_free(free_at) => {}
-                () = &mut timeout => return Ok(response),
                 () = self.broker.state.closing.cancelled() => return Ok(response),
             }
         }

@@ -43,6 +43,8 @@ pub(crate) struct Delivery {
     pub(crate) pop_time: i64,
     /// The messages are hidden from the other consumers of the group until then.
     pub(crate) expires: Instant,
+    /// Whether its expiry does not count as an attempt.
+    pub(crate) is_suspended: bool,
 }
 
 #[derive(Debug, Default)]
@@ -82,7 +84,7 @@ impl Deliveries {
         let mut table = self.lock();
         table.last_pop_time = now_ms().max(table.last_pop_time + 1);
         let invisible = Duration::from_millis(u64::try_from(invisible_ms).unwrap_or(0)).min(MAX_INVISIBLE);
-        Delivery { pop_time: table.last_pop_time, expires: Instant::now() + invisible }
+        Delivery { pop_time: table.last_pop_time, expires: Instant::now() + invisible, is_suspended: false }
     }
 
     /// Adds the messages that `read` returns to a delivery. `read` gets the offset at which the group continues, if it
@@ -133,20 +135,18 @@ impl Deliveries {
     }
 
     /// Removes a message whose delivery has expired by `now`. The group will not receive it from this queue again.
-    pub(crate) fn take_expired(&self, now: Instant) -> Option<(Arc<GroupQueue>, i64)> {
+    pub(crate) fn take_expired(&self, now: Instant) -> Option<(Arc<GroupQueue>, i64, Delivery)> {
         let mut table = self.lock();
         let first = table.expiries.first().filter(|(expires, ..)| *expires <= now)?.clone();
         table.expiries.remove(&first);
         let (_, queue, offset) = first;
-        if let Some(position) = table.queues.get_mut(&queue) {
-            position.unacked.remove(&offset);
-        }
-        Some((queue, offset))
+        let delivery = table.queues.get_mut(&queue)?.unacked.remove(&offset)?;
+        Some((queue, offset, delivery))
     }
 
     /// Adds a message again that [`take_expired`](Self::take_expired) has returned.
-    pub(crate) fn postpone(&self, queue: Arc<GroupQueue>, offset: i64, expires: Instant) {
-        self.add(&mut self.lock(), &queue, offset, Delivery { pop_time: 0, expires });
+    pub(crate) fn postpone(&self, queue: Arc<GroupQueue>, offset: i64, delivery: Delivery) {
+        self.add(&mut self.lock(), &queue, offset, Delivery { pop_time: 0, ..delivery });
     }
 
     /// When the next delivery expires.

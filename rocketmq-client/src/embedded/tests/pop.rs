@@ -86,7 +86,8 @@ pub(super) async fn hide(
     handle: &ReceiptHandle,
     invisible_ms: i64,
 ) -> ReceiptHandle {
-    let change = ChangeInvisibleTime { message: AckMessage::new("g", "t", handle), invisible_ms };
+    let change =
+        ChangeInvisibleTime { message: AckMessage::new("g", "t", handle), invisible_ms, suspend: false };
     let response = client.call(code::CHANGE_MESSAGE_INVISIBLETIME, &change, "").await;
     ChangedTime::decode(&response).unwrap().new_handle(handle)
 }

@@ -84,7 +84,7 @@ fn requests_are_read_as_they_were_written() {
     assert_eq!((&*ack.topic, ack.queue_id, ack.queue_offset), ("%RETRY%g_t", 2, 103));
     let read = AckMessage::decode(&received(code::ACK_MESSAGE, &ack, &Bytes::new()));
     assert_eq!(read, Ok(ack.clone()));
-    let change = ChangeInvisibleTime { message: ack, invisible_ms: 5 };
+    let change = ChangeInvisibleTime { message: ack, invisible_ms: 5, suspend: true };
     let command = received(code::CHANGE_MESSAGE_INVISIBLETIME, &change, &Bytes::new());
     assert_eq!(ChangeInvisibleTime::decode(&command), Ok(change));
 }

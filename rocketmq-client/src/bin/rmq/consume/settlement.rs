@@ -124,7 +124,7 @@ impl Settlement {
         while self.next_ack().await {}
         let mut returns = JoinSet::new();
         for delivery in self.kept {
-            returns.spawn(async move { delivery.retry_after(RETURN_DELAY).await.is_ok() });
+            returns.spawn(async move { delivery.release().await.is_ok() });
         }
         while let Some(ended) = returns.join_next().await {
             self.counts.returned += u64::from(ended.unwrap_or(false));
@@ -175,5 +175,3 @@ const MAX_ACKS: usize = 64;
 const BATCH: usize = 32;
 /// The memory for messages that are kept until the end.
 const MAX_KEPT_BYTES: usize = 64 << 20;
-/// How long after its return a message is delivered again.
-const RETURN_DELAY: Duration = Duration::from_millis(1);

@@ -37,7 +37,7 @@ fn deliver(deliveries: &Deliveries, group: &str, invisible_ms: i64) -> (i64, Del
 
 /// The offset of each message that has expired by now.
 fn expired(deliveries: &Deliveries) -> Vec<i64> {
-    std::iter::from_fn(|| deliveries.take_expired(Instant::now())).map(|(_, offset)| offset).collect()
+    std::iter::from_fn(|| deliveries.take_expired(Instant::now())).map(|(_, offset, _)| offset).collect()
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,90 @@
+//! The warnings about messages that have failed.
+
+use std::{any::Any, error::Error, fmt, io, sync::Arc};
+
+use rocketmq_transport::{ErrorChain, Excerpt, LogDecision, LogThrottle, Suppressed};
+use tokio::time::{Instant, sleep_until};
+
+use crate::{received::ReceivedMessage, tasks::BackgroundTasks};
+
+/// Logs the failed messages of a consumer. After the first few, those with the same text share a line that counts them.
+#[derive(Debug)]
+pub(super) struct MessageLog {
+    throttle: LogThrottle<&'static str, FailedMessage>,
+    group: Arc<str>,
+    topic: Arc<str>,
+    tasks: BackgroundTasks,
+}
+
+struct FailedMessage {
+    id: Option<String>,
+    attempt: Option<u32>,
+    error: String,
+}
+
+impl MessageLog {
+    pub(super) fn new(group: Arc<str>, topic: Arc<str>, tasks: BackgroundTasks) -> Arc<Self> {
+        Arc::new(Self { throttle: LogThrottle::new(), group, topic, tasks })
+    }
+
+    pub(super) fn warn(self: &Arc<Self>, text: &'static str, message: Option<&ReceivedMessage>, error: &str) {
+        let failed = FailedMessage {
+            id: message.map(|message| Excerpt::name(message.message_id()).to_string()),
+            attempt: message.map(ReceivedMessage::attempt),
+            error: error.into(),
+        };
+        match self.throttle.record(text, failed, Instant::now()) {
+            LogDecision::Write(failed) => self.write(text, &failed, None),
+            LogDecision::Suppress { report_at: Some(due) } => {
+                let report = PendingLines { log: Arc::clone(self), due };
+                self.tasks.spawn(async move {
+                    sleep_until(due).await;
+                    drop(report);
+                });
+            }
+            LogDecision::Suppress { report_at: None } => {}
+        }
+    }
+
+    fn write(&self, text: &str, FailedMessage { id, attempt, error }: &FailedMessage, folded: Option<u64>) {
+        let (group, topic) = (&*self.group, &*self.topic);
+        tracing::warn!(group, topic, message_id = id.as_deref(), attempt, %error, folded, "{text}");
+    }
+}
+
+/// Writes the shared lines when it is dropped: at `due`, or earlier if its task is stopped.
+struct PendingLines {
+    log: Arc<MessageLog>,
+    due: Instant,
+}
+
+impl Drop for PendingLines {
+    fn drop(&mut self) {
+        for Suppressed { key, count, sample, .. } in self.log.throttle.take_due(self.due).0 {
+            self.log.write(key, &sample, (count > 1).then_some(count));
+        }
+    }
+}
+
+/// The text of an error of the application, with its causes.
+///
+/// Its type only has to implement `Display`. So the sources are found for the containers of the standard library, and other types are
+/// asked for their alternate form, in which `anyhow` and `eyre` show the causes.
+pub(super) fn describe_error<E: fmt::Display + 'static>(error: &E) -> String {
+    match as_error(error) {
+        Some(error) => ErrorChain::new(&error).to_string(),
+        None => Excerpt::message(format_args!("{error:#}")).to_string(),
+    }
+}
+
+fn as_error(error: &dyn Any) -> Option<&dyn Error> {
+    if let Some(boxed) = error.downcast_ref::<Box<dyn Error + Send + Sync>>() {
+        Some(&**boxed)
+    } else if let Some(boxed) = error.downcast_ref::<Box<dyn Error + Send>>() {
+        Some(&**boxed)
+    } else if let Some(shared) = error.downcast_ref::<Arc<dyn Error + Send + Sync>>() {
+        Some(shared)
+    } else {
+        Some(error.downcast_ref::<io::Error>()?)
+    }
+}

@@ -1,0 +1,123 @@
+//! What becomes of the messages of a consumer, with the embedded broker.
+
+use std::{convert::identity, time::Duration};
+
+use allocation_counter::measure;
+use rocketmq_client::{
+    Compression, CompressionFormat, ConsumerBuilder, CorruptMessageKind, EmbeddedBroker, Message,
+};
+use tokio::{
+    runtime::{Builder, Runtime},
+    sync::mpsc,
+    time::sleep,
+};
+
+use crate::pop_scenarios::{self as scenarios, Topic, build, next};
+
+async fn broker() -> EmbeddedBroker {
+    EmbeddedBroker::builder().start().await.expect("a free port")
+}
+
+fn topic(broker: &EmbeddedBroker) -> Topic<'_> {
+    let (_, peer) = broker.brokers().next().expect("one broker");
+    let create = |name: &str, queues| broker.create_topic(name, queues).expect("a valid topic");
+    Topic::new("orders", broker.namesrv().to_string(), peer.clone(), Box::new(create))
+}
+
+#[tokio::test]
+async fn messages_that_a_shutdown_returns_keep_their_attempts() {
+    scenarios::shutdown_with_a_buffer(topic(&broker().await)).await;
+}
+
+#[tokio::test]
+async fn an_ordered_message_that_a_shutdown_returns_is_no_dead_letter() {
+    scenarios::ordered_shutdown_with_a_buffer(topic(&broker().await)).await;
+}
+
+#[tokio::test]
+async fn the_buffer_of_a_crashed_consumer_makes_no_dead_letters() {
+    scenarios::crash_with_a_buffer(topic(&broker().await)).await;
+}
+
+#[tokio::test]
+async fn an_error_and_a_panic_in_the_last_attempt_make_dead_letters() {
+    scenarios::failing_handler(topic(&broker().await)).await;
+}
+
+#[tokio::test]
+async fn an_unreadable_message_becomes_a_dead_letter() {
+    scenarios::plain_body_flagged_as_compressed(topic(&broker().await), identity).await;
+}
+
+#[tokio::test]
+async fn an_unreadable_message_does_not_block_its_ordered_queue() {
+    scenarios::plain_body_flagged_as_compressed(topic(&broker().await), ConsumerBuilder::ordered).await;
+}
+
+#[tokio::test]
+async fn a_message_with_a_latin1_property_is_delivered() {
+    scenarios::latin1_property(topic(&broker().await)).await;
+}
+
+#[tokio::test]
+async fn a_process_ends_during_a_long_poll_and_hides_no_message() {
+    scenarios::end_of_a_process_during_a_long_poll(topic(&broker().await)).await;
+}
+
+#[tokio::test]
+async fn a_delivery_that_is_dropped_in_its_last_attempt_becomes_a_dead_letter() {
+    let broker = broker().await;
+    let topic = topic(&broker);
+    topic.send(0, [0]).await;
+    let consumer = build(topic.consumer(&topic.client()).max_attempts(1));
+    next(&consumer).await.extend(Duration::from_millis(1)).await.unwrap();
+    tokio::select! {
+        received = consumer.receive() => panic!("{received:?}"),
+        () = topic.assert_dead_letters(1) => {}
+    }
+}
+
+async fn send_compressed(topic: &Topic<'_>, count: usize, bytes: usize) {
+    let producer = topic.client().producer("shop").compression(Compression::from(CompressionFormat::Lz4));
+    let producer = producer.timeout(scenarios::PATIENCE).build().expect("valid settings");
+    for _ in 0..count {
+        producer.send(Message::new(topic.name, vec![0; bytes])).await.expect("a running broker");
+    }
+}
+
+#[tokio::test]
+async fn the_limit_of_a_body_is_a_setting() {
+    let broker = broker().await;
+    let topic = topic(&broker);
+    send_compressed(&topic, 1, 10_001).await;
+    send_compressed(&topic, 1, 10_000).await;
+    let (report, mut reported) = mpsc::unbounded_channel();
+    let consumer = topic.consumer(&topic.client()).max_body_bytes(10_000).on_unreadable(move |error| {
+        report.send(error.clone()).unwrap();
+        panic!("the next message is delivered all the same");
+    });
+    assert_eq!(next(&build(consumer)).await.body().len(), 10_000);
+    let error = reported.try_recv().unwrap();
+    assert_eq!((error.kind(), error.queue_offset()), (CorruptMessageKind::TooLarge, Some(0)));
+    assert!(error.message_id().is_some());
+}
+
+#[test]
+fn buffered_bodies_stay_compressed() {
+    let other_threads = Runtime::new().unwrap();
+    let broker = other_threads.block_on(broker());
+    let topic = topic(&broker);
+    other_threads.block_on(send_compressed(&topic, 32, 1 << 20));
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let memory = measure(|| {
+        runtime.block_on(async {
+            let consumer = build(topic.consumer(&topic.client()).max_buffered(256));
+            for _ in 0..32 {
+                assert_eq!(next(&consumer).await.body().len(), 1 << 20);
+                // The buffer is filled meanwhile.
+                sleep(Duration::from_millis(10)).await;
+            }
+        });
+    });
+    assert!(memory.bytes_max < 8 << 20, "{} bytes", memory.bytes_max);
+}
