@@ -67,6 +67,7 @@ pub use self::{
     filter::MessageFilter,
     pull::{
         InvalidOffset, PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, QueuePosition,
+        UnackedMessage,
     },
     report::{ConsumerReport, ConsumerShutdownReport},
     status::{BrokerStatus, ConsumerStatus},

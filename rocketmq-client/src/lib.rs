@@ -104,7 +104,7 @@ pub use compression::{Compression, CompressionFormat};
 pub use consumer::{
     BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, ConsumerStatus,
     Delivery, InvalidOffset, MessageFilter, PullConsumer, PullConsumerBuilder, PullShutdownReport,
-    PulledMessage, QueuePosition, ReceiveError, SettleError,
+    PulledMessage, QueuePosition, ReceiveError, SettleError, UnackedMessage,
 };
 pub use deprecated::*;
 #[cfg(feature = "embedded-broker")]

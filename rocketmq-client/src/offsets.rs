@@ -17,15 +17,16 @@ use std::{
 
 use rocketmq_transport::RequestDeadline;
 
+use self::{
+    brokers::Servers,
+    fan_out::{CallLimits, run},
+    operation::OffsetOperation,
+    order::DistinctQueues,
+};
 pub use self::{
     error::{OffsetError, OffsetStage},
     operation::TimeBoundary,
     results::{OffsetResults, OffsetsError},
-};
-use self::{
-    fan_out::{CallLimits, run},
-    operation::OffsetOperation,
-    order::DistinctQueues,
 };
 use crate::{
     core::ClientCore,
@@ -82,13 +83,23 @@ enum Logging {
 
 impl Offsets {
     pub(crate) const fn new(client: Arc<ClientCore>) -> Self {
-        let limits = CallLimits { timeout: DEFAULT_TIMEOUT, concurrency: DEFAULT_CONCURRENCY };
+        let limits = CallLimits {
+            timeout: DEFAULT_TIMEOUT,
+            concurrency: DEFAULT_CONCURRENCY,
+            read_from: Servers::Masters,
+        };
         Self { client, limits, logging: Logging::Each }
     }
 
     /// For a caller that repeats its calls until they succeed.
     pub(crate) fn repeated(client: Arc<ClientCore>) -> Self {
         Self { logging: Logging::Repeated, ..Self::new(client) }
+    }
+
+    /// Reads from a replica while the master is down. Its offsets may be outdated.
+    pub(crate) const fn with_replicas(mut self) -> Self {
+        self.limits.read_from = Servers::MastersOrReplicas;
+        self
     }
 
     /// Sets the time limit of a call, which includes the lookup of routes. Default 5 s. [`Duration::MAX`] means no limit.

@@ -4,6 +4,7 @@
 
 pub(crate) mod ack;
 pub(crate) mod batch_ack;
+pub(crate) mod check_filter;
 pub(crate) mod check_transaction;
 pub(crate) mod cluster_info;
 pub(crate) mod code;

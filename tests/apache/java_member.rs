@@ -4,11 +4,12 @@ use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use rocketmq_client::{Message, MessageFilter};
 use rocketmq_tests::apache::{Cluster, Process, wait_for};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
+    audit::Audit,
     consumer::{PATIENCE, send},
-    setup::{BUDGET, client, cluster_for_consumers, cluster_of_version_four},
+    setup::{BUDGET, RESTART, client, cluster_for_consumers, cluster_of_version_four},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -24,7 +25,7 @@ async fn java_gets_the_messages_with_its_tag_after_a_visit_of_our_consumer() {
         visitor.shutdown(BUDGET).await;
 
         let paid = (0..20).map(|_| Message::new("visited", "order").with_tag("paid"));
-        expect_processed(&java, &send(&client(cluster), paid).await);
+        audit(cluster, "visited-group", &java, send(&client(cluster), paid).await).await;
     }
 }
 
@@ -41,7 +42,7 @@ async fn java_serves_all_its_topics_and_retries_in_a_group_that_our_consumer_was
 
         let bodies = ["now", "later"].repeat(10);
         let sent = send(&client, bodies.into_iter().map(|body| Message::new("of-java", body))).await;
-        expect_processed(&java, &sent);
+        audit(cluster, "mixed-group", &java, sent).await;
         assert_eq!(wait_for_member(cluster, "mixed-group").len(), 1);
     }
 }
@@ -53,7 +54,7 @@ fn java_member(cluster: &Cluster, group: &str, subscriptions: &[&str]) -> Proces
     let java = cluster.start_java(group, &source, &[&[&*namesrv, group], subscriptions].concat());
     let java = java.unwrap_or_else(|error| panic!("{error}"));
     let started = || if java.lines().contains("started") { Ok(()) } else { Err(java.lines()) };
-    wait_for("start of Java's consumer", PATIENCE, started).unwrap_or_else(|error| panic!("{error}"));
+    wait_for("start of Java's consumer", RESTART, started).unwrap_or_else(|error| panic!("{error}"));
     java
 }
 
@@ -65,11 +66,18 @@ pub(crate) fn wait_for_member(cluster: &Cluster, group: &str) -> Vec<String> {
     serde_json::from_value(list["consumerIdList"].take()).expect("a list of ids")
 }
 
-fn expect_processed(java: &Process, sent: &BTreeSet<String>) {
-    let processed = || match sent.iter().filter(|id| !java.lines().contains(*id)).count() {
-        0 => Ok(()),
-        missing => Err(format!("{missing} of {} are missing", sent.len())),
+/// Java must process all of `sent`.
+async fn audit(cluster: &Cluster, group: &str, java: &Process, sent: BTreeSet<String>) {
+    let audit = Audit::new(group);
+    audit.sent(sent);
+    let follow = async {
+        loop {
+            audit.handled(java.lines().lines());
+            sleep(Duration::from_millis(100)).await;
+        }
     };
-    wait_for("all messages at Java's consumer", PATIENCE, processed)
-        .unwrap_or_else(|error| panic!("{error}"));
+    tokio::select! {
+        () = follow => {}
+        () = audit.assert_complete(cluster) => {}
+    }
 }

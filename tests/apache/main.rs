@@ -29,6 +29,7 @@ mod pop_outcomes;
 mod pop_scenarios;
 mod proxy;
 mod pull;
+mod pull_changes;
 mod refused;
 mod replaced;
 mod requests;

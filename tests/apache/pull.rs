@@ -84,7 +84,7 @@ async fn a_running_consumer_follows_a_reset_of_its_offset() {
     assert_eq!(committed(&client, "reset").await, [Some(5)]);
 }
 
-fn from_start(client: &Client, topic: &str) -> PullConsumerBuilder {
+pub(crate) fn from_start(client: &Client, topic: &str) -> PullConsumerBuilder {
     client.pull_consumer(format!("pulling-{topic}"), topic).start(QueuePosition::Earliest)
 }
 
@@ -94,7 +94,7 @@ async fn next(consumer: &PullConsumer) -> PulledMessage {
 }
 
 /// The offsets of the next messages, which are acked.
-async fn receive(consumer: &PullConsumer, messages: usize) -> Vec<i64> {
+pub(crate) async fn receive(consumer: &PullConsumer, messages: usize) -> Vec<i64> {
     let mut offsets = Vec::new();
     for _ in 0..messages {
         let message = next(consumer).await;
@@ -105,7 +105,7 @@ async fn receive(consumer: &PullConsumer, messages: usize) -> Vec<i64> {
 }
 
 /// The committed offset of each queue.
-async fn committed(client: &Client, topic: &str) -> Vec<Option<i64>> {
+pub(crate) async fn committed(client: &Client, topic: &str) -> Vec<Option<i64>> {
     let offsets = client.offsets().timeout(BUDGET);
     let queues = offsets.queues(topic).await.expect("the topic exists");
     let committed = offsets.committed(&format!("pulling-{topic}"), queues).await;

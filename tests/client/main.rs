@@ -42,6 +42,7 @@ mod pop_outcomes;
 mod pop_scenarios;
 mod proxy_sends;
 mod pull;
+mod pull_changes;
 mod pull_network;
 mod pull_positions;
 mod pull_schedules;

@@ -95,6 +95,8 @@ pub(crate) enum Reply {
     Popped(Duration, Popped),
     /// A response to a pull after a delay, with a status and a remark.
     Pulled(Duration, i32, &'static str, Pulled),
+    /// A response to a pull, with these records as its body.
+    PulledRecords(Pulled, &'static [u8]),
     /// A response to a change of the invisible time, with this time of the new delivery.
     ChangedTime(i64),
     /// A response after a delay, with a body.
@@ -299,6 +301,7 @@ impl Handler for Scripted {
             Reply::Pulled(wait, code, remark, pulled) => {
                 (wait, code, remark, Box::new(pulled) as Box<dyn Header>, pulled.body())
             }
+            Reply::PulledRecords(pulled, body) => (Duration::ZERO, 0, "", Box::new(pulled) as _, body.into()),
             Reply::ChangedTime(time) => (Duration::ZERO, 0, "", Box::new(ChangedTime(time)) as _, empty),
             Reply::Body(wait, body) => (wait, 0, "", none, body.into()),
             Reply::Bare => (Duration::ZERO, 0, "", none, empty),

@@ -16,7 +16,7 @@ use crate::{
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
-fn number(request: &Command, field: &str) -> i64 {
+pub(crate) fn number(request: &Command, field: &str) -> i64 {
     request.field(field).and_then(|value| value.parse().ok()).expect("a number")
 }
 

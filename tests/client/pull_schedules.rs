@@ -249,6 +249,8 @@ async fn run(window: usize, steps: Vec<Step>, acts: Vec<Act>) -> Result<(), Test
         let field = |name| request.field(name).and_then(|value| value.parse::<i64>().ok()).expect("a number");
         let mut ledger = lock(&log);
         match request.code().0 {
+            // It checks that the queue still has its last message, and buffers nothing.
+            PULL if field("sysFlag") & 2 == 0 => crate::pull_network::pull(request, 0, i64::MAX),
             PULL => {
                 let act = acts.get(ledger.pulls).copied().unwrap_or(Act::Hold);
                 ledger.pulls += 1;

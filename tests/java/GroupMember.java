@@ -6,15 +6,17 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * GroupMember NAME_SERVER GROUP (TOPIC TAGS)...: runs Apache's push consumer until it is killed. Prints "started", and the id of each message
+ * GroupMember NAME_SERVER GROUP (TOPIC TAGS)...: runs Apache's push consumer until it is killed. Prints "started" once it has queues, and the id of each message
  * that it has processed. A message with the body "later" fails in its first attempt.
  */
 public class GroupMember {
     public static void main(String[] args) throws Exception {
+        Thread.currentThread().setUncaughtExceptionHandler((thread, failure) -> failure.printStackTrace(System.out));
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
         consumer.setNamesrvAddr(args[0]);
         // Its id comes first, so that its share does not depend on process ids.
         consumer.setClientIP("0.0.0.0");
+        consumer.setMqClientApiTimeout(20_000);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         for (int topic = 2; topic < args.length; topic += 2) {
             consumer.subscribe(args[topic], args[topic + 1]);
@@ -29,6 +31,11 @@ public class GroupMember {
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         consumer.start();
+        // Its first assignment renews the versions of its subscriptions.
+        while (consumer.getDefaultMQPushConsumerImpl().getRebalanceImpl().getProcessQueueTable().isEmpty()) {
+            Thread.sleep(50);
+        }
+        Thread.sleep(500);
         System.out.println("started");
     }
 }

@@ -3,12 +3,16 @@
 mod assignment;
 mod background;
 mod builder;
+mod filter_check;
 mod message;
 mod poll;
 mod position;
 mod queue;
 mod read;
+mod request;
 mod shared;
+mod start;
+mod truncation;
 mod unacked;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -24,6 +28,7 @@ pub use self::{
     builder::PullConsumerBuilder,
     message::PulledMessage,
     position::{InvalidOffset, QueuePosition},
+    queue::UnackedMessage,
 };
 use super::{error::ReceiveError, status::ConsumerStatus, window::Window};
 use crate::{
@@ -41,8 +46,8 @@ use crate::{
 /// [`PullConsumerBuilder::commit_interval`]. The committed offset is that of the first message that is not acked. So each message is received again
 /// after a restart unless it was acked and the offset was committed.
 ///
-/// Messages are requested before the application receives them, up to [`PullConsumerBuilder::max_buffered`]. A message that cannot be read is logged
-/// and skipped.
+/// Messages are requested before the application receives them, up to [`PullConsumerBuilder::max_buffered`]. A message that cannot be read is skipped,
+/// see [`PullConsumerBuilder::on_unreadable`].
 ///
 /// Dropping the last handle ends the requests, and commits the offsets in the background. At the end of a process, [`shutdown`](Self::shutdown) waits
 /// for that.
@@ -93,11 +98,12 @@ impl PullConsumerBuilder {
             observer: ConsumerObserver::new(&settings.topic, &settings.group),
             subscription,
             monitor,
-            offsets: Offsets::repeated(Arc::clone(&client)),
+            offsets: Offsets::repeated(Arc::clone(&client)).with_replicas(),
             window: Window::new(settings.limits),
             settings,
             assignment: Assignment::default(),
             closing: closing.clone(),
+            started: tokio::sync::Notify::new(),
             commits: tokio::sync::Mutex::default(),
             client,
         };
@@ -173,12 +179,25 @@ impl PullConsumer {
         let shared = self.ensure_running()?;
         tokio::select! {
             biased;
-            next = shared.window.next() => next,
+            next = shared.window.next(|error| shared.report_unreadable(error)) => next,
             () = shared.closing.cancelled() => Err(ReceiveError::Closed),
         }
     }
 
-    /// Commits the offsets that have changed, and returns the results for their queues.
+    /// Returns the message that has waited longest for its ack. While it does, the committed offset of its queue stands still.
+    #[must_use]
+    pub fn oldest_unacked(&self) -> Option<UnackedMessage> {
+        self.0
+            .shared
+            .assignment
+            .unacked()
+            .into_iter()
+            .map(|(message, _)| message)
+            .max_by_key(|message| message.age)
+    }
+
+    /// Commits the offsets that have changed, or whose broker could not be reached since their last commit, and returns the results for their
+    /// queues.
     ///
     /// The consumer does the same at intervals. [`OffsetResults::into_complete`] fails if one of the queues has failed; its offset is then part of
     /// the next commit.
@@ -228,7 +247,7 @@ impl PullConsumer {
     /// If the future is dropped, the consumer is closed, and commits its offsets in the background.
     pub async fn shutdown(&self, bound: Duration) -> PullShutdownReport {
         self.close();
-        let _ = timeout(bound, self.commit()).await;
+        let _ = timeout(bound, self.0.shared.commit_all()).await;
         self.0.shared.assignment.report()
     }
 }

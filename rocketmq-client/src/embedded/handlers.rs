@@ -92,6 +92,7 @@ impl ServerHandler {
             code::HEART_BEAT => clients::heartbeat(broker, request, remote),
             code::UNREGISTER_CLIENT => clients::unregister(broker, request, remote),
             code::GET_CONSUMER_LIST_BY_GROUP => clients::consumer_list(broker, request),
+            code::CHECK_CLIENT_CONFIG => pull::check_filter(request),
             code::LOCK_BATCH_MQ => queue_locks::lock_queues(broker, request),
             code::UNLOCK_BATCH_MQ => queue_locks::unlock_queues(broker, request),
             _ => Err(unsupported(request)),

@@ -14,8 +14,20 @@ use super::{
     read::QueueOutcome,
 };
 use crate::{
-    message::validate, protocol::route::TopicRoute, queue::MessageQueue, routes::Routes, tasks::joined,
+    message::validate,
+    protocol::route::{BrokerData, TopicRoute},
+    queue::MessageQueue,
+    routes::Routes,
+    tasks::joined,
 };
+
+/// The servers that a call may ask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Servers {
+    Masters,
+    /// A replica for each broker without a master.
+    MastersOrReplicas,
+}
 
 /// The queues of one topic, by their index.
 struct TopicQueues {
@@ -29,6 +41,7 @@ struct TopicQueues {
 pub(super) async fn find_brokers(
     routes: &Routes,
     queues: &[MessageQueue],
+    servers: Servers,
     deadline: RequestDeadline,
     outcomes: &mut [Option<QueueOutcome>],
 ) -> Vec<BrokerQueues> {
@@ -41,13 +54,19 @@ pub(super) async fn find_brokers(
         let Some((TopicQueues { topic, indexes, .. }, route)) = joined(ended) else { continue };
         let masters: HashMap<_, _> =
             routes.brokers(&topic).into_iter().map(|broker| (broker.name, broker.peer)).collect();
+        let server = |broker: &str| match (masters.get(broker), servers) {
+            (None, Servers::MastersOrReplicas) => {
+                routes.reader(&topic, broker, BrokerData::MASTER).map(|(_, peer)| peer)
+            }
+            (master, _) => master.cloned(),
+        };
         for index in indexes {
-            let master = match &route {
+            let peer = match &route {
                 Ok(route) => check(route, &queues[index])
-                    .and_then(|()| masters.get(queues[index].broker()).ok_or(OffsetError::NoSuchBroker)),
+                    .and_then(|()| server(queues[index].broker()).ok_or(OffsetError::NoSuchBroker)),
                 Err(error) => Err(error.clone()),
             };
-            match master {
+            match peer {
                 Ok(peer) => {
                     let new = || BrokerQueues { peer: peer.clone(), pending: VecDeque::new() };
                     brokers.entry(peer.clone()).or_insert_with(new).pending.push_back(index);

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{
-    brokers::find_brokers,
+    brokers::{Servers, find_brokers},
     error::{OffsetError, OffsetStage},
     operation::OffsetOperation,
     order::{BrokerQueues, DistinctQueues},
@@ -29,6 +29,7 @@ pub(super) struct CallLimits {
     pub(super) timeout: Duration,
     /// The number of reads at each broker at the same time.
     pub(super) concurrency: NonZeroUsize,
+    pub(super) read_from: Servers,
 }
 
 /// The outcomes of one call, in the order of its queues.
@@ -57,7 +58,8 @@ pub(super) async fn run(
     let DistinctQueues { queues, indexes } = queues;
     let mut outcomes: Vec<Option<QueueOutcome>> =
         queues.iter().map(|queue| operation.check(queue).err().map(Err)).collect();
-    let brokers = find_brokers(&client.routes, &queues, deadline, &mut outcomes).await;
+    let servers = if operation.is_read() { limits.read_from } else { Servers::Masters };
+    let brokers = find_brokers(&client.routes, &queues, servers, deadline, &mut outcomes).await;
     let route = began.elapsed();
     let reader = QueueReader { client: Arc::clone(client), operation, deadline, announced: OnceLock::new() };
     let fan_out = Arc::new(FanOut { reader, queues, brokers: brokers.into_iter().map(Mutex::new).collect() });

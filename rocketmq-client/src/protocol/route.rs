@@ -82,6 +82,9 @@ pub(crate) struct BrokerData {
     /// `host:port` by broker id. The master has id 0.
     #[serde(deserialize_with = "null_as_default")]
     pub(crate) broker_addrs: BTreeMap<i64, Option<String>>,
+    /// Whether a replica is listed with id 0, and without the permission to write, while the master is down.
+    #[serde(skip_serializing)]
+    pub(crate) enable_acting_master: bool,
 }
 
 impl BrokerData {
@@ -99,6 +102,17 @@ impl TopicRoute {
     pub(crate) const PERM_READ: i32 = 4;
     /// The permission bit for writing.
     pub(crate) const PERM_WRITE: i32 = 2;
+
+    /// Whether `broker` has only replicas, of which one may act as the master.
+    pub(crate) fn lacks_master(&self, broker: &str) -> bool {
+        let is_writable =
+            |queues: &QueueData| queues.broker_name == broker && queues.perm & Self::PERM_WRITE != 0;
+        let known = self.broker_datas.iter().find(|known| known.broker_name == broker);
+        known.is_some_and(|known| {
+            known.master().is_none()
+                || known.enable_acting_master && !self.queue_datas.iter().any(is_writable)
+        })
+    }
 }
 
 impl JsonBody for TopicRoute {}
@@ -125,6 +139,7 @@ mod tests {
                 topic_sys_flag: 0,
             }],
             broker_datas: vec![BrokerData {
+                enable_acting_master: false,
                 cluster: "c".into(),
                 broker_name: "a".into(),
                 broker_addrs: BTreeMap::from([(0, Some("h:1".into())), (1, Some("h:2".into()))]),

@@ -130,6 +130,12 @@ impl Routes {
         address(&id).or_else(|| known.broker_addrs.keys().find_map(address))
     }
 
+    /// Whether a replica serves `topic` in the place of the master of `broker`.
+    pub(crate) fn lacks_master(&self, topic: &str, broker: &str) -> bool {
+        let route = self.topics().get(topic).and_then(|cached| cached.route.clone());
+        route.is_some_and(|route| route.lacks_master(broker))
+    }
+
     /// The masters that producers send to, over all topics in use.
     pub(crate) fn masters(&self) -> HashSet<Peer> {
         let now = Instant::now();

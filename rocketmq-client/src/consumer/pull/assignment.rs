@@ -2,27 +2,40 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
-use super::queue::AssignedQueue;
+use super::queue::{AssignedQueue, UnackedMessage};
 use crate::queue::MessageQueue;
 
 /// The queues of a consumer, with their progress.
 #[derive(Debug, Default)]
-pub(super) struct Assignment(Mutex<BTreeMap<MessageQueue, Arc<AssignedQueue>>>);
+pub(super) struct Assignment {
+    queues: Mutex<BTreeMap<MessageQueue, Arc<AssignedQueue>>>,
+    // Counters of the report, which synchronise nothing.
+    unreadable: AtomicU64,
+    skipped: AtomicU64,
+}
 
 /// The result of [`PullConsumer::shutdown`](crate::PullConsumer::shutdown).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PullShutdownReport {
-    /// Queues whose offset is committed.
+    /// Queues whose offset is committed. Brokers save offsets every 5 s, so one that is killed right afterwards can still lose them.
     pub committed: usize,
     /// Queues whose offset may not be committed, because their broker has not confirmed it in time. Messages that were acked may be received
     /// again.
     pub uncommitted: usize,
     /// Messages that were received and not acked. They are received again.
     pub unacked: u64,
+    /// Messages that were passed over because they cannot be read, see [`PullConsumerBuilder::on_unreadable`](crate::PullConsumerBuilder::on_unreadable).
+    pub unreadable: u64,
+    /// Messages that the broker deleted before they were pulled, and those after them that [`InvalidOffset::Latest`](crate::InvalidOffset::Latest)
+    /// has passed over.
+    pub skipped: u64,
 }
 
 impl Assignment {
@@ -36,14 +49,32 @@ impl Assignment {
         self.queues().remove(queue);
     }
 
-    /// The queues whose offset the broker does not have, with this offset.
-    pub(super) fn uncommitted(&self) -> Vec<(Arc<AssignedQueue>, i64)> {
-        let queues = self.queues();
-        queues.values().filter_map(|queue| Some((Arc::clone(queue), queue.take_uncommitted()?))).collect()
+    /// The progress of `queue`, unless the consumer does not know it.
+    pub(super) fn find(&self, queue: &MessageQueue) -> Option<Arc<AssignedQueue>> {
+        self.queues().get(queue).cloned()
+    }
+
+    /// The queues for which `take` returns an offset to commit, ordered by broker.
+    pub(super) fn offsets(&self, take: fn(&AssignedQueue) -> Option<i64>) -> Vec<(Arc<AssignedQueue>, i64)> {
+        self.queues().values().filter_map(|queue| Some((Arc::clone(queue), take(queue)?))).collect()
+    }
+
+    /// The first message of each queue that is not acked, and whether it was dropped.
+    pub(super) fn unacked(&self) -> Vec<(UnackedMessage, bool)> {
+        self.queues().values().filter_map(|queue| queue.first_unacked()).collect()
+    }
+
+    pub(super) fn count_unreadable(&self) {
+        self.unreadable.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn count_skipped(&self, messages: u64) {
+        self.skipped.fetch_add(messages, Relaxed);
     }
 
     pub(super) fn report(&self) -> PullShutdownReport {
-        let mut report = PullShutdownReport::default();
+        let (unreadable, skipped) = (self.unreadable.load(Relaxed), self.skipped.load(Relaxed));
+        let mut report = PullShutdownReport { unreadable, skipped, ..PullShutdownReport::default() };
         for queue in self.queues().values() {
             report.unacked += queue.unacked();
             match queue.is_committed() {
@@ -57,6 +88,6 @@ impl Assignment {
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, Arc<AssignedQueue>>> {
         // No code that can panic runs under the lock while the map is inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

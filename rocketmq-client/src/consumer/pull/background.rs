@@ -3,7 +3,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::SystemTime,
+    time::Duration,
 };
 
 use tokio::{
@@ -11,7 +11,12 @@ use tokio::{
     time::sleep,
 };
 
-use super::{poll::QueuePuller, position::QueuePosition, shared::PullShared};
+use super::{
+    poll::QueuePuller,
+    queue::UnackedMessage,
+    shared::PullShared,
+    start::{GroupStart, Moment},
+};
 use crate::{
     consumer::route_watcher::RouteWatcher, offsets::readable_queues, queue::MessageQueue, tasks::joined,
 };
@@ -22,18 +27,48 @@ pub(super) async fn run(shared: Arc<PullShared>) {
     let _finishing = shared.client.tasks.finishing_token();
     let mut pulls = JoinSet::new();
     let pull = async {
-        tokio::join!(pull_all(&shared, &mut pulls), commit_regularly(&shared), follow_resets(&shared))
+        tokio::join!(
+            pull_all(&shared, &mut pulls),
+            commit_regularly(&shared),
+            commit_starts(&shared),
+            follow_resets(&shared),
+            warn_of_dropped(&shared)
+        )
     };
     shared.closing.run_until_cancelled(pull).await;
     pulls.shutdown().await;
     drop(shared.window.close());
-    drop(shared.commit().await);
+    shared.commit_all().await;
 }
 
 async fn commit_regularly(shared: &PullShared) {
     loop {
         sleep(shared.settings.commit_interval).await;
+        shared.commit_all().await;
+    }
+}
+
+/// Commits where queues without an offset begin. After a crash they would begin later.
+async fn commit_starts(shared: &PullShared) {
+    while shared.settings.commit_interval != Duration::MAX {
+        shared.started.notified().await;
+        sleep(FIRST_COMMIT).await;
         drop(shared.commit().await);
+    }
+}
+
+async fn warn_of_dropped(shared: &PullShared) {
+    loop {
+        sleep(DROP_CHECK).await;
+        let dropped = shared.assignment.unacked().into_iter().filter(|(_, is_dropped)| *is_dropped);
+        let queues = dropped.clone().count();
+        if let Some((UnackedMessage { queue, offset, age }, _)) =
+            dropped.max_by_key(|(message, _)| message.age)
+        {
+            let (group, age_ms) = (&*shared.settings.group, age.as_millis());
+            tracing::warn!(group, %queue, offset, age_ms, queues, "a message was dropped without an ack and holds the offset of its queue");
+            sleep(DROP_WARNING).await;
+        }
     }
 }
 
@@ -41,7 +76,9 @@ async fn commit_regularly(shared: &PullShared) {
 async fn follow_resets(shared: &PullShared) {
     loop {
         for (queue, offset) in shared.subscription.next_reset().await {
-            shared.assignment.queue(queue).seek(QueuePosition::Offset(offset));
+            if let Some(queue) = shared.assignment.find(&queue) {
+                queue.reset(offset);
+            }
         }
         drop(shared.commit().await);
     }
@@ -49,27 +86,24 @@ async fn follow_resets(shared: &PullShared) {
 
 /// Starts a task for each queue, also for those that the route gets later.
 async fn pull_all(shared: &Arc<PullShared>, pulls: &mut JoinSet<()>) {
-    let (mut running, mut start) = (HashMap::new(), shared.settings.start);
-    let (began, mut is_first) = (SystemTime::now(), true);
+    let (mut running, mut start) = (HashMap::new(), None);
+    let began = Moment::now();
     let mut watcher = RouteWatcher::new(&shared.client.routes, &shared.monitor);
     loop {
         let route = watcher.next(&shared.window).await;
         while let Some(ended) = pulls.try_join_next() {
             joined(ended);
         }
-        if start == QueuePosition::Latest && (watcher.has_failed() || !is_first) {
-            // A queue that is found later may have messages already.
-            start = QueuePosition::Time(began);
-        }
-        is_first = false;
         let all = || readable_queues(&shared.settings.topic, &route);
         let queues = shared.settings.queues.clone().unwrap_or_else(all);
+        let began = if watcher.has_failed() { began.passed() } else { began };
+        let start = start.get_or_insert_with(|| GroupStart::new(began, queues.clone()));
         end_removed(shared, &queues, &mut running);
         shared.window.set_requesters(queues.len());
         for queue in queues {
             running.entry(queue).or_insert_with_key(|queue| {
                 let queue = shared.assignment.queue(queue.clone());
-                pulls.spawn(QueuePuller::new(Arc::clone(shared), queue, start).run())
+                pulls.spawn(QueuePuller::new(Arc::clone(shared), queue, Arc::clone(start)).run())
             });
         }
     }
@@ -86,9 +120,17 @@ fn end_removed(
     running.retain(|queue, pull| {
         let is_kept = queues.contains(queue) || !brokers.contains(queue.broker());
         if !is_kept {
+            tracing::warn!(%queue, "a queue was removed: messages that are left in it are not received");
             pull.abort();
             shared.assignment.remove(queue);
         }
         is_kept
     });
 }
+
+/// Time for the first pull, which creates the group at its broker. Until then commits are refused.
+const FIRST_COMMIT: Duration = Duration::from_millis(500);
+/// How often the queues are checked for dropped messages.
+const DROP_CHECK: Duration = Duration::from_secs(5);
+/// The pause after a warning about them.
+const DROP_WARNING: Duration = Duration::from_secs(55);

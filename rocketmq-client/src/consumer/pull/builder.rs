@@ -11,11 +11,13 @@ use crate::{
         builder::{check, check_group, check_polls},
         filter::MessageFilter,
         monitor::{Monitor, MonitorSettings},
+        unreadable::OnUnreadable,
         window::WindowLimits,
     },
     core::ClientCore,
     message::validate,
     queue::MessageQueue,
+    received::{CorruptMessage, DecodeLimits},
 };
 
 /// The settings of a [`PullConsumer`](crate::PullConsumer), returned by [`Client::pull_consumer`](crate::Client::pull_consumer).
@@ -38,6 +40,8 @@ pub(super) struct PullSettings {
     pub(super) invalid_offset: InvalidOffset,
     pub(super) poll_time: Duration,
     pub(super) limits: WindowLimits,
+    pub(super) decode: DecodeLimits,
+    pub(super) on_unreadable: OnUnreadable,
     pub(super) commit_interval: Duration,
 }
 
@@ -53,6 +57,8 @@ impl PullConsumerBuilder {
             invalid_offset: InvalidOffset::Earliest,
             poll_time: Duration::from_secs(15),
             limits: WindowLimits { messages: 1_024, bytes: 16 << 20 },
+            decode: DecodeLimits::default(),
+            on_unreadable: OnUnreadable::default(),
             commit_interval: Duration::from_secs(5),
         };
         Self { client, settings }
@@ -74,6 +80,9 @@ impl PullConsumerBuilder {
 
     /// Sets where a queue begins for which the group has no committed offset. Default [`QueuePosition::Latest`]: the consumer receives the messages
     /// that are sent after its start, also those of queues that are added later.
+    ///
+    /// `Latest` is for a new group. If the group has an offset for another queue of the consumer, or the master is down, the queue begins at
+    /// its first message.
     ///
     /// Brokers before 5.0 name offset 0 for such a queue as long as it has its first message. So it begins there.
     pub const fn start(mut self, position: QueuePosition) -> Self {
@@ -115,7 +124,23 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets how often the offsets that have changed are committed. Default 5 s. [`Duration::MAX`] means only by
+    /// Sets the maximum length of a compressed body after its decompression. Default 32 MiB, at least 1. A message with a longer one is
+    /// [unreadable](Self::on_unreadable). Bodies that are not compressed are limited by the length of a frame only.
+    pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
+        self.settings.decode.max_body_bytes = bytes;
+        self
+    }
+
+    /// Sets a function that is called for each message that cannot be read, before the offset passes it. Default: none. In any case the message
+    /// is logged, and counted in [`PullShutdownReport::unreadable`](crate::PullShutdownReport::unreadable).
+    ///
+    /// The function runs in [`receive`](crate::PullConsumer::receive) and should not block. Its panic is caught.
+    pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
+        self.settings.on_unreadable = OnUnreadable::new(report);
+        self
+    }
+
+    /// Sets how often the offsets are committed. Default 5 s. [`Duration::MAX`] means only by
     /// [`commit`](crate::PullConsumer::commit) and at the end.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
         self.settings.commit_interval = interval;
@@ -149,6 +174,7 @@ impl PullConsumerBuilder {
             "must have at least one queue",
         )?;
         check("queues", queues.as_ref().is_none_or(are_of_topic), "must be of the topic of the consumer")?;
+        check("max_body_bytes", self.settings.decode.max_body_bytes > 0, "must be at least 1")?;
         check("commit_interval", !commit_interval.is_zero(), "must be longer than zero")
     }
 }

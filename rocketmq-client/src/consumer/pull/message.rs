@@ -1,23 +1,34 @@
 //! A message that was pulled, in the buffer and in the application.
 
-use std::{fmt, ops::Deref, sync::Arc};
+use std::{
+    fmt,
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
-use super::queue::{AssignedQueue, PullSeries};
+use super::queue::{AssignedQueue, LastMessage, PullSeries};
 use crate::{
     consumer::{
         error::ReceiveError,
         window::{Buffered, Window},
     },
     message_trace::{MessageTrace, TracedProcessing},
-    received::ReceivedMessage,
+    received::{CorruptMessage, PackedMessage, ReceivedMessage},
 };
 
 /// A message that [`PullConsumer::receive`](crate::PullConsumer::receive) has returned.
+///
+/// One that is dropped without an ack holds the committed offset of its queue until a seek or a restart. The consumer warns of that once a minute.
 #[must_use = "the offset of a queue does not pass a message that is not acked"]
 pub struct PulledMessage {
     message: ReceivedMessage,
     queue: Arc<AssignedQueue>,
     series: PullSeries,
+    /// Read only by the drop, so it synchronises nothing.
+    is_acked: AtomicBool,
     /// If its processing is recorded in a trace topic.
     traced: Option<Box<TracedProcessing>>,
 }
@@ -27,7 +38,22 @@ pub struct PulledMessage {
 pub(super) struct Pulled {
     pub(super) queue: Arc<AssignedQueue>,
     pub(super) series: PullSeries,
-    pub(super) content: Result<ReceivedMessage, ReceiveError>,
+    pub(super) content: PulledContent,
+}
+
+#[derive(Debug)]
+pub(super) enum PulledContent {
+    Message(PackedMessage),
+    /// With the lowest offset that it can have. It waits in the buffer, so that no commit passes it before it is reported.
+    Unreadable(i64, Box<CorruptMessage>),
+    Failure(Box<ReceiveError>),
+}
+
+impl PulledContent {
+    pub(super) fn as_last_message(&self) -> Option<LastMessage> {
+        let Self::Message(PackedMessage { header, .. }) = self else { return None };
+        Some(LastMessage { offset: header.queue_offset(), stored_at: header.stored_at() })
+    }
 }
 
 impl PulledMessage {
@@ -47,9 +73,18 @@ impl PulledMessage {
     /// The committed offset of a queue is that of its first message that is not acked. So after a restart the messages from there on are
     /// received again, also those that were acked. Has no effect if a seek has moved the queue since the message was received.
     pub fn ack(&self) {
+        self.is_acked.store(true, Relaxed);
         self.queue.ack(self.series, self.message.queue_offset());
         if let Some(traced) = &self.traced {
             traced.end(true);
+        }
+    }
+}
+
+impl Drop for PulledMessage {
+    fn drop(&mut self) {
+        if !*self.is_acked.get_mut() {
+            self.queue.drop_unacked(self.series, self.message.queue_offset());
         }
     }
 }
@@ -70,30 +105,55 @@ impl fmt::Debug for PulledMessage {
 
 impl Buffered for Pulled {
     fn body_len(&self) -> usize {
-        self.content.as_ref().map_or(0, |message| message.body().len())
+        match &self.content {
+            PulledContent::Message(message) => message.stored_len(),
+            PulledContent::Unreadable(..) | PulledContent::Failure(_) => 0,
+        }
     }
 }
 
 impl Pulled {
-    /// The message, or the error, unless the queue has moved since.
-    fn hand_out(self) -> Option<Result<PulledMessage, ReceiveError>> {
+    /// The message, or the error, unless the queue has moved since. A message that cannot be read is acked after its `report`.
+    fn hand_out(self, report: impl Fn(&CorruptMessage)) -> Option<Result<PulledMessage, ReceiveError>> {
         let Self { queue, series, content } = self;
         match content {
-            Ok(message) => queue
-                .hand_out(series, message.queue_offset())
-                .then(|| Ok(PulledMessage { message, queue, series, traced: None })),
-            Err(error) => queue.is_current(series).then_some(Err(error)),
+            PulledContent::Message(packed) => {
+                let offset = packed.header.queue_offset();
+                match queue.hand_out(series, offset).then(|| packed.unpack())? {
+                    Ok(message) => {
+                        return Some(Ok(PulledMessage {
+                            message,
+                            queue,
+                            series,
+                            is_acked: false.into(),
+                            traced: None,
+                        }));
+                    }
+                    Err(error) => report(&error),
+                }
+                queue.ack(series, offset);
+            }
+            _ if !queue.is_current(series) => {}
+            PulledContent::Unreadable(offset, error) => {
+                let is_next = queue.hand_out(series, offset);
+                report(&error);
+                if is_next {
+                    queue.ack(series, offset);
+                }
+            }
+            PulledContent::Failure(error) => return Some(Err(*error)),
         }
+        None
     }
 }
 
 impl Window<Pulled> {
     /// Waits for the next message. Cancel safe: a message is either returned or stays in the buffer.
-    pub(super) async fn next(&self) -> Result<PulledMessage, ReceiveError> {
+    pub(super) async fn next(&self, report: impl Fn(&CorruptMessage)) -> Result<PulledMessage, ReceiveError> {
         loop {
             let arrived = self.arrived();
             while let Some(pulled) = self.pop() {
-                if let Some(next) = pulled.hand_out() {
+                if let Some(next) = pulled.hand_out(&report) {
                     return next;
                 }
             }

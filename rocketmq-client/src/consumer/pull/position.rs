@@ -28,7 +28,11 @@ pub enum QueuePosition {
 /// the topic was created again, or the broker has lost messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum InvalidOffset {
-    /// It continues at the first message that is still stored, so that none is missed. Default.
+    /// It continues at the first message that it may not have received. Default.
+    ///
+    /// Past the end of the queue, that is the first one stored after the last message that it has pulled. If it has pulled none, and the offset
+    /// is past the end by at most a fifth of the queue's length, it continues with new messages. In all other cases it continues at the
+    /// first message that is still stored.
     #[default]
     Earliest,
     /// It continues with new messages.

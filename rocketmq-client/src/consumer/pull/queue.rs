@@ -1,8 +1,11 @@
 //! The progress of a consumer in one queue.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, SystemTime},
+};
 
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{position::QueuePosition, unacked::UnackedOffsets};
 use crate::queue::MessageQueue;
@@ -30,6 +33,25 @@ pub(super) enum PullStart {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PullSeries(u64);
 
+/// The last message that was pulled since the last seek.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastMessage {
+    pub(super) offset: i64,
+    pub(super) stored_at: SystemTime,
+}
+
+/// A message that was received and not acked, see [`PullConsumer::oldest_unacked`](crate::PullConsumer::oldest_unacked).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnackedMessage {
+    /// Its queue.
+    pub queue: MessageQueue,
+    /// Its offset, which the committed offset of the queue does not pass.
+    pub offset: i64,
+    /// The time since it was received. It is up to a second too long, or more behind a thousand other such messages.
+    pub age: Duration,
+}
+
 #[derive(Debug)]
 struct QueueState {
     series: PullSeries,
@@ -48,6 +70,12 @@ struct QueueState {
     unacked: UnackedOffsets,
     /// The offset that the broker has. `None` if it is not known.
     committed: Option<i64>,
+    /// Whether the offset is committed again although it has not changed. One that was only read is not: it may be that of another member,
+    /// which has moved on since.
+    is_repeated: bool,
+    last_message: Option<LastMessage>,
+    /// The first message that was dropped without an ack.
+    dropped: Option<i64>,
 }
 
 impl AssignedQueue {
@@ -63,6 +91,9 @@ impl AssignedQueue {
             buffered: 0,
             unacked: UnackedOffsets::new(),
             committed: None,
+            is_repeated: false,
+            last_message: None,
+            dropped: None,
         };
         Self { queue, state: Mutex::new(state), changed: Notify::const_new() }
     }
@@ -100,18 +131,27 @@ impl AssignedQueue {
             state.next_pull = PullStart::At(QueuePosition::Offset(offset));
             state.next_message = Some(offset);
             state.committed = committed.or(state.committed);
+            // Version 4 says 0 without storing it, and refuses a reset until each queue has an offset.
+            state.is_repeated |= committed == Some(0);
         }
     }
 
     /// Adds the result of a pull of `series`: the number of messages for the buffer, and the offset for the next pull. Returns false if the series
     /// has ended, so that the messages are not needed.
-    pub(super) fn add(&self, series: PullSeries, messages: usize, next_offset: i64) -> bool {
+    pub(super) fn add(
+        &self,
+        series: PullSeries,
+        messages: usize,
+        next_offset: i64,
+        last: Option<LastMessage>,
+    ) -> bool {
         let mut state = self.state();
         if state.series != series {
             return false;
         }
         state.next_pull = PullStart::At(QueuePosition::Offset(next_offset));
         state.buffered += messages;
+        state.last_message = last.or(state.last_message);
         state.skip_filtered();
         true
     }
@@ -137,7 +177,7 @@ impl AssignedQueue {
         state.buffered -= 1;
         let is_next = state.next_message.is_none_or(|next| next <= offset);
         if is_next {
-            state.unacked.push(offset);
+            state.unacked.push(offset, Instant::now());
             state.next_message = Some(offset.saturating_add(1));
         }
         state.skip_filtered();
@@ -152,20 +192,73 @@ impl AssignedQueue {
         }
     }
 
+    /// Records that a message can no longer be acked.
+    pub(super) fn drop_unacked(&self, series: PullSeries, offset: i64) {
+        let mut state = self.state();
+        if series >= state.since_seek {
+            state.dropped = Some(state.dropped.map_or(offset, |first| first.min(offset)));
+        }
+    }
+
+    /// The first message that is not acked, and whether it was dropped.
+    pub(super) fn first_unacked(&self) -> Option<(UnackedMessage, bool)> {
+        let state = self.state();
+        let (offset, age) = (state.unacked.first()?, state.unacked.first_received()?.elapsed());
+        Some((UnackedMessage { queue: self.queue.clone(), offset, age }, state.dropped == Some(offset)))
+    }
+
+    pub(super) fn last_message(&self) -> Option<LastMessage> {
+        self.state().last_message
+    }
+
+    pub(super) fn has_buffered(&self) -> bool {
+        self.state().buffered > 0
+    }
+
     /// Continues at `position`. Buffered messages are dropped, and acks of earlier messages no longer count.
     pub(super) fn seek(&self, position: QueuePosition) {
         self.state().seek(position);
         self.changed.notify_waiters();
     }
 
-    /// Continues `series` at another offset, which the broker has named. Has no effect after a seek of the application.
-    pub(super) fn correct(&self, series: PullSeries, offset: i64) {
+    /// Continues at the offset that an operator has chosen.
+    pub(super) fn reset(&self, next_offset: i64) {
         let mut state = self.state();
-        if state.series == series {
-            state.seek(QueuePosition::Offset(offset));
-        }
+        let offset = state.offset();
+        state.seek(QueuePosition::Offset(next_offset));
+        state.committed = None;
         drop(state);
         self.changed.notify_waiters();
+        self.log_move(offset, next_offset, "reset");
+    }
+
+    /// Goes back to `next_offset`, or to the first message that is not acked if that comes earlier. Has no effect if `series` has ended.
+    pub(super) fn rewind(&self, series: PullSeries, next_offset: i64) {
+        let mut state = self.state();
+        if state.series != series {
+            return;
+        }
+        let (offset, next_offset) =
+            (state.next_message, state.offset().map_or(next_offset, |first| first.min(next_offset)));
+        state.seek(QueuePosition::Offset(next_offset));
+        drop(state);
+        self.changed.notify_waiters();
+        self.log_move(offset, next_offset, "truncated");
+    }
+
+    /// Passes messages that the broker has deleted. Returns false if `series` has ended.
+    pub(super) fn skip(&self, series: PullSeries, next_offset: i64) -> bool {
+        let offset = self.state().next_message;
+        let is_current = self.add(series, 0, next_offset, None);
+        if is_current {
+            self.state().last_message = None;
+            self.log_move(offset, next_offset, "deleted");
+        }
+        is_current
+    }
+
+    fn log_move(&self, offset: Option<i64>, next_offset: i64, cause: &str) {
+        tracing::warn!(queue = %self.queue, offset, next_offset, cause, "a consumer continues at another offset of a queue");
     }
 
     /// Ends the pulls until [`resume`](Self::resume). Buffered messages are dropped, and pulled again then.
@@ -193,8 +286,20 @@ impl AssignedQueue {
         if state.committed == Some(offset) {
             return None;
         }
-        state.committed = None;
+        (state.committed, state.is_repeated) = (None, true);
         Some(offset)
+    }
+
+    /// The same for an offset that the broker has confirmed, and may have lost since.
+    pub(super) fn take_repeated(&self) -> Option<i64> {
+        let mut state = self.state();
+        let offset = state.offset().filter(|_| state.is_repeated)?;
+        state.committed.take().map(|_| offset)
+    }
+
+    /// Makes the offset part of the next commit, because the broker may have been killed.
+    pub(super) fn doubt_commit(&self) {
+        self.state().committed = None;
     }
 
     /// The broker has confirmed `offset`.
@@ -229,6 +334,7 @@ impl QueueState {
         self.begin_series(PullStart::At(position));
         self.since_seek = self.series;
         self.unacked = UnackedOffsets::new();
+        (self.last_message, self.dropped) = (None, None);
         self.next_message = match position {
             QueuePosition::Offset(offset) => Some(offset),
             QueuePosition::Earliest | QueuePosition::Latest | QueuePosition::Time(_) => None,

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 
+use super::message::PulledContent;
 use crate::{
     protocol::pull::PullResponse,
     queue::MessageQueue,
-    received::{CorruptMessageKind, DecodeLimits, ReceivedMessage, decode},
+    received::{CorruptMessageKind, DecodeLimits, decode_packed},
 };
 
-/// The messages of a response to a pull of `queue` from `offset` on, and the offset for the next pull. A message that cannot be read is logged and
-/// skipped.
+/// The messages of a response to a pull of `queue` from `offset` on, and the offset for the next pull.
 ///
 /// After an entry with an impossible length, the messages behind it cannot be found. So the next pull begins there, or behind it if it is the first
 /// one.
@@ -18,34 +18,57 @@ pub(super) fn read(
     queue: &MessageQueue,
     offset: i64,
     response: &PullResponse,
-) -> (Vec<ReceivedMessage>, i64) {
-    let (mut messages, mut read_to) = (Vec::new(), offset);
-    let delta = response.offset_delta.unwrap_or(0);
-    for message in decode(body, queue.shared_broker(), DecodeLimits::default()) {
-        let queue_offset = match &message {
-            Ok(message) => Some(message.queue_offset()),
-            Err(error) => error.queue_offset(),
-        };
-        let next = queue_offset.map(|offset| offset.saturating_add(delta).saturating_add(1));
-        read_to = read_to.max(next.unwrap_or(read_to));
+    limits: DecodeLimits,
+) -> (Vec<PulledContent>, i64) {
+    let (mut contents, mut read_to) = (Vec::new(), offset);
+    for message in decode_packed(body, queue.shared_broker(), limits) {
         match message {
-            Ok(message) if response.offset_delta.is_some() => messages.push(message.located(queue, delta)),
-            Ok(message) => messages.push(message),
+            Ok(mut message) => {
+                if let Some(delta) = response.offset_delta {
+                    message.header = message.header.located(queue, delta);
+                }
+                read_to = read_to.max(message.header.queue_offset().saturating_add(1));
+                contents.push(PulledContent::Message(message));
+            }
             Err(error) => {
-                tracing::warn!(%error, "a message cannot be read and is skipped");
-                if error.kind() == CorruptMessageKind::Length && queue_offset.is_none() {
-                    return (messages, read_to.max(offset.saturating_add(1)));
+                let hides_the_rest =
+                    error.kind() == CorruptMessageKind::Length && error.queue_offset().is_none();
+                if hides_the_rest && read_to > offset {
+                    return (contents, read_to);
+                }
+                // Its offset may be corrupt as well, and must not move the position past other messages.
+                let claimed = error
+                    .queue_offset()
+                    .map(|stored| stored.saturating_add(response.offset_delta.unwrap_or(0)));
+                let at = claimed.map_or(read_to, |claimed| claimed.min(read_to));
+                read_to = read_to.max(at.saturating_add(1));
+                contents.push(PulledContent::Unreadable(at, Box::new(error)));
+                if hides_the_rest {
+                    return (contents, read_to);
                 }
             }
         }
     }
-    (messages, response.next_offset.max(read_to))
+    (contents, response.next_offset.max(read_to))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::stored::StoredRecord;
+    use crate::{protocol::stored::StoredRecord, received::ReceivedMessage};
+
+    fn read(
+        body: Bytes,
+        queue: &MessageQueue,
+        offset: i64,
+        response: &PullResponse,
+    ) -> (Vec<ReceivedMessage>, i64) {
+        let (contents, next_offset) = super::read(body, queue, offset, response, DecodeLimits::default());
+        let readable = |content| {
+            if let PulledContent::Message(message) = content { message.unpack().ok() } else { None }
+        };
+        (contents.into_iter().filter_map(readable).collect(), next_offset)
+    }
 
     fn record(queue_offset: i64) -> Vec<u8> {
         let host = ([10, 0, 0, 1], 1).into();
@@ -96,6 +119,8 @@ mod tests {
         let (mut magic, mut body) = (record(6), record(7));
         magic[4] = 0;
         body[90] ^= 1;
+        // Its offset, too.
+        body[24] = 1;
         assert_eq!(offsets(&[record(5), magic, body, record(9)]), (vec![5, 9], 20));
     }
 

@@ -1,15 +1,18 @@
 //! What the handles and the tasks of a pull consumer share.
 
-use std::sync::Arc;
+use std::{error::Error, sync::Arc};
 
+use futures_util::future::join_all;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::{assignment::Assignment, builder::PullSettings, message::Pulled};
+use super::{assignment::Assignment, builder::PullSettings, message::Pulled, queue::AssignedQueue};
 use crate::{
     consumer::{monitor::Monitor, window::Window},
     core::ClientCore,
     observe::ConsumerObserver,
     offsets::{OffsetResults, Offsets},
+    received::CorruptMessage,
     subscriptions::Subscription,
 };
 
@@ -28,15 +31,46 @@ pub(super) struct PullShared {
     pub(super) assignment: Assignment,
     /// Cancelled when the consumer closes.
     pub(super) closing: CancellationToken,
-    /// Held during a commit, so that no commit replaces a later one.
-    pub(super) commits: tokio::sync::Mutex<()>,
+    /// Notified when a queue without a committed offset has its position.
+    pub(super) started: Notify,
+    /// Held during a commit, so that no commit replaces a later one. True once the offsets were repeated after the close.
+    pub(super) commits: tokio::sync::Mutex<bool>,
 }
 
 impl PullShared {
     /// Commits the offsets that have changed.
     pub(super) async fn commit(&self) -> OffsetResults<()> {
         let _turn = self.commits.lock().await;
-        let uncommitted = self.assignment.uncommitted();
+        self.send(&self.assignment.offsets(AssignedQueue::take_uncommitted)).await
+    }
+
+    /// The same, and repeats the others: a broker that was killed has lost those that it had not saved.
+    pub(super) async fn commit_all(&self) {
+        let mut is_final = self.commits.lock().await;
+        let changed = self.assignment.offsets(AssignedQueue::take_uncommitted);
+        let repeated =
+            if *is_final { Vec::new() } else { self.assignment.offsets(AssignedQueue::take_repeated) };
+        *is_final = self.closing.is_cancelled();
+        // A call for each broker, so that a silent one does not keep the results of the others from the report.
+        let mut calls = Vec::new();
+        for offsets in [&changed, &repeated] {
+            for of_broker in
+                offsets.chunk_by(|(one, _), (other, _)| one.queue.broker() == other.queue.broker())
+            {
+                calls.push(self.send(of_broker));
+            }
+        }
+        join_all(calls).await;
+    }
+
+    pub(super) fn report_unreadable(&self, error: &CorruptMessage) {
+        let (PullSettings { group, topic, on_unreadable, .. }, cause) = (&self.settings, error.source());
+        tracing::warn!(%group, %topic, %error, cause, "a message cannot be read and is skipped");
+        self.assignment.count_unreadable();
+        on_unreadable.call(error);
+    }
+
+    async fn send(&self, uncommitted: &[(Arc<AssignedQueue>, i64)]) -> OffsetResults<()> {
         let offsets = uncommitted.iter().map(|(queue, offset)| (queue.queue.clone(), *offset));
         let results = self.offsets.commit(&self.settings.group, offsets).await;
         for ((queue, offset), (_, result)) in uncommitted.iter().zip(results.iter()) {

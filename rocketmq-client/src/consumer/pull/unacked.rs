@@ -1,12 +1,14 @@
 //! The offsets of messages that were handed out and not acked.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
+
+use tokio::time::Instant;
 
 /// A set of offsets. Adjacent ones are stored as a range, so that an application that never acks needs no memory for each message.
 #[derive(Debug)]
 pub(super) struct UnackedOffsets {
-    /// The first offset of each range, and the offset after its last one.
-    ranges: BTreeMap<i64, i64>,
+    /// The first offset of each range, the offset after its last one, and when it began.
+    ranges: BTreeMap<i64, (i64, Instant)>,
 }
 
 impl UnackedOffsets {
@@ -15,22 +17,25 @@ impl UnackedOffsets {
     }
 
     /// Adds an offset that is higher than all others.
-    pub(super) fn push(&mut self, offset: i64) {
+    pub(super) fn push(&mut self, offset: i64, now: Instant) {
+        let is_full = self.ranges.len() >= MAX_TIMED_RANGES;
+        let continues =
+            |&(end, began): &(i64, Instant)| end == offset && (is_full || now - began < TIME_RESOLUTION);
         let next = offset.saturating_add(1);
         match self.ranges.last_entry() {
-            Some(mut last) if *last.get() == offset => *last.get_mut() = next,
-            _ => drop(self.ranges.insert(offset, next)),
+            Some(mut last) if continues(last.get()) => last.get_mut().0 = next,
+            _ => drop(self.ranges.insert(offset, (next, now))),
         }
     }
 
     /// Removes `offset` if it is in the set.
     pub(super) fn remove(&mut self, offset: i64) {
         let below = self.ranges.range(..=offset).next_back();
-        let Some((&first, &end)) = below.filter(|(_, end)| offset < **end) else { return };
+        let Some((&first, &(end, began))) = below.filter(|(_, (end, _))| offset < *end) else { return };
         self.ranges.remove(&first);
         for (first, end) in [(first, offset), (offset + 1, end)] {
             if first < end {
-                self.ranges.insert(first, end);
+                self.ranges.insert(first, (end, began));
             }
         }
     }
@@ -40,11 +45,21 @@ impl UnackedOffsets {
         self.ranges.first_key_value().map(|(first, _)| *first)
     }
 
+    /// About when the lowest offset was added, and never later.
+    pub(super) fn first_received(&self) -> Option<Instant> {
+        self.ranges.first_key_value().map(|(_, (_, began))| *began)
+    }
+
     /// The number of offsets.
     pub(super) fn len(&self) -> u64 {
-        self.ranges.iter().map(|(first, end)| end.abs_diff(*first)).sum()
+        self.ranges.iter().map(|(first, (end, _))| end.abs_diff(*first)).sum()
     }
 }
+
+/// How long a range takes further offsets.
+const TIME_RESOLUTION: Duration = Duration::from_secs(1);
+/// From this number of ranges on, none is begun only to record a time.
+const MAX_TIMED_RANGES: usize = 1_024;
 
 #[cfg(test)]
 mod tests {
@@ -64,7 +79,7 @@ mod tests {
             let mut next = 0;
             for gap in gaps {
                 next += gap;
-                unacked.push(next);
+                unacked.push(next, Instant::now());
                 expected.insert(next);
             }
             for offset in removed {
@@ -79,7 +94,10 @@ mod tests {
     #[test]
     fn offsets_without_a_gap_take_the_memory_of_one() {
         let mut unacked = UnackedOffsets::new();
-        (0..100_000).for_each(|offset| unacked.push(offset));
+        let now = Instant::now();
+        (0..100_000).for_each(|offset| unacked.push(offset, now));
         assert_eq!((unacked.ranges.len(), unacked.len()), (1, 100_000));
+        (100_000..110_000u32).for_each(|offset| unacked.push(offset.into(), now + TIME_RESOLUTION * offset));
+        assert_eq!(unacked.ranges.len(), MAX_TIMED_RANGES);
     }
 }

@@ -5,15 +5,22 @@ use std::{future::Future, pin::pin, time::Duration};
 use rocketmq_transport::{Code, Command, Response};
 use tokio::time::sleep;
 
-use super::{context::BrokerContext, filter::Filter, offsets, response::encode_messages};
+use super::{
+    context::BrokerContext,
+    filter::Filter,
+    offsets,
+    response::{encode_messages, success},
+};
 use crate::{
     embedded::{
         refusal::RequestRefusal,
         state::{store::Scan, topic::QueueKey},
     },
     protocol::{
+        check_filter::CheckFilter,
         header::DecodeHeader,
         java_hash::java_hash,
+        json::JsonBody,
         pull::{PullRequest, PullResponse},
         route::BrokerData,
         served::code,
@@ -57,6 +64,14 @@ pub(super) async fn pull_message(
         header: Box::new(offsets),
         body: encode_messages(broker, &header.topic, &scan.messages),
     })
+}
+
+/// Refuses a filter that pulls cannot use.
+pub(super) fn check_filter(request: &Command) -> Result<Response, RequestRefusal> {
+    let unreadable =
+        |error| RequestRefusal::new(Code::SYSTEM_ERROR, format!("the filter cannot be read: {error}"));
+    let filter = CheckFilter::parse(request.body()).map_err(unreadable)?.subscription_data;
+    Filter::parse(&filter.sub_string, &filter.expression_type).map(|_| success((), ""))
 }
 
 /// The filter of the request. Without one, the filter from the heartbeats of the group.

@@ -101,6 +101,7 @@ fn broker_data(node: &BrokerNode, stopped: &StoppedServers) -> Option<BrokerData
     let running = servers.filter(|(_, address)| !stopped.contains(**address));
     let broker_addrs: BTreeMap<_, _> = running.map(|(id, address)| (id, Some(address.to_string()))).collect();
     (!broker_addrs.is_empty()).then(|| BrokerData {
+        enable_acting_master: false,
         cluster: CLUSTER_NAME.into(),
         broker_name: node.name.as_ref().into(),
         broker_addrs,

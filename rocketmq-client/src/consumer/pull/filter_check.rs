@@ -1,0 +1,79 @@
+//! Making sure that a broker can read an SQL filter. In a pull, it takes one that it cannot read for "every message".
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rocketmq_transport::{Code, Peer, RequestDeadline};
+
+use super::{request::PullTarget, shared::PullShared};
+use crate::{
+    consumer::filter::MessageFilter,
+    operation,
+    operation_error::OperationError,
+    protocol::{
+        check_filter::CheckFilter, code, heartbeat::SubscriptionData, json::JsonBody, pull::PullStatus,
+        route::RouteRequest,
+    },
+};
+
+/// What is known about the filter at the broker of a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FilterState {
+    Unchecked,
+    /// The peer does not check filters. The first message will show whether it is valid.
+    Unproven,
+    Valid,
+}
+
+impl FilterState {
+    pub(super) const fn new(filter: &MessageFilter) -> Self {
+        match filter {
+            MessageFilter::Sql(_) => Self::Unchecked,
+            MessageFilter::All | MessageFilter::Tags(_) => Self::Valid,
+        }
+    }
+}
+
+/// Asks the peer to check the filter.
+pub(super) async fn check(shared: &PullShared, peer: &Peer) -> Result<FilterState, OperationError> {
+    let (PullShared { client, settings, .. }, options) = (shared, RequestDeadline::after(TIMEOUT));
+    let (namespace, (expression_type, expression)) =
+        (client.routes.namespace(), settings.filter.expression());
+    let topic = namespace.qualify(&settings.topic);
+    let request = CheckFilter {
+        client_id: client.registration.client_id.to_string(),
+        group: namespace.qualify(&settings.group).into_owned(),
+        subscription_data: SubscriptionData::new(topic.to_string(), expression_type, &expression),
+    };
+    match operation::call(&client.transport, peer, &request, request.to_json(), options).await {
+        Err(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => {
+            return Ok(FilterState::Unproven);
+        }
+        checked => checked?,
+    }
+    // The proxy confirms every filter. It is known by serving routes.
+    match operation::call(&client.transport, peer, &RouteRequest { topic }, Bytes::new(), options).await {
+        Err(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => Ok(FilterState::Valid),
+        Ok(_) | Err(OperationError::Answer { .. }) => Ok(FilterState::Unproven),
+        Err(error) => Err(error),
+    }
+}
+
+/// Repeats a pull from `offset` that has found messages, with a filter that matches none if it can be read.
+pub(super) async fn prove(target: PullTarget<'_>, offset: i64) -> Result<FilterState, OperationError> {
+    // The line break ends a comment.
+    let nothing =
+        MessageFilter::Sql(format!("FALSE AND ({}\n)", target.shared.settings.filter.expression().1));
+    match target.peek(offset, &nothing).await?.0 {
+        PullStatus::Found(_) => Err(OperationError::Answer {
+            code: code::SUBSCRIPTION_PARSE_FAILED,
+            remark: "the broker ignores the SQL filter, because it is not valid".into(),
+        }),
+        PullStatus::NoneMatches => Ok(FilterState::Valid),
+        PullStatus::NotFound | PullStatus::OffsetReset | PullStatus::OffsetInvalid => {
+            Ok(FilterState::Unproven)
+        }
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,120 @@
+//! One pull request.
+
+use std::{borrow::Cow, sync::Arc};
+
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Code, Completed, LateAnswer, Peer, RequestFuture};
+
+use super::{queue::AssignedQueue, shared::PullShared};
+use crate::{
+    consumer::{filter::MessageFilter, long_poll::millis},
+    operation::{self, Operation},
+    operation_error::OperationError,
+    protocol::{
+        pull::{PullRequest, PullResponse, PullStatus},
+        route::BrokerData,
+    },
+};
+
+/// A queue at one server.
+#[derive(Clone, Copy)]
+pub(super) struct PullTarget<'a> {
+    pub(super) shared: &'a PullShared,
+    pub(super) queue: &'a Arc<AssignedQueue>,
+    /// The broker id of the server.
+    pub(super) id: i64,
+    pub(super) peer: &'a Peer,
+    pub(super) options: CallOptions,
+}
+
+impl<'a> PullTarget<'a> {
+    pub(super) const fn is_master(self) -> bool {
+        self.id == BrokerData::MASTER
+    }
+
+    /// Asks for up to `messages` from `offset` on. The broker holds the request while it has none.
+    pub(super) async fn pull(
+        self,
+        offset: i64,
+        messages: usize,
+    ) -> Result<(PullStatus, PullResponse), OperationError> {
+        let mut request = self.request(offset, &self.shared.settings.filter);
+        request.max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
+        request.sys_flag |= PullRequest::SUSPEND;
+        request.suspend_ms = millis(self.options.suspend);
+        self.send(request).await
+    }
+
+    /// Asks for the first message from `offset` on that passes `filter`. The broker responds at once.
+    pub(super) async fn peek(
+        self,
+        offset: i64,
+        filter: &'a MessageFilter,
+    ) -> Result<(PullStatus, PullResponse), OperationError> {
+        self.send(self.request(offset, filter)).await
+    }
+
+    fn request(self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {
+        let PullShared { client, settings, .. } = self.shared;
+        let (expression_type, subscription) = filter.expression();
+        PullRequest {
+            group: client.routes.namespace().qualify(&settings.group),
+            topic: client.routes.namespace().qualify(&settings.topic),
+            queue_id: self.queue.queue.id().cast_signed(),
+            queue_offset: offset,
+            max_messages: 1,
+            sys_flag: PullRequest::WITH_SUBSCRIPTION,
+            commit_offset: 0,
+            suspend_ms: 0,
+            subscription,
+            subscription_version: 0,
+            expression_type: expression_type.into(),
+            broker: Cow::Borrowed(self.queue.queue.broker()),
+        }
+    }
+
+    /// A broker tells an operator's reset to one pull only. So it is followed here, even if the future is dropped or has timed out.
+    async fn send(self, request: PullRequest<'_>) -> Result<(PullStatus, PullResponse), OperationError> {
+        let transport = &self.shared.client.transport;
+        let call = transport.call(self.peer, request.request(Bytes::new()), self.options);
+        let mut pull = PendingPull { call, target: self };
+        let Completed { response, generation, .. } = (&mut pull.call)
+            .await
+            .inspect_err(|error| self.follow_late_reset(error.late_answer().cloned()))?;
+        if response.code() == Code::GO_AWAY {
+            transport.leave(self.peer, generation);
+        }
+        let (status, response) = operation::read::<PullRequest<'_>>(&response)?
+            .map_err(|error| OperationError::Unreadable { content: "response", reason: Arc::new(error) })?;
+        if status == PullStatus::OffsetReset && self.is_master() {
+            self.queue.reset(response.next_offset);
+        }
+        Ok((status, response))
+    }
+
+    fn follow_late_reset(self, late: Option<LateAnswer>) {
+        let Some(late) = late.filter(|_| self.is_master() && !self.shared.closing.is_cancelled()) else {
+            return;
+        };
+        let queue = Arc::clone(self.queue);
+        self.shared.client.tasks.spawn(async move {
+            if let Some(response) = late.wait().await
+                && let Ok(Ok((PullStatus::OffsetReset, reset))) =
+                    operation::read::<PullRequest<'_>>(&response)
+            {
+                queue.reset(reset.next_offset);
+            }
+        });
+    }
+}
+
+struct PendingPull<'a, C: RequestFuture> {
+    call: C,
+    target: PullTarget<'a>,
+}
+
+impl<C: RequestFuture> Drop for PendingPull<'_, C> {
+    fn drop(&mut self) {
+        self.target.follow_late_reset(self.call.abandon());
+    }
+}

@@ -1,0 +1,118 @@
+//! Where the pulls of a queue begin.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use tokio::{sync::OnceCell, time::Instant};
+
+use super::{
+    position::{QueuePosition, single},
+    shared::PullShared,
+};
+use crate::{offsets::OffsetError, queue::MessageQueue};
+
+/// The start of a consumer or a seek: the moment that [`QueuePosition::Latest`] refers to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moment {
+    /// Until then the end of a queue counts as that at the moment. Later it is searched by time, which depends on the clocks of both machines.
+    recent_until: Instant,
+    pub(super) time: SystemTime,
+}
+
+impl Moment {
+    pub(super) fn now() -> Self {
+        Self { recent_until: Instant::now() + MAX_DELAY, time: SystemTime::now() }
+    }
+
+    /// The same moment after a failure, however short that was.
+    pub(super) fn passed(self) -> Self {
+        Self { recent_until: Instant::now(), ..self }
+    }
+
+    /// The offset that `position` had at this moment.
+    pub(super) async fn find(
+        self,
+        shared: &PullShared,
+        queue: &MessageQueue,
+        position: QueuePosition,
+    ) -> Result<i64, OffsetError> {
+        let is_late = || position == QueuePosition::Latest && Instant::now() >= self.recent_until;
+        if !is_late() {
+            let offset = position.find(&shared.offsets, queue).await?;
+            if !is_late() {
+                return Ok(offset);
+            }
+        }
+        QueuePosition::Time(self.time).find(&shared.offsets, queue).await
+    }
+}
+
+/// The start of a consumer, which all its queues share.
+#[derive(Debug)]
+pub(super) struct GroupStart {
+    began: Moment,
+    /// The queues of the consumer at its start.
+    queues: Vec<MessageQueue>,
+    /// Found out when the first queue turns out to have no offset, so before the consumer commits one.
+    history: OnceCell<History>,
+}
+
+/// Whether the group has consumed the topic before.
+#[derive(Clone, Copy, Debug)]
+enum History {
+    New,
+    Consumed,
+    /// A broker has not responded, or all offsets are 0, which version 4 also says for none.
+    Unknown,
+}
+
+impl GroupStart {
+    pub(super) fn new(began: Moment, queues: Vec<MessageQueue>) -> Arc<Self> {
+        Arc::new(Self { began, queues, history: OnceCell::new() })
+    }
+
+    /// The offset at which `queue` begins, and the committed one. Without a response from its broker there is no guess.
+    pub(super) async fn find(
+        &self,
+        shared: &PullShared,
+        queue: &MessageQueue,
+    ) -> Result<(i64, Option<i64>), OffsetError> {
+        let PullShared { client, offsets, settings, .. } = shared;
+        // A replica copies the offsets only once a minute.
+        let lacks_master = || client.routes.lacks_master(queue.topic(), queue.broker());
+        let lacked_master = lacks_master();
+        if let Some(offset) = single(offsets.committed(&settings.group, [queue.clone()]).await)? {
+            return Ok((offset, Some(offset)));
+        }
+        // The end of a queue is for new groups. Any other group would miss what was sent while it was stopped.
+        let may_have_backlog = settings.start == QueuePosition::Latest
+            && match self.history.get_or_init(|| self.history(shared)).await {
+                _ if lacked_master || lacks_master() => true,
+                History::New => false,
+                History::Consumed => true,
+                // As for Java's consumers, a queue counts as added while it has its first message.
+                History::Unknown => QueuePosition::Earliest.find(offsets, queue).await? == 0,
+            };
+        let position = if may_have_backlog { QueuePosition::Earliest } else { settings.start };
+        let offset = self.began.find(shared, queue, position).await?;
+        tracing::info!(%queue, group = &*settings.group, ?position, offset, "a queue without a committed offset begins");
+        Ok((offset, None))
+    }
+
+    async fn history(&self, shared: &PullShared) -> History {
+        let mut history = if self.queues.is_empty() { History::Unknown } else { History::New };
+        for (_, offset) in shared.offsets.committed(&shared.settings.group, self.queues.clone()).await {
+            match offset {
+                Ok(None) | Err(OffsetError::NoSuchQueue) => {}
+                Ok(Some(1..)) => return History::Consumed,
+                Ok(Some(_)) | Err(_) => history = History::Unknown,
+            }
+        }
+        history
+    }
+}
+
+/// Longer than it takes to reach a healthy broker.
+const MAX_DELAY: Duration = Duration::from_secs(1);
