@@ -5,6 +5,7 @@ mod clients;
 mod context;
 mod fastjson;
 mod filter;
+mod groups;
 mod offsets;
 mod pop;
 mod pull;
@@ -86,6 +87,7 @@ impl ServerHandler {
             code::QUERY_CONSUMER_OFFSET => offsets::committed_offset(broker, request),
             code::UPDATE_CONSUMER_OFFSET => offsets::commit_offset(broker, request),
             code::UPDATE_AND_CREATE_TOPIC => topics::create_topic(broker, request),
+            code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::update_group(broker, request),
             code::GET_TOPIC_CONFIG => topics::topic_config(broker, request),
             code::GET_TOPIC_STATS_INFO => topics::topic_stats(broker, request),
             code::END_TRANSACTION => transactions::end_transaction(broker, request),

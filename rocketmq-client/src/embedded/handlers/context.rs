@@ -41,16 +41,22 @@ impl BrokerContext<'_> {
         })
     }
 
-    /// The settings of the topic of `queue`; refused if `group` cannot read the topic, or it has no such queue.
+    /// The settings of the topic of `queue`; refused if `group` cannot read the topic, or it has no such queue. `verb` is
+    /// the word of real brokers for the operation.
     pub(super) fn readable_topic(
         self,
         group: &str,
         queue: QueueKey<'_>,
+        verb: &str,
     ) -> Result<TopicConfig, RequestRefusal> {
         let QueueKey { topic, queue_id, .. } = queue;
         let config = self.topic_config(topic)?;
         if config.perm & TopicRoute::PERM_READ == 0 {
-            let remark = format!("the topic[{topic}] pulling message is forbidden");
+            let remark = format!("the topic[{topic}] {verb} message is forbidden");
+            return Err(RequestRefusal::new(code::NO_PERMISSION, remark));
+        }
+        if self.state.disabled_groups.contains(self.index, group) {
+            let remark = format!("subscription group no permission, {group}");
             return Err(RequestRefusal::new(code::NO_PERMISSION, remark));
         }
         if !(0..config.read_queues).contains(&queue_id) {

@@ -69,7 +69,7 @@ impl<'a> GroupPop<'a> {
     fn new(broker: BrokerContext<'a>, request: PopRequest<'static>) -> Result<Self, RequestRefusal> {
         let all = request.queue_id == PopRequest::ALL_QUEUES;
         let queue = broker.queue(&request.topic, if all { 0 } else { request.queue_id });
-        let config = broker.readable_topic(&request.group, queue)?;
+        let config = broker.readable_topic(&request.group, queue, "peeking")?;
         let max_messages = usize::try_from(request.max_messages).ok();
         let Some(max_messages) = max_messages.filter(|max| *max <= MAX_MESSAGES) else {
             let remark = format!("maxMsgNums is {}, not between 0 and {MAX_MESSAGES}", request.max_messages);
@@ -102,6 +102,8 @@ impl<'a> GroupPop<'a> {
     /// Delivers messages of the retry topic first, then those of the queues. Each delivery begins with another queue. Ordered messages are not
     /// in the retry topic.
     fn read(&self) -> Result<PopResponse, RequestRefusal> {
+        // Reading may have been turned off while the request was held.
+        self.broker.readable_topic(&self.request.group, self.queues[0].key(), "peeking")?;
         let delivery = self.broker.state.deliveries.begin(self.request.invisible_ms);
         let mut response = PopResponse {
             pop_time: delivery.pop_time,

@@ -34,7 +34,7 @@ pub(super) async fn pull_message(
 ) -> Result<Response, RequestRefusal> {
     let header = PullRequest::decode(request)?;
     let queue = broker.queue(&header.topic, header.queue_id);
-    broker.readable_topic(&header.group, queue)?;
+    broker.readable_topic(&header.group, queue, "pulling")?;
     let pull = QueuePull {
         broker,
         queue,
@@ -49,6 +49,8 @@ pub(super) async fn pull_message(
     let may_hold = header.sys_flag & PullRequest::SUSPEND != 0 && suspend_ms > 0;
     if result.code == code::PULL_NOT_FOUND && may_hold {
         result = pull.wait(header.queue_offset, sleep(Duration::from_millis(suspend_ms))).await;
+        // Reading may have been turned off meanwhile.
+        broker.readable_topic(&header.group, queue, "pulling")?;
     }
     let scan = result.scan;
     let offsets = PullResponse {

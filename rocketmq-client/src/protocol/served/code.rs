@@ -14,6 +14,8 @@ pub(crate) const VIEW_MESSAGE_BY_ID: Code = Code(33);
 pub(crate) const LOCK_BATCH_MQ: Code = Code(41);
 /// Releases such locks.
 pub(crate) const UNLOCK_BATCH_MQ: Code = Code(42);
+/// Changes the settings of a consumer group.
+pub(crate) const UPDATE_AND_CREATE_SUBSCRIPTIONGROUP: Code = Code(200);
 /// Returns the offsets of all queues of a topic.
 pub(crate) const GET_TOPIC_STATS_INFO: Code = Code(202);
 /// Returns the settings of a topic.
