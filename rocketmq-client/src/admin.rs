@@ -2,18 +2,21 @@
 
 mod brokers;
 mod error;
+mod listing;
 mod topic_broker;
 mod topic_options;
 
-use std::{borrow::Cow, error::Error, fmt, sync::Arc, time::Duration};
+use std::{borrow::Cow, cmp::Reverse, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Admission, CallOptions, Peer, RequestDeadline};
 use tokio::{task::JoinSet, time::Instant};
 
+use self::error::has_status;
 pub use self::{
     brokers::BrokerSelection,
     error::AdminError,
+    listing::Listing,
     topic_broker::TopicBroker,
     topic_options::{TopicMessageType, TopicOptions, TopicPermission},
 };
@@ -24,7 +27,8 @@ use crate::{
     operation::{self, Operation},
     operation_error::{OperationError, PeerFailure},
     protocol::{
-        cluster_info::ListBrokers,
+        cluster_info::{ClusterInfo, ListBrokers},
+        code,
         create_topic::CreateTopic,
         route::{DEFAULT_TOPIC, RouteRequest},
         topic_list::ListTopics,
@@ -35,7 +39,8 @@ use crate::{
 
 /// Lists and creates topics, each call under one deadline. A handle is cheap to clone.
 ///
-/// Name servers are asked at the same time, and the first one that succeeds counts. Requests are not repeated.
+/// Name servers are asked at the same time, and their responses are merged, because one that has restarted may lack brokers. After the
+/// first response that is not empty, the others get a second. Those that fail are logged. Requests are not repeated.
 ///
 /// # Examples
 ///
@@ -76,22 +81,47 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// No name server has returned them within the timeout.
+    /// No name server has returned them within the timeout, or those that responded know no broker. A proxy does not serve the request.
     ///
     /// # Cancel safety
     ///
     /// Cancel safe.
     pub async fn topics(&self) -> Result<Vec<String>, AdminError> {
-        let deadline = RequestDeadline::after(self.timeout);
-        let list = self.ask_name_servers(ListTopics, "topic list", deadline).await;
-        let list = list.map_err(AdminError::NameServers)?.topic_list;
-        let own = |topic: &String| self.client.routes.namespace().strip(topic).map(Cow::into_owned);
-        let mut topics: Vec<_> = list.iter().filter_map(own).collect();
-        topics.sort_unstable();
-        Ok(topics)
+        self.topic_listing().await.map(Listing::into_entries)
     }
 
-    /// Returns the brokers that serve `topic`, ordered by name, as a name server has them now. The addresses are those that the
+    /// As [`topics`](Self::topics), with the name servers that could not be asked.
+    ///
+    /// # Errors
+    ///
+    /// As for [`topics`](Self::topics).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn topic_listing(&self) -> Result<Listing<String>, AdminError> {
+        let deadline = RequestDeadline::after(self.timeout);
+        let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
+        let requests = self.send_to_all(&servers, ListTopics, deadline);
+        let Listing { entries: lists, failures, response_time } =
+            Listing::collect(requests, "topic list", deadline, |list| !list.topic_list.is_empty()).await;
+        let all: Vec<_> = lists.into_iter().flat_map(|list| list.topic_list).collect();
+        if all.is_empty() {
+            if !failures.is_empty() {
+                return Err(AdminError::of_list(failures));
+            }
+            if knows_no_broker(&self.brokers(&servers, deadline).await) {
+                return Err(AdminError::NoMaster("any broker".into()));
+            }
+        }
+        let own = |topic: &String| self.client.routes.namespace().strip(topic).map(Cow::into_owned);
+        let mut entries: Vec<_> = all.iter().filter_map(own).collect();
+        entries.sort_unstable();
+        entries.dedup();
+        Ok(Listing { entries, failures, response_time })
+    }
+
+    /// Returns the brokers that serve `topic`, ordered by name, as the name servers have them now. The addresses are those that the
     /// brokers announce, before any translation.
     ///
     /// # Errors
@@ -102,11 +132,45 @@ impl Admin {
     ///
     /// Cancel safe.
     pub async fn route(&self, topic: &str) -> Result<Vec<TopicBroker>, AdminError> {
+        self.route_listing(topic).await.map(Listing::into_entries)
+    }
+
+    /// As [`route`](Self::route), with the name servers that could not be asked.
+    ///
+    /// # Errors
+    ///
+    /// As for [`route`](Self::route).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn route_listing(&self, topic: &str) -> Result<Listing<TopicBroker>, AdminError> {
         validate::existing_topic(topic).map_err(AdminError::InvalidTopic)?;
         let deadline = RequestDeadline::after(self.timeout);
-        let request = RouteRequest { topic: self.qualify(topic) };
-        let route = self.ask_name_servers(request, "route", deadline).await;
-        Ok(TopicBroker::all_of(route.map_err(|failures| AdminError::of_route(topic, failures))?))
+        let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
+        let requests = self.send_to_all(&servers, RouteRequest { topic: self.qualify(topic) }, deadline);
+        // At the same time, because a silent name server leaves no time for it afterwards.
+        let are_empty =
+            async { servers.all().len() > 1 && knows_no_broker(&self.brokers(&servers, deadline).await) };
+        let (Listing { entries: routes, mut failures, response_time }, are_empty) =
+            tokio::join!(Listing::collect(requests, "route", deadline, |_| true), are_empty);
+        let is_failure = |failure: &PeerFailure| !has_status(failure, code::TOPIC_NOT_EXIST);
+        if routes.is_empty() {
+            let may_exist = are_empty && failures.iter().any(is_failure);
+            return Err(if may_exist {
+                AdminError::NameServers(failures)
+            } else {
+                AdminError::of_route(topic, failures)
+            });
+        }
+        failures.retain(is_failure);
+        let mut entries: Vec<_> = routes.into_iter().flat_map(TopicBroker::all_of).collect();
+        // Of several entries for a broker, the most complete one is kept.
+        entries.sort_by_cached_key(|broker| {
+            (broker.name.clone(), broker.master.is_none(), Reverse(broker.replicas.len()))
+        });
+        entries.dedup_by(|later, first| later.name == first.name);
+        Ok(Listing { entries, failures, response_time })
     }
 
     /// Creates `topic` at the masters of `brokers`. `options` is a number of queues, or [`TopicOptions`]. Returns the names of the brokers.
@@ -130,8 +194,7 @@ impl Admin {
         let TopicOptions { queues, permission, message_type } = options.into();
         validate::topic(topic).map_err(AdminError::InvalidTopic)?;
         let deadline = RequestDeadline::after(self.timeout);
-        let info = self.ask_name_servers(ListBrokers, "list of brokers", deadline).await;
-        let info = info.map_err(AdminError::NameServers)?;
+        let info = self.cluster(deadline).await?;
         let addresses = self.client.routes.addresses();
         let masters = brokers.masters(&info, addresses)?;
         let queues = i32::from(queues.get());
@@ -192,33 +255,31 @@ impl Admin {
         self.client.routes.namespace().qualify(topic).into_owned().into()
     }
 
-    /// Sends `operation` to all name servers. Returns the `content` of the first response that has it, or the failure of each.
-    async fn ask_name_servers<O, T>(
+    /// The brokers that the name servers have together.
+    async fn cluster(&self, deadline: RequestDeadline) -> Result<ClusterInfo, AdminError> {
+        let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
+        let lists = self.brokers(&servers, deadline).await;
+        if !lists.failures.is_empty() && !lists.entries.iter().any(ClusterInfo::has_brokers) {
+            return Err(AdminError::of_list(lists.failures));
+        }
+        Ok(lists.into_entries().into_iter().fold(ClusterInfo::default(), ClusterInfo::merge))
+    }
+
+    /// The brokers of each name server.
+    async fn brokers(&self, servers: &NameServerPeers, deadline: RequestDeadline) -> Listing<ClusterInfo> {
+        let requests = self.send_to_all(servers, ListBrokers, deadline);
+        Listing::collect(requests, "list of brokers", deadline, ClusterInfo::has_brokers).await
+    }
+
+    /// Sends `operation` to each name server when its future is polled.
+    fn send_to_all<O: Operation + Send + Sync + 'static>(
         &self,
+        servers: &NameServerPeers,
         operation: O,
-        content: &'static str,
         deadline: RequestDeadline,
-    ) -> Result<T, Vec<PeerFailure>>
-    where
-        O: Operation<Response = Result<T, Arc<dyn Error + Send + Sync>>> + Send + Sync + 'static,
-        T: Send + 'static,
-    {
+    ) -> Vec<(Peer, impl Future<Output = Result<O::Response, OperationError>> + Send + use<O>)> {
         let operation = Arc::new(operation);
-        let mut requests = JoinSet::new();
-        for peer in self.name_servers(deadline).await?.all() {
-            let (response, peer) = (self.send(peer, &operation, deadline), peer.clone());
-            requests.spawn(async move { (response.await, peer) });
-        }
-        let mut failures = Vec::new();
-        while let Some(ended) = requests.join_next().await {
-            let Some((response, peer)) = joined(ended) else { continue };
-            let unreadable = |reason| OperationError::Unreadable { content, reason };
-            match response.and_then(|found| found.map_err(unreadable)) {
-                Ok(found) => return Ok(found),
-                Err(error) => failures.push(PeerFailure::name_server(peer, error)),
-            }
-        }
-        Err(failures)
+        servers.all().iter().map(|peer| (peer.clone(), self.send(peer, &operation, deadline))).collect()
     }
 
     /// Sends `operation` to `peer` when the future is polled.
@@ -227,13 +288,18 @@ impl Admin {
         peer: &Peer,
         operation: &Arc<O>,
         deadline: RequestDeadline,
-    ) -> impl Future<Output = Result<O::Response, OperationError>> + Send + 'static {
+    ) -> impl Future<Output = Result<O::Response, OperationError>> + Send + use<O> {
         let (transport, peer, operation) =
             (self.client.transport.clone(), peer.clone(), Arc::clone(operation));
         let mut options = CallOptions::from(deadline);
         options.admission = Admission::Wait;
         async move { operation::call(&transport, &peer, &*operation, Bytes::new(), options).await }
     }
+}
+
+/// Whether name servers have responded, and none of them has a broker.
+fn knows_no_broker(lists: &Listing<ClusterInfo>) -> bool {
+    !lists.entries.is_empty() && !lists.entries.iter().any(ClusterInfo::has_brokers)
 }
 
 impl fmt::Debug for Admin {

@@ -81,13 +81,9 @@ impl ClientCore {
             requests.clone();
         let transport = settings.build_transport(requests)?;
         let tasks = BackgroundTasks::new(transport.clone());
-        let routes = Routes::new(
-            NameServers::new(transport.clone(), name_servers),
-            addresses.clone(),
-            namespace,
-            tasks.clone(),
-        );
-        let log = FailureLogger::new(transport.clone(), addresses, tasks.clone());
+        let log = FailureLogger::new(transport.clone(), addresses.clone(), tasks.clone());
+        let servers = NameServers::new(transport.clone(), name_servers);
+        let routes = Routes::new(servers, addresses, namespace, tasks.clone(), log.clone());
         let (address, members) = (identity::local_address(), ClientMembers::default());
         let trace = trace_topic.map(|topic| {
             let (transport, keys) = (transport.clone(), UniqueKeys::at(address));

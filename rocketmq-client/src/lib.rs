@@ -96,7 +96,7 @@ mod wait;
 pub use self::core::ShutdownReport;
 pub use addresses::AddressMapError;
 pub use admin::{
-    Admin, AdminError, BrokerSelection, TopicBroker, TopicMessageType, TopicOptions, TopicPermission,
+    Admin, AdminError, BrokerSelection, Listing, TopicBroker, TopicMessageType, TopicOptions, TopicPermission,
 };
 pub use build_error::BuildError;
 pub use client::{Client, ClientBuilder};

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Code, Excerpt, Peer};
 
 use crate::{
     message::MessageError,
@@ -35,21 +35,43 @@ pub enum AdminError {
         /// The other brokers.
         failures: Vec<PeerFailure>,
     },
+    /// The address is not that of a name server. Apache's proxy serves routes, but not the lists of topics and brokers.
+    #[error(
+        "{peer} is a proxy or a broker: listing and creating topics needs the address of a name server (a proxy serves routes, offsets, sends and pull consumers)"
+    )]
+    #[non_exhaustive]
+    NotNameServer {
+        /// The address.
+        peer: Peer,
+    },
 }
 
 impl AdminError {
+    /// The error of a list that no name server has returned.
+    pub(super) fn of_list(failures: Vec<PeerFailure>) -> Self {
+        match failures.iter().find(|failure| has_status(failure, Code::REQUEST_CODE_NOT_SUPPORTED)) {
+            Some(failure) => Self::NotNameServer { peer: failure.peer().clone() },
+            None => Self::NameServers(failures),
+        }
+    }
+
     /// The error of the route of `topic`, which no name server has returned. The name of the topic is valid.
     pub(super) fn of_route(topic: &str, failures: Vec<PeerFailure>) -> Self {
         let mut responses = failures.iter().filter_map(|failure| match failure.error() {
             OperationError::Answer { code, .. } => Some(*code),
             _ => None,
         });
-        // Name servers that are down do not matter, because each of them knows all topics.
+        // Name servers that are down do not matter, because one with brokers knows their topics.
         let is_unknown = responses.next().is_some_and(|first| {
             first == code::TOPIC_NOT_EXIST && responses.all(|code| code == code::TOPIC_NOT_EXIST)
         });
         if is_unknown { Self::TopicNotFound(topic.to_owned()) } else { Self::NameServers(failures) }
     }
+}
+
+/// Whether the peer has responded with `status`.
+pub(super) fn has_status(failure: &PeerFailure, status: Code) -> bool {
+    matches!(failure.error(), OperationError::Answer { code, .. } if *code == status)
 }
 
 const fn name_servers(failures: &[PeerFailure]) -> FailureList<'_> {

@@ -42,4 +42,21 @@ pub(crate) struct ClusterInfo {
     pub(crate) cluster_addr_table: BTreeMap<String, Vec<String>>,
 }
 
+impl ClusterInfo {
+    /// Whether a broker is registered. A name server that has restarted may list brokers without addresses.
+    pub(crate) fn has_brokers(&self) -> bool {
+        self.broker_addr_table.values().any(|broker| !broker.broker_addrs.is_empty())
+    }
+
+    /// Adds the brokers of `other` that have no master here.
+    pub(crate) fn merge(mut self, other: Self) -> Self {
+        for (name, broker) in other.broker_addr_table {
+            if self.broker_addr_table.get(&name).is_none_or(|known| known.master().is_none()) {
+                self.broker_addr_table.insert(name, broker);
+            }
+        }
+        self
+    }
+}
+
 impl JsonBody for ClusterInfo {}

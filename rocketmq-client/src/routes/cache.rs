@@ -14,8 +14,8 @@ use super::{
     topic::CachedTopic,
 };
 use crate::{
-    addresses::AddressTranslation, broker_address::BrokerAddress, name_server_list::NameServerList,
-    namespace::Namespace, queue::MessageQueue, tasks::BackgroundTasks,
+    addresses::AddressTranslation, broker_address::BrokerAddress, failure_logger::FailureLogger,
+    name_server_list::NameServerList, namespace::Namespace, queue::MessageQueue, tasks::BackgroundTasks,
 };
 
 /// The routes of a client. Cheap to clone.
@@ -33,6 +33,7 @@ pub(super) struct RouteCache {
     pub(super) addresses: AddressTranslation,
     pub(super) namespace: Namespace,
     pub(super) tasks: BackgroundTasks,
+    pub(super) log: FailureLogger,
     /// An ordered map, because a few comparisons of short names cost less than hashing one.
     topics: Mutex<BTreeMap<Arc<str>, CachedTopic>>,
     pub(super) changed: Notify,
@@ -60,9 +61,10 @@ impl Routes {
         addresses: AddressTranslation,
         namespace: Namespace,
         tasks: BackgroundTasks,
+        log: FailureLogger,
     ) -> Self {
         let (topics, changed) = (Mutex::default(), Notify::new());
-        Self(Arc::new(RouteCache { servers, addresses, namespace, tasks, topics, changed }))
+        Self(Arc::new(RouteCache { servers, addresses, namespace, tasks, log, topics, changed }))
     }
 
     /// How the addresses that brokers announce are translated.

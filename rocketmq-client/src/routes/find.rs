@@ -196,6 +196,15 @@ impl Routes {
                 }
             }
             Ok(Ok(_)) => {}
+            // No caller gets the error of a regular lookup.
+            Err(error)
+                if task.is_known
+                    && !task.is_requested
+                    && error.kind() == RouteErrorKind::Unavailable
+                    && self.0.log.is_due("name servers") =>
+            {
+                tracing::warn!(%topic, %error, "a route cannot be renewed; the last one is used");
+            }
             Ok(Err(error)) | Err(error) => tracing::debug!(%topic, %error, "route lookup failed"),
         }
         outcome
