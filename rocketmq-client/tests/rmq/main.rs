@@ -20,4 +20,5 @@ mod socks5_proxy;
 mod stub_broker;
 mod tls;
 mod topic;
+mod unanswered;
 mod usage;

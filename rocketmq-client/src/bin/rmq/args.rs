@@ -57,9 +57,10 @@ pub(crate) enum Subcommand {
     /// Ends after --count messages, after --idle-timeout seconds without one, or on Ctrl-C. Messages that were received and not
     /// acked are then returned to the brokers, and the counts are printed on standard error. A second Ctrl-C ends the
     /// program at once with code 130; these messages are delivered again a minute after they were received. Brokers that
-    /// cannot be reached are tried again; -v logs them.
+    /// cannot be read get a warning on standard error and are tried again. Without a route, the run ends after 10 seconds.
     ///
-    /// Exit code: 0 success, 1 fewer messages than --count, an ack failed or an error, 2 invalid arguments.
+    /// Exit code: 0 success, 1 fewer messages than --count, an ack failed, a broker or the route could not be read when
+    /// --idle-timeout or Ctrl-C ended the run, or an error, 2 invalid arguments.
     Consume(Box<ConsumeArgs>),
     /// Prints what message ids say: who sent a message and when, or where it is stored
     ///

@@ -6,11 +6,12 @@ mod pop;
 mod pull;
 mod settlement;
 mod source;
+mod watch;
 
 use std::{io, process::ExitCode, time::Duration};
 
-use rocketmq_client::MessageFilter;
-use tokio::{task::spawn_blocking, time::timeout};
+use rocketmq_client::{MessageFilter, ReceiveError};
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -19,6 +20,7 @@ use self::{
     pop::PopSource,
     pull::PullSource,
     source::{MessageSource, SourceReport as _},
+    watch::StatusWatch,
 };
 use crate::{
     args::{ConsumeArgs, ModeArg, OutputFormat},
@@ -47,7 +49,11 @@ async fn consume(
     let format = LineFormat { output: args.output, body: args.body };
     let mut run =
         ConsumeRun { source, format, count: args.count, idle_timeout: args.idle_timeout(), written: 0 };
-    let ended = run.until_done(interrupt).await;
+    let watch = run.source.watch();
+    let ended = tokio::select! {
+        ended = run.until_done(&watch, interrupt) => ended,
+        error = watch.report((!args.wait_for_topic).then_some(ROUTE_TIMEOUT)) => Err(error),
+    };
     let report = run.source.finish().await;
     stderr::print(&format!("messages written: {}, {report}", run.written));
     ended?;
@@ -79,10 +85,16 @@ impl<S: MessageSource> ConsumeRun<S> {
     /// # Errors
     ///
     /// The topic cannot be consumed, or standard output cannot be written.
-    async fn until_done(&mut self, interrupt: &CancellationToken) -> Result<(), CommandError> {
+    async fn until_done(
+        &mut self,
+        watch: &StatusWatch,
+        interrupt: &CancellationToken,
+    ) -> Result<(), CommandError> {
         while self.count.is_none_or(|count| self.written < count) {
-            let next = interrupt.run_until_cancelled(self.next()).await.transpose()?;
-            let Some(message) = next.flatten() else { return Ok(()) };
+            let Some(next) = interrupt.run_until_cancelled(self.next(watch)).await else {
+                return watch.check();
+            };
+            let Some(message) = next? else { return Ok(()) };
             let written = write(self.format.line(&message), interrupt).await;
             if !matches!(written, Ok(true)) {
                 self.source.add_unwritten(message);
@@ -95,15 +107,23 @@ impl<S: MessageSource> ConsumeRun<S> {
     }
 
     /// The next message; none after the time limit.
-    async fn next(&mut self) -> Result<Option<S::Message>, CommandError> {
+    async fn next(&mut self, watch: &StatusWatch) -> Result<Option<S::Message>, CommandError> {
         let received = match self.idle_timeout {
             None => self.source.receive().await,
-            Some(limit) => match timeout(limit, self.source.receive()).await {
-                Ok(received) => received,
-                Err(_) => return Ok(None),
+            Some(limit) => tokio::select! {
+                biased;
+                received = self.source.receive() => received,
+                idle = watch.idle(limit) => return idle.map(|()| None),
             },
         };
-        received.map(Some).map_err(CommandError::failed)
+        received.map(Some).map_err(|error| {
+            let advises_pull = matches!(error, ReceiveError::Proxy { .. } | ReceiveError::Refused(_))
+                && error.to_string().contains("PullConsumer");
+            CommandError::failed(format_args!(
+                "{error}{}",
+                if advises_pull { "; try --mode pull" } else { "" }
+            ))
+        })
     }
 }
 
@@ -122,5 +142,7 @@ async fn write(line: Vec<u8>, interrupt: &CancellationToken) -> Result<bool, Com
 
 /// How long a broker without messages holds a request. The end of a run waits for the last request.
 const POLL_TIME: Duration = Duration::from_secs(1);
+/// How long name servers may fail at the start.
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for returning the messages that were received in advance.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use rocketmq_client::{MessageQueue, OffsetError, Offsets, OffsetsError, TimeBoundary};
+use rocketmq_client::{MessageQueue, OffsetError, Offsets, OffsetsError, TimeBoundary, TopicBroker};
 use rocketmq_transport::Excerpt;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -11,21 +11,34 @@ use crate::{
     args::{OffsetPoint, OffsetsArgs, OutputFormat},
     client::client,
     error::CommandError,
-    json, stdout,
+    json, stderr, stdout,
     table::table,
 };
 
 /// Prints the offset of each queue of a topic, or the lag of a consumer group.
 pub(crate) async fn run(args: OffsetsArgs) -> Result<ExitCode, CommandError> {
     let (began, timeout) = (Instant::now(), args.client.timeout());
-    let offsets = client(&args.client.connect)?.offsets().timeout(timeout);
+    let client = client(&args.client.connect)?;
+    let offsets = client.offsets().timeout(timeout);
     let queues = offsets.queues(&args.topic).await.map_err(failure)?;
     // The lookup of the route is part of the timeout.
-    let offsets = offsets.timeout(timeout.saturating_sub(began.elapsed()));
-    let report = match &args.group {
-        None => at_point(&offsets, args.at, queues).await,
-        Some(group) => of_group(&offsets, group, queues).await?,
+    let left = timeout.saturating_sub(began.elapsed());
+    let (offsets, admin) = (offsets.timeout(left), client.admin().timeout(left));
+    let read = async {
+        match &args.group {
+            None => Ok(at_point(&offsets, args.at, queues).await),
+            Some(group) => of_group(&offsets, group, queues).await,
+        }
     };
+    let (report, route) = tokio::join!(read, admin.route_listing(&args.topic));
+    let report = report?;
+    match route {
+        Ok(route) => {
+            stderr::warn_if_partial(&route);
+            report.warn_about_missing(&route.entries);
+        }
+        Err(error) => stderr::print(&format!("warning: the list may be incomplete: {error}")),
+    }
     stdout::print(&match args.output {
         OutputFormat::Text => report.text().into_bytes(),
         OutputFormat::Json => report.queues.iter().flat_map(json::line).collect(),
@@ -46,6 +59,21 @@ struct OffsetsReport {
 }
 
 impl OffsetsReport {
+    /// Names the brokers of the topic whose queues the report lacks.
+    fn warn_about_missing(&self, brokers: &[TopicBroker]) {
+        let is_missing = |broker: &&TopicBroker| {
+            broker.read_queues > 0 && !self.queues.iter().any(|queue| queue.broker == broker.name)
+        };
+        for broker in brokers.iter().filter(is_missing) {
+            let reason = if broker.is_readable {
+                "the route that was used has no queues there"
+            } else {
+                "the topic is closed for reading"
+            };
+            stderr::print(&format!("warning: broker {} is left out: {reason}", Excerpt::name(&broker.name)));
+        }
+    }
+
     fn text(&self) -> String {
         let lags: Vec<_> = self.queues.iter().filter_map(|queue| queue.values.lag()).collect();
         let rows = self.queues.iter().map(QueueReport::row);
@@ -57,6 +85,7 @@ impl OffsetsReport {
                 let (total, known, all) = (lags.iter().sum::<i64>(), lags.len(), self.queues.len());
                 let total = match known {
                     0 if self.failures.is_empty() => "the group has committed no offset".to_owned(),
+                    0 => "total lag: unknown".to_owned(),
                     _ if known < all => format!("total lag: {total} in {known} of {all} queues"),
                     _ => format!("total lag: {total}"),
                 };

@@ -5,23 +5,22 @@ use std::{process::ExitCode, time::Duration};
 use rocketmq_client::TopicBroker;
 use rocketmq_transport::Excerpt;
 use serde::Serialize;
-use tokio::time::Instant;
 
 use crate::{
     args::{OutputFormat, RouteArgs},
     client::client,
     error::CommandError,
     json::{self, micros},
-    stdout,
+    stderr, stdout,
     table::table,
 };
 
 /// Prints the brokers of a topic.
 pub(crate) async fn run(args: RouteArgs) -> Result<ExitCode, CommandError> {
     let admin = client(&args.client.connect)?.admin().timeout(args.client.timeout());
-    let began = Instant::now();
-    let brokers = admin.route(&args.topic).await?;
-    let elapsed = began.elapsed();
+    let listing = admin.route_listing(&args.topic).await?;
+    stderr::warn_if_partial(&listing);
+    let (brokers, elapsed) = (listing.entries, listing.response_time);
     stdout::print(&match args.output {
         OutputFormat::Text => text(&brokers, elapsed).into_bytes(),
         OutputFormat::Json => json::line(&RouteReport {

@@ -6,3 +6,10 @@ use std::io::{self, Write as _};
 pub(crate) fn print(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }
+
+/// Warns about each name server that has no part in `listing`.
+pub(crate) fn warn_if_partial<T>(listing: &rocketmq_client::Listing<T>) {
+    for failure in &listing.failures {
+        print(&format!("warning: the list may be incomplete: name server {failure}"));
+    }
+}

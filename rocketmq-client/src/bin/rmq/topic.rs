@@ -10,7 +10,7 @@ use crate::{
     args::{ClientArgs, CreateTopicArgs, MessageTypeArg, PermissionArg, TopicCommand},
     client::client,
     error::CommandError,
-    stdout,
+    stderr, stdout,
 };
 
 pub(crate) async fn run(command: TopicCommand) -> Result<ExitCode, CommandError> {
@@ -67,7 +67,8 @@ async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
 
 async fn list(args: ClientArgs) -> Result<(), CommandError> {
     let admin = client(&args.connect)?.admin().timeout(args.timeout());
-    let topics = admin.topics().await?;
-    let lines: String = topics.iter().map(|topic| format!("{}\n", Excerpt::name(topic))).collect();
+    let topics = admin.topic_listing().await?;
+    stderr::warn_if_partial(&topics);
+    let lines: String = topics.entries.iter().map(|topic| format!("{}\n", Excerpt::name(topic))).collect();
     stdout::print(lines.as_bytes())
 }

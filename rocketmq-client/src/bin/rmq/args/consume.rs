@@ -23,9 +23,14 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) count: Option<u64>,
 
-    /// Ends after this many seconds without a message
+    /// Ends after this many seconds without a message, once each broker has confirmed that it has none. That can take up to 12
+    /// more seconds
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     idle_timeout: Option<u64>,
+
+    /// Waits for the topic to be created, and for a name server to respond
+    #[arg(long)]
+    pub(crate) wait_for_topic: bool,
 
     /// How messages are received. In pop mode the consumers of the group share the messages, and brokers need version
     /// 5.0. In pull mode each consumer receives all messages, and the group keeps an offset for each queue

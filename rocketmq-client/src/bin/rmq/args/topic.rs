@@ -27,6 +27,10 @@ pub(crate) enum TopicCommand {
     /// Exit code: 0 created everywhere, 1 not created at some brokers, or it exists already, 2 invalid arguments.
     Create(CreateTopicArgs),
     /// Prints the names of all topics, one per line
+    ///
+    /// The lists of all name servers are merged. One that cannot be asked gets a warning on standard error.
+    ///
+    /// Exit code: 0 printed, 1 no name server that knows a broker has responded, 2 invalid arguments.
     List(ClientArgs),
 }
 

@@ -12,6 +12,7 @@ use super::{
     filter,
     settlement::Settlement,
     source::{MessageSource, SourceReport},
+    watch::StatusWatch,
 };
 use crate::{
     args::{ConsumeArgs, OffsetPoint},
@@ -36,6 +37,7 @@ impl PopSource {
             .filter(filter(args))
             .start(start)
             .poll_time(POLL_TIME);
+        let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
         Ok(Self { consumer, settlement: Settlement::new(args.ack, writer) })
     }
@@ -43,6 +45,11 @@ impl PopSource {
 
 impl MessageSource for PopSource {
     type Message = Delivery;
+
+    fn watch(&self) -> StatusWatch {
+        let consumer = self.consumer.clone();
+        StatusWatch::new(move || consumer.status())
+    }
 
     async fn receive(&mut self) -> Result<Delivery, ReceiveError> {
         if self.settlement.has_batch() {
@@ -64,8 +71,8 @@ impl MessageSource for PopSource {
 
     async fn finish(self) -> impl SourceReport {
         // First, so that a message that is returned is not delivered to this consumer again.
-        self.consumer.shutdown(SHUTDOWN_TIMEOUT).await;
-        self.settlement.finish().await
+        let buffered = self.consumer.shutdown(SHUTDOWN_TIMEOUT).await;
+        self.settlement.finish(buffered).await
     }
 }
 

@@ -8,6 +8,7 @@ use rocketmq_transport::ErrorChain;
 use super::{
     POLL_TIME, SHUTDOWN_TIMEOUT, filter,
     source::{MessageSource, SourceReport},
+    watch::StatusWatch,
 };
 use crate::{
     args::{AckArg, ConsumeArgs, OffsetPoint},
@@ -44,6 +45,7 @@ impl PullSource {
             .filter(filter(args))
             .start(start)
             .poll_time(POLL_TIME);
+        let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
         Ok(Self { consumer, acks: args.ack != AckArg::None, acked: 0 })
     }
@@ -51,6 +53,11 @@ impl PullSource {
 
 impl MessageSource for PullSource {
     type Message = PulledMessage;
+
+    fn watch(&self) -> StatusWatch {
+        let consumer = self.consumer.clone();
+        StatusWatch::new(move || consumer.status())
+    }
 
     async fn receive(&mut self) -> Result<PulledMessage, ReceiveError> {
         self.consumer.receive().await

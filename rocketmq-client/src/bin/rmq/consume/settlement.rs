@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, fmt, io, time::Duration};
 
-use rocketmq_client::Delivery;
+use rocketmq_client::{ConsumerShutdownReport, Delivery};
 use rocketmq_transport::Excerpt;
 use tokio::task::JoinSet;
 
@@ -17,7 +17,7 @@ pub(super) struct Settlement {
     /// The acks in flight.
     acks: JoinSet<AckEnd>,
     /// Messages that are acked together.
-    batch: Vec<Delivery>,
+    batch: VecDeque<Delivery>,
     /// Messages that were not acked, and are still kept from other consumers.
     kept: VecDeque<Delivery>,
     kept_bytes: usize,
@@ -37,6 +37,8 @@ struct AckEnd {
 pub(super) struct SettlementCounts {
     acked: u64,
     returned: u64,
+    /// Messages that come again only after their invisible time.
+    unreturned: u64,
     /// Acks that were not confirmed.
     failed: u64,
     /// Acks whose line could not be written.
@@ -49,7 +51,7 @@ impl Settlement {
             mode,
             writer,
             acks: JoinSet::new(),
-            batch: Vec::new(),
+            batch: VecDeque::new(),
             kept: VecDeque::new(),
             kept_bytes: 0,
             counts: SettlementCounts::default(),
@@ -62,7 +64,7 @@ impl Settlement {
             AckArg::None => self.keep(delivery),
             AckArg::Each => self.ack(delivery).await,
             AckArg::Batch => {
-                self.batch.push(delivery);
+                self.batch.push_back(delivery);
                 if self.batch.len() >= BATCH {
                     self.ack_batch().await;
                 }
@@ -71,14 +73,19 @@ impl Settlement {
     }
 
     /// Whether messages wait for others to be acked with.
-    pub(super) const fn has_batch(&self) -> bool {
+    pub(super) fn has_batch(&self) -> bool {
         !self.batch.is_empty()
     }
 
-    /// Acks the messages that wait for others.
+    /// Acks the messages that wait for others. Cancel safe: a message leaves the batch when its ack begins.
     pub(super) async fn ack_batch(&mut self) {
-        for delivery in std::mem::take(&mut self.batch) {
-            self.ack(delivery).await;
+        while self.has_batch() {
+            if self.acks.len() >= MAX_ACKS {
+                self.next_ack().await;
+            }
+            if let Some(delivery) = self.batch.pop_front() {
+                self.ack(delivery).await;
+            }
         }
     }
 
@@ -115,11 +122,14 @@ impl Settlement {
         {
             self.kept_bytes -= cost(oldest);
             self.kept.pop_front();
+            self.counts.unreturned += 1;
         }
     }
 
-    /// Waits for the acks in flight, and returns the messages that were kept.
-    pub(super) async fn finish(mut self) -> SettlementCounts {
+    /// Waits for the acks in flight, and returns the messages that were kept. `buffered` counts those that the consumer has returned.
+    pub(super) async fn finish(mut self, buffered: ConsumerShutdownReport) -> SettlementCounts {
+        self.counts.returned += buffered.returned;
+        self.counts.unreturned += buffered.unreturned;
         self.ack_batch().await;
         while self.next_ack().await {}
         let mut returns = JoinSet::new();
@@ -127,7 +137,9 @@ impl Settlement {
             returns.spawn(async move { delivery.release().await.is_ok() });
         }
         while let Some(ended) = returns.join_next().await {
-            self.counts.returned += u64::from(ended.unwrap_or(false));
+            let is_returned = ended.unwrap_or(false);
+            self.counts.returned += u64::from(is_returned);
+            self.counts.unreturned += u64::from(!is_returned);
         }
         self.counts
     }
@@ -153,9 +165,11 @@ impl SourceReport for SettlementCounts {
 impl fmt::Display for SettlementCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "acked: {}, returned to the brokers: {}", self.acked, self.returned)?;
-        for (name, count) in
-            [("failed acks", self.failed), ("acks whose line was not written", self.unreported)]
-        {
+        for (name, count) in [
+            ("failed acks", self.failed),
+            ("acks whose line was not written", self.unreported),
+            ("not returned", self.unreturned),
+        ] {
             if count > 0 {
                 write!(f, ", {name}: {count}")?;
             }

@@ -4,9 +4,14 @@ use std::{fmt, ops::Deref};
 
 use rocketmq_client::{ReceiveError, ReceivedMessage};
 
+use super::watch::StatusWatch;
+
 /// A consumer, and what happens to its messages after they were written.
 pub(super) trait MessageSource {
     type Message: Deref<Target = ReceivedMessage>;
+
+    /// Follows the status of the consumer.
+    fn watch(&self) -> StatusWatch;
 
     /// Waits for the next message. Cancel safe.
     async fn receive(&mut self) -> Result<Self::Message, ReceiveError>;
