@@ -11,6 +11,7 @@ mod consumer_full;
 mod consumer_log;
 mod consumer_order;
 mod consumer_restart;
+mod consumer_status;
 mod dead_letters;
 mod embedded;
 mod failing;

@@ -45,7 +45,7 @@ async fn a_write_only_broker_is_named() {
         assert_ended(&ended, 0, "messages written: 0");
     }
     assert_ended(
-        &rmq(&format!("topic create {topic} --update --broker broker-1 --permission write")).await,
+        &rmq(&format!("topic create {topic} --update --brokers broker-1 --permission write")).await,
         0,
         "",
     );
