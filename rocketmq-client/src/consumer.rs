@@ -7,6 +7,7 @@ mod dead_letters;
 mod delivery;
 mod error;
 mod filter;
+mod group_start;
 mod handler;
 mod lease;
 mod leased;
@@ -49,6 +50,7 @@ use tracing::Instrument;
 use self::{
     batch_size::BatchSize,
     dead_letters::AttemptLimit,
+    group_start::GroupStart,
     handler::Handlers,
     message_log::MessageLog,
     message_stream::MessageStream,
@@ -76,7 +78,6 @@ use crate::{
     build_error::BuildError,
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     observe::{ConsumerObserver, ConsumerOperation},
-    offsets::Offsets,
     received::ReceivedMessage,
     subscriptions::Subscription,
     tasks::RestartableTask,
@@ -169,6 +170,7 @@ impl ConsumerBuilder {
             settings: Arc::new(PollSettings {
                 filter: self.filter,
                 start: self.start,
+                group_start: GroupStart::default(),
                 invisible_time: self.invisible_time,
                 poll_time: self.poll_time,
                 limits: self.limits,
@@ -209,7 +211,7 @@ impl Consumer {
     pub async fn start(&self) -> Result<(), ReceiveError> {
         let ConsumerState { client, poller, .. } = &*self.0;
         client.ensure_running();
-        let started = start::start(poller, Offsets::repeated(Arc::clone(client)));
+        let started = start::start(poller);
         poller.closing.run_until_cancelled(started).await.unwrap_or(Err(ReceiveError::Closed))
     }
 
@@ -247,6 +249,7 @@ impl Consumer {
         }
         client.ensure_running();
         let receive = || {
+            poller.settings.group_start.begin();
             let received = receive_from_all(poller.clone(), *order, stop.clone());
             poller.running.track_future(received)
         };

@@ -25,6 +25,8 @@ mod name_servers;
 mod namespaces;
 mod offsets;
 mod pair;
+#[cfg(feature = "slow")]
+mod pop_operators;
 mod pop_outcomes;
 #[path = "../client/pop_scenarios.rs"]
 mod pop_scenarios;

@@ -59,3 +59,8 @@ async fn a_message_with_a_latin1_property_is_delivered() {
 async fn a_process_ends_during_a_long_poll_and_hides_no_message() {
     scenarios::end_of_a_process_during_a_long_poll(topic("pop-ended")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_was_added_while_the_group_was_stopped_is_read_from_its_start() {
+    scenarios::growing_topic(topic("pop-grown"), identity).await;
+}

@@ -12,7 +12,7 @@ use tracing::Level;
 
 use crate::{
     consumer_network::{Cluster, receive},
-    network::{CHANGE_TIME, MS, Network, ONE_BROKER, POP, Reply, Scripted, answer},
+    network::{CHANGE_TIME, COMMITTED, MS, Network, ONE_BROKER, POP, Reply, Scripted, answer},
     records::Popped,
 };
 
@@ -90,6 +90,7 @@ async fn each_operation_on_a_message_ends_at_its_timeout_if_the_broker_is_silent
     network.name_server(ONE_BROKER);
     let _broker = network.peer("a:1", |request, _| match request.code().0 {
         POP => Reply::Popped(Duration::ZERO, Popped::singles(0, 3)),
+        COMMITTED => Reply::Offset(Duration::ZERO, 0),
         _ => Reply::Silence,
     });
     let consumer = network.client().consumer("billing", "orders").ack_timeout(2 * SECOND).build().unwrap();

@@ -4,7 +4,8 @@ use std::{convert::identity, time::Duration};
 
 use allocation_counter::measure;
 use rocketmq_client::{
-    Compression, CompressionFormat, ConsumerBuilder, CorruptMessageKind, EmbeddedBroker, Message,
+    Compression, CompressionFormat, ConsumerBuilder, CorruptMessageKind, EmbeddedBroker, FaultSite, Message,
+    StartPosition,
 };
 use tokio::{
     runtime::{Builder, Runtime},
@@ -12,14 +13,18 @@ use tokio::{
     time::sleep,
 };
 
-use crate::pop_scenarios::{self as scenarios, Topic, build, next};
+use crate::pop_scenarios::{self as scenarios, Topic, ack_all, build, next};
 
 async fn broker() -> EmbeddedBroker {
     EmbeddedBroker::builder().start().await.expect("a free port")
 }
 
 fn topic(broker: &EmbeddedBroker) -> Topic<'_> {
-    let (_, peer) = broker.brokers().next().expect("one broker");
+    topic_at(broker, 0)
+}
+
+fn topic_at(broker: &EmbeddedBroker, index: usize) -> Topic<'_> {
+    let (_, peer) = broker.brokers().nth(index).expect("enough brokers");
     let create = |name: &str, queues| broker.create_topic(name, queues).expect("a valid topic");
     Topic::new("orders", broker.namesrv().to_string(), peer.clone(), Box::new(create))
 }
@@ -65,6 +70,16 @@ async fn a_process_ends_during_a_long_poll_and_hides_no_message() {
 }
 
 #[tokio::test]
+async fn a_queue_that_was_added_while_the_group_was_stopped_is_read_from_its_start() {
+    scenarios::growing_topic(topic(&broker().await), identity).await;
+}
+
+#[tokio::test]
+async fn an_added_queue_is_read_from_its_start_in_order() {
+    scenarios::growing_topic(topic(&broker().await), ConsumerBuilder::ordered).await;
+}
+
+#[tokio::test]
 async fn a_delivery_that_is_dropped_in_its_last_attempt_becomes_a_dead_letter() {
     let broker = broker().await;
     let topic = topic(&broker);
@@ -75,6 +90,28 @@ async fn a_delivery_that_is_dropped_in_its_last_attempt_becomes_a_dead_letter() 
         received = consumer.receive() => panic!("{received:?}"),
         () = topic.assert_dead_letters(1) => {}
     }
+}
+
+#[tokio::test]
+async fn a_broker_that_is_missing_at_the_start_of_a_group_skips_no_later_message() {
+    let broker = EmbeddedBroker::builder().brokers(2).start().await.unwrap();
+    let late = topic_at(&broker, 1);
+    late.send(0, [100]).await;
+    broker.stop(FaultSite::Broker(1)).await.unwrap();
+    let client = late.client();
+    let consumer = |client: &rocketmq_client::Client, group| {
+        build(client.consumer(group, "orders").start(StartPosition::Latest))
+    };
+    let running = consumer(&client, "running");
+    running.start().await.unwrap();
+    consumer(&client, "stopped").start().await.unwrap();
+    broker.restart(FaultSite::Broker(1)).await.unwrap();
+    topic_at(&broker, 1).send(0, 0..10).await;
+    ack_all(&consumer(&late.client(), "stopped"), 0..10).await;
+    // The client looks the route up again for a queue that it does not know.
+    let offsets = client.offsets();
+    offsets.latest(late.client().offsets().queues("orders").await.unwrap()).await.into_complete().unwrap();
+    assert_eq!(ack_all(&running, 0..10).await.len(), 10, "not the message from before the start");
 }
 
 async fn send_compressed(topic: &Topic<'_>, count: usize, bytes: usize) {

@@ -18,6 +18,7 @@ pub(crate) struct Topic<'a> {
     pub(crate) name: &'a str,
     namesrv: String,
     broker: Peer,
+    create: CreateTopic<'a>,
     transport: Transport,
 }
 
@@ -30,7 +31,11 @@ impl<'a> Topic<'a> {
         create(name, 1);
         create(&format!("%DLQ%{name}"), 1);
         let transport = Transport::new(TransportConfig::default()).expect("valid settings");
-        Self { name, namesrv, broker, transport }
+        Self { name, namesrv, broker, create, transport }
+    }
+
+    pub(crate) fn resize(&self, queues: u32) {
+        (self.create)(self.name, queues);
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -218,6 +223,17 @@ pub(crate) async fn end_of_a_process_during_a_long_poll(topic: Topic<'_>) {
     timeout(15 * SECOND, end).await.expect("an end before that of the long poll");
     topic.send(0, 3..6).await;
     ack_all(&build(topic.consumer(&topic.client())), 1..6).await;
+}
+
+pub(crate) async fn growing_topic(topic: Topic<'_>, order: fn(ConsumerBuilder) -> ConsumerBuilder) {
+    topic.send(0, [0]).await;
+    let client = topic.client();
+    ack_all(&build(order(topic.consumer(&client))), [0]).await;
+    client.shutdown(PATIENCE).await;
+    topic.resize(2);
+    topic.send(0, 1..11).await;
+    topic.send(1, 11..21).await;
+    ack_all(&build(order(topic.consumer(&topic.client())).start(StartPosition::Latest)), 1..21).await;
 }
 
 const BUSY: Code = Code(2);

@@ -80,6 +80,8 @@ impl ConsumerBuilder {
     }
 
     /// Sets where the group begins if it has not consumed the topic before. Default [`StartPosition::Latest`].
+    ///
+    /// Queues that are added later begin at their first message in any case.
     pub const fn start(mut self, start: StartPosition) -> Self {
         self.start = start;
         self

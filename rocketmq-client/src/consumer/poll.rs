@@ -11,6 +11,7 @@ use super::{
     batch_size::BatchSize,
     delivery::Delivery,
     filter::MessageFilter,
+    group_start::{GroupAtBroker, GroupStart},
     lease::{Lease, LeasedRecord, Outcome},
     leased::Leased,
     long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
@@ -52,6 +53,7 @@ pub(super) struct Poller {
 pub(super) struct PollSettings {
     pub(super) filter: MessageFilter,
     pub(super) start: StartPosition,
+    pub(super) group_start: GroupStart,
     pub(super) invisible_time: Duration,
     /// How long a broker holds a request while it has no message.
     pub(super) poll_time: Duration,
@@ -129,8 +131,12 @@ impl Poller {
     ) -> Result<Vec<Leased>, OperationError> {
         let broker = &source.broker;
         let Settler { acks, transport, .. } = &self.settler;
-        let PollSettings { filter, start, invisible_time, poll_time, batch_size, .. } = &*self.settings;
+        let PollSettings { filter, invisible_time, poll_time, batch_size, .. } = &*self.settings;
         let (expression_type, expression) = filter.expression();
+        let connect_within = call_options(*poll_time, room).connect_within;
+        let start = self
+            .start_position(GroupAtBroker { settler: &self.settler, broker, peer, connect_within })
+            .await?;
         let options = call_options(monitor.poll_time(*poll_time), room);
         let poll_time = options.suspend;
         let request = PopRequest {
@@ -141,7 +147,7 @@ impl Poller {
             invisible_ms: millis(*invisible_time),
             poll_ms: millis(poll_time),
             born_ms: 0,
-            start: self.monitor.start_position(*start),
+            start,
             expression,
             expression_type: expression_type.into(),
             order: source.is_ordered(),
@@ -167,6 +173,17 @@ impl Poller {
         let delivered = clock.elapsed() - held.saturating_sub(poll_time + MAX_DELAY);
         let valid_until = began.checked_add(delivered.saturating_add(*invisible_time));
         Ok(popped.map_or_else(Vec::new, |popped| self.read(&popped, broker, peer, valid_until)))
+    }
+
+    /// Where the broker is to begin in a queue for which the group has no offset.
+    pub(super) async fn start_position(
+        &self,
+        at: GroupAtBroker<'_>,
+    ) -> Result<StartPosition, OperationError> {
+        match self.monitor.start_position(self.settings.start) {
+            StartPosition::Earliest => Ok(StartPosition::Earliest),
+            StartPosition::Latest => self.settings.group_start.position(at, &self.settings.filter).await,
+        }
     }
 
     /// The messages of a response, with their leases. Messages that the filter rejects are acked.

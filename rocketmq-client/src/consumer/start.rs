@@ -1,29 +1,23 @@
 //! Fixing where a group begins at each broker, without receiving a message.
 
-use std::{borrow::Cow, collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc};
 
-use bytes::Bytes;
-use rocketmq_transport::RequestDeadline;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{
     error::ReceiveError,
-    long_poll::{PollPauses, millis},
+    group_start::{GroupAtBroker, REQUEST_TIMEOUT},
+    long_poll::PollPauses,
     monitor::SourceMonitor,
     poll::Poller,
     proxy::pop_error,
     route_watcher::RouteWatcher,
     source::{DeliveryOrder, Source},
 };
-use crate::{
-    offsets::{OffsetResults, Offsets, readable_queues},
-    operation,
-    protocol::pop::{PopRequest, StartPosition},
-    queue::MessageQueue,
-};
 
 /// Asks all brokers of the topic until each has a position for the group.
-pub(super) async fn start(poller: &Poller, offsets: Offsets) -> Result<(), ReceiveError> {
+pub(super) async fn start(poller: &Poller) -> Result<(), ReceiveError> {
+    poller.settings.group_start.begin();
     // Not the monitor of the consumer, whose sources may wait for room in the buffer.
     let monitor = poller.monitor.fork();
     let mut watcher = RouteWatcher::new(&poller.settler.routes, &monitor);
@@ -33,13 +27,8 @@ pub(super) async fn start(poller: &Poller, offsets: Offsets) -> Result<(), Recei
             let route = watcher.try_next().await?;
             for Source { broker, .. } in Source::all(&route, DeliveryOrder::Any) {
                 if asked.insert(Arc::clone(&broker)) {
-                    let mut queues = readable_queues(&poller.settler.topic, &route);
-                    queues.retain(|queue| queue.broker() == &*broker);
                     let source = monitor.source(&broker);
-                    tasks.spawn(
-                        BrokerStart { poller: poller.clone(), offsets: offsets.clone(), source, queues }
-                            .run(),
-                    );
+                    tasks.spawn(BrokerStart { poller: poller.clone(), source }.run());
                 }
             }
         }
@@ -52,9 +41,7 @@ pub(super) async fn start(poller: &Poller, offsets: Offsets) -> Result<(), Recei
 
 struct BrokerStart {
     poller: Poller,
-    offsets: Offsets,
     source: SourceMonitor,
-    queues: Vec<MessageQueue>,
 }
 
 impl BrokerStart {
@@ -69,63 +56,15 @@ impl BrokerStart {
     }
 
     async fn attempt(&self) -> Result<(), ReceiveError> {
-        let start = self.poller.monitor.start_position(self.poller.settings.start);
-        self.pop_nothing(start).await?;
-        if start == StartPosition::Latest {
-            self.commit_missing().await?;
-        }
-        Ok(())
-    }
-
-    /// Requests zero messages. The broker checks permissions and filter, and stores an offset for each queue without one.
-    async fn pop_nothing(&self, start: StartPosition) -> Result<(), ReceiveError> {
         let (Poller { settler, settings, .. }, broker) = (&self.poller, &self.source.broker);
         let peer = settler.routes.master(&settler.topic, broker);
         let peer = peer.ok_or_else(|| ReceiveError::NoMaster { broker: Arc::clone(broker) })?;
-        let (expression_type, expression) = settings.filter.expression();
-        let request = PopRequest {
-            group: Cow::Borrowed(&settler.acks.group),
-            topic: Cow::Borrowed(&settler.acks.topic),
-            queue_id: PopRequest::ALL_QUEUES,
-            max_messages: 0,
-            invisible_ms: millis(settings.invisible_time),
-            poll_ms: 0,
-            born_ms: 0,
-            start,
-            expression,
-            expression_type: expression_type.into(),
-            order: false,
-            attempt_id: Cow::Borrowed(""),
-            broker: Cow::Borrowed(broker),
-        };
-        let deadline = RequestDeadline::after(REQUEST_TIMEOUT);
-        match operation::call(&settler.transport, &peer, &request, Bytes::new(), deadline).await {
-            Ok(_) => Ok(()),
+        let at = GroupAtBroker { settler, broker, peer: &peer, connect_within: REQUEST_TIMEOUT };
+        let accepted =
+            async { at.pop_nothing(self.poller.start_position(at).await?, &settings.filter).await };
+        match accepted.await {
+            Ok(()) => Ok(()),
             Err(error) => Err(pop_error(settler, &self.source, &peer, error).await),
         }
     }
-
-    /// Commits the end of the queues that still have no offset, as at a broker with `popConsumerKVServiceEnable`.
-    async fn commit_missing(&self) -> Result<(), ReceiveError> {
-        let group = &self.poller.settler.group;
-        // The ends are read first. So they precede all messages that are sent after the start of another consumer of the group.
-        let ends = complete(self.offsets.latest(self.queues.clone()).await)?;
-        let committed = complete(self.offsets.committed(group, self.queues.clone()).await)?;
-        let missing: Vec<_> = ends
-            .into_iter()
-            .zip(committed)
-            .filter_map(|(end, (_, offset))| offset.is_none().then_some(end))
-            .collect();
-        complete(self.offsets.commit(group, missing).await).map(drop)
-    }
 }
-
-fn complete<T>(results: OffsetResults<T>) -> Result<Vec<(MessageQueue, T)>, ReceiveError> {
-    let value = |(queue, result)| match result {
-        Ok(value) => Ok((queue, value)),
-        Err(error) => Err(ReceiveError::Position { queue, error }),
-    };
-    results.into_iter().map(value).collect()
-}
-
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

@@ -58,7 +58,7 @@ impl Routes {
             .or(failure)
     }
 
-    fn cached_whole(&self, topic: &str) -> Option<Arc<TopicRoute>> {
+    pub(crate) fn cached_whole(&self, topic: &str) -> Option<Arc<TopicRoute>> {
         self.topics().get(topic)?.route.clone()
     }
 }
