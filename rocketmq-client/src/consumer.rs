@@ -56,7 +56,7 @@ use self::{
     message_stream::MessageStream,
     observed_process::ProcessObserver,
     poll::{PollSettings, Poller},
-    receive_all::receive_from_all,
+    receive_all::{follow_resets, receive_from_all},
     report::Counters,
     settle::{Settler, SettlerState},
     source::DeliveryOrder,
@@ -78,6 +78,7 @@ use crate::{
     build_error::BuildError,
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     observe::{ConsumerObserver, ConsumerOperation},
+    offsets::Offsets,
     received::ReceivedMessage,
     subscriptions::Subscription,
     tasks::RestartableTask,
@@ -250,7 +251,8 @@ impl Consumer {
         client.ensure_running();
         let receive = || {
             poller.settings.group_start.begin();
-            let received = receive_from_all(poller.clone(), *order, stop.clone());
+            let resets = follow_resets(Arc::clone(&self.0.subscription), Offsets::new(Arc::clone(client)));
+            let received = receive_from_all(poller.clone(), *order, stop.clone(), resets);
             poller.running.track_future(received)
         };
         client.tasks.ensure_running(polling, receive);

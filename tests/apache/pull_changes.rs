@@ -144,12 +144,13 @@ async fn an_invalid_sql_filter_is_an_error_and_a_valid_one_selects_also_behind_t
 #[cfg(feature = "slow")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_was_killed_before_it_saved_the_offsets_gets_them_again() {
-    use rocketmq_tests::apache::{BrokerSpec, Member};
+    use rocketmq_tests::apache::Member;
 
-    let broker = BrokerSpec::new("broker-a").with("flushConsumerOffsetInterval", "3600000");
+    let broker = crate::setup::serving_consumers("broker-a").with("flushConsumerOffsetInterval", "3600000");
     let mut cluster = crate::setup::cluster_of(broker.with("useServerSideResetOffset", "false"));
     // Version 5 writes the request with another JSON library.
     assert_reset_by_time(&cluster).await;
+    assert_reset_of_pop_consumer(&cluster).await;
     // The broker saves the offsets once, 10 s after its start.
     tokio::time::sleep(Duration::from_secs(10)).await;
     fill(&cluster, "forgotten", 1, 3).await;
@@ -165,4 +166,17 @@ async fn a_broker_that_was_killed_before_it_saved_the_offsets_gets_them_again() 
         receive(&consumer(&cluster, "forgotten", QueuePosition::Latest), 10).await,
         Vec::from_iter(3..13)
     );
+}
+
+#[cfg(feature = "slow")]
+async fn assert_reset_of_pop_consumer(cluster: &Cluster) {
+    let consumer = crate::consumer::from_start(&client(cluster), "pulling-popped", "popped");
+    let consumer = consumer.poll_time(Duration::from_secs(1)).build().expect("valid settings");
+    fill(cluster, "popped", 1, 1).await;
+    crate::consumer::next(&consumer).await.ack().await.expect("a running broker");
+    wait_for_commit(cluster, "popped", 1).await;
+    wait_for_member(cluster, "pulling-popped");
+    let reset = [("group", "pulling-popped"), ("topic", "popped"), ("timestamp", "0"), ("isForce", "true")];
+    cluster.request(0, 222, &reset, "").expect("the consumer is registered");
+    assert_eq!(crate::consumer::next(&consumer).await.attempt(), 1);
 }

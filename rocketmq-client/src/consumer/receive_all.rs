@@ -1,7 +1,8 @@
 //! Receiving messages from all brokers of a topic.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
+use futures_util::future::join;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -10,19 +11,34 @@ use super::{
     route_watcher::RouteWatcher,
     source::{DeliveryOrder, Source},
 };
+use crate::{offsets::Offsets, subscriptions::Subscription};
 
-/// Receives messages from all brokers of the topic until `stop`.
-pub(super) async fn receive_from_all(poller: Poller, order: DeliveryOrder, stop: CancellationToken) {
+/// Receives messages from all brokers of the topic until `stop`, and follows `resets` meanwhile.
+pub(super) async fn receive_from_all(
+    poller: Poller,
+    order: DeliveryOrder,
+    stop: CancellationToken,
+    resets: impl Future,
+) {
     // The shutdown of the client waits until the messages are returned.
     let _finishing = poller.tasks.finishing_token();
     let mut sources = JoinSet::new();
     let receive = async {
-        poller.closing.run_until_cancelled(add_sources(&poller, order, &mut sources)).await;
+        poller.closing.run_until_cancelled(join(add_sources(&poller, order, &mut sources), resets)).await;
         while sources.join_next().await.is_some() {}
     };
     stop.run_until_cancelled(receive).await;
     drop(sources);
     poller.release(poller.window.close());
+}
+
+/// Commits the offsets that an operator has chosen. Brokers before 5.2 leave that to the consumers.
+pub(super) async fn follow_resets(subscription: Arc<Subscription>, offsets: Offsets) {
+    loop {
+        let reset = subscription.next_reset().await;
+        // A failure is logged.
+        drop(offsets.commit(&subscription.group, reset).await);
+    }
 }
 
 /// Starts a task for each source that is in the route and has none. A task returns its source.
