@@ -165,6 +165,7 @@ async fn a_committed_offset_just_past_the_end_replays_nothing_and_one_far_past_i
         lock(&store).times.extend([NEW; 2]);
         received.extend(drain(&consumer).await);
         assert_eq!(received, Vec::from_iter(expected));
+        assert_eq!(consumer.shutdown(SECOND).await.truncated, 1);
     }
 }
 

@@ -10,7 +10,8 @@ mod watch;
 
 use std::{io, process::ExitCode, time::Duration};
 
-use rocketmq_client::{MessageFilter, ReceiveError};
+use rocketmq_client::{CorruptMessage, CorruptMessageKind, MessageFilter, ReceiveError};
+use rocketmq_transport::ErrorChain;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
@@ -67,6 +68,11 @@ fn filter(args: &ConsumeArgs) -> MessageFilter {
         "*" => MessageFilter::All,
         tags => MessageFilter::tags(tags.split("||").map(str::trim)),
     }
+}
+
+fn warn_of_unreadable(error: &CorruptMessage, consequence: &str) {
+    let remedy = if error.kind() == CorruptMessageKind::TooLarge { " (see --max-body-bytes)" } else { "" };
+    stderr::print(&format!("warning: {}{remedy}; {consequence}", ErrorChain::new(error)));
 }
 
 struct ConsumeRun<S> {

@@ -18,6 +18,7 @@ pub(super) struct Assignment {
     // Counters of the report, which synchronise nothing.
     unreadable: AtomicU64,
     skipped: AtomicU64,
+    truncated: AtomicU64,
 }
 
 /// The result of [`PullConsumer::shutdown`](crate::PullConsumer::shutdown).
@@ -36,6 +37,9 @@ pub struct PullShutdownReport {
     /// Messages that the broker deleted before they were pulled, and those after them that [`InvalidOffset::Latest`](crate::InvalidOffset::Latest)
     /// has passed over.
     pub skipped: u64,
+    /// How often a queue had lost its last messages, as after a failover. If that happened before the start of the consumer, it has missed the
+    /// messages that took their offsets until then.
+    pub truncated: u64,
 }
 
 impl Assignment {
@@ -68,13 +72,22 @@ impl Assignment {
         self.unreadable.fetch_add(1, Relaxed);
     }
 
+    pub(super) fn count_truncated(&self) {
+        self.truncated.fetch_add(1, Relaxed);
+    }
+
     pub(super) fn count_skipped(&self, messages: u64) {
         self.skipped.fetch_add(messages, Relaxed);
     }
 
     pub(super) fn report(&self) -> PullShutdownReport {
         let (unreadable, skipped) = (self.unreadable.load(Relaxed), self.skipped.load(Relaxed));
-        let mut report = PullShutdownReport { unreadable, skipped, ..PullShutdownReport::default() };
+        let mut report = PullShutdownReport {
+            unreadable,
+            skipped,
+            truncated: self.truncated.load(Relaxed),
+            ..PullShutdownReport::default()
+        };
         for queue in self.queues().values() {
             report.unacked += queue.unacked();
             match queue.is_committed() {

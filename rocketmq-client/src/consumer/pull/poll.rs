@@ -283,6 +283,7 @@ impl QueuePuller {
         }
         if offset >= earliest {
             self.queue.rewind(series, next_offset);
+            self.shared.assignment.count_truncated();
         } else if self.queue.skip(series, next_offset) {
             self.shared.assignment.count_skipped(next_offset.abs_diff(offset.max(0)));
         }

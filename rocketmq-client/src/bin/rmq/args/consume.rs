@@ -47,6 +47,11 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "TAGS")]
     pub(crate) filter: Option<String>,
 
+    /// The maximum length of a compressed body after its decompression. A longer message cannot be read: it gets a line on standard
+    /// error, and is skipped in pull mode, where the exit code is then 1
+    #[arg(long, value_name = "BYTES", default_value_t = 32 << 20)]
+    pub(crate) max_body_bytes: usize,
+
     /// Whether each message is acked once it is written, 32 messages are acked together, or none is. Messages that are
     /// not acked are delivered again, and moved to the topic %DLQ%GROUP if their invisible time has ended 16 times. In pull mode
     /// the offsets of acked messages are committed every 5 seconds and at the end

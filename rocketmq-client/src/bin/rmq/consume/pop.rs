@@ -12,6 +12,7 @@ use super::{
     filter,
     settlement::Settlement,
     source::{MessageSource, SourceReport},
+    warn_of_unreadable,
     watch::StatusWatch,
 };
 use crate::{
@@ -36,6 +37,8 @@ impl PopSource {
             .consumer(&*args.group, &*args.topic)
             .filter(filter(args))
             .start(start)
+            .max_body_bytes(args.max_body_bytes)
+            .on_unreadable(|error| warn_of_unreadable(error, "this attempt has failed"))
             .poll_time(POLL_TIME);
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;

@@ -8,6 +8,7 @@ use rocketmq_transport::ErrorChain;
 use super::{
     POLL_TIME, SHUTDOWN_TIMEOUT, filter,
     source::{MessageSource, SourceReport},
+    warn_of_unreadable,
     watch::StatusWatch,
 };
 use crate::{
@@ -44,6 +45,8 @@ impl PullSource {
             .pull_consumer(&*args.group, &*args.topic)
             .filter(filter(args))
             .start(start)
+            .max_body_bytes(args.max_body_bytes)
+            .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
             .poll_time(POLL_TIME);
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
         let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
@@ -80,16 +83,23 @@ impl MessageSource for PullSource {
 
 impl SourceReport for PullCounts {
     fn is_complete(&self) -> bool {
-        self.offsets.uncommitted == 0
+        self.offsets.uncommitted == 0 && self.offsets.unreadable == 0
     }
 }
 
 impl fmt::Display for PullCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "acked: {}, queues with a committed offset: {}", self.acked, self.offsets.committed)?;
-        match self.offsets.uncommitted {
-            0 => Ok(()),
-            uncommitted => write!(f, ", queues whose offset was not committed: {uncommitted}"),
-        }
+        let PullShutdownReport { uncommitted, unreadable, skipped, truncated, .. } = self.offsets;
+        let counts = [
+            ("queues whose offset was not committed", uncommitted as u64),
+            ("skipped as unreadable", unreadable),
+            ("deleted before they were read", skipped),
+            ("queues that had lost their end", truncated),
+        ];
+        counts
+            .iter()
+            .filter(|(_, count)| *count > 0)
+            .try_for_each(|(name, count)| write!(f, ", {name}: {count}"))
     }
 }
