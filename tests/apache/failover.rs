@@ -74,10 +74,19 @@ async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_
     let mut cluster = start(ClusterSpec { brokers: vec![master, replica], ..ClusterSpec::default() });
     cluster.create_topic(TOPIC, 2).expect("running brokers");
     let before = client(&cluster);
-    let [running, popped, new, resumed] = ["running", "popped", "new", "resumed"].map(Audit::new);
+    let [running, popped, new, resumed, uncopied] =
+        ["running", "popped", "new", "resumed", "uncopied"].map(Audit::new);
     let _popped = popping(from_start(&before, "popped", TOPIC).invisible_time(BUDGET), &popped);
     let first = send_ten(&before).await;
     commit_ten(&before, "resumed").await;
+    commit_ten(&before, "uncopied").await;
+    // A replica of version 5.5.0 cannot parse the offsets of a master that has served a pull.
+    cluster.create_group("resumed").expect("running brokers");
+    for queue in ["0", "1"] {
+        let fields =
+            [("consumerGroup", "resumed"), ("topic", TOPIC), ("queueId", queue), ("commitOffset", "5")];
+        cluster.request(1, UPDATE_CONSUMER_OFFSET, &fields, "").expect("a running replica");
+    }
     // It is paused from its tenth message until the master is down.
     let behind = pull_from_start(&before, "running", TOPIC).build().unwrap();
     let receive = async || {
@@ -91,12 +100,11 @@ async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_
     receive().await;
     let queues = before.offsets().queues(TOPIC).await.unwrap();
     behind.pause(queues.clone());
-    wait_for_replica(&cluster, "resumed");
     let second = send_ten(&before).await;
-    wait_for_replica(&cluster, "resumed");
+    wait_for_replica(&cluster);
     new.sent(&first);
     popped.sent(&first);
-    let all = [&running, &popped, &new, &resumed];
+    let all = [&running, &popped, &new, &resumed, &uncopied];
     all.iter().for_each(|audit| audit.sent(&second));
 
     cluster.kill(Member::Broker(0)).expect("a running process");
@@ -105,8 +113,10 @@ async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_
     let during = client(&cluster);
     let _new = pulling(pull_from_start(&during, "new", TOPIC), &new);
     let _resumed = pulling(during.pull_consumer("resumed", TOPIC), &resumed);
-    new.assert_complete(&cluster).await;
-    resumed.assert_complete(&cluster).await;
+    let _uncopied = pulling(during.pull_consumer("uncopied", TOPIC), &uncopied);
+    for audit in [&new, &resumed, &uncopied] {
+        audit.assert_complete(&cluster).await;
+    }
     assert_eq!(resumed.unexpected(), 0, "it begins at its committed offsets");
     let error =
         during.producer("apache-suite").build().unwrap().send(Message::new(TOPIC, "body")).await.unwrap_err();
@@ -186,8 +196,8 @@ async fn commit_ten(client: &Client, group: &str) {
     assert_eq!(consumer.shutdown(BUDGET).await.uncommitted, 0);
 }
 
-/// Waits until the replica has the messages that the master has now, and the offsets of `group`, which it copies once a minute.
-fn wait_for_replica(cluster: &Cluster, group: &str) {
+/// Waits until the replica has the messages that the master has now.
+fn wait_for_replica(cluster: &Cluster) {
     let ask = |broker, code| cluster.request(broker, code, &[], "").expect("a running broker");
     let end_of_log = |broker| {
         let info: Value = serde_json::from_str(&ask(broker, GET_BROKER_RUNTIME_INFO)).expect("it is JSON");
@@ -196,17 +206,11 @@ fn wait_for_replica(cluster: &Cluster, group: &str) {
             .and_then(|end| end.parse::<u64>().ok())
             .expect("a number")
     };
-    let offsets = |broker| {
-        let all = ask(broker, GET_ALL_CONSUMER_OFFSET);
-        Some(all.split_once(&format!("{TOPIC}@{group}"))?.1.split_once('}')?.0.to_owned())
-    };
-    let (end, committed) = (end_of_log(0), offsets(0).expect("the group has committed"));
-    let check = || match offsets(1) {
-        Some(copied) if copied == committed && end_of_log(1) >= end => Ok(()),
-        copied => Err(format!("offsets {copied:?} of {committed}")),
-    };
-    wait_for("copy at the replica", 2 * RESTART, check).unwrap_or_else(|error| panic!("{error}"));
+    let end = end_of_log(0);
+    let check =
+        || if end_of_log(1) >= end { Ok(()) } else { Err(format!("{} of {end} bytes", end_of_log(1))) };
+    wait_for("copy at the replica", RESTART, check).unwrap_or_else(|error| panic!("{error}"));
 }
 
 const GET_BROKER_RUNTIME_INFO: i32 = 28;
-const GET_ALL_CONSUMER_OFFSET: i32 = 43;
+const UPDATE_CONSUMER_OFFSET: i32 = 15;
