@@ -181,6 +181,10 @@ async fn a_silent_broker_differs_from_an_empty_one() {
         let facts: Vec<_> =
             brokers.iter().map(|it| (&*it.name, it.since_response.is_some(), it.error.is_some())).collect();
         assert_eq!(facts, [("a", true, false), ("b", false, true)]);
+        if let Either::Pull(consumer) = consumer {
+            let report = consumer.shutdown(SECOND).await;
+            assert_eq!((report.committed, report.uncommitted, report.unpositioned), (1, 0, 1));
+        }
     }
 }
 

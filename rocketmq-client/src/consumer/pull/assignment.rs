@@ -30,6 +30,8 @@ pub struct PullShutdownReport {
     /// Queues whose offset may not be committed, because their broker has not confirmed it in time. Messages that were acked may be received
     /// again.
     pub uncommitted: usize,
+    /// Queues whose position was not found, for example because their broker has not responded. No offset was committed for them.
+    pub unpositioned: usize,
     /// Messages that were received and not acked. They are received again.
     pub unacked: u64,
     /// Messages that were passed over because they cannot be read, see [`PullConsumerBuilder::on_unreadable`](crate::PullConsumerBuilder::on_unreadable).
@@ -93,7 +95,7 @@ impl Assignment {
             match queue.is_committed() {
                 Some(true) => report.committed += 1,
                 Some(false) => report.uncommitted += 1,
-                None => {}
+                None => report.unpositioned += usize::from(queue.is_assigned()),
             }
         }
         report

@@ -313,6 +313,11 @@ impl AssignedQueue {
         Some(Some(state.offset()?) == state.committed)
     }
 
+    /// Whether the consumer pulls the queue.
+    pub(super) fn is_assigned(&self) -> bool {
+        self.state().is_assigned
+    }
+
     /// The number of messages that were handed out and not acked.
     pub(super) fn unacked(&self) -> u64 {
         self.state().unacked.len()
