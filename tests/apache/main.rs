@@ -5,6 +5,7 @@ mod acks;
 mod admin;
 mod applications;
 mod audit;
+mod batches;
 mod consumer;
 mod consumer_filter;
 mod consumer_full;

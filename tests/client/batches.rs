@@ -79,3 +79,17 @@ async fn nothing_is_sent_if_one_message_is_invalid_and_the_error_has_its_index()
     }
     assert_eq!(broker.count(SEND), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_has_no_unique_key_of_its_own() {
+    use crate::network::{Network, ONE_BROKER, SEND, STORED, message};
+
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let broker = network.always("a:1", STORED);
+    for producer in [network.producer(), network.producer().namespace("shop")] {
+        producer.build().unwrap().send_batch(&[message(), message()], SendOptions::default()).await.unwrap();
+    }
+    let has_key = |request: &rocketmq_transport::Command| request.field("i").unwrap().contains("UNIQ_KEY");
+    assert_eq!(broker.seen(SEND).iter().map(has_key).collect::<Vec<_>>(), [false, false]);
+}

@@ -41,8 +41,7 @@ use crate::{
 /// Messages share a batch only if their remaining times differ by at most a tenth. It ends at the first of their deadlines. If
 /// it was not sent until then, the others continue alone. So do all messages of a batch that the broker rejects.
 ///
-/// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) finds each message by its id. In a topic with the attribute
-/// `queue.type=BatchCQ`, brokers find only the first message of a batch.
+/// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) finds each message by its id.
 ///
 /// # Examples
 ///

@@ -46,6 +46,15 @@ impl EncodedBatch {
     }
 }
 
+/// The `encoded` properties of a batch itself, without its unique key.
+///
+/// With a key, a topic with `queue.type=BatchCQ` stores the batch as one record, whose messages no filter or query of the broker sees.
+/// Version 4 appends the key to each message, where it replaces the message's own.
+#[inline(never)]
+pub(super) fn header_properties(encoded: Option<&str>, key: &UniqueKey) -> String {
+    encoded.unwrap_or_default().replacen(key.as_property(), "", 1)
+}
+
 /// Checks message `index` of a batch with `first`.
 pub(super) fn check(
     first: &Message,

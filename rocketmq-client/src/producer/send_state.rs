@@ -14,6 +14,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::{
     attempt::Attempt,
     attempts::Attempts,
+    batch,
     error::{SendError, SendReport},
     exchange::StoredResponse,
     failed_send::FailedSend,
@@ -188,6 +189,9 @@ impl<'p> SendState<'p> {
         if let Some(namespace) = namespace.name() {
             let encoded = properties.get_or_insert_with(|| self.message_id.as_property().to_owned());
             properties::push(encoded, INSTANCE_ID, [namespace]);
+        }
+        if self.kind == MessageKind::Batch {
+            properties = Some(batch::header_properties(properties.as_deref(), &self.message_id));
         }
         let born = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(Prepared {
