@@ -83,3 +83,22 @@ async fn traces_that_cannot_be_sent_delay_no_send_and_are_counted() {
     let dropped: u32 = lines.iter().map(|line| line.fields["dropped"].parse::<u32>().unwrap()).sum();
     assert_eq!(dropped, 3_000);
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_overflow_of_traces_causes_no_other() {
+    let (log, network) = (LogSink::install(), Network::default());
+    network.name_server(ONE_BROKER);
+    network.always("a:1", STORED);
+    let producer = network.producer().trace_topic("traces").build().unwrap();
+    for count in [2_050, 1_000, 1_000, 1_000, 2_051] {
+        producer.send_batch(&vec![message(); count], SendOptions::default()).await.unwrap();
+        sleep(Duration::from_millis(500)).await;
+    }
+    let dropped = || {
+        let lines = log.with_message("message traces were dropped");
+        lines.iter().map(|line| line.fields["dropped"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(dropped(), ["2"]);
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(dropped(), ["2", "3"]);
+}

@@ -99,21 +99,35 @@ impl MessageTrace {
     }
 
     async fn run(self: Arc<Self>) {
+        let mut next_log = Instant::now();
         loop {
-            if self.waiting().is_empty() {
+            if self.waiting().is_empty() && self.dropped.load(Relaxed) == 0 {
                 self.arrived.notified().await;
             }
             // Others join meanwhile.
             let _ = timeout(MAX_DELAY, self.is_full.notified()).await;
-            if !self.flush().await {
+            let sending = self.sending.lock().await;
+            let is_sent = self.send_waiting().await;
+            if Instant::now() >= next_log && self.log_dropped() {
+                next_log = Instant::now() + PAUSE;
+            }
+            drop(sending);
+            // A pause after a mere overflow would cause the next one.
+            if !is_sent {
                 sleep(PAUSE).await;
             }
         }
     }
 
-    /// Sends the records that wait. After a failure it drops the rest, since it would probably fail as well. Returns whether none was dropped.
-    pub(crate) async fn flush(&self) -> bool {
+    /// Sends the records that wait, and logs how many were dropped.
+    pub(crate) async fn flush(&self) {
         let _sending = self.sending.lock().await;
+        self.send_waiting().await;
+        self.log_dropped();
+    }
+
+    /// Returns whether all waiting records were sent. After a failure it drops the rest, since it would probably fail as well.
+    async fn send_waiting(&self) -> bool {
         let mut waiting = mem::take(&mut *self.waiting());
         // They count as dropped until they are sent, also if this future is dropped.
         self.dropped.fetch_add(waiting.len() as u64, Relaxed);
@@ -122,20 +136,20 @@ impl MessageTrace {
             let records = mem::replace(&mut waiting, rest);
             let count = records.len() as u64;
             if !self.send(records).await {
-                break;
+                return false;
             }
             self.dropped.fetch_sub(count, Relaxed);
         }
-        self.log_dropped()
+        true
     }
 
-    /// Logs the number of records that were dropped. Returns whether there is none.
+    /// Logs the number of records that were dropped. Returns whether there are any.
     fn log_dropped(&self) -> bool {
         let dropped = self.dropped.swap(0, Relaxed);
         if dropped > 0 {
             tracing::warn!(dropped, topic = &*self.topic, "message traces were dropped");
         }
-        dropped == 0
+        dropped > 0
     }
 
     /// Sends `records` in one message. Returns whether a broker has stored it.
@@ -214,7 +228,7 @@ const MAX_BYTES: usize = 128_000;
 const MAX_KEY_BYTES: usize = 30_000;
 /// How long a record waits for others.
 const MAX_DELAY: Duration = Duration::from_secs(1);
-/// The pause after a failure, which also limits the log lines.
+/// The pause after a failed send, and between two log lines.
 const PAUSE: Duration = Duration::from_secs(5);
 /// The time limit for a message, as in Java.
 const TIMEOUT: Duration = Duration::from_secs(5);
