@@ -141,6 +141,8 @@ impl Producer {
 
     /// Sends `message` and waits until a broker has stored it.
     ///
+    /// Concurrent sends are stored in any order, also in one queue. To keep an order, wait for each receipt before the next send.
+    ///
     /// # Errors
     ///
     /// [`SendError`] says why the send failed, where its time was spent, and whether a broker may have stored the

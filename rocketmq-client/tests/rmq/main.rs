@@ -13,6 +13,7 @@ mod offsets;
 mod oneway;
 mod process;
 mod produce;
+mod produce_order;
 mod released;
 mod report;
 mod request;

@@ -52,7 +52,13 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         input,
     };
     let printer = Printer::new(args.output, worker.input.len(), log);
-    let run = ProduceRun::start(Arc::new(worker), args.sending.concurrency.into(), printer);
+    let is_one_queue = args.sharding_key.is_some() || args.queue.is_some();
+    // Brokers handle the requests of a connection in several threads, and a repeated request is overtaken.
+    let concurrency = args.sending.concurrency.unwrap_or(if is_one_queue { 1 } else { DEFAULT_CONCURRENCY });
+    if is_one_queue && (concurrency > 1 || args.sending.oneway) && worker.input.len() != Some(1) {
+        printer.remark("messages may be stored out of order with --oneway, or --concurrency above 1");
+    }
+    let run = ProduceRun::start(Arc::new(worker), concurrency.into(), printer);
     let code = run.until_done(&interrupt, snapshots).await;
     client.shutdown(settings.budget.min(SHUTDOWN_TIMEOUT)).await;
     if let Some(embedded) = embedded {
@@ -160,6 +166,8 @@ impl ProduceRun {
     }
 }
 
+/// The sends in flight if their order does not matter.
+const DEFAULT_CONCURRENCY: u16 = 64;
 /// The limit of the client's shutdown. No send is in flight then; only the brokers are notified.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long lines of the report are buffered at most.

@@ -39,11 +39,11 @@ pub(crate) struct ProduceArgs {
     #[arg(long = "property", value_name = "NAME=VALUE", value_parser = property)]
     pub(crate) properties: Vec<(String, String)>,
 
-    /// Sends all messages to the queue for this key, so that they can be received in their order
+    /// Sends all messages to the queue for this key, in their order
     #[arg(long, value_name = "KEY", conflicts_with = "queue")]
     pub(crate) sharding_key: Option<String>,
 
-    /// Sends all messages to this queue, for example broker-a:3
+    /// Sends all messages to this queue in their order, for example broker-a:3
     #[arg(long, value_name = "BROKER:ID", conflicts_with_all = ["auto_batch", "oneway"])]
     pub(crate) queue: Option<QueueArg>,
 
@@ -97,9 +97,9 @@ pub(crate) struct ContentArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct SendingArgs {
-    /// Maximum number of sends in flight
-    #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    pub(crate) concurrency: u16,
+    /// Maximum number of sends in flight. Only 1 keeps the order of the input [default: 64, or 1 with --sharding-key or --queue]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    pub(crate) concurrency: Option<u16>,
 
     /// Timeout of one send in milliseconds, including the route lookup, all attempts and the pauses between them
     #[arg(long, value_name = "MS", default_value_t = 3_000, value_parser = clap::value_parser!(u64).range(1..))]

@@ -1,0 +1,29 @@
+//! `rmq produce` keeps the order of its input in one queue.
+
+use rocketmq_client::{EmbeddedBroker, FaultSite};
+
+use crate::process::{rmq, rmq_with_input};
+
+#[tokio::test]
+async fn lines_for_one_queue_are_stored_in_order_although_the_broker_is_busy_once() {
+    let lines: Vec<_> = (1..=2_000).map(|number| number.to_string()).collect();
+    for target in ["--sharding-key k", "--queue broker-0:1"] {
+        let broker = EmbeddedBroker::builder().topic("t", 4).start().await.unwrap();
+        let busy = "code=310,skip=100,times=1,answer=2:busy".parse().unwrap();
+        broker.set_faults(FaultSite::EveryBroker, [busy]).unwrap();
+        let line = format!("produce --namesrv {} --topic t --file - {target}", broker.namesrv());
+        let ended = rmq_with_input(&line, lines.join("\n").as_bytes()).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        let stored = broker.stored("t");
+        let misplaced = stored.iter().zip(&lines).filter(|(message, line)| message.body != **line).count();
+        assert_eq!((stored.len(), misplaced), (lines.len(), 0), "{target}");
+    }
+}
+
+#[tokio::test]
+async fn flags_that_give_up_the_order_are_named() {
+    for (flags, is_named) in [("--concurrency 8", true), ("--oneway", true), ("--concurrency 1", false)] {
+        let ended = rmq(&format!("produce --embedded --count 9 --sharding-key k {flags}")).await;
+        assert_eq!((ended.code, ended.err.contains("out of order")), (Some(0), is_named), "{ended:?}");
+    }
+}
