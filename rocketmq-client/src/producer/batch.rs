@@ -52,7 +52,10 @@ impl EncodedBatch {
 /// Version 4 appends the key to each message, where it replaces the message's own.
 #[inline(never)]
 pub(super) fn header_properties(encoded: Option<&str>, key: &UniqueKey) -> String {
-    encoded.unwrap_or_default().replacen(key.as_property(), "", 1)
+    let mut text = encoded.unwrap_or_default().replacen(key.as_property(), "", 1);
+    // The default of brokers. With it the field is never missing, as from the Java client.
+    properties::push(&mut text, "WAIT", ["true"]);
+    text
 }
 
 /// Checks message `index` of a batch with `first`.
