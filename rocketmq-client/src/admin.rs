@@ -180,7 +180,8 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// [`AdminError::Incomplete`] if some brokers have not created the topic. Other errors mean that no broker was asked.
+    /// [`AdminError::Incomplete`] if some brokers have not confirmed the topic; [`PeerFailure::certainty`] says whether one may have
+    /// created it all the same. Other errors mean that no broker was asked.
     ///
     /// # Cancel safety
     ///

@@ -22,6 +22,7 @@ async fn a_topic_is_not_created_twice_because_a_response_is_missing() {
     let client = Client::builder().namesrv("ns:1;ns:2").connector(Arc::new(network)).build().unwrap();
     let queues = NonZeroU16::new(8).unwrap();
     let error = client.admin().create_topic("orders", queues, &BrokerSelection::All).await.unwrap_err();
+    assert!(error.to_string().starts_with("1 of 2 brokers have not confirmed that"), "{error}");
     let AdminError::Incomplete { created, failures } = &error else { panic!("{error}") };
     assert_eq!((created.len(), failures.len(), failures[0].broker()), (1, 1, Some("a")), "{error}");
     assert_eq!([a, b].map(|broker| broker.count(CREATE_TOPIC)), [1, 1]);

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use rocketmq_transport::{Code, Excerpt, Peer};
+use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
 
 use crate::{
     message::MessageError,
@@ -27,8 +27,8 @@ pub enum AdminError {
     /// None of the selected brokers has a running master. The text is `broker NAME`, `cluster NAME` or `any broker`.
     #[error("no running master is known for {}", Excerpt::text(.0))]
     NoMaster(String),
-    /// Some brokers have not created the topic.
-    #[error("{} of {} brokers have not created the topic: {}", .failures.len(), .failures.len() + .created.len(), List(.failures))]
+    /// Some brokers have not created the topic, or have not confirmed it: see [`PeerFailure::certainty`].
+    #[error("{} of {} brokers {} created the topic: {}", .failures.len(), .failures.len() + .created.len(), have_not(.failures), List(.failures))]
     Incomplete {
         /// The names of the brokers that have created the topic.
         created: Vec<Arc<str>>,
@@ -76,6 +76,13 @@ pub(super) fn has_status(failure: &PeerFailure, status: Code) -> bool {
 
 const fn name_servers(failures: &[PeerFailure]) -> FailureList<'_> {
     FailureList { name_servers: failures, brokers: &[] }
+}
+
+fn have_not(failures: &[PeerFailure]) -> &'static str {
+    let is_unanswered = |failure: &PeerFailure| {
+        failure.certainty() == Certainty::Unknown && !matches!(failure.error(), OperationError::Answer { .. })
+    };
+    if failures.iter().any(is_unanswered) { "have not confirmed that they" } else { "have not" }
 }
 
 /// Failures separated by commas, and the reason if a broker should announce another address.
