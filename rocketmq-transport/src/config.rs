@@ -35,7 +35,7 @@ pub struct TransportConfig {
     /// The limit for long polls to one peer. Default 4,096 requests and 16 MiB.
     pub long_poll_limit: Limit,
     /// The limit for requests that a peer sends on one connection and that are being handled. The same limit applies to the responses that
-    /// wait for the socket. Default 256 requests and 32 MiB.
+    /// wait for the socket. Default 65,536 requests and 32 MiB. Each counts 512 bytes more than its frame, so the bytes are reached first.
     pub peer_request_limit: Limit,
     /// How long [handling](crate::PeerRequestHandler) a request of a peer may take. Default 60 s.
     pub peer_request_timeout: Duration,
@@ -94,7 +94,7 @@ impl Default for TransportConfig {
             control_limit: Limit { requests: 64, bytes: 1 << 20 },
             data_limit: Limit { requests: 16_384, bytes: 128 << 20 },
             long_poll_limit: Limit { requests: 4_096, bytes: 16 << 20 },
-            peer_request_limit: Limit { requests: 256, bytes: 32 << 20 },
+            peer_request_limit: Limit { requests: 65_536, bytes: 32 << 20 },
             peer_request_timeout: Duration::from_secs(60),
             max_frame_bytes: MAX_FRAME_BYTES,
             max_header_bytes: 1 << 20,

@@ -1,6 +1,6 @@
 //! Requests sent by the peer. Each is handled in a task of its own, within limits, so that the reader never waits for a handler.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{
@@ -33,6 +33,8 @@ pub(crate) struct Inbound {
     tasks: JoinSet<()>,
     /// Each task holds a copy, so that a close of the transport waits for it.
     alive: TaskTrackerToken,
+    /// When a refusal at the limit was last logged.
+    warned_at: Option<Instant>,
 }
 
 impl Inbound {
@@ -43,7 +45,7 @@ impl Inbound {
         budget: PeerBudget,
         alive: TaskTrackerToken,
     ) -> Self {
-        Self { peer, handler, budget: Arc::new(budget), tasks: JoinSet::new(), alive }
+        Self { peer, handler, budget: Arc::new(budget), tasks: JoinSet::new(), alive, warned_at: None }
     }
 
     pub(super) const fn peer(&self) -> &Peer {
@@ -66,13 +68,25 @@ impl Inbound {
                     let handler = Arc::clone(handler);
                     return self.start(handler, request, permit, writer);
                 }
-                Err(_) => refusal(Code::SYSTEM_BUSY, "too many requests are being handled".into()),
+                Err(_) => {
+                    self.warn_of_limit(code, now);
+                    refusal(Code::SYSTEM_BUSY, "too many requests are being handled".into())
+                }
             },
         };
         tracing::trace!(opaque, code = code.0, status = refusal.code.0, "request of the peer refused");
         shared.table.count_dropped_peer_request();
         // It is counted already, whether or not the refusal is dropped.
         writer.write(&refusal);
+    }
+
+    /// The peer does not learn that a one-way request was refused, so the application has to.
+    fn warn_of_limit(&mut self, Code(code): Code, now: Instant) {
+        if self.warned_at.is_none_or(|at| now.duration_since(at) >= WARNING_INTERVAL) {
+            self.warned_at = Some(now);
+            let peer = &self.peer;
+            tracing::warn!(%peer, code, "requests of the peer are refused: peer_request_limit is reached");
+        }
     }
 
     /// Releases the memory of tasks that have ended.
@@ -120,3 +134,6 @@ impl Inbound {
 fn refusal(code: Code, remark: String) -> Response {
     Response { code, remark: Some(remark.into()), header: Box::new(()), body: Bytes::new() }
 }
+
+/// The minimum time between two warnings of a connection about its limit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);

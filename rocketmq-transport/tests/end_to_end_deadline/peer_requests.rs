@@ -161,7 +161,8 @@ async fn a_peer_over_the_limit_in_requests_or_bytes_gets_busy_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_notices_is_handled_within_the_limit_and_delays_no_call() {
-    let (client, mut network, handler) = setup_handled(TransportConfig::default(), 2 << 20);
+    let settings = config(|config| config.peer_request_limit.requests = 256);
+    let (client, mut network, handler) = setup_handled(settings, 2 << 20);
     let mut peer = connected(&client, &mut network).await;
     notify(&mut peer, RESPOND, 10_000).await;
     let call = client.call(within(SECOND));
