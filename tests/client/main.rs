@@ -19,6 +19,7 @@ mod consumer_schedules;
 mod consumer_shutdown;
 mod consumer_status;
 mod consumer_stream;
+mod cuts;
 mod deprecated;
 mod evidence;
 mod failure_log;
