@@ -37,7 +37,7 @@ use crate::{
     routes::{NameServers, Routes},
     subscriptions::Subscription,
     tasks::{BackgroundTasks, RestartableTask},
-    transaction_checks::{CheckFunction, TransactionChecker, TransactionCheckers},
+    transaction_checks::{CheckFunction, Decisions, TransactionChecker, TransactionCheckers},
     wait::until,
 };
 
@@ -126,12 +126,11 @@ impl ClientCore {
         self.members.join(group)
     }
 
-    /// Sets the function that decides the transactions of a producer when brokers ask. It is used until the returned reference
-    /// is dropped.
+    /// Answers the transaction checks for a producer, from its own decisions or with `check`, until the returned reference is dropped.
     pub(crate) fn add_transaction_checker(
         &self,
         member: &ClientMember,
-        check: CheckFunction,
+        check: Option<CheckFunction>,
     ) -> Arc<TransactionChecker> {
         self.transaction_checkers.add(TransactionChecker {
             member: member.clone(),
@@ -140,6 +139,7 @@ impl ClientCore {
             log: self.log.clone(),
             trace: self.trace.clone(),
             check,
+            decisions: Decisions::default(),
         })
     }
 
@@ -210,7 +210,8 @@ impl ClientCore {
             let report = stop(&self.members.close()).with(consumers).await;
             ShutdownReport { transport: self.transport.close(Duration::ZERO).await, ..report }
         };
-        self.shutdown.run(deadline, shut_down, cut_short).await
+        let report = self.shutdown.run(deadline, shut_down, cut_short).await;
+        ShutdownReport { unconfirmed_commits: self.transaction_checkers.unconfirmed_commits(), ..report }
     }
 
     /// Shuts one producer down: accepts no more operations, waits up to `bound` for those in progress, and unregisters

@@ -125,6 +125,6 @@ pub use protocol::{pop::StartPosition, send::SendStatus};
 pub use queue::MessageQueue;
 pub use received::{CorruptMessage, CorruptMessageKind, ReceivedMessage};
 pub use routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};
-pub use transaction_checks::TransactionState;
+pub use transaction_checks::{TransactionState, UnconfirmedCommits};
 
 pub use rocketmq_transport as transport;

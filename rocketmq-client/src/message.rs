@@ -7,7 +7,7 @@ pub(crate) mod properties;
 mod unique_key;
 pub(crate) mod validate;
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::Excerpt;
@@ -130,6 +130,28 @@ impl Message {
         self.properties.retain(|(name, _)| !properties::DELAYS.contains(&name.as_str()));
         let (name, value) = delay.property();
         self.put_property(name.into(), value);
+        self
+    }
+
+    /// Sets how long after [`begin_transaction`](crate::Producer::begin_transaction) the broker does not ask about the transaction of
+    /// this message. It is rounded up to seconds, of which there are at most `u32::MAX`. Default: the broker's `transactionTimeOut`
+    /// (6 s). It has no effect outside of a transaction.
+    ///
+    /// Brokers of version 5 refuse a commit or rollback after this time. It takes effect when they ask. Their rounds of checks
+    /// within this time count towards the 15 after which they give up, so it should be well below 15 times 30 s by default.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use rocketmq_client::Message;
+    ///
+    /// let order = Message::new("orders", "two apples").with_check_immunity(Duration::from_secs(120));
+    /// ```
+    #[must_use]
+    pub fn with_check_immunity(mut self, time: Duration) -> Self {
+        let seconds = u32::try_from(time.as_nanos().div_ceil(1_000_000_000)).unwrap_or(u32::MAX);
+        self.put_property(properties::CHECK_IMMUNITY.into(), seconds.to_string());
         self
     }
 

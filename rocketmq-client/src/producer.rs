@@ -337,7 +337,9 @@ impl Producer {
         if self.0.owns_client {
             client.shut_down(bound).await
         } else {
-            client.shut_down_member(member, shutdown, bound).await
+            let report = client.shut_down_member(member, shutdown, bound).await;
+            let unconfirmed_commits = self.0.transactions.unconfirmed().map_or(0, |commits| commits.count);
+            ShutdownReport { unconfirmed_commits, ..report }
         }
     }
 

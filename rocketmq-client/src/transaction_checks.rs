@@ -1,24 +1,36 @@
-//! The decisions about transactions for which a broker asks.
+//! Sends the decisions about transactions: when they end, and when a broker asks.
+
+mod ended;
 
 use std::{
     fmt,
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Class, Command, Excerpt, Peer, Request, RequestDeadline, Transport};
+use rocketmq_transport::{
+    Admission, CallOptions, Certainty, Command, Excerpt, Peer, RequestDeadline, Stage, Transport,
+    TransportError,
+};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
+use self::ended::EndedTransactions;
+pub use self::ended::UnconfirmedCommits;
 use crate::{
     failure_logger::FailureLogger,
     members::ClientMember,
     message::properties::PRODUCER_GROUP,
     message_trace::{MessageTrace, TransactionTrace},
     namespace::Namespace,
+    operation::{self, Operation},
+    operation_error::OperationError,
     protocol::{
-        check_transaction::CheckTransaction, code, end_transaction::EndTransaction, header::DecodeHeader,
+        check_transaction::CheckTransaction,
+        end_transaction::{AcceptedBy, EndTransaction},
+        header::DecodeHeader,
     },
     received::{DecodeLimits, ReceivedMessage, decode},
 };
@@ -45,80 +57,212 @@ pub(crate) struct TransactionChecker {
     pub(crate) transport: Transport,
     pub(crate) log: FailureLogger,
     pub(crate) trace: Option<Arc<MessageTrace>>,
-    pub(crate) check: CheckFunction,
+    /// Decides those that the producer has not ended itself.
+    pub(crate) check: Option<CheckFunction>,
+    pub(crate) decisions: Decisions,
+}
+
+/// The recent decisions of one producer.
+#[derive(Default)]
+pub(crate) struct Decisions {
+    ended: Mutex<EndedTransactions>,
+    /// Notified when there may be fewer unconfirmed commits.
+    changed: Notify,
 }
 
 /// The checkers of a client. Cheap to clone. A checker ends with its producer.
-#[derive(Clone, Default)]
-pub(crate) struct TransactionCheckers(Arc<Mutex<Vec<Weak<TransactionChecker>>>>);
+#[derive(Clone)]
+pub(crate) struct TransactionCheckers {
+    checkers: Arc<Mutex<Vec<Weak<TransactionChecker>>>>,
+    /// Has a permit for each byte of the bodies that are being checked. The transport limits only their compressed size.
+    room: Arc<Semaphore>,
+    /// Held by the one check that has decompressed its body and has no room for it yet.
+    decoding: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Default for TransactionCheckers {
+    fn default() -> Self {
+        let room = Arc::new(Semaphore::new(MAX_CHECKED_BYTES as usize));
+        Self { checkers: Arc::default(), room, decoding: Arc::default() }
+    }
+}
 
 impl TransactionCheckers {
     /// Adds a checker, which is used until the returned reference is dropped.
     pub(crate) fn add(&self, checker: TransactionChecker) -> Arc<TransactionChecker> {
         let checker = Arc::new(checker);
-        let mut checkers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checkers = self.checkers.lock().unwrap_or_else(PoisonError::into_inner);
         checkers.retain(|known| known.strong_count() > 0);
         checkers.push(Arc::downgrade(&checker));
         checker
     }
 
+    /// The number of unconfirmed commits of all producers.
+    pub(crate) fn unconfirmed_commits(&self) -> usize {
+        self.all().iter().filter_map(|checker| checker.unconfirmed()).map(|commits| commits.count).sum()
+    }
+
     /// Decides the transaction for which `broker` asks with `request`, and sends the decision.
     pub(crate) async fn check(&self, broker: &Peer, request: &Command) {
-        let header = CheckTransaction::decode(request).map_err(|error| error.to_string());
-        let message = header.and_then(|header| {
-            let name = Arc::from(&*header.broker);
-            let message = decode(request.body_bytes(), &name, DecodeLimits::default()).next();
-            let message = message.ok_or("it has no message")?.map_err(|error| error.to_string())?;
-            Ok((header, message))
+        if let Err(error) = self.decide(broker, request).await {
+            tracing::warn!(peer = %broker, %error, "the transaction check of a broker cannot be read");
+        }
+    }
+
+    async fn decide(&self, broker: &Peer, request: &Command) -> Result<(), String> {
+        let header = CheckTransaction::decode(request).map_err(|error| error.to_string())?;
+        let remembered = self.all().into_iter().find_map(|checker| {
+            let decision = checker.ended().check(&header.message_id)?;
+            Some((checker, decision))
         });
-        let (header, message) = match message {
-            Ok(read) => read,
-            Err(error) => {
-                tracing::warn!(peer = %broker, %error, "the transaction check of a broker cannot be read");
-                return;
-            }
-        };
-        let Some(checker) = message.property(PRODUCER_GROUP).and_then(|group| self.find(group)) else {
+        // In boxes, so that checks are small while they wait.
+        if let Some((checker, decision)) = remembered {
+            Box::pin(checker.repeat(broker, header, decision)).await;
+            return Ok(());
+        }
+        let (mut message, _room) = self.read(&header, request).await?;
+        let Some((check, checker)) = message.property(PRODUCER_GROUP).and_then(|group| self.find(group))
+        else {
             let message =
                 "a transaction is undecided, and its producer group has no transaction checker here";
             tracing::warn!(peer = %broker, message_id = %Excerpt::name(&header.message_id), "{message}");
-            return;
+            return Ok(());
         };
-        checker.decide(broker, header, message).await;
+        message.strip_namespace(&checker.namespace);
+        // A shutdown waits for the decision.
+        let _in_progress = checker.member.begin();
+        let decision = match check(message.clone()).await {
+            TransactionState::Commit => EndTransaction::COMMIT,
+            TransactionState::Rollback => EndTransaction::ROLLBACK,
+            TransactionState::Unknown => return Ok(()),
+        };
+        Box::pin(checker.answer(broker, header, decision, &message)).await;
+        Ok(())
     }
 
-    fn find(&self, group: &str) -> Option<Arc<TransactionChecker>> {
-        let checkers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut running = checkers.iter().filter_map(Weak::upgrade).filter(|it| !it.member.is_closed());
-        running.find(|checker| checker.namespace.qualify(checker.member.group()) == group)
+    /// Decodes the message of a check, and waits for room for its body.
+    async fn read(
+        &self,
+        header: &CheckTransaction<'_>,
+        request: &Command,
+    ) -> Result<(ReceivedMessage, SemaphorePermit<'_>), String> {
+        let _turn = self.decoding.lock().await;
+        let name = Arc::from(&*header.broker);
+        let message = decode(request.body_bytes(), &name, DecodeLimits::default()).next();
+        let message = message.ok_or("it has no message")?.map_err(|error| error.to_string())?;
+        let bytes = u32::try_from(message.body().len()).unwrap_or(u32::MAX).min(MAX_CHECKED_BYTES);
+        Ok((message, self.room.acquire_many(bytes).await.expect("the semaphore is never closed")))
+    }
+
+    /// The function of a running producer of `group`.
+    fn find(&self, group: &str) -> Option<(CheckFunction, Arc<TransactionChecker>)> {
+        let running = self.all().into_iter().filter(|checker| !checker.member.is_closed());
+        let mut of_group =
+            running.filter(|checker| checker.namespace.qualify(checker.member.group()) == group);
+        of_group.find_map(|checker| Some((checker.check.clone()?, checker)))
+    }
+
+    fn all(&self) -> Vec<Arc<TransactionChecker>> {
+        self.checkers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect()
     }
 }
 
 impl TransactionChecker {
-    async fn decide(&self, broker: &Peer, header: CheckTransaction<'_>, mut message: ReceivedMessage) {
-        message.strip_namespace(&self.namespace);
-        // A shutdown waits for the decision.
+    /// Sends the end of a transaction, and remembers it for checks. Fails if the request was not written.
+    pub(crate) async fn end(
+        &self,
+        broker: &Peer,
+        end: &EndTransaction<'_>,
+        timeout: Duration,
+    ) -> Result<(), TransportError> {
+        let forgotten = self.ended().add(&end.message_id, end.decision);
+        if let Some(forgotten) = forgotten.filter(|count| count.is_power_of_two() && self.check.is_none()) {
+            let group = &**self.member.group();
+            tracing::warn!(
+                group,
+                forgotten,
+                "too many commits are unconfirmed; the oldest need a transaction checker"
+            );
+        }
+        let Err(error) = self.send(broker, end, timeout).await else { return Ok(()) };
+        // An end that is reported as not sent must not take effect through a check.
+        let has_failed = error.certainty() == Certainty::Unknown || self.ended().withdraw(&end.message_id);
+        self.decisions.changed.notify_waiters();
+        if has_failed { Err(error) } else { Ok(()) }
+    }
+
+    /// Waits until no remembered commit is unconfirmed. Cancel safe.
+    pub(crate) async fn confirmed(&self) {
+        loop {
+            let changed = self.decisions.changed.notified();
+            if !self.ended().awaits_checks() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    pub(crate) fn unconfirmed(&self) -> Option<UnconfirmedCommits> {
+        self.ended().unconfirmed()
+    }
+
+    /// Answers a check with a remembered decision.
+    async fn repeat(&self, broker: &Peer, header: CheckTransaction<'_>, decision: i32) {
         let _in_progress = self.member.begin();
-        let decision = match (self.check)(message.clone()).await {
-            TransactionState::Commit => EndTransaction::COMMIT,
-            TransactionState::Rollback => EndTransaction::ROLLBACK,
-            TransactionState::Unknown => return,
-        };
-        let end = EndTransaction {
-            group: self.namespace.qualify(self.member.group()),
-            half_offset: header.half_offset,
-            log_offset: header.log_offset,
-            decision,
-            is_checked: true,
-            message_id: header.message_id,
-            transaction_id: header.transaction_id,
-            topic: header.topic,
-            broker: header.broker,
-        };
-        let request = Request { code: code::END_TRANSACTION, header: &end, body: Bytes::new() };
-        let mut options = CallOptions::from(RequestDeadline::after(DECISION_TIMEOUT));
-        options.class = Class::Control;
-        match self.transport.oneway(broker, request, options).await {
+        if let Err(error) = self.send(broker, &self.end_of(header, decision), DECISION_TIMEOUT).await {
+            self.log.record_request(&error);
+        }
+    }
+
+    /// Sends a remembered decision. Fails if the request was not written.
+    async fn send(
+        &self,
+        broker: &Peer,
+        end: &EndTransaction<'_>,
+        timeout: Duration,
+    ) -> Result<(), TransportError> {
+        if end.decision == EndTransaction::ROLLBACK {
+            // It needs no confirmation: an undecided message is not delivered either.
+            return self
+                .transport
+                .oneway(broker, end.request(Bytes::new()), options(timeout))
+                .await
+                .map(drop);
+        }
+        match operation::call(&self.transport, broker, end, Bytes::new(), options(timeout)).await {
+            Ok(AcceptedBy::Proxy) if !end.is_checked => {}
+            Ok(AcceptedBy::Proxy | AcceptedBy::Broker) => {
+                self.ended().confirm(&end.message_id);
+                self.decisions.changed.notify_waiters();
+            }
+            Err(OperationError::Transport(error)) if error.stage() < Stage::AwaitingResponse => {
+                return Err(error);
+            }
+            Err(OperationError::Transport(error)) => self.log.record_request(&error),
+            Err(error) => {
+                if self.log.is_due(&format!("commits at {broker}")) {
+                    tracing::warn!(peer = %broker, %error, "a commit was refused, and waits for the broker's check");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers a check with the decision of the application's function.
+    async fn answer(
+        &self,
+        broker: &Peer,
+        header: CheckTransaction<'_>,
+        decision: i32,
+        message: &ReceivedMessage,
+    ) {
+        let end = self.end_of(header, decision);
+        match self.transport.oneway(broker, end.request(Bytes::new()), options(DECISION_TIMEOUT)).await {
             Ok(_) => {
                 if let Some(trace) = &self.trace {
                     let (tag, keys) = (message.tag(), message.keys().collect());
@@ -129,6 +273,40 @@ impl TransactionChecker {
             Err(error) => self.log.record_request(&error),
         }
     }
+
+    fn end_of<'a>(&'a self, header: CheckTransaction<'a>, decision: i32) -> EndTransaction<'a> {
+        EndTransaction {
+            group: self.namespace.qualify(self.member.group()),
+            half_offset: header.half_offset,
+            log_offset: header.log_offset,
+            decision,
+            is_checked: true,
+            message_id: header.message_id,
+            transaction_id: header.transaction_id,
+            topic: header.topic,
+            broker: header.broker,
+        }
+    }
+
+    fn ended(&self) -> MutexGuard<'_, EndedTransactions> {
+        // No code that can panic runs under the lock while the state is inconsistent.
+        self.decisions.ended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for TransactionChecker {
+    fn drop(&mut self) {
+        if let Some(error) = self.unconfirmed() {
+            tracing::warn!(group = &**self.member.group(), %error, "a producer has ended with unconfirmed commits");
+        }
+    }
+}
+
+/// Decisions come in bursts that exceed the limit of control requests. So they count as data, and wait for their turn.
+fn options(timeout: Duration) -> CallOptions {
+    let mut options = CallOptions::from(RequestDeadline::after(timeout));
+    options.admission = Admission::Wait;
+    options
 }
 
 impl fmt::Debug for TransactionCheckers {
@@ -139,3 +317,5 @@ impl fmt::Debug for TransactionCheckers {
 
 /// The timeout of a decision, as in the Java client. If it is lost, the broker asks again.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(3);
+/// The limit for the bodies that the checkers of a client have at the same time.
+const MAX_CHECKED_BYTES: u32 = 32 << 20;

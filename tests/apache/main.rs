@@ -45,5 +45,6 @@ mod tls;
 mod topics;
 mod traces;
 mod traffic;
+mod transaction_checks;
 mod transactions;
 mod workload;

@@ -18,6 +18,7 @@ pub(crate) fn cluster_for_consumers() -> &'static Cluster {
     CLUSTER.get_or_init(|| {
         let broker = serving_consumers("broker-a").with("enablePropertyFilter", "true");
         let broker = broker.with("transactionTimeOut", "1000").with("transactionCheckInterval", "1000");
+        let broker = broker.with("transactionCheckMax", "300");
         // The broker asks about an ended transaction, too, until it has recorded the end.
         cluster_of(broker.with("transactionOpBatchInterval", "100"))
     })

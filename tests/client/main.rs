@@ -64,5 +64,6 @@ mod static_topics;
 mod texts;
 mod tls;
 mod traces;
+mod transaction_checks;
 mod transactions;
 mod unserved;

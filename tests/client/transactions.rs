@@ -34,7 +34,7 @@ async fn begin(producer: &Producer, body: &'static str) -> Transaction {
 }
 
 /// Waits until the condition is true.
-async fn wait_for(condition: impl Fn() -> bool) {
+pub(crate) async fn wait_for(condition: impl Fn() -> bool) {
     let wait = async {
         while !condition() {
             sleep(Duration::from_millis(5)).await;
@@ -119,6 +119,7 @@ async fn a_commit_that_was_not_written_is_an_error_and_says_so() {
     producer.send(Message::new("orders", "next")).await.unwrap_err();
     let error = transaction.commit().await.unwrap_err();
     assert_eq!(error.certainty(), Certainty::NotSent, "{error}");
+    assert_eq!(producer.confirm_commits(Duration::ZERO).await, Ok(()), "no check may commit it");
 }
 
 #[tokio::test]

@@ -29,6 +29,9 @@ pub struct ShutdownReport {
     pub unreturned: usize,
     /// Brokers that have confirmed that the group, or all groups of the client, are unregistered.
     pub unregistered: usize,
+    /// Commits of transactions that may not have taken effect. [`Producer::confirm_commits`](crate::Producer::confirm_commits) waits
+    /// for them before a shutdown, and has their ids.
+    pub unconfirmed_commits: usize,
     /// The result of closing the connections. All zero if they stay open for other producers.
     pub transport: CloseReport,
 }

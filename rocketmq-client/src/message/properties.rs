@@ -27,6 +27,8 @@ pub(crate) const SHARDING_KEY: &str = "__SHARDINGKEY";
 pub(crate) const HALF_MESSAGE: &str = "TRAN_MSG";
 /// The property for the group of the producer of a half message.
 pub(crate) const PRODUCER_GROUP: &str = "PGROUP";
+/// The property for the seconds in which a broker does not ask about a half message.
+pub(crate) const CHECK_IMMUNITY: &str = "CHECK_IMMUNITY_TIME_IN_SECONDS";
 /// The property for the kind of a message, if it is a [`REPLY`].
 pub(crate) const MESSAGE_TYPE: &str = "MSG_TYPE";
 /// The value of [`MESSAGE_TYPE`] for the reply to a request.

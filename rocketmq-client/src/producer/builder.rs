@@ -162,7 +162,7 @@ impl ProducerBuilder {
 
     /// Sets the function that decides a transaction when a broker asks, because it is undecided for some time. It receives the
     /// message, and returns what the application knows about it. Default: none, so that other producers of the group have to
-    /// decide.
+    /// decide. The function is not called for a transaction that this producer has ended recently.
     ///
     /// The broker asks any producer of the group, so the transaction may be that of another process, or of one that has
     /// ended. It knows a producer that has the route of one of its topics: from the first send on, or from
@@ -171,7 +171,8 @@ impl ProducerBuilder {
     ///
     /// The function runs in a task of its own, for at most the transport's
     /// [`peer_request_timeout`](TransportConfig::peer_request_timeout). If it panics or takes longer, the transaction stays
-    /// undecided.
+    /// undecided. Checks run at the same time until their bodies have 32 MiB; further ones wait, which counts towards that time.
+    /// Those beyond [`peer_request_limit`](TransportConfig::peer_request_limit) are dropped with a warning.
     ///
     /// # Examples
     ///
@@ -312,10 +313,10 @@ impl ProducerBuilder {
         }
         let settings = self.checked_settings(&client.config)?;
         let member = client.join(self.group.into());
-        let checker = self.transaction_checker.map(|check| client.add_transaction_checker(&member, check));
+        let transactions = client.add_transaction_checker(&member, self.transaction_checker);
         Ok(ProducerState {
             member,
-            _transaction_checker: checker,
+            transactions,
             keys: UniqueKeys::at(client.address),
             client,
             batches: self.auto_batch.map(|limits| OpenBatches::new(limits, settings.max_message_size)),

@@ -26,8 +26,8 @@ pub(crate) struct ProducerState {
     /// Changes each message before it is sent.
     pub(super) before_send: Option<BeforeSend>,
     pub(super) metrics: ProducerMetrics,
-    /// Decides the transactions for which brokers ask, as long as the producer exists.
-    pub(super) _transaction_checker: Option<Arc<TransactionChecker>>,
+    /// Ends transactions, and decides those for which brokers ask, as long as the producer exists.
+    pub(super) transactions: Arc<TransactionChecker>,
     /// The batches that messages can still join. `None` if each message has a request of its own.
     pub(super) batches: Option<OpenBatches>,
     /// `None` if bodies are sent as they are.

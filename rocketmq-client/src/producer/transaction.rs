@@ -1,18 +1,20 @@
 //! Transactions: messages that are delivered when they are committed.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Class, Peer, Request, RequestDeadline, TransportError};
+use rocketmq_transport::{Peer, RequestDeadline, TransportError};
 use tokio::time::Instant;
 
 use super::{
-    error::SendError, observed::send_half, options::SendOptions, receipt::SendReceipt, state::ProducerState,
+    error::SendError, handle::Producer, observed::send_half, options::SendOptions, receipt::SendReceipt,
+    state::ProducerState,
 };
 use crate::{
     message::{Message, OffsetMessageId},
     message_trace::TransactionTrace,
-    protocol::{code, end_transaction::EndTransaction},
+    protocol::end_transaction::EndTransaction,
+    transaction_checks::UnconfirmedCommits,
+    wait::until,
 };
 
 /// A transaction whose half message a broker has stored, returned by
@@ -42,6 +44,44 @@ pub(super) async fn begin(
     Ok(Transaction { producer: Arc::clone(producer), peer: stored_by.peer().clone(), traced, receipt })
 }
 
+impl Producer {
+    /// Waits up to `bound` until all [commits](Transaction::commit) of this producer are confirmed. Call it before a shutdown, unless
+    /// other producers of the group have a transaction checker. [`Duration::ZERO`] does not wait, and a shutdown ends the wait.
+    ///
+    /// A broker usually confirms a commit before it returns. Otherwise, and always behind Apache's proxy, a commit is confirmed when
+    /// the broker has asked about it and the answer was accepted. That takes up to a minute with default settings.
+    ///
+    /// # Errors
+    ///
+    /// The commits that are still unconfirmed. One may have taken effect all the same, if its response was lost or the broker has asked
+    /// another producer of the group.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::time::Duration;
+    ///
+    /// # async fn doc(producer: rocketmq_client::Producer) {
+    /// if let Err(unconfirmed) = producer.confirm_commits(Duration::from_secs(90)).await {
+    ///     eprintln!("{unconfirmed}");
+    /// }
+    /// producer.shutdown(Duration::from_secs(5)).await;
+    /// # }
+    /// ```
+    pub async fn confirm_commits(&self, bound: Duration) -> Result<(), UnconfirmedCommits> {
+        let ProducerState { transactions, member, .. } = &*self.0;
+        tokio::select! {
+            _ = until(RequestDeadline::after(bound).at(), transactions.confirmed()) => {}
+            () = member.stopped() => {}
+        }
+        transactions.unconfirmed().map_or(Ok(()), Err)
+    }
+}
+
 impl Transaction {
     /// The receipt of the half message. Its offsets are those of the half message; the committed one gets others.
     #[must_use]
@@ -51,8 +91,9 @@ impl Transaction {
 
     /// Asks the broker to deliver the message.
     ///
-    /// The protocol has no response to this request. Success means that a socket has accepted the last byte, within the
-    /// producer's `timeout`. If the broker does not receive it, the transaction stays undecided, and the broker asks.
+    /// Waits for the response within the producer's `timeout`. Success means that the request was written. If the broker has not
+    /// confirmed it, the producer repeats it when the broker asks. Behind Apache's proxy each commit takes effect in this way, so the
+    /// producer has to run until then: see [`Producer::confirm_commits`].
     ///
     /// # Errors
     ///
@@ -66,7 +107,7 @@ impl Transaction {
         self.end(EndTransaction::COMMIT).await
     }
 
-    /// Asks the broker to discard the message. The request has no response either, as for [`commit`](Self::commit).
+    /// Asks the broker to discard the message. The request has no response. The producer repeats it if the broker asks.
     ///
     /// # Errors
     ///
@@ -99,11 +140,8 @@ impl Transaction {
             transaction_id: receipt.message_id().into(),
             broker: receipt.broker().into(),
         };
-        let request = Request { code: code::END_TRANSACTION, header: &end, body: Bytes::new() };
-        let mut options = CallOptions::from(RequestDeadline::after(producer.settings.timeout));
-        options.class = Class::Control;
         let peer = broker.map_or(peer, |broker| &broker.master);
-        producer.client.transport.oneway(peer, request, options).await?;
+        producer.transactions.end(peer, &end, producer.settings.timeout).await?;
         if let (Some(trace), Some(message)) = (&producer.client.trace, traced) {
             let keys = message.keys().iter().map(String::as_str).collect();
             let (group, tag) = (producer.member.group(), message.tag());

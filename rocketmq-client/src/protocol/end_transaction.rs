@@ -1,10 +1,11 @@
-//! Committing a half message, or rolling it back. The request is one-way.
+//! Committing a half message, or rolling it back. Brokers respond unless the request is one-way.
 
 use std::borrow::Cow;
 
-use rocketmq_transport::{Command, FieldError, Fields, Header};
+use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use super::header::DecodeHeader;
+use super::{code, header::DecodeHeader};
+use crate::{message::properties::TRACE_ON, operation::Operation};
 
 /// The header of the request (`EndTransactionRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,5 +65,25 @@ impl Header for EndTransaction<'_> {
         fields.str("msgId", &self.message_id);
         fields.str("transactionId", &self.transaction_id);
         fields.str("bname", &self.broker);
+    }
+}
+
+/// The sender of a response that reports success.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AcceptedBy {
+    /// The broker has carried the request out.
+    Broker,
+    /// Apache's proxy reports success for each request, and drops it unless the broker has asked about the transaction.
+    Proxy,
+}
+
+impl Operation for EndTransaction<'_> {
+    const CODE: Code = code::END_TRANSACTION;
+    type Response = AcceptedBy;
+
+    fn decode_response(response: &Command) -> Option<AcceptedBy> {
+        // The proxy adds this field to all responses, a broker only to those of sends.
+        let sender = if response.field(TRACE_ON).is_some() { AcceptedBy::Proxy } else { AcceptedBy::Broker };
+        (response.code() == Code::SUCCESS).then_some(sender)
     }
 }

@@ -14,6 +14,7 @@ mod oneway;
 mod process;
 mod produce;
 mod produce_order;
+mod produce_transactions;
 mod released;
 mod report;
 mod request;

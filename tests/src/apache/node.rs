@@ -258,6 +258,7 @@ impl NodeConfig {
     fn proxy_json(&self, address: SocketAddr) -> String {
         let mut settings = json!({
             "proxyMode": "cluster", "rocketMQClusterName": CLUSTER_NAME, "enablePrintJstack": false,
+            "transactionHeartbeatPeriodSecond": 1,
             "localServeAddr": address.ip(), "remotingAccessAddr": address.ip(),
             "remotingListenPort": address.port(), "grpcServerPort": address.port() + 1,
         });

@@ -5,7 +5,7 @@ mod worker;
 
 use std::{io, process::ExitCode, sync::Arc, time::Duration};
 
-use rocketmq_client::EmbeddedBroker;
+use rocketmq_client::{EmbeddedBroker, UnconfirmedCommits};
 use rocketmq_transport::ErrorChain;
 use tokio::{
     task::{JoinError, JoinSet},
@@ -59,7 +59,7 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         printer.remark("messages may be stored out of order with --oneway, or --concurrency above 1");
     }
     let run = ProduceRun::start(Arc::new(worker), concurrency.into(), printer);
-    let code = run.until_done(&interrupt, snapshots).await;
+    let code = run.until_done(&interrupt, snapshots, Duration::from_secs(args.commit_wait)).await;
     client.shutdown(settings.budget.min(SHUTDOWN_TIMEOUT)).await;
     if let Some(embedded) = embedded {
         embedded.close().await;
@@ -99,6 +99,7 @@ impl ProduceRun {
         mut self,
         interrupt: &CancellationToken,
         mut snapshots: SnapshotSignal,
+        commit_wait: Duration,
     ) -> Result<ExitCode, CommandError> {
         let mut tick = interval(WRITE_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -111,12 +112,35 @@ impl ProduceRun {
                 }
                 ended = self.tasks.join_next() => match ended {
                     Some(ended) => self.worker_ended(ended)?,
-                    None => return self.finish(),
+                    None => break,
                 },
                 () = self.worker.report.wait_until_full() => self.write(),
                 _ = tick.tick() => self.write(),
             }
         }
+        let elapsed = self.started.elapsed();
+        let unconfirmed = self.unconfirmed_commits(interrupt, commit_wait).await;
+        self.finish(elapsed, unconfirmed)
+    }
+
+    /// The commits that are unconfirmed after `wait`, or at an interrupt.
+    async fn unconfirmed_commits(
+        &mut self,
+        interrupt: &CancellationToken,
+        wait: Duration,
+    ) -> Option<UnconfirmedCommits> {
+        let producer = self.worker.producer.clone();
+        let count = producer.confirm_commits(Duration::ZERO).await.err()?.count;
+        self.write();
+        if !wait.is_zero() && !interrupt.is_cancelled() {
+            let seconds = wait.as_secs();
+            self.printer
+                .remark(&format!("waiting up to {seconds} s for the broker to ask about {count} commits"));
+            interrupt.run_until_cancelled(producer.confirm_commits(wait)).await;
+        }
+        let unconfirmed = producer.confirm_commits(Duration::ZERO).await.err()?;
+        self.printer.remark(&unconfirmed.to_string());
+        Some(unconfirmed)
     }
 
     fn interrupt(&mut self) {
@@ -143,8 +167,11 @@ impl ProduceRun {
         Ok(())
     }
 
-    fn finish(self) -> Result<ExitCode, CommandError> {
-        let elapsed = self.started.elapsed();
+    fn finish(
+        self,
+        elapsed: Duration,
+        unconfirmed: Option<UnconfirmedCommits>,
+    ) -> Result<ExitCode, CommandError> {
         let (interrupted, not_started) = match &self.stopped {
             None => (false, Some(0)),
             Some(StopReason::Interrupted(InputEnd { left, .. })) => (*left != Some(0), *left),
@@ -152,13 +179,14 @@ impl ProduceRun {
             Some(StopReason::InputFailed(_)) => (false, None),
         };
         let in_flight = InFlightSnapshot::sends(&self.worker.producer);
-        let end = RunEnd { elapsed, interrupted, not_started, in_flight };
+        let is_complete = not_started == Some(0) && unconfirmed.is_none();
+        let end = RunEnd { elapsed, interrupted, not_started, in_flight, unconfirmed };
         let failures = self.printer.finish(&self.worker.report, end);
         if let Some(StopReason::InputFailed(error)) = self.stopped {
             return Err(CommandError::failed(format_args!("the input cannot be read any further: {error}")));
         }
         match failures {
-            Ok(0) if not_started == Some(0) => Ok(ExitCode::SUCCESS),
+            Ok(0) if is_complete => Ok(ExitCode::SUCCESS),
             Ok(_) => Ok(ExitCode::from(INCOMPLETE)),
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(CommandError::OutputClosed),
             Err(error) => Err(CommandError::failed(format_args!("the report cannot be written: {error}"))),

@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use rocketmq_client::UnconfirmedCommits;
 use serde::Serialize;
 
 use crate::{
@@ -21,6 +22,7 @@ pub(crate) struct RunEnd {
     pub(crate) not_started: Option<u64>,
     /// The sends that ended without a response which may still come.
     pub(crate) in_flight: Option<InFlightSnapshot>,
+    pub(crate) unconfirmed: Option<UnconfirmedCommits>,
 }
 
 /// The last line of a JSON report; its text is the summary of a text report.
@@ -49,6 +51,15 @@ pub(crate) struct RunSummary {
     /// Omitted if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     in_flight: Option<InFlightSnapshot>,
+    /// Omitted if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unconfirmed_commits: Option<CommitList>,
+}
+
+#[derive(Debug, Serialize)]
+struct CommitList {
+    count: usize,
+    msg_ids: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -117,6 +128,9 @@ impl RunSummary {
             rate_per_s: (rate * 10.0).round() / 10.0,
             latency_us: (!stats.latency.is_empty()).then(latency),
             in_flight: end.in_flight,
+            unconfirmed_commits: end
+                .unconfirmed
+                .map(|commits| CommitList { count: commits.count, msg_ids: commits.message_ids }),
         }
     }
 
@@ -144,6 +158,9 @@ impl fmt::Display for RunSummary {
             pairs(f, &self.stage)?;
             f.write_str("; by certainty:")?;
             pairs(f, &self.certainty)?;
+        }
+        if let Some(CommitList { count, .. }) = &self.unconfirmed_commits {
+            write!(f, "\n{count} commits unconfirmed")?;
         }
         match (self.interrupted, self.not_started) {
             (true, Some(left)) => write!(f, "\ninterrupted; {left} messages were not begun")?,
@@ -178,7 +195,7 @@ mod tests {
     use super::*;
 
     fn end(elapsed: Duration) -> RunEnd {
-        RunEnd { elapsed, interrupted: false, not_started: Some(0), in_flight: None }
+        RunEnd { elapsed, interrupted: false, not_started: Some(0), in_flight: None, unconfirmed: None }
     }
 
     #[test]

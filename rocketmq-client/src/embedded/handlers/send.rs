@@ -134,9 +134,17 @@ fn store_delayed(
 /// real broker does.
 fn store_half(broker: BrokerContext<'_>, message: NewMessage) -> Result<MessagePosition, RequestRefusal> {
     let producer_group = message.content.producer_group.clone();
+    let immunity = message.content.property(properties::CHECK_IMMUNITY).and_then(|text| text.parse().ok());
+    let immune_until = immunity.and_then(|seconds| Instant::now().checked_add(Duration::from_secs(seconds)));
     let (position, message) = keep(broker, TopicName::of_half(), message)?;
     let log_offset = position.log_offset;
-    broker.state.half_messages.add(HalfMessage { message, log_offset, producer_group, checks: 0 });
+    broker.state.half_messages.add(HalfMessage {
+        message,
+        log_offset,
+        producer_group,
+        checks: 0,
+        immune_until,
+    });
     Ok(position)
 }
 

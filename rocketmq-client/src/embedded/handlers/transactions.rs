@@ -1,9 +1,9 @@
 //! Transactions: their ends, and the questions about those that are undecided.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use rocketmq_transport::{Code, Command, Request, Response};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
     context::BrokerContext,
@@ -38,6 +38,10 @@ pub(super) fn end_transaction(
     let half = half_messages.take(broker.index, header.half_offset, matches).ok_or_else(|| {
         RequestRefusal::new(Code::SYSTEM_ERROR, "the group has no undecided half message at these offsets")
     })?;
+    if !header.is_checked && half.immune_until.is_some_and(|until| Instant::now() > until) {
+        half_messages.add(half);
+        return Err(RequestRefusal::new(code::ILLEGAL_OPERATION, "the check immunity time has passed"));
+    }
     if header.decision == EndTransaction::COMMIT
         && let Err(refusal) = schedule::deliver(broker.state, &TopicName::of_half(), half.message.clone())
     {
@@ -51,14 +55,14 @@ pub(super) fn end_transaction(
 pub(crate) async fn check_transactions(state: Arc<ClusterState>) {
     loop {
         while let Some(half) = state.half_messages.take_check(Instant::now()) {
-            check(&state, &half);
+            check(&state, &half).await;
         }
         until(state.half_messages.next_check(), state.half_messages.added()).await;
     }
 }
 
 /// Asks a producer of the group about a half message, another one each time.
-fn check(state: &ClusterState, half: &HalfMessage) {
+async fn check(state: &ClusterState, half: &HalfMessage) {
     let producers = state.clients.producers(half.message.broker, &half.producer_group);
     let Some(producer) = producers.get(half.checks % producers.len().max(1)) else { return };
     let Some(node) = state.nodes.get().and_then(|nodes| nodes.get(half.message.broker)) else { return };
@@ -79,6 +83,12 @@ fn check(state: &ClusterState, half: &HalfMessage) {
     };
     let broker = BrokerContext { state, index: half.message.broker, node };
     let body = encode_messages(broker, topic, std::slice::from_ref(&stored));
-    // If it is not queued, another producer is asked after the interval.
-    producer.notify(&Request { code: code::CHECK_TRANSACTION_STATE, header: &header, body });
+    let request = Request { code: code::CHECK_TRANSACTION_STATE, header: &header, body };
+    // A burst fills the queue of the connection. If it stays full, another producer is asked after the interval.
+    for pause_ms in [1, 10, 100, 0] {
+        if producer.notify(&request) {
+            return;
+        }
+        sleep(Duration::from_millis(pause_ms)).await;
+    }
 }

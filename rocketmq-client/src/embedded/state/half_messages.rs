@@ -37,6 +37,8 @@ pub(crate) struct HalfMessage {
     pub(crate) producer_group: String,
     /// How often producers were asked about it.
     pub(crate) checks: usize,
+    /// The end of its own check immunity time, if it has one.
+    pub(crate) immune_until: Option<Instant>,
 }
 
 impl HalfMessages {
@@ -72,6 +74,11 @@ impl HalfMessages {
         while let Some((_, key)) = table.checks.pop_front_if(|(due, _)| *due <= now) {
             // The others were committed or rolled back.
             let Some(half) = table.messages.get_mut(&key) else { continue };
+            if half.immune_until.is_some_and(|until| now < until) {
+                // Later than now, also with an interval of zero.
+                table.checks.push_back((now + self.check_interval.max(Duration::from_millis(1)), key));
+                continue;
+            }
             half.checks += 1;
             if half.checks > MAX_CHECKS {
                 table.messages.remove(&key);

@@ -64,6 +64,11 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_enum, value_name = "END", conflicts_with_all = ["delay", "delay_level", "auto_batch", "oneway"])]
     pub(crate) transaction: Option<TransactionArg>,
 
+    /// Seconds to wait at the end for commits that are not confirmed. Behind a proxy a commit takes effect only when the
+    /// broker asks about it. Those that stay unconfirmed are listed, and the exit code is 1
+    #[arg(long, value_name = "SECONDS", default_value_t = 90, requires = "transaction")]
+    pub(crate) commit_wait: u64,
+
     /// Format of the report: text has failures on standard error and a summary on standard output, json has one
     /// object per line on standard output
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
