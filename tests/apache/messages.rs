@@ -139,8 +139,8 @@ async fn the_messages_of_a_batch_are_read_by_apaches_consumer() {
     let client = client(cluster);
     let producer = client.producer("batches").timeout(BUDGET).build().expect("the settings are valid");
     cluster.create_topic("batch-of-ours", 1).expect("a running broker");
-    cluster.create_topic_of_batches("batch-as-one-record", 1).expect("a running broker");
-    for topic in ["batch-of-ours", "batch-as-one-record"] {
+    cluster.create_topic_of_batches("batch-in-batch-queue", 1).expect("a running broker");
+    for topic in ["batch-of-ours", "batch-in-batch-queue"] {
         let messages: Vec<_> =
             (0..20).map(|number| Message::new(topic, number.to_string()).with_tag("fruit")).collect();
         let receipt = producer.send_batch(&messages, SendOptions::default()).await;
@@ -158,20 +158,17 @@ async fn messages_that_shared_a_request_are_read_by_apaches_consumer_with_their_
     let producer = client.producer("sharing").timeout(BUDGET).auto_batch(AutoBatch::default());
     let producer = producer.build().expect("the settings are valid");
     cluster.create_topic("shared-requests", 1).expect("a running broker");
-    cluster.create_topic_of_batches("shared-records", 1).expect("a running broker");
-    for topic in ["shared-requests", "shared-records"] {
+    cluster.create_topic_of_batches("shared-in-batch-queue", 1).expect("a running broker");
+    for topic in ["shared-requests", "shared-in-batch-queue"] {
         let messages = (0..100).map(|number| Message::new(topic, number.to_string()).with_tag("fruit"));
         let receipts = join_all(messages.map(|message| producer.send(message))).await;
         let mut sent = Vec::new();
         for receipt in receipts {
             let receipt = receipt.unwrap_or_else(|error| panic!("{error}"));
-            // The broker finds a record with several messages by the id of the first one only.
-            if topic == "shared-requests" {
-                let message = UnknownMessage::new(topic, receipt.message_id());
-                let copy = producer.resolve_unknown(message, BUDGET).await;
-                let Ok(Resolution::Stored(copy)) = copy else { panic!("{copy:?}") };
-                assert_eq!(copy.location(), receipt.location());
-            }
+            let message = UnknownMessage::new(topic, receipt.message_id());
+            let copy = producer.resolve_unknown(message, BUDGET).await;
+            let Ok(Resolution::Stored(copy)) = copy else { panic!("{copy:?}") };
+            assert_eq!(copy.location(), receipt.location());
             sent.push((receipt.queue_offset(), receipt.message_id().to_owned()));
         }
         sent.sort_unstable();

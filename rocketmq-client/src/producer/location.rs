@@ -24,8 +24,7 @@ impl MessageLocation {
         }
     }
 
-    /// The location of message `index` of a batch, if `self` is that of the batch. Its message id lists those of all messages, or has that
-    /// of the record that they share.
+    /// The location of message `index` of a batch, if `self` is that of the batch. Its message id lists those of all messages.
     pub(super) fn of_message(&self, index: usize) -> Self {
         let ids = &self.offset_message_id;
         // All ids of a broker have the same length.
