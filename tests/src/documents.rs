@@ -23,6 +23,7 @@ documents! {
     Security = "SECURITY.md",
     Architecture = "docs/architecture.md",
     Certainty = "docs/certainty.md",
+    Compatibility = "docs/compatibility.md",
     Consumer = "docs/consumer.md",
     Errors = "docs/errors.md",
     Faults = "docs/faults.md",

@@ -116,3 +116,13 @@ async fn the_commands_use_names_without_the_namespace() {
     let listed = rmq(&format!("topic list --namesrv {namesrv}")).await;
     assert!(listed.out.lines().any(|topic| topic == "shop%orders"), "{listed:?}");
 }
+
+#[tokio::test]
+async fn only_known_message_types_are_accepted() {
+    let broker = EmbeddedBroker::builder().start().await.unwrap();
+    let line = format!("topic create --namesrv {} --topic t --message-type", broker.namesrv());
+    let refused = rmq(&format!("{line} ordered")).await;
+    assert_eq!(refused.code, Some(2), "{refused:?}");
+    assert!(refused.err.contains("normal, fifo, delay, transaction, mixed"), "{refused:?}");
+    assert_eq!(rmq(&format!("{line} fifo")).await.out, "t created at broker-0\n");
+}
