@@ -216,7 +216,7 @@ async fn a_message_that_cannot_be_written_is_an_error_and_is_delivered_again() {
         );
         assert!(ended.err.contains("written: 0, acked: 0, returned to the brokers: 1"), "{ended:?}");
     }
-    assert_eq!(cluster.rest().await, [("1".into(), 3)]);
+    assert_eq!(cluster.rest().await, [("1".into(), 1)], "nobody has seen it");
 }
 
 #[tokio::test]

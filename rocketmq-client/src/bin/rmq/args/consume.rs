@@ -53,7 +53,7 @@ pub(crate) struct ConsumeArgs {
     pub(crate) max_body_bytes: usize,
 
     /// Whether each message is acked once it is written, 32 messages are acked together, or none is. Messages that are
-    /// not acked are delivered again, and moved to the topic %DLQ%GROUP if their invisible time has ended 16 times. In pull mode
+    /// not acked are delivered again, and moved to the topic %DLQ%GROUP after 16 deliveries. In pull mode
     /// the offsets of acked messages are committed every 5 seconds and at the end
     #[arg(long, value_enum, default_value_t = AckArg::Each)]
     pub(crate) ack: AckArg,

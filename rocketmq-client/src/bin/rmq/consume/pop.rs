@@ -69,7 +69,7 @@ impl MessageSource for PopSource {
     }
 
     fn add_unwritten(&mut self, delivery: Delivery) {
-        self.settlement.keep(delivery);
+        self.settlement.add_unwritten(delivery);
     }
 
     async fn finish(self) -> impl SourceReport {

@@ -21,6 +21,8 @@ pub(super) struct Settlement {
     /// Messages that were not acked, and are still kept from other consumers.
     kept: VecDeque<Delivery>,
     kept_bytes: usize,
+    /// Messages that could not be written, which ends the run.
+    unwritten: Vec<Delivery>,
     counts: SettlementCounts,
 }
 
@@ -54,6 +56,7 @@ impl Settlement {
             batch: VecDeque::new(),
             kept: VecDeque::new(),
             kept_bytes: 0,
+            unwritten: Vec::new(),
             counts: SettlementCounts::default(),
         }
     }
@@ -70,6 +73,11 @@ impl Settlement {
                 }
             }
         }
+    }
+
+    /// Adds a message that nobody has seen. Its return is no failure.
+    pub(super) fn add_unwritten(&mut self, delivery: Delivery) {
+        self.unwritten.push(delivery);
     }
 
     /// Whether messages wait for others to be acked with.
@@ -114,7 +122,7 @@ impl Settlement {
 
     /// Keeps a message that is returned at the end. The oldest ones are dropped when they are delivered again anyway, or
     /// take too much memory.
-    pub(super) fn keep(&mut self, delivery: Delivery) {
+    fn keep(&mut self, delivery: Delivery) {
         self.kept_bytes += cost(&delivery);
         self.kept.push_back(delivery);
         while let Some(oldest) = self.kept.front()
@@ -134,6 +142,9 @@ impl Settlement {
         while self.next_ack().await {}
         let mut returns = JoinSet::new();
         for delivery in self.kept {
+            returns.spawn(async move { delivery.retry_after(RETURN_DELAY).await.is_ok() });
+        }
+        for delivery in self.unwritten {
             returns.spawn(async move { delivery.release().await.is_ok() });
         }
         while let Some(ended) = returns.join_next().await {
@@ -189,3 +200,5 @@ const MAX_ACKS: usize = 64;
 const BATCH: usize = 32;
 /// The memory for messages that are kept until the end.
 const MAX_KEPT_BYTES: usize = 64 << 20;
+/// How long after its return a message is delivered again.
+const RETURN_DELAY: Duration = Duration::from_millis(1);
