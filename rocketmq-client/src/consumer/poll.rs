@@ -87,8 +87,7 @@ impl Poller {
             };
             let began = Instant::now();
             last_in_route = began;
-            let polled = self.poll((&source, &monitor), &attempt_id, &peer, &room).await;
-            match polled {
+            match self.poll((&source, &monitor), &attempt_id, &peer, &room).await {
                 Ok(messages) => {
                     pauses.reset();
                     monitor.responded();
