@@ -113,7 +113,7 @@ impl SendState<'_> {
     }
 
     /// Makes attempts until one succeeds, or no other may follow.
-    async fn deliver(&mut self, mut mode: SendMode) -> Result<(), SendErrorKind> {
+    async fn deliver(&mut self, mode: SendMode) -> Result<(), SendErrorKind> {
         let _permit = match &self.producer.permits {
             Some(permits) => Some(Box::pin(self.wait_for_permit(permits)).await?),
             None => None,
@@ -124,19 +124,9 @@ impl SendState<'_> {
             Some(route) => route,
             None => self.look_up_route().await?,
         };
-        if self.queue.is_none() {
-            self.queue = self.message.sharding_key().map(|key| route.queue_of_key(key));
-        }
-        if let Some(queue) = &self.queue {
-            if route.find(queue).is_none() {
-                route = self.look_up_queue(&route).await?;
-            }
-            if route.refuses_sharding_keys() {
-                prepared.remove_sharding_key();
-            }
-            if matches!(mode, SendMode::Oneway) && self.may_be_refused_for_key(&route) {
-                mode = SendMode::Confirmed;
-            }
+        let mode = self.apply_sharding_key(&route, &mut prepared, mode);
+        if self.queue.as_ref().is_some_and(|queue| route.find(queue).is_none()) {
+            route = self.look_up_queue(&route).await?;
         }
         if let Some(compressor) = self.compressor() {
             Box::pin(self.compress(compressor)).await?;
@@ -169,6 +159,26 @@ impl SendState<'_> {
                 return Err(self.last_failure());
             }
             route = Box::pin(self.route_after(route, retry_after)).await?;
+        }
+    }
+
+    /// Selects the queue of the sharding key, if there is one, and adapts the request and the mode to a proxy.
+    #[inline]
+    fn apply_sharding_key(
+        &mut self,
+        route: &PublishRoute,
+        prepared: &mut Prepared,
+        mode: SendMode,
+    ) -> SendMode {
+        let Some(key) = self.message.sharding_key() else { return mode };
+        self.queue.get_or_insert_with(|| route.queue_of_key(key));
+        if route.refuses_sharding_keys() {
+            prepared.remove_sharding_key();
+        }
+        match mode {
+            // Nobody would see the refusal of the key.
+            SendMode::Oneway if self.seems_proxied(route) => SendMode::Confirmed,
+            mode => mode,
         }
     }
 

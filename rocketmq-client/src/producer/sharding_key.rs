@@ -30,14 +30,12 @@ impl SendState<'_> {
         self.attempts.list().iter().filter_map(requires_key).count() == 1 && self.may_continue()
     }
 
-    /// Whether the message has a sharding key and seems to go through a proxy, whose refusal of a one-way message nobody would see. A proxy
-    /// is the name server as well, perhaps under another host name.
+    /// Whether the message seems to go through a proxy, which is the name server as well, perhaps under another host name.
     #[cold]
-    pub(super) fn may_be_refused_for_key(&self, route: &PublishRoute) -> bool {
+    pub(super) fn seems_proxied(&self, route: &PublishRoute) -> bool {
         let (routes, master) = (&self.producer.client.routes, &route.brokers()[0].master);
-        self.message.sharding_key().is_some()
-            && (route.brokers()[1..].iter().any(|other| other.master == *master)
-                || routes.name_servers().current().all().iter().any(|server| server.port() == master.port()))
+        route.brokers()[1..].iter().any(|other| other.master == *master)
+            || routes.name_servers().current().all().iter().any(|server| server.port() == master.port())
     }
 }
 
