@@ -69,9 +69,7 @@ async fn sends_avoid_a_frozen_broker_behind_a_proxy_and_keep_their_connection() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_when_it_is_back() {
-    let master = serving_consumers("broker-a").with("slaveReadEnable", "true");
-    let replica = master.clone().with("brokerId", "1").with("brokerRole", "SLAVE");
-    let mut cluster = start(ClusterSpec { brokers: vec![master, replica], ..ClusterSpec::default() });
+    let mut cluster = master_and_replica();
     cluster.create_topic(TOPIC, 2).expect("running brokers");
     let before = client(&cluster);
     let [running, popped, new, resumed, uncopied] =
@@ -80,13 +78,7 @@ async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_
     let first = send_ten(&before).await;
     commit_ten(&before, "resumed").await;
     commit_ten(&before, "uncopied").await;
-    // A replica of version 5.5.0 cannot parse the offsets of a master that has served a pull.
-    cluster.create_group("resumed").expect("running brokers");
-    for queue in ["0", "1"] {
-        let fields =
-            [("consumerGroup", "resumed"), ("topic", TOPIC), ("queueId", queue), ("commitOffset", "5")];
-        cluster.request(1, UPDATE_CONSUMER_OFFSET, &fields, "").expect("a running replica");
-    }
+    commit_ten_at_replica(&cluster, "resumed");
     // It is paused from its tenth message until the master is down.
     let behind = pull_from_start(&before, "running", TOPIC).build().unwrap();
     let receive = async || {
@@ -194,6 +186,21 @@ async fn commit_ten(client: &Client, group: &str) {
             .ack();
     }
     assert_eq!(consumer.shutdown(BUDGET).await.uncommitted, 0);
+}
+
+/// A replica of version 5.5.0 cannot parse the offsets of a master that has served a pull, so it does not copy them.
+fn commit_ten_at_replica(cluster: &Cluster, group: &str) {
+    cluster.create_group(group).expect("running brokers");
+    for queue in ["0", "1"] {
+        let fields = [("consumerGroup", group), ("topic", TOPIC), ("queueId", queue), ("commitOffset", "5")];
+        cluster.request(1, UPDATE_CONSUMER_OFFSET, &fields, "").expect("a running replica");
+    }
+}
+
+fn master_and_replica() -> Cluster {
+    let master = serving_consumers("broker-a").with("slaveReadEnable", "true");
+    let replica = master.clone().with("brokerId", "1").with("brokerRole", "SLAVE");
+    start(ClusterSpec { brokers: vec![master, replica], ..ClusterSpec::default() })
 }
 
 /// Waits until the replica has the messages that the master has now.
