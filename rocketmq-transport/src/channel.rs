@@ -31,6 +31,7 @@ use self::{
     connections::{Connections, Found},
 };
 use crate::{
+    config::{options::Admission, signer::Signer},
     connect::DialProgress,
     connection::KeeperSignal,
     core::{
@@ -41,13 +42,10 @@ use crate::{
         stage::Stage,
         sync::Mutex,
     },
-    error::TransportError,
+    error::{TransportError, tls::TlsError},
+    io::peer::Peer,
     observe::LogThrottle,
-    options::Admission,
-    panic::{UserCode, catch},
-    peer::Peer,
-    signer::Signer,
-    tls_error::TlsError,
+    runtime::panic::{UserCode, catch},
 };
 
 /// How far a request got without waiting.

@@ -1,7 +1,8 @@
 //! Framing: encodes and decodes commands, within limits.
 
 mod binary;
-mod decode;
+pub(crate) mod command;
+pub(crate) mod decode;
 mod digits;
 mod draft;
 mod encode;

@@ -1,10 +1,13 @@
 //! The settings of a transport.
 
+pub(crate) mod options;
+pub(crate) mod peer_requests;
+pub(crate) mod signer;
+
 use std::time::Duration;
 
 use crate::{
-    codec::FrameLimits,
-    command::HeaderEncoding,
+    codec::{FrameLimits, command::HeaderEncoding},
     core::budget::{Limit, Limits},
 };
 

@@ -12,7 +12,7 @@ mod socks5;
 mod tcp;
 #[cfg(feature = "tls")]
 mod tls;
-mod until;
+pub(crate) mod until;
 
 #[cfg(feature = "socks5")]
 pub use self::socks5::{

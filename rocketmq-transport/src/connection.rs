@@ -26,7 +26,7 @@ pub(crate) use self::{
     shared::ConnectionShared,
 };
 use self::{driver::drive, reader::Reader, writer::Writer};
-use crate::stream::Stream;
+use crate::io::stream::Stream;
 
 /// Takes over `stream`. The returned task has to be started. It runs reader and writer and closes the connection in order; if it is
 /// dropped earlier, even before its first poll, it ends all pending requests.

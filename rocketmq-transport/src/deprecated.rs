@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use crate::test_support::{Network, ScriptedPeer, ScriptedSigner};
 use crate::{
     error::TransportError,
+    io::stream::WriteReport,
     observe::{LogDecision, LogThrottle, Suppressed},
-    stream::WriteReport,
 };
 
 #[doc(hidden)]

@@ -1,19 +1,22 @@
 //! The error of a failed request.
 
+pub(crate) mod excerpt;
+pub(crate) mod late;
+pub(crate) mod tls;
+
 use std::{error::Error, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
+use self::{excerpt::ErrorChain, late::LateAnswer};
 use crate::{
-    command::{Code, Opaque},
+    codec::command::{Code, Opaque},
     core::{
         failure::TransportErrorKind,
         generation::PendingRequestOwner,
         stage::{Certainty, Stage, StageClock},
     },
-    excerpt::ErrorChain,
-    late::LateAnswer,
-    peer::Peer,
+    io::peer::Peer,
 };
 
 /// The error of a failed request: what happened, in which stage, where the time went, and what may be assumed of the peer.

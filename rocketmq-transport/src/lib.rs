@@ -41,43 +41,23 @@
 //! milliseconds spent in each stage. Unsolicited responses are `warn`, connections `info`, late responses `debug`, and frames `trace`. Bodies,
 //! field values and secrets are never logged.
 
-mod call;
 mod channel;
-mod channels;
-mod close;
-mod close_signal;
 mod codec;
-mod command;
 mod config;
 mod connect;
 mod connection;
 mod core;
 mod deprecated;
 mod error;
-mod excerpt;
 #[cfg(feature = "fault-script")]
 pub mod fault;
-mod in_flight;
-mod jitter;
-mod late;
+mod io;
 mod observe;
-mod options;
-mod panic;
-mod peer;
-mod peer_requests;
-mod pool;
-mod probe;
-mod read_buffer;
-mod resend;
+mod runtime;
 mod server;
-mod signer;
-mod stream;
-mod tasks;
 #[cfg(feature = "test-support")]
 pub mod test_support;
-mod tls_error;
 mod transport;
-mod usage;
 
 #[cfg(feature = "socks5")]
 pub use self::connect::{
@@ -85,42 +65,50 @@ pub use self::connect::{
 };
 #[cfg(feature = "tls")]
 pub use self::connect::{TlsConfig, TlsConfigError, TlsConnector};
-pub use self::{
-    call::RequestFuture,
-    close::CloseReport,
-    codec::{
-        Command, EncodeError, EncodeOptions, Field, FirstBytes, FrameError, FrameLimits, JsonError,
-        decode_frame, normalize_json,
-    },
+pub use self::core::{
+    budget::{Class, Dimension, Level, Limit, Permit, Refusal, Used},
+    deadline::RequestDeadline,
+    failure::{CloseCause, RetireReason, TransportErrorKind},
+    generation::PendingRequestOwner,
+    pending::Counters,
+    stage::{Certainty, Stage, StageClock},
+};
+pub use codec::{
+    Command, EncodeError, EncodeOptions, Field, FirstBytes, FrameError, FrameLimits, JsonError,
     command::{Code, FieldError, Fields, Header, HeaderEncoding, Opaque, Request, Response},
-    config::{ConfigError, FailureLog, RetirePolicy, TransportConfig},
-    connect::{
-        ConnectError, Connecting, Connector, DialFailure, DialOptions, DialProgress, Dialer, KeepAlive,
-        Resolver, Resolving, TcpConnector,
-    },
-    core::{
-        budget::{Class, Dimension, Level, Limit, Permit, Refusal, Used},
-        deadline::RequestDeadline,
-        failure::{CloseCause, RetireReason, TransportErrorKind},
-        generation::PendingRequestOwner,
-        pending::Counters,
-        stage::{Certainty, Stage, StageClock},
-    },
-    deprecated::*,
-    error::TransportError,
-    excerpt::{ErrorChain, Excerpt},
-    in_flight::{InFlight, InFlightRequest},
-    jitter::with_jitter,
-    late::LateAnswer,
-    observe::{FailureLine, LogDecision, LogThrottle, Suppressed},
+    decode_frame, normalize_json,
+};
+pub use config::{
+    ConfigError, FailureLog, RetirePolicy, TransportConfig,
     options::{Admission, CallOptions, IntoCallOptions},
-    panic::{Panicked, UserCode},
-    peer::{Peer, PeerError},
     peer_requests::{Handling, PeerRequestHandler},
-    server::{ClientHandle, Handler, ResponseEncoding, Server, ServerConfig, serve},
     signer::{AclError, AclSigner, SignError, Signature, Signer, Signing},
+};
+pub use connect::{
+    ConnectError, Connecting, Connector, DialFailure, DialOptions, DialProgress, Dialer, KeepAlive, Resolver,
+    Resolving, TcpConnector,
+};
+pub use deprecated::*;
+pub use error::{
+    TransportError,
+    excerpt::{ErrorChain, Excerpt},
+    late::LateAnswer,
+    tls::{TlsError, TlsErrorKind},
+};
+pub use io::{
+    peer::{Peer, PeerError},
     stream::{Stream, WriteReport},
-    tls_error::{TlsError, TlsErrorKind},
-    transport::{Completed, Transport, TransportBuilder, Written},
+};
+pub use observe::{
+    FailureLine, LogDecision, LogThrottle, Suppressed,
+    in_flight::{InFlight, InFlightRequest},
     usage::{PeerUsage, Usage},
+};
+pub use runtime::{
+    jitter::with_jitter,
+    panic::{Panicked, UserCode},
+};
+pub use server::{ClientHandle, Handler, ResponseEncoding, Server, ServerConfig, serve};
+pub use transport::{
+    Completed, Transport, TransportBuilder, Written, call::RequestFuture, close::CloseReport,
 };

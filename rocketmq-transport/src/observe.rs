@@ -1,5 +1,6 @@
 //! What operators see of requests: log lines, the rate limit of similar ones, and metrics.
 
+pub(crate) mod in_flight;
 mod log;
 #[cfg(feature = "metrics")]
 mod metrics;
@@ -7,12 +8,12 @@ mod metrics;
 mod no_metrics;
 mod throttle;
 mod unsolicited;
+pub(crate) mod usage;
 
 #[cfg(feature = "metrics")]
 pub(crate) use self::metrics::{MeasuredRequest, Metrics};
 #[cfg(not(feature = "metrics"))]
 pub(crate) use self::no_metrics::{MeasuredRequest, Metrics};
-
 pub use self::{
     log::FailureLine,
     throttle::{LogDecision, LogThrottle, Suppressed},

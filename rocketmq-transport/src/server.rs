@@ -30,7 +30,7 @@ pub use self::{
     config::{ResponseEncoding, ServerConfig},
     handler::Handler,
 };
-use crate::{core::failure::CloseCause, stream::Stream};
+use crate::{core::failure::CloseCause, io::stream::Stream};
 
 /// A listening socket and its connections.
 ///

@@ -1,18 +1,32 @@
 //! The public handle of a transport.
 
+pub(crate) mod call;
+mod channels;
+pub(crate) mod close;
+mod probe;
+mod resend;
+
 use std::{fmt, future::Future, sync::Arc, time::Duration};
 
 use tokio::{runtime::Handle, time::Instant};
 
-use crate::{
+use self::{
     call::{Call, RequestFuture},
-    channel::{ChannelDeps, Success},
     channels::Channels,
     close::{CloseReport, close},
-    close_signal::CloseSignal,
-    codec::Command,
-    command::{Opaque, Request},
-    config::{ConfigError, TransportConfig},
+    probe::check_connection,
+    resend::call_with_resend,
+};
+use crate::{
+    channel::{ChannelDeps, Success},
+    codec::{
+        Command,
+        command::{Opaque, Request},
+    },
+    config::{
+        ConfigError, TransportConfig, options::IntoCallOptions, peer_requests::PeerRequestHandler,
+        signer::Signer,
+    },
     connect::{Connector, TcpConnector},
     core::{
         budget::{BudgetTree, Permit, Refusal},
@@ -24,16 +38,9 @@ use crate::{
         stage::StageClock,
     },
     error::TransportError,
-    in_flight::InFlight,
-    observe::Metrics,
-    options::IntoCallOptions,
-    peer::Peer,
-    peer_requests::PeerRequestHandler,
-    probe::check_connection,
-    resend::call_with_resend,
-    signer::Signer,
-    tasks::Tasks,
-    usage::Usage,
+    io::peer::Peer,
+    observe::{Metrics, in_flight::InFlight, usage::Usage},
+    runtime::{close_signal::CloseSignal, tasks::Tasks},
 };
 
 /// A call that received its response.

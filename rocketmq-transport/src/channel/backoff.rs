@@ -12,8 +12,8 @@ use crate::{
         generation::PendingRequestOwner,
         pending::Phase,
     },
-    jitter::with_jitter,
-    tls_error::{TlsError, TlsErrorKind},
+    error::tls::{TlsError, TlsErrorKind},
+    runtime::jitter::with_jitter,
 };
 
 /// Exponential backoff with jitter. The first valid response resets it.

@@ -10,6 +10,7 @@ use super::{
     state::Channel,
 };
 use crate::{
+    config::signer::Signing,
     connect::until,
     core::{
         budget::{Acquire, AdmissionError, Cost, Permit},
@@ -17,8 +18,7 @@ use crate::{
         request::OVERHEAD,
     },
     error::TransportError,
-    panic::{UserCode, catch, catch_async},
-    signer::Signing,
+    runtime::panic::{UserCode, catch, catch_async},
 };
 
 /// What a request has to wait for.

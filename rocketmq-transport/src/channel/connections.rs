@@ -18,7 +18,7 @@ use crate::{
     connect::until,
     connection::Connection,
     core::pending::RequestCounts,
-    tasks::{TASK_END_GRACE, current_runtime},
+    runtime::tasks::{TASK_END_GRACE, current_runtime},
 };
 
 /// The connections of a channel.

@@ -3,14 +3,11 @@
 use std::sync::Arc;
 
 use crate::{
-    close_signal::CloseSignal,
-    config::TransportConfig,
+    config::{TransportConfig, peer_requests::PeerRequestHandler, signer::Signer},
     connect::Connector,
     core::{budget::BudgetTree, pending::PendingRequestTable},
     observe::Metrics,
-    peer_requests::PeerRequestHandler,
-    signer::Signer,
-    tasks::Tasks,
+    runtime::{close_signal::CloseSignal, tasks::Tasks},
 };
 
 /// What all channels of a transport share. Cheap to clone.

@@ -17,10 +17,9 @@ use crate::{
     connect::{Connector, DialOptions, until},
     connection::{self, Connection, ConnectionShared, Inbound},
     core::deadline::RequestDeadline,
-    excerpt::ErrorChain,
-    panic::{UserCode, catch_async},
-    peer::Peer,
-    stream::Stream,
+    error::excerpt::ErrorChain,
+    io::{peer::Peer, stream::Stream},
+    runtime::panic::{UserCode, catch_async},
 };
 
 /// Starts a dial. It continues whoever waits for it.

@@ -6,10 +6,15 @@ use tokio::time::{Instant, sleep_until};
 
 use super::report::{Failure, Origin};
 use crate::{
-    close_signal::CloseSignal,
-    codec::{CommandParts, DraftHead, EncodeError},
-    command::{FLAG_ONEWAY, Opaque, Request},
-    config::TransportConfig,
+    codec::{
+        CommandParts, DraftHead, EncodeError,
+        command::{FLAG_ONEWAY, Opaque, Request},
+    },
+    config::{
+        TransportConfig,
+        options::{Admission, CallOptions},
+        signer::Signature,
+    },
     connection::Connection,
     core::{
         budget::Permit,
@@ -18,10 +23,8 @@ use crate::{
         stage::{FrameDelivery, Stage, StageClock},
     },
     error::TransportError,
-    options::{Admission, CallOptions},
-    peer::Peer,
-    pool::BufferPool,
-    signer::Signature,
+    io::{peer::Peer, pool::BufferPool},
+    runtime::close_signal::CloseSignal,
 };
 
 /// A request before its frame is queued, with what it has acquired so far.

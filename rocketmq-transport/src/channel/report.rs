@@ -12,7 +12,7 @@ use crate::{
         stage::{Certainty, FrameDelivery, Stage, StageClock},
     },
     error::{Report, TransportError},
-    peer::Peer,
+    io::peer::Peer,
 };
 
 /// What an error needs to know from the start of the request.

@@ -14,8 +14,7 @@ use super::{
     report::{Failure, Origin},
 };
 use crate::{
-    codec::Command,
-    command::Opaque,
+    codec::{Command, command::Opaque},
     connection::{CallerTimer, Connection},
     core::{
         generation::PendingRequestOwner,
@@ -23,8 +22,7 @@ use crate::{
         request::{Cancellation, Frame, Outcome, RequestRecord},
         stage::StageClock,
     },
-    error::TransportError,
-    late::LateAnswer,
+    error::{TransportError, late::LateAnswer},
 };
 
 /// Waits for the end of a request: its response, a limit, or the end of the connection.

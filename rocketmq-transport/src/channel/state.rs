@@ -14,9 +14,8 @@ use crate::{
         sync::Mutex,
     },
     error::TransportError,
+    io::{peer::Peer, pool::BufferPool},
     observe::LogThrottle,
-    peer::Peer,
-    pool::BufferPool,
 };
 
 /// The lasting link to one peer, over one connection at a time.

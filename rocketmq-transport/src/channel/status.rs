@@ -13,11 +13,9 @@ use crate::{
         pending::{Counters, RequestCounts},
     },
     error::TransportError,
-    in_flight::InFlight,
-    observe::{LogDecision, request_failed, requests_failed},
-    peer::Peer,
-    tasks::current_runtime,
-    usage::PeerUsage,
+    io::peer::Peer,
+    observe::{LogDecision, in_flight::InFlight, request_failed, requests_failed, usage::PeerUsage},
+    runtime::tasks::current_runtime,
 };
 
 impl Channel {

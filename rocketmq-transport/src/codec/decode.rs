@@ -4,12 +4,12 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::{
     binary,
+    command::HeaderEncoding,
     error::FrameError,
     json,
     prefix::{FrameLimits, FramePrefix, LENGTH_LEN, PREFIX_LEN},
     received::Command,
 };
-use crate::command::HeaderEncoding;
 
 /// Removes the next frame from `buffer` and decodes it. Returns `None` until the whole frame has arrived.
 ///

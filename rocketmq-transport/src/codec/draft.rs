@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use super::{
     binary,
+    command::{HeaderEncoding, Opaque},
     error::EncodeError,
     head::TYPICAL_HEAD_LEN,
     json,
@@ -14,7 +15,6 @@ use super::{
     prefix::{FrameLimits, PREFIX_LEN, write_prefix},
     slice_writer::{SLACK, SliceWriter},
 };
-use crate::command::{HeaderEncoding, Opaque};
 
 /// Everything before the body of a request that has no opaque yet.
 #[derive(Debug)]

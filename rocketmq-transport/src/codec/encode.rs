@@ -1,12 +1,12 @@
 //! Encodes whole frames, for scripted peers and tests.
 
 use super::{
+    command::{FLAG_ONEWAY, Opaque, Request, Response},
     error::EncodeError,
     head::TYPICAL_HEAD_LEN,
     parts::{CommandParts, EncodeOptions},
     prefix::FrameLimits,
 };
-use crate::command::{FLAG_ONEWAY, Opaque, Request, Response};
 
 impl Request<'_> {
     /// Encodes the request as a whole frame, for scripted peers and tests. It copies the body, which a

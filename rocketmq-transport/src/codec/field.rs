@@ -2,7 +2,7 @@
 
 use std::{any::type_name, borrow::Cow, fmt, str::FromStr};
 
-use crate::command::FieldError;
+use super::command::FieldError;
 
 /// A field that was looked up with [`Command::select`](crate::Command::select). The command may not have it.
 ///

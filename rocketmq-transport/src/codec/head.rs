@@ -2,6 +2,7 @@
 
 use super::{
     binary,
+    command::{FieldSink, HeaderEncoding},
     digits::decimal_len,
     error::EncodeError,
     json,
@@ -9,7 +10,6 @@ use super::{
     prefix::{BINARY_FIXED_LEN, FrameLimits, PREFIX_LEN, write_prefix},
     slice_writer::{SLACK, SliceWriter},
 };
-use crate::command::{FieldSink, HeaderEncoding};
 
 impl CommandParts<'_> {
     /// An upper bound of the length of the head, computed without encoding it. [`append_head`](Self::append_head)

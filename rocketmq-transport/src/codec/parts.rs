@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::command::{
+use super::command::{
     Code, FLAG_RESPONSE, FieldSink, Fields, Header, HeaderEncoding, Opaque, Request, Response,
 };
 

@@ -1,7 +1,9 @@
 //! The prefix of a frame, the eight bytes before its header, and the limits that apply to it.
 
-use super::error::{EncodeError, FirstBytes, FrameError};
-use crate::command::HeaderEncoding;
+use super::{
+    command::HeaderEncoding,
+    error::{EncodeError, FirstBytes, FrameError},
+};
 
 /// Limits of frames in both directions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,16 +6,14 @@ use bytes::Bytes;
 
 use super::{
     binary,
+    command::{Code, FLAG_ONEWAY, FLAG_RESPONSE, FieldError, HeaderEncoding, Opaque},
     field::Field,
     header::{ParsedHeader, Span},
     json,
     language::language_name,
     prefix::PREFIX_LEN,
 };
-use crate::{
-    command::{Code, FLAG_ONEWAY, FLAG_RESPONSE, FieldError, HeaderEncoding, Opaque},
-    excerpt::{Excerpt, field_names},
-};
+use crate::error::excerpt::{Excerpt, field_names};
 
 /// A received request or response. It keeps its frame, and decodes texts and fields when they are read.
 ///

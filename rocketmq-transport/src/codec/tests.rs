@@ -6,11 +6,10 @@ mod round_trip;
 use bytes::BytesMut;
 
 use super::{
+    command::{Fields, Header, HeaderEncoding},
     prefix::{BINARY, JSON, LENGTH_LEN, MAX_HEADER_LEN, PREFIX_LEN},
     *,
 };
-use crate::command::HeaderEncoding;
-use crate::command::{Fields, Header};
 
 /// A header with any fields.
 #[derive(Debug, Default)]

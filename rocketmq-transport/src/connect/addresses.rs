@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::{
     core::sync::Mutex,
-    peer::{Peer, PeerHash},
+    io::peer::{Peer, PeerHash},
 };
 
 /// The resolved addresses without duplicates, with IPv4 and IPv6 alternating, beginning with the family of the first (RFC 8305,

@@ -4,9 +4,8 @@ use std::{fmt, future::Future, io, net::SocketAddr, pin::Pin, sync::Arc};
 
 use crate::{
     core::{deadline::RequestDeadline, sync::Mutex},
-    excerpt::Excerpt,
-    peer::Peer,
-    stream::Stream,
+    error::excerpt::Excerpt,
+    io::{peer::Peer, stream::Stream},
 };
 
 /// Opens connections. Implement it for proxies, other transports and tests.

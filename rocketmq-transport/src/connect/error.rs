@@ -9,8 +9,8 @@ use std::{
 };
 
 use crate::{
-    excerpt::{ErrorChain, Excerpt},
-    peer::Peer,
+    error::excerpt::{ErrorChain, Excerpt},
+    io::peer::Peer,
 };
 
 /// Why a [`TcpConnector`](crate::TcpConnector) has not opened a connection. Its [`io::Error`] holds this value, as returned by

@@ -17,7 +17,7 @@ use super::{
     error::{DialFailure, write_addresses},
     until::until,
 };
-use crate::{core::deadline::RequestDeadline, stream::Stream};
+use crate::{core::deadline::RequestDeadline, io::stream::Stream};
 
 /// The dials to the addresses of one peer. Dropping it aborts those in flight.
 pub(super) struct Race<'a> {

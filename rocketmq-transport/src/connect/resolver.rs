@@ -4,7 +4,7 @@ use std::{fmt, future::Future, io, net::SocketAddr, pin::Pin};
 
 use tokio::net::lookup_host;
 
-use crate::peer::Peer;
+use crate::io::peer::Peer;
 
 /// Resolves host names. Implement it for service discovery and tests.
 pub trait Resolver: Send + Sync + fmt::Debug {

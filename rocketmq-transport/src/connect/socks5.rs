@@ -19,7 +19,7 @@ use super::{
     connector::{Connecting, Connector, DialOptions},
     until::until,
 };
-use crate::{peer::Peer, stream::Stream};
+use crate::io::{peer::Peer, stream::Stream};
 
 /// Connects to peers through SOCKS5 proxies. Which proxy is used depends on the peer.
 ///

@@ -21,9 +21,8 @@ use super::{
 };
 use crate::{
     core::deadline::RequestDeadline,
-    panic::{UserCode, catch_async},
-    peer::Peer,
-    stream::Stream,
+    io::{peer::Peer, stream::Stream},
+    runtime::panic::{UserCode, catch_async},
 };
 
 /// The default connector. It connects over plain TCP with `TCP_NODELAY` and [`KeepAlive`] probes.

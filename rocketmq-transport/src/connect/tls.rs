@@ -11,6 +11,8 @@ mod version_1;
 
 use std::{io, sync::Arc};
 
+use rustls::pki_types::ServerName;
+
 #[cfg(feature = "test-support")]
 pub(crate) use self::verifier::AcceptAny;
 pub use self::{config::TlsConfig, error::TlsConfigError};
@@ -23,11 +25,9 @@ use super::{
     until::until,
 };
 use crate::{
-    peer::Peer,
-    stream::Stream,
-    tls_error::{TlsError, TlsErrorKind},
+    error::tls::{TlsError, TlsErrorKind},
+    io::{peer::Peer, stream::Stream},
 };
-use rustls::pki_types::ServerName;
 
 /// Opens connections with another connector and encrypts them with TLS 1.2 or 1.3.
 ///

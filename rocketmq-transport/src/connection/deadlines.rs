@@ -22,7 +22,7 @@ use crate::{
         request::{Cancellation, RequestRecord, Terms},
         sync::Mutex,
     },
-    tasks::current_runtime,
+    runtime::tasks::current_runtime,
 };
 
 /// The limits of the requests of one connection.

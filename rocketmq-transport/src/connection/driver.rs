@@ -15,7 +15,7 @@ use super::{
     reader::{ReadEnd, Reader},
     writer::{WriteEnd, Writer},
 };
-use crate::{core::failure::CloseCause, stream::WriteHalf};
+use crate::{core::failure::CloseCause, io::stream::WriteHalf};
 
 /// Runs reader and writer until one of them ends or the connection is stopped, and then closes it.
 ///

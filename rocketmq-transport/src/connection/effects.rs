@@ -13,7 +13,7 @@ use crate::{
         pending::{Change, Completions, Removal, Unmatched},
         request::{Cancellation, Effect, RequestRecord},
     },
-    late::LateAnswer,
+    error::late::LateAnswer,
 };
 
 impl ConnectionShared {

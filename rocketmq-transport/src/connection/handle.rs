@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::shared::ConnectionShared;
 use crate::{
     core::failure::CloseCause,
-    stream::{Io, Stream},
+    io::stream::{Io, Stream},
 };
 
 /// One generation: a socket, its tasks, and its pending requests.

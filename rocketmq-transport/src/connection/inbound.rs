@@ -12,15 +12,17 @@ use tracing::Instrument;
 
 use super::{response_writer::ResponseWriter, shared::ConnectionShared};
 use crate::{
-    codec::Command,
-    command::{Code, Response},
+    codec::{
+        Command,
+        command::{Code, Response},
+    },
+    config::peer_requests::PeerRequestHandler,
     core::{
         budget::{Class, Cost, PeerBudget, Permit},
         request::OVERHEAD,
     },
-    panic::{UserCode, catch_async},
-    peer::Peer,
-    peer_requests::PeerRequestHandler,
+    io::peer::Peer,
+    runtime::panic::{UserCode, catch_async},
 };
 
 /// Starts the handler for the requests that arrive on one connection. Its drop ends them.

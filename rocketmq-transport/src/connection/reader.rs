@@ -11,8 +11,7 @@ use super::{inbound::Inbound, shared::ConnectionShared};
 use crate::{
     codec::{Command, FrameError, FrameLimits},
     core::{failure::CloseCause, pending::Completions},
-    read_buffer::ReadBuffer,
-    stream::ReadHalf,
+    io::{read_buffer::ReadBuffer, stream::ReadHalf},
 };
 
 /// Reads until it is stopped or the stream ends.

@@ -7,15 +7,17 @@ use tokio::time::Instant;
 
 use super::shared::ConnectionShared;
 use crate::{
-    codec::{Command, CommandParts, EncodeOptions},
-    command::{Code, HeaderEncoding, Opaque, Response},
+    codec::{
+        Command, CommandParts, EncodeOptions,
+        command::{Code, HeaderEncoding, Opaque, Response},
+    },
     core::{
         budget::{Class, Cost, PeerBudget},
         deadline::RequestDeadline,
         request::{Frame, Kind, OVERHEAD, RequestRecord, Terms},
         stage::{Stage, StageClock},
     },
-    panic::{UserCode, catch},
+    runtime::panic::{UserCode, catch},
 };
 
 /// Writes the response to one request of the peer.

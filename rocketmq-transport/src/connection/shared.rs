@@ -18,7 +18,7 @@ use crate::{
         pending::{GenerationTable, PendingRequestTable, Refused},
         request::RequestRecord,
     },
-    pool::BufferPool,
+    io::pool::BufferPool,
 };
 
 /// The state of one connection that its tasks and its callers share.

@@ -28,7 +28,7 @@ use crate::{
         lane::Ready,
         request::{Accepted, RequestRecord},
     },
-    stream::{WriteHalf, WriteReport},
+    io::stream::{WriteHalf, WriteReport},
 };
 
 /// Writes queued frames until it is stopped or fails.

@@ -2,14 +2,16 @@
 
 use std::{error::Error, fmt, io, sync::Arc, time::Duration};
 
+use super::{
+    budget::Refusal,
+    stage::{Certainty, FrameDelivery, Stage, certainty},
+};
 use crate::{
     codec::{EncodeError, FrameError},
-    core::{
-        budget::Refusal,
-        stage::{Certainty, FrameDelivery, Stage, certainty},
+    error::{
+        excerpt::{ErrorChain, Excerpt},
+        tls::{TlsError, TlsErrorKind},
     },
-    excerpt::{ErrorChain, Excerpt},
-    tls_error::{TlsError, TlsErrorKind},
 };
 
 /// Why a request failed.

@@ -26,19 +26,16 @@ use self::{
     state::{Events, State},
     transition::Inner,
 };
-use crate::{
-    codec::Command,
-    command::Opaque,
-    core::{
-        budget::Permit,
-        failure::{CloseCause, TransportErrorKind},
-        stage::{FrameDelivery, Stage, StageClock},
-        sync::{
-            Mutex,
-            atomic::{AtomicU32, Ordering::Relaxed},
-        },
+use super::{
+    budget::Permit,
+    failure::{CloseCause, TransportErrorKind},
+    stage::{FrameDelivery, Stage, StageClock},
+    sync::{
+        Mutex,
+        atomic::{AtomicU32, Ordering::Relaxed},
     },
 };
+use crate::codec::{Command, command::Opaque};
 
 /// One request, from its registration to its end or to the end of its tombstone.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, time::Duration};
 
-use crate::command::Code;
+use crate::codec::command::Code;
 
 /// One fault, with the requests or connections that it applies to.
 ///

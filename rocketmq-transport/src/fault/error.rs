@@ -1,6 +1,6 @@
 //! Errors of the text form of faults.
 
-use crate::excerpt::Excerpt;
+use crate::error::excerpt::Excerpt;
 
 /// Why a text is not a [`Fault`](super::Fault). The parts that it quotes are an [`Excerpt`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

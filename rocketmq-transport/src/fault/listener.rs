@@ -10,8 +10,8 @@ use tokio::net::TcpListener;
 
 use super::script::FaultScript;
 use crate::{
+    io::stream::{Stream, WriteReport},
     server::Incoming,
-    stream::{Stream, WriteReport},
 };
 
 /// The connections of `listener`, with the faults of `script`. While the script refuses connections the socket is closed, and

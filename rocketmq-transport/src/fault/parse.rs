@@ -8,7 +8,7 @@ use super::{
     },
     error::FaultError,
 };
-use crate::{command::Code, excerpt::Excerpt};
+use crate::{codec::command::Code, error::excerpt::Excerpt};
 
 /// Parses the [text form](super#).
 impl FromStr for Fault {

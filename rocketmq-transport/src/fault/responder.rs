@@ -7,8 +7,7 @@ use tokio::time::sleep;
 
 use super::{definition::RequestFault, script::FaultScript};
 use crate::{
-    codec::Command,
-    command::Response,
+    codec::{Command, command::Response},
     server::{
         ClientHandle, Handler,
         responder::{Responder, Responses},

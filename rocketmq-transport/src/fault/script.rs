@@ -11,7 +11,7 @@ use super::{
     definition::{ConnectionFault, Fault, FaultKind, RequestFault, WrongOpaque},
     stream::{Abort, FaultyStream},
 };
-use crate::{codec::Command, command::Opaque};
+use crate::codec::{Command, command::Opaque};
 
 /// The faults of one server, in order. Cheap to clone; all clones are the same script.
 ///

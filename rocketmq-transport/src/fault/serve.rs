@@ -7,8 +7,8 @@ use tokio::net::TcpListener;
 use super::{listener::incoming, responder::FaultyResponder, script::FaultScript, stream::Abort};
 use crate::{
     core::failure::CloseCause,
+    io::stream::{Stream, WriteReport},
     server::{Handler, Server, ServerConfig, serve_stream},
-    stream::{Stream, WriteReport},
 };
 
 impl Server {

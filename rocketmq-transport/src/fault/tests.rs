@@ -18,8 +18,10 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::{
-    codec::{Command, EncodeOptions, FrameLimits},
-    command::{Code, Opaque, Request, Response},
+    codec::{
+        Command, EncodeOptions, FrameLimits,
+        command::{Code, Opaque, Request, Response},
+    },
     core::failure::CloseCause,
     server::{Handler, ServerConfig},
     test_support::{PipeEnd, ScriptedPeer},

@@ -2,6 +2,7 @@
 
 use std::{fmt, time::Duration};
 
+use super::throttle::Suppressed;
 use crate::{
     core::{
         budget::Refusal,
@@ -10,8 +11,7 @@ use crate::{
         stage::{Certainty, Stage, StageClock},
     },
     error::TransportError,
-    observe::throttle::Suppressed,
-    peer::Peer,
+    io::peer::Peer,
 };
 
 /// The fields of the log line of a failed request: one `warn` event, target `rocketmq::request`.

@@ -16,7 +16,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{connection::ServerConnection, responder::Responder, shared::ServerShared};
-use crate::{core::failure::CloseCause, stream::Stream};
+use crate::{core::failure::CloseCause, io::stream::Stream};
 
 /// An accepted connection and the address of its client.
 pub(crate) type Incoming = io::Result<(Stream, SocketAddr)>;

@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::config::ServerConfig;
-use crate::{
-    codec::{EncodeOptions, FrameLimits},
+use crate::codec::{
+    EncodeOptions, FrameLimits,
     command::{Opaque, Request},
 };
 

@@ -24,15 +24,19 @@ use super::{
     shared::ServerShared,
 };
 use crate::{
-    codec::{Command, EncodeOptions, FrameError},
-    command::{HeaderEncoding, Opaque, Response},
+    codec::{
+        Command, EncodeOptions, FrameError,
+        command::{HeaderEncoding, Opaque, Response},
+    },
     core::{
         deadline::RequestDeadline,
         failure::{CloseCause, RetireReason},
     },
-    panic::{UserCode, catch},
-    read_buffer::ReadBuffer,
-    stream::{ReadHalf, Stream, WriteHalf},
+    io::{
+        read_buffer::ReadBuffer,
+        stream::{ReadHalf, Stream, WriteHalf},
+    },
+    runtime::panic::{UserCode, catch},
 };
 
 /// Serves one client over `stream`, without a listening socket.

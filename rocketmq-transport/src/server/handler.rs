@@ -3,7 +3,7 @@
 use std::{future::Future, net::SocketAddr};
 
 use super::client_handle::ClientHandle;
-use crate::{codec::Command, command::Response};
+use crate::codec::{Command, command::Response};
 
 /// Handles the requests that a server receives.
 ///

@@ -6,9 +6,11 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::{
-    codec::{CommandParts, EncodeError, EncodeOptions, FrameLimits},
-    command::{Code, Opaque, Response},
-    panic::{UserCode, catch},
+    codec::{
+        CommandParts, EncodeError, EncodeOptions, FrameLimits,
+        command::{Code, Opaque, Response},
+    },
+    runtime::panic::{UserCode, catch},
 };
 
 /// The bytes of one connection that the socket has not accepted yet.

@@ -5,8 +5,8 @@ use std::{future::Future, net::SocketAddr};
 use bytes::Bytes;
 
 use super::{client_handle::ClientHandle, handler::Handler};
-use crate::{
-    codec::Command,
+use crate::codec::{
+    Command,
     command::{Opaque, Response},
 };
 

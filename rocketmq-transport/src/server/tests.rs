@@ -17,9 +17,12 @@ use tokio::{
 
 use super::*;
 use crate::{
-    codec::{Command, EncodeOptions, FrameLimits, decode_frame},
-    command::{Code, Fields, Header, HeaderEncoding, Opaque, Request, Response},
-    stream::WriteReport,
+    codec::{
+        Command, EncodeOptions, FrameLimits,
+        command::{Code, Fields, Header, HeaderEncoding, Opaque, Request, Response},
+        decode_frame,
+    },
+    io::stream::WriteReport,
 };
 
 /// A client over any stream.

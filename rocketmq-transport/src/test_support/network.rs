@@ -17,8 +17,10 @@ use super::{
 };
 use crate::{
     connect::{Connecting, Connector, DialOptions},
-    peer::Peer,
-    stream::{Stream, WriteReport},
+    io::{
+        peer::Peer,
+        stream::{Stream, WriteReport},
+    },
 };
 
 /// A network in memory. Each connection that a transport opens is accepted as a [`ScriptedPeer`].

@@ -12,9 +12,11 @@ use super::{
     timing::settle,
 };
 use crate::{
-    codec::{Command, EncodeOptions, FrameLimits},
-    command::{Code, Opaque, Request, Response},
-    peer::Peer,
+    codec::{
+        Command, EncodeOptions, FrameLimits,
+        command::{Code, Opaque, Request, Response},
+    },
+    io::peer::Peer,
 };
 
 /// The peer's end of a connection.

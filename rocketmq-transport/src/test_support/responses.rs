@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::{
-    codec::{EncodeOptions, FrameLimits},
+use crate::codec::{
+    EncodeOptions, FrameLimits,
     command::{Code, Opaque, Response},
 };
 

@@ -12,8 +12,8 @@ use std::{
 use tokio::sync::watch;
 
 use crate::{
-    command::Request,
-    signer::{SignError, Signature, Signer, Signing},
+    codec::command::Request,
+    config::signer::{SignError, Signature, Signer, Signing},
 };
 
 /// A signer that adds one field, `Signature`.

@@ -11,8 +11,11 @@ use tokio::time::Instant;
 
 use super::responses::encoded_success;
 use crate::{
-    codec::{Command, FrameLimits, decode_frame},
-    command::{Code, Opaque},
+    codec::{
+        Command, FrameLimits,
+        command::{Code, Opaque},
+        decode_frame,
+    },
     config::TransportConfig,
     connection::{ConnectionShared, KeeperSignal},
     core::{

@@ -16,13 +16,18 @@ use tokio::{
 };
 
 use crate::{
-    codec::{Command, EncodeOptions, FrameLimits, decode_frame},
-    command::{Code, Request, Response},
+    codec::{
+        Command, EncodeOptions, FrameLimits,
+        command::{Code, Request, Response},
+        decode_frame,
+    },
     config::TransportConfig,
     connect::{Connecting, Connector, DialOptions},
     core::deadline::RequestDeadline,
-    peer::Peer,
-    stream::{Stream, WriteReport},
+    io::{
+        peer::Peer,
+        stream::{Stream, WriteReport},
+    },
     transport::Transport,
 };
 

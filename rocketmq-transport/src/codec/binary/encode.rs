@@ -2,9 +2,8 @@
 
 use std::ops::Range;
 
-use crate::{
-    codec::{error::EncodeError, language::RUST, parts::CommandParts, slice_writer::SliceWriter},
-    command::FieldSink,
+use crate::codec::{
+    command::FieldSink, error::EncodeError, language::RUST, parts::CommandParts, slice_writer::SliceWriter,
 };
 
 /// Encodes the header of a command whose code fits into 16 bits.

@@ -1,10 +1,8 @@
-use crate::{
-    codec::{
-        FrameError,
-        prefix::BINARY,
-        tests::{decode, frame},
-    },
+use crate::codec::{
+    FrameError,
     command::{Code, HeaderEncoding, Opaque},
+    prefix::BINARY,
+    tests::{decode, frame},
 };
 
 /// The header of a response with opaque 7. Remark and list of fields have the given lengths, right or wrong.

@@ -1,12 +1,10 @@
 //! Decodes JSON headers.
 
 use super::{cursor::Cursor, unescape::text};
-use crate::{
-    codec::{
-        error::{FrameError, JsonError},
-        header::{ParsedHeader, Span},
-    },
+use crate::codec::{
     command::FLAG_RESPONSE,
+    error::{FrameError, JsonError},
+    header::{ParsedHeader, Span},
 };
 
 /// Decodes a header in one pass and validates it to its end.

@@ -3,10 +3,7 @@
 use std::ops::Range;
 
 use super::escape::{single_letter, write_escaped};
-use crate::{
-    codec::{digits::decimal_len, parts::CommandParts, slice_writer::SliceWriter},
-    command::FieldSink,
-};
+use crate::codec::{command::FieldSink, digits::decimal_len, parts::CommandParts, slice_writer::SliceWriter};
 
 /// Encodes the header as one object without whitespace. Its members are sorted by name, as in Java.
 pub(in crate::codec) fn encode_header(parts: &CommandParts<'_>, out: &mut SliceWriter<'_>) {

@@ -2,13 +2,11 @@ mod malformed;
 
 use std::borrow::Cow;
 
-use crate::{
-    codec::{
-        Command, FrameError,
-        prefix::JSON,
-        tests::{decode, frame},
-    },
+use crate::codec::{
+    Command, FrameError,
     command::{Code, FieldError, Opaque},
+    prefix::JSON,
+    tests::{decode, frame},
 };
 
 fn read(header: &str) -> Command {

@@ -1,7 +1,7 @@
 //! Lengths, limits, and the removal of frames from the buffer.
 
 use super::*;
-use crate::command::{Code, Opaque};
+use crate::codec::command::{Code, Opaque};
 
 const MINIMAL: &[u8] = br#"{"flag":1,"opaque":1}"#;
 

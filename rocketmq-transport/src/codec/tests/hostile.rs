@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proptest::{collection::vec, prelude::*, sample::Index};
 
 use super::*;
-use crate::command::{Code, Opaque, Response};
+use crate::codec::command::{Code, Opaque, Response};
 
 /// Decodes all valid frames and calls the methods of each command.
 fn exhaust(bytes: &[u8]) {

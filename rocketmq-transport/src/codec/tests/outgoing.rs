@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::*;
-use crate::command::{Code, Opaque, Request, Response};
+use crate::codec::command::{Code, Opaque, Request, Response};
 
 fn parts(header: &dyn Header, encoding: HeaderEncoding) -> CommandParts<'_> {
     CommandParts {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proptest::{array::uniform5, collection::vec, option, prelude::*, sample::select};
 
 use super::*;
-use crate::command::{Code, Opaque, Request, Response};
+use crate::codec::command::{Code, Opaque, Request, Response};
 
 /// Any text. Characters that an encoding escapes are more frequent than by chance.
 fn text() -> impl Strategy<Value = String> {

@@ -11,8 +11,7 @@ use tokio::{
 use super::*;
 use crate::{
     connect::{ConnectError, Connector, DialOptions, Resolver, Resolving, TcpConnector},
-    peer::Peer,
-    stream::WriteReport,
+    io::{peer::Peer, stream::WriteReport},
 };
 
 /// The outcome of dials to an address, and the milliseconds until then.

@@ -5,7 +5,7 @@ use std::{net::IpAddr, str::FromStr};
 use ipnet::IpNet;
 
 use super::error::Socks5ConfigError;
-use crate::{excerpt::Excerpt, peer::Peer};
+use crate::{error::excerpt::Excerpt, io::peer::Peer};
 
 /// The peers of one rule of a [`Socks5Connector`](crate::Socks5Connector).
 ///

@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use tokio_socks::Error;
 
-use crate::{excerpt::ErrorChain, peer::Peer};
+use crate::{error::excerpt::ErrorChain, io::peer::Peer};
 
 /// Why the settings of a SOCKS5 proxy cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use super::error::Socks5ConfigError;
-use crate::peer::Peer;
+use crate::io::peer::Peer;
 
 /// A SOCKS5 proxy, with a user name and a password if it requires them. Its `Debug` text has neither.
 ///
@@ -79,7 +79,7 @@ impl FromStr for Socks5Proxy {
         };
         let invalid = |reason| Socks5ConfigError::Proxy { reason };
         let proxy =
-            Self::new(address.parse().map_err(|error: crate::peer::PeerError| invalid(error.reason()))?);
+            Self::new(address.parse().map_err(|error: crate::io::peer::PeerError| invalid(error.reason()))?);
         match credentials.map(|credentials| credentials.split_once(':')) {
             None => Ok(proxy),
             Some(Some((user, password))) => proxy.credentials(user, password),

@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_socks::{Error, TargetAddr, tcp::Socks5Stream};
 
 use super::{error::Socks5Error, proxy::Socks5Proxy};
-use crate::{
+use crate::io::{
     peer::Peer,
     stream::{Io, Stream},
 };

@@ -5,7 +5,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use super::*;
 use crate::{
     connect::{dialer::refuse_self, resolver::Resolving},
-    stream::Io,
+    io::stream::Io,
 };
 
 /// Returns fixed addresses or an error, and records its calls.

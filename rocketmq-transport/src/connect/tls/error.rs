@@ -5,7 +5,7 @@ use std::{io, net::SocketAddr, path::PathBuf};
 use rustls::{AlertDescription, CertificateError, Error};
 
 use super::version_1;
-use crate::tls_error::{TlsError, TlsErrorKind};
+use crate::error::tls::{TlsError, TlsErrorKind};
 
 /// Why the settings of TLS cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -27,7 +27,7 @@ use super::{
     verifier::AcceptAny,
     version_1,
 };
-use crate::{core::sync::Mutex, tls_error::FileStamps};
+use crate::{core::sync::Mutex, error::tls::FileStamps};
 
 /// The current certificates, and the settings that they are loaded with.
 #[derive(Debug)]

@@ -17,8 +17,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{error::failed_handshake, files::LoadedTls, stream::EncryptedStream};
 use crate::{
-    stream::{Io, Stream, WriteReport},
-    tls_error::TlsError,
+    error::tls::TlsError,
+    io::stream::{Io, Stream, WriteReport},
 };
 
 /// Encrypts `stream`. `name` is the name that the certificate of the server must have.

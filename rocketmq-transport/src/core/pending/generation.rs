@@ -11,8 +11,7 @@ use super::{
     tombstones::{Entry, Status, Tombstones},
 };
 use crate::{
-    codec::Command,
-    command::Opaque,
+    codec::{Command, command::Opaque},
     core::{
         failure::RetireReason,
         generation::PendingRequestOwner,

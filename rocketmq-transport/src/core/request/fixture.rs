@@ -6,8 +6,11 @@ use bytes::Bytes;
 
 use super::*;
 use crate::{
-    codec::{EncodeOptions, FrameLimits, decode_frame},
-    command::{Code, Response},
+    codec::{
+        EncodeOptions, FrameLimits,
+        command::{Code, Response},
+        decode_frame,
+    },
     core::{
         budget::{BudgetTree, Class, Cost, PeerBudget, fixture::uniform_limits},
         deadline::RequestDeadline,

@@ -5,8 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::{
-    codec::Command,
-    command::Code,
+    codec::{Command, command::Code},
     core::{
         budget::Class,
         deadline::RequestDeadline,

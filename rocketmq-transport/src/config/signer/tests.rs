@@ -2,9 +2,10 @@ use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{
-    codec::{CommandParts, EncodeOptions, FrameLimits, decode_frame},
+use crate::codec::{
+    CommandParts, EncodeOptions, FrameLimits,
     command::{Code, Fields, Header, HeaderEncoding, Opaque},
+    decode_frame,
 };
 
 /// A header of text fields, in this order.

@@ -4,15 +4,14 @@ use std::{mem, sync::Arc};
 
 use tokio::time::Instant;
 
+use super::{call::Call, channels::Channels};
 use crate::{
-    call::Call,
     channel::Success,
-    channels::Channels,
-    command::{Code, Request},
+    codec::command::{Code, Request},
+    config::options::CallOptions,
     core::{failure::RetireReason, request::Kind},
     error::TransportError,
-    options::CallOptions,
-    peer::Peer,
+    io::peer::Peer,
 };
 
 /// Makes a call, and makes it once more on a new connection if the server is going away. Such a server has not carried out the request.

@@ -4,14 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
+use super::{call::Call, channels::Channels};
 use crate::{
-    call::Call,
-    channels::Channels,
-    command::Request,
+    codec::command::Request,
+    config::options::CallOptions,
     connect::until,
     core::{budget::Class, deadline::RequestDeadline, failure::RetireReason, request::Kind},
-    options::CallOptions,
-    peer::Peer,
+    io::peer::Peer,
 };
 
 /// Sends `probe` if the connection to `peer` [needs a check](crate::Transport::needs_check). Without a response by `deadline` the connection

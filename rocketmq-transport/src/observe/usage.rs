@@ -2,7 +2,7 @@
 
 use crate::{
     core::{budget::Used, pending::Counters},
-    peer::Peer,
+    io::peer::Peer,
 };
 
 /// Requests and bytes in use per level of the budget, and counts per peer.

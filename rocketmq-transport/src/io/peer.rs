@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::excerpt::{Excerpt, needs_escape};
+use crate::error::excerpt::{Excerpt, needs_escape};
 
 /// A remote address as configured: `host:port`. The host is a name, an IPv4 address, or an IPv6 address in brackets. Cheap
 /// to clone.

@@ -10,7 +10,7 @@ use std::{
     task::Poll,
 };
 
-use crate::excerpt::Excerpt;
+use crate::error::excerpt::Excerpt;
 
 /// The kinds of user code that a transport or server calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

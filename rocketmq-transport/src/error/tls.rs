@@ -8,7 +8,7 @@ use std::{
     time::SystemTime,
 };
 
-use crate::excerpt::Excerpt;
+use super::excerpt::Excerpt;
 
 /// Why a TLS handshake has failed. The [`io::Error`] of a dial can hold this value, as returned by [`io::Error::get_ref`].
 ///

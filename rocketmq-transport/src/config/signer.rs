@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use hmac::{Hmac, Mac};
 use sha1::Sha1;
 
-use crate::{codec::Command, command::Request};
+use crate::codec::{Command, command::Request};
 
 /// Adds authentication fields to each request, once all other fields are known.
 ///

@@ -2,7 +2,10 @@
 
 use std::{fmt, future::Future, pin::Pin};
 
-use crate::{codec::Command, command::Response, peer::Peer};
+use crate::{
+    codec::{Command, command::Response},
+    io::peer::Peer,
+};
 
 /// Handles the requests that peers send over the connections of a transport, for example the notices of a broker.
 ///

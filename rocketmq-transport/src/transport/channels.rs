@@ -16,8 +16,8 @@ use crate::{
         sync::Mutex,
     },
     error::TransportError,
-    peer::{Peer, PeerHash},
-    usage::Usage,
+    io::peer::{Peer, PeerHash},
+    observe::usage::Usage,
 };
 
 /// Channels by peer.

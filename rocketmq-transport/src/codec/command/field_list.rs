@@ -3,7 +3,7 @@
 use std::{borrow::Cow, fmt};
 
 use super::fields::{FieldSink, Fields, Header};
-use crate::excerpt::field_names;
+use crate::error::excerpt::field_names;
 
 /// The fields of `header` in the order in which brokers sign them. Each name is there once, with its last value.
 pub(super) fn sorted(header: &dyn Header) -> Vec<(String, String)> {

@@ -14,16 +14,15 @@ use std::{
 
 use tokio::time::Instant;
 
+use super::channels::Channels;
 use crate::{
     channel::{Blocked, Channel, Outbound, Progress, ResponseFuture, Success},
-    channels::Channels,
-    command::Request,
+    codec::command::Request,
+    config::options::IntoCallOptions,
     core::request::Kind,
-    error::TransportError,
-    late::LateAnswer,
+    error::{TransportError, late::LateAnswer},
+    io::peer::Peer,
     observe::MeasuredRequest,
-    options::IntoCallOptions,
-    peer::Peer,
 };
 
 /// A request. `finish` converts its result.

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt};
 
-use crate::excerpt::Excerpt;
+use crate::error::excerpt::Excerpt;
 
 /// A field of a received header that is missing or does not parse.
 #[derive(Clone, Debug, PartialEq, Eq)]

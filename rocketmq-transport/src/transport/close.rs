@@ -2,9 +2,9 @@
 
 use tokio::time::Instant;
 
+use super::channels::Channels;
 use crate::{
-    channel::ChannelDeps, channels::Channels, connect::until, core::pending::RequestCounts,
-    tasks::TASK_END_GRACE,
+    channel::ChannelDeps, connect::until, core::pending::RequestCounts, runtime::tasks::TASK_END_GRACE,
 };
 
 /// The result of a graceful close.

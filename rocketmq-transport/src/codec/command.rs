@@ -16,7 +16,7 @@ pub use self::{
     field_error::FieldError,
     fields::{Fields, Header},
 };
-use crate::excerpt::Excerpt;
+use crate::error::excerpt::Excerpt;
 
 /// The operation of a request, or the status of a response (`RequestCode`, `ResponseCode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -1,8 +1,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{
-    codec::EncodeOptions,
+use crate::codec::{
+    EncodeOptions,
     command::{Code, Opaque, Response},
 };
 

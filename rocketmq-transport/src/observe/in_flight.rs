@@ -5,9 +5,9 @@ use std::{fmt, time::Duration};
 use tokio::time::Instant;
 
 use crate::{
-    command::{Code, Opaque},
+    codec::command::{Code, Opaque},
     core::{generation::PendingRequestOwner, pending::GenerationTable, request::Snapshot, stage::Stage},
-    peer::Peer,
+    io::peer::Peer,
 };
 
 /// The requests in flight, each as it was when its connection was visited.
