@@ -21,20 +21,21 @@ pub use self::{
     topic_options::{TopicMessageType, TopicOptions, TopicPermission},
 };
 use crate::{
+    cluster::name_server_list::NameServerPeers,
     core::ClientCore,
+    error::operation::{OperationError, PeerFailure},
     message::validate,
-    name_server_list::NameServerPeers,
-    operation::{self, Operation},
-    operation_error::{OperationError, PeerFailure},
     protocol::{
-        cluster_info::{ClusterInfo, ListBrokers},
+        admin::{
+            cluster_info::{ClusterInfo, ListBrokers},
+            create_topic::CreateTopic,
+            topic_list::ListTopics,
+        },
         code,
-        create_topic::CreateTopic,
+        operation::{self, Operation},
         route::{DEFAULT_TOPIC, RouteRequest},
-        topic_list::ListTopics,
     },
-    tasks::joined,
-    wait::until,
+    runtime::{tasks::joined, wait::until},
 };
 
 /// Lists and creates topics, each call under one deadline. A handle is cheap to clone.

@@ -8,11 +8,11 @@ use rocketmq_transport::{Connector, HeaderEncoding, InFlight, Peer, Signer, Tran
 use tokio::runtime::Handle;
 
 use crate::{
-    addresses::AddressTranslation,
+    address::AddressTranslation,
     admin::Admin,
-    build_error::BuildError,
     consumer::{ConsumerBuilder, PullConsumerBuilder},
     core::{ClientCore, ClientSettings, ShutdownReport},
+    error::build::BuildError,
     offsets::Offsets,
     producer::ProducerBuilder,
 };

@@ -75,13 +75,12 @@ pub use self::{
     status::{BrokerStatus, ConsumerStatus},
 };
 use crate::{
-    build_error::BuildError,
-    core::{ClientCore, DrainedConsumer, ShutdownReport},
+    core::{ClientCore, DrainedConsumer, ShutdownReport, subscriptions::Subscription},
+    error::build::BuildError,
+    message::received::ReceivedMessage,
     observe::{ConsumerObserver, ConsumerOperation},
     offsets::Offsets,
-    received::ReceivedMessage,
-    subscriptions::Subscription,
-    tasks::RestartableTask,
+    runtime::tasks::RestartableTask,
 };
 
 /// Receives the messages of a topic for a consumer group. A handle is cheap to clone.

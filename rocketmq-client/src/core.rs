@@ -1,11 +1,17 @@
-//! The parts of a client that all its producers share.
+//! What all producers and consumers of a client share.
 
+pub(crate) mod broker_health;
 mod broker_requests;
 mod heartbeat;
+pub(crate) mod members;
 mod namespace_fields;
+mod registration;
 mod replies;
 mod settings;
 mod shutdown;
+pub(crate) mod subscriptions;
+pub(crate) mod trace_topic;
+pub(crate) mod transaction_checks;
 
 use std::{collections::BTreeSet, net::IpAddr, slice, sync::Arc, time::Duration};
 
@@ -15,30 +21,34 @@ use tokio_util::sync::DropGuard;
 
 pub use self::shutdown::ShutdownReport;
 use self::{
+    broker_health::HealthMonitor,
     broker_requests::BrokerRequests,
     heartbeat::send_heartbeats,
+    members::{ClientMember, ClientMembers},
+    registration::{ClientGroup, Registration, ReplyConnections},
     replies::PendingReplies,
     shutdown::{ClientConsumers, drain, stop},
+    subscriptions::Subscription,
+    trace_topic::MessageTrace,
+    transaction_checks::{CheckFunction, Decisions, TransactionChecker, TransactionCheckers},
 };
 pub(crate) use self::{
     settings::ClientSettings,
     shutdown::{DrainedConsumer, Shutdown},
 };
 use crate::{
-    broker_health::HealthMonitor,
-    build_error::BuildError,
-    failure_logger::FailureLogger,
-    identity,
-    members::{ClientMember, ClientMembers},
+    address::identity,
+    cluster::{
+        read_limits::ReadLimits,
+        routes::{NameServers, Routes},
+    },
+    error::build::BuildError,
     message::UniqueKeys,
-    message_trace::MessageTrace,
-    read_limits::ReadLimits,
-    registration::{ClientGroup, Registration, ReplyConnections},
-    routes::{NameServers, Routes},
-    subscriptions::Subscription,
-    tasks::{BackgroundTasks, RestartableTask},
-    transaction_checks::{CheckFunction, Decisions, TransactionChecker, TransactionCheckers},
-    wait::until,
+    observe::log::FailureLogger,
+    runtime::{
+        tasks::{BackgroundTasks, RestartableTask},
+        wait::until,
+    },
 };
 
 /// The parts of a client that all its producers share. The drop of the last reference ends all tasks and connections.

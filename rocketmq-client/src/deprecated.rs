@@ -1,7 +1,7 @@
 //! Earlier names of public items.
 
 use crate::{
-    operation_error::{OperationError, PeerFailure},
+    error::operation::{OperationError, PeerFailure},
     producer::{MessageLocation, SendReceipt, StoredCopy},
 };
 

@@ -55,52 +55,35 @@
 //! peer, the first three get a line each. The others share one line, with their count and the last of them as a sample:
 //! after a second, and then less and less often, up to every 32 s, while failures go on. Bodies, properties, keys and secrets are never part of logs, errors and `Debug` texts.
 
-mod addresses;
+mod address;
 mod admin;
-mod backoff;
-mod broker_address;
-mod broker_health;
-mod build_error;
 mod client;
-mod compression;
+mod cluster;
 mod consumer;
 mod core;
 mod deprecated;
 #[cfg(feature = "embedded-broker")]
 mod embedded;
-mod failure_logger;
-mod identity;
-mod members;
+mod error;
 mod message;
-mod message_trace;
-mod name_server_list;
-mod namespace;
 mod observe;
 mod offsets;
-mod operation;
-mod operation_error;
 mod producer;
 mod protocol;
-mod queue;
-mod random;
-mod read_limits;
-mod received;
-mod registration;
-mod retryable;
-mod routes;
-mod subscriptions;
-mod tasks;
-mod transaction_checks;
-mod wait;
+mod runtime;
 
-pub use self::core::ShutdownReport;
-pub use addresses::AddressMapError;
+pub use rocketmq_transport as transport;
+
+pub use self::core::{
+    ShutdownReport,
+    transaction_checks::{TransactionState, UnconfirmedCommits},
+};
+pub use address::AddressMapError;
 pub use admin::{
     Admin, AdminError, BrokerSelection, Listing, TopicBroker, TopicMessageType, TopicOptions, TopicPermission,
 };
-pub use build_error::BuildError;
 pub use client::{Client, ClientBuilder};
-pub use compression::{Compression, CompressionFormat};
+pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};
 pub use consumer::{
     BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, ConsumerStatus,
     Delivery, InvalidOffset, MessageFilter, PullConsumer, PullConsumerBuilder, PullShutdownReport,
@@ -112,19 +95,21 @@ pub use embedded::{
     AutoCreateTopics, EmbeddedBroker, EmbeddedBrokerBuilder, EmbeddedBrokerError, FaultSite, KnownClient,
     StoredMessage, TopicError,
 };
-pub use message::{Delay, Message, MessageError, MessageId, MessageIdError, OffsetMessageId};
+pub use error::{
+    build::BuildError,
+    operation::{OperationError, PeerFailure},
+};
+pub use message::{
+    Delay, Message, MessageError, MessageId, MessageIdError, OffsetMessageId,
+    compression::{Compression, CompressionFormat},
+    queue::MessageQueue,
+    received::{CorruptMessage, CorruptMessageKind, ReceivedMessage},
+};
 pub use offsets::{OffsetError, OffsetResults, OffsetStage, Offsets, OffsetsError, TimeBoundary};
-pub use operation_error::{OperationError, PeerFailure};
 pub use producer::{
     Attempt, AttemptPlan, AutoBatch, BatchLimits, BatchReceipt, Duplicates, LateOutcome, MessageLocation,
     MissingReply, OnewayReceipt, Producer, ProducerBuilder, RecallError, ReplyOptions, RequestError,
     Resolution, ResolveError, ResolveErrorKind, SendError, SendErrorKind, SendOptions, SendReceipt,
     SentBatch, StartError, StoredCopy, Transaction, UnknownMessage, WhenUnreachable,
 };
-pub use protocol::{pop::StartPosition, send::SendStatus};
-pub use queue::MessageQueue;
-pub use received::{CorruptMessage, CorruptMessageKind, ReceivedMessage};
-pub use routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};
-pub use transaction_checks::{TransactionState, UnconfirmedCommits};
-
-pub use rocketmq_transport as transport;
+pub use protocol::{consume::pop::StartPosition, produce::send::SendStatus};

@@ -1,9 +1,14 @@
-//! Messages for sending.
+//! Messages: as they are sent, stored and received.
 
 mod calendar;
+pub(crate) mod compression;
 mod delay;
 mod id;
+pub(crate) mod namespace;
 pub(crate) mod properties;
+pub(crate) mod queue;
+pub(crate) mod received;
+pub(crate) mod stored;
 mod unique_key;
 pub(crate) mod validate;
 

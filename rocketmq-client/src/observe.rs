@@ -2,6 +2,7 @@
 
 mod consumer_observer;
 mod error_type;
+pub(crate) mod log;
 #[cfg(feature = "metrics")]
 mod metrics;
 #[cfg(not(feature = "metrics"))]

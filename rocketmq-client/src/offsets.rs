@@ -30,12 +30,11 @@ pub use self::{
 };
 use crate::{
     core::ClientCore,
-    message::validate,
+    message::{queue::MessageQueue, validate},
     protocol::{
         route::{QueueData, TopicRoute},
         static_topic::static_queues,
     },
-    queue::MessageQueue,
 };
 
 /// Reads and commits the offsets of many queues, each call under one deadline. A handle is cheap to clone.

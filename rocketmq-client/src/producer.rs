@@ -65,10 +65,10 @@ pub use self::{
     transaction::Transaction,
 };
 use crate::{
-    build_error::BuildError,
+    cluster::routes::{FailureList, LookupError, RouteError},
     core::ShutdownReport,
+    error::build::BuildError,
     message::Message,
-    routes::{FailureList, LookupError, RouteError},
 };
 
 /// Why a producer could not be started.

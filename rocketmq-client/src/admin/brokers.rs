@@ -2,9 +2,8 @@
 
 use super::error::AdminError;
 use crate::{
-    addresses::AddressTranslation,
-    broker_address::BrokerAddress,
-    protocol::{cluster_info::ClusterInfo, route::BrokerData},
+    address::{AddressTranslation, broker::BrokerAddress},
+    protocol::{admin::cluster_info::ClusterInfo, route::BrokerData},
 };
 
 /// The brokers at which a topic is created.

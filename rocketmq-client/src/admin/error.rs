@@ -5,10 +5,10 @@ use std::{fmt, sync::Arc};
 use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
 
 use crate::{
+    cluster::routes::{FailureList, RouteErrorKind},
+    error::operation::{OperationError, PeerFailure},
     message::MessageError,
-    operation_error::{OperationError, PeerFailure},
     protocol::code,
-    routes::{FailureList, RouteErrorKind},
 };
 
 /// Why an operation on topics has failed. Its text includes the causes, so it has no source.

@@ -6,10 +6,9 @@ use rocketmq_transport::{Peer, RequestDeadline};
 use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
-    operation_error::{OperationError, PeerFailure},
-    routes::FailureList,
-    tasks::joined,
-    wait::until,
+    cluster::routes::FailureList,
+    error::operation::{OperationError, PeerFailure},
+    runtime::{tasks::joined, wait::until},
 };
 
 /// What the name servers know together, and which of them could not be asked.

@@ -20,13 +20,15 @@ use tokio::{
 };
 
 use crate::{
-    broker_address::BrokerAddress,
-    operation,
-    operation_error::OperationError,
-    protocol::{ack::AckMessage, batch_ack::BatchAck, json::JsonBody, receipt_handle::ReceiptHandle},
-    retryable::{call_options, certainty, retry_after},
-    tasks::BackgroundTasks,
-    wait::until,
+    address::broker::BrokerAddress,
+    cluster::retry::{call_options, certainty, retry_after},
+    error::operation::OperationError,
+    protocol::{
+        consume::{ack::AckMessage, batch_ack::BatchAck, receipt_handle::ReceiptHandle},
+        json::JsonBody,
+        operation,
+    },
+    runtime::{tasks::BackgroundTasks, wait::until},
 };
 
 /// Sends the acks of a consumer. Those for one broker share a request if they are ready together.

@@ -14,12 +14,14 @@ use super::{
     window::WindowLimits,
 };
 use crate::{
-    build_error::{BuildError, DEFAULT_CONSUMER_GROUP},
     core::ClientCore,
-    message::validate,
-    protocol::pop::StartPosition,
-    queue::RETRY_PREFIX,
-    received::{CorruptMessage, DecodeLimits, ReceivedMessage},
+    error::build::{BuildError, DEFAULT_CONSUMER_GROUP},
+    message::{
+        queue::RETRY_PREFIX,
+        received::{CorruptMessage, DecodeLimits, ReceivedMessage},
+        validate,
+    },
+    protocol::consume::pop::StartPosition,
 };
 
 /// The settings of a [`Consumer`](crate::Consumer), returned by [`Client::consumer`](crate::Client::consumer).

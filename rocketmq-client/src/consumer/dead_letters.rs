@@ -9,7 +9,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use crate::{message::properties::UNIQ_KEY, received::ReceivedMessage};
+use crate::message::{properties::UNIQ_KEY, received::ReceivedMessage};
 
 /// A message that has failed in its last attempt.
 #[derive(Debug)]

@@ -19,9 +19,9 @@ use super::{
     settle::Settler,
 };
 use crate::{
-    message_trace::{MessageTrace, TracedProcessing},
+    core::trace_topic::{MessageTrace, TracedProcessing},
+    message::received::ReceivedMessage,
     observe::ConsumerOperation,
-    received::ReceivedMessage,
 };
 
 /// A message that [`Consumer::receive`](crate::Consumer::receive) has returned.

@@ -5,12 +5,12 @@ use std::{fmt, sync::Arc};
 use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
 
 use crate::{
+    cluster::routes::RouteError,
+    error::operation::OperationError,
+    message::queue::MessageQueue,
     observe::ErrorType,
     offsets::OffsetError,
-    operation_error::OperationError,
     protocol::status::{POP_IS_OFF, is_rejection},
-    queue::MessageQueue,
-    routes::RouteError,
 };
 
 /// Why a consumer cannot receive messages. Its text includes the causes, so it has no source.

@@ -3,8 +3,8 @@
 use std::{borrow::Cow, sync::Arc};
 
 use crate::{
-    received::ReceivedMessage,
-    subscriptions::{Sharing, Subscription},
+    core::subscriptions::{Sharing, Subscription},
+    message::received::ReceivedMessage,
 };
 
 /// Selects the messages of a topic that a [`Consumer`](crate::Consumer) receives. The broker applies it.

@@ -20,16 +20,18 @@ use tokio::{
 
 use super::{filter::MessageFilter, long_poll::millis, settle::Settler};
 use crate::{
-    operation::{self, Operation},
-    operation_error::OperationError,
+    cluster::retry::call_options,
+    error::operation::OperationError,
     protocol::{
-        commit_offset::CommitOffset,
-        committed_offset::{CommittedOffset, Uncommitted},
-        offset::{OffsetResult, SearchOffset},
-        pop::{PopRequest, StartPosition},
+        consume::pop::{PopRequest, StartPosition},
+        offsets::{
+            commit_offset::CommitOffset,
+            committed_offset::{CommittedOffset, Uncommitted},
+            offset::{OffsetResult, SearchOffset},
+        },
+        operation::{self, Operation},
         status::StatusClass,
     },
-    retryable::call_options,
 };
 
 /// The start of a consumer with [`StartPosition::Latest`].

@@ -25,7 +25,7 @@ use super::{
     poll::Poller,
     report::{Handled, InProgress},
 };
-use crate::received::ReceivedMessage;
+use crate::message::received::ReceivedMessage;
 
 /// Processes messages, over all calls of [`Consumer::run`](crate::Consumer::run).
 pub(super) struct Handlers {

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{dead_letters::DeadLetter, report::Counters};
-use crate::protocol::receipt_handle::ReceiptHandle;
+use crate::protocol::consume::receipt_handle::ReceiptHandle;
 
 /// One message of a [`LeasedRecord`]. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use super::{
     lease::Lease,
     window::{Buffered, Window},
 };
-use crate::received::PackedMessage;
+use crate::message::received::PackedMessage;
 
 /// A message that the broker has made invisible to other consumers.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use std::{any::Any, error::Error, fmt, io, sync::Arc};
 use rocketmq_transport::{ErrorChain, Excerpt, LogDecision, LogThrottle, Suppressed};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{received::ReceivedMessage, tasks::BackgroundTasks};
+use crate::{message::received::ReceivedMessage, runtime::tasks::BackgroundTasks};
 
 /// Logs the failed messages of a consumer. After the first few, those with the same text share a line that counts them.
 #[derive(Debug)]

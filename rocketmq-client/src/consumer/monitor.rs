@@ -21,10 +21,10 @@ use super::{
     status::{BrokerStatus, ConsumerStatus},
 };
 use crate::{
-    failure_logger::FailureLogger,
-    operation_error::OperationError,
-    protocol::{code, pop::StartPosition, route::TopicRoute},
-    routes::{RouteError, RouteErrorKind},
+    cluster::routes::{RouteError, RouteErrorKind},
+    error::operation::OperationError,
+    observe::log::FailureLogger,
+    protocol::{code, consume::pop::StartPosition, route::TopicRoute},
 };
 
 /// Records the outcome of the lookups and requests of one consumer. Cheap to clone.

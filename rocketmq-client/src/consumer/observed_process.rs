@@ -6,9 +6,9 @@ use tracing::Instrument;
 
 use super::{builder::BeforeProcess, settle::Settler};
 use crate::{
-    message_trace::{MessageTrace, TracedProcessing},
+    core::trace_topic::{MessageTrace, TracedProcessing},
+    message::received::ReceivedMessage,
     observe::{ConsumerObserver, ConsumerOperation, ErrorType},
-    received::ReceivedMessage,
 };
 
 /// Shows the processing of messages to operators, and the messages to the function that the application has set.

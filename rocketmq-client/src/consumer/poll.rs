@@ -24,14 +24,14 @@ use super::{
     window::{Room, Window},
 };
 use crate::{
-    operation::{self, Operation},
-    operation_error::OperationError,
+    error::operation::OperationError,
+    message::received::{CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
     protocol::{
-        pop::{PopRequest, PopResponse, PoppedMessage, StartPosition},
+        consume::pop::{PopRequest, PopResponse, PoppedMessage, StartPosition},
+        operation::{self, Operation},
         status::StatusClass,
     },
-    received::{CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
-    tasks::BackgroundTasks,
+    runtime::tasks::BackgroundTasks,
 };
 
 /// Receives messages from the brokers of a topic into the window of a consumer. Cheap to clone.

@@ -6,7 +6,10 @@ use bytes::Bytes;
 use rocketmq_transport::{Code, Peer};
 
 use super::{error::ReceiveError, monitor::SourceMonitor, settle::Settler};
-use crate::{operation, operation_error::OperationError, protocol::route::RouteRequest};
+use crate::{
+    error::operation::OperationError,
+    protocol::{operation, route::RouteRequest},
+};
 
 /// The error of a failed POP request to `peer`.
 ///

@@ -32,12 +32,12 @@ pub use self::{
 };
 use super::{error::ReceiveError, status::ConsumerStatus, window::Window};
 use crate::{
-    build_error::BuildError,
+    core::subscriptions::Sharing,
+    error::build::BuildError,
+    message::queue::MessageQueue,
     observe::{ConsumerObserver, ConsumerOperation},
     offsets::{OffsetResults, Offsets},
-    queue::MessageQueue,
-    subscriptions::Sharing,
-    tasks::RestartableTask,
+    runtime::tasks::RestartableTask,
 };
 
 /// Receives the messages of queues in the order of their offsets, from brokers of version 4.9 or later. A handle is cheap to clone.

@@ -11,7 +11,7 @@ use super::{
     route_watcher::RouteWatcher,
     source::{DeliveryOrder, Source},
 };
-use crate::{offsets::Offsets, subscriptions::Subscription};
+use crate::{core::subscriptions::Subscription, offsets::Offsets};
 
 /// Receives messages from all brokers of the topic until `stop`, and follows `resets` meanwhile.
 pub(super) async fn receive_from_all(

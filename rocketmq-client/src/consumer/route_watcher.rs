@@ -11,7 +11,7 @@ use super::{
     monitor::Monitor,
     window::{Buffered, Window},
 };
-use crate::{protocol::route::TopicRoute, routes::Routes};
+use crate::{cluster::routes::Routes, protocol::route::TopicRoute};
 
 /// Returns the route every [`ROUTE_INTERVAL`], repeats failed lookups, and tells the monitor about both.
 pub(super) struct RouteWatcher<'a> {

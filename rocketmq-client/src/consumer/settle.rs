@@ -20,16 +20,15 @@ use super::{
     report::Counters,
 };
 use crate::{
-    broker_address::BrokerAddress,
+    address::broker::BrokerAddress,
+    cluster::{retry::BrokerRetry, routes::Routes},
+    error::operation::{OperationError, PeerFailure},
+    message::received::ReceivedMessage,
     observe::ConsumerObserver,
-    operation_error::{OperationError, PeerFailure},
-    protocol::{
+    protocol::consume::{
         ack::AckMessage, invisible_time::ChangeInvisibleTime, receipt_handle::ReceiptHandle,
         send_back::SendBack,
     },
-    received::ReceivedMessage,
-    retryable::BrokerRetry,
-    routes::Routes,
 };
 
 /// Settles deliveries at their brokers. Cheap to clone.

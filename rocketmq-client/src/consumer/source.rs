@@ -3,9 +3,9 @@
 use std::{ops::Range, sync::Arc};
 
 use crate::{
-    protocol::{pop::PopRequest, route::TopicRoute},
-    random,
-    subscriptions::Sharing,
+    core::subscriptions::Sharing,
+    protocol::{consume::pop::PopRequest, route::TopicRoute},
+    runtime::random,
 };
 
 /// The order in which messages are received.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::error::ReceiveError;
-use crate::routes::RouteError;
+use crate::cluster::routes::RouteError;
 
 /// What a consumer knows about its name servers and brokers. It tells a topic without messages from one that cannot be read.
 ///

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::received::CorruptMessage;
+use crate::message::received::CorruptMessage;
 
 /// The function that the application has set with `on_unreadable`, if any. Cheap to clone.
 #[derive(Clone, Default)]

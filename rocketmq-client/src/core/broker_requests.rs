@@ -3,13 +3,16 @@
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Response};
 
-use super::replies::PendingReplies;
-use crate::{
-    namespace::Namespace,
-    protocol::{code, consumer_list::ConsumerGroup, header::DecodeHeader, reset_offset::ResetOffsets},
-    registration::OtherMembers,
-    subscriptions::Subscriptions,
+use super::{
+    registration::OtherMembers, replies::PendingReplies, subscriptions::Subscriptions,
     transaction_checks::TransactionCheckers,
+};
+use crate::{
+    message::namespace::Namespace,
+    protocol::{
+        code, consume::consumer_list::ConsumerGroup, header::DecodeHeader,
+        offsets::reset_offset::ResetOffsets,
+    },
 };
 
 /// Responds to the requests of brokers.

@@ -8,7 +8,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval_at},
 };
 
-use crate::{
+use super::{
     broker_health::{HealthMonitor, ping_proxies},
     registration::{Confirmation, Registration},
 };

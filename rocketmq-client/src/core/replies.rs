@@ -13,9 +13,12 @@ use rocketmq_transport::{Command, Excerpt, Peer};
 use tokio::sync::oneshot;
 
 use crate::{
-    message::properties::{self, CORRELATION_ID},
-    protocol::{header::DecodeHeader, push_reply::PushReply, stored::StoredRecord},
-    received::{CorruptMessage, DecodeLimits, ReceivedMessage, decode_single},
+    message::{
+        properties::{self, CORRELATION_ID},
+        received::{CorruptMessage, DecodeLimits, ReceivedMessage, decode_single},
+        stored::StoredRecord,
+    },
+    protocol::{header::DecodeHeader, produce::push_reply::PushReply},
 };
 
 /// The requests of a client that wait for their replies. Cheap to clone.
@@ -125,8 +128,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        protocol::{code, send::SendRequest},
-        received::CorruptMessageKind,
+        message::received::CorruptMessageKind,
+        protocol::{code, produce::send::SendRequest},
     };
 
     /// The reply to request `7`, as a broker sends it.

@@ -11,13 +11,12 @@ use tokio::runtime::Handle;
 
 use super::{broker_requests::BrokerRequests, namespace_fields::NamespaceFields};
 #[cfg(feature = "http-discovery")]
-use crate::name_server_list::{FetchedList, ListUrl};
+use crate::cluster::name_server_list::{FetchedList, ListUrl};
 use crate::{
-    addresses::{AddressMapError, AddressTranslation},
-    build_error::BuildError,
-    message::validate,
-    name_server_list::{self, NameServerList, NameServerPeers},
-    namespace::Namespace,
+    address::{AddressMapError, AddressTranslation},
+    cluster::name_server_list::{self, NameServerList, NameServerPeers},
+    error::build::BuildError,
+    message::{namespace::Namespace, validate},
 };
 
 /// The settings of a client: name servers and connections.

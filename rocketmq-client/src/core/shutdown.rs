@@ -10,7 +10,8 @@ use rocketmq_transport::{CloseReport, RequestDeadline};
 use tokio::{sync::OnceCell, task::JoinSet};
 use tokio_util::task::TaskTracker;
 
-use crate::{members::ClientMember, wait::until};
+use super::members::ClientMember;
+use crate::runtime::wait::until;
 
 /// The result of a shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,22 +8,19 @@ use rocketmq_transport::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{
-    embedded::{
-        error::{EmbeddedBrokerError, TopicError},
-        faults::FaultSite,
-        known_client::KnownClient,
-        server::EmbeddedServer,
-        state::{
-            ClusterState,
-            store::RetainedMessage,
-            topic::{TopicConfig, TopicName},
-        },
-        stored_message::StoredMessage,
+use super::{
+    error::{EmbeddedBrokerError, TopicError},
+    faults::FaultSite,
+    known_client::KnownClient,
+    server::EmbeddedServer,
+    state::{
+        ClusterState,
+        store::RetainedMessage,
+        topic::{TopicConfig, TopicName},
     },
-    message::{OffsetMessageId, properties},
-    queue::MessageQueue,
+    stored_message::StoredMessage,
 };
+use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 
 /// A name server and one or more brokers, in memory, for demos and for tests of applications.
 ///

@@ -4,19 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::{
-    embedded::{
-        refusal::RequestRefusal,
-        state::{
-            ClusterState,
-            deliveries::{Delivery, GroupQueue},
-            store::{MessageContent, NewMessage},
-            topic::{TopicConfig, TopicName},
-        },
-        unix_time::now_ms,
+use super::{
+    refusal::RequestRefusal,
+    state::{
+        ClusterState,
+        deliveries::{Delivery, GroupQueue},
+        store::{MessageContent, NewMessage},
+        topic::{TopicConfig, TopicName},
     },
-    wait::until,
+    unix_time::now_ms,
 };
+use crate::runtime::wait::until;
 
 /// Moves each message whose delivery expires. Runs until it is aborted.
 pub(super) async fn run(state: Arc<ClusterState>) {

@@ -7,20 +7,20 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{
-    embedded::{
-        refusal::RequestRefusal,
-        state::{
-            ClusterState,
-            scheduled::ScheduledMessage,
-            store::{MessageContent, NewMessage, RetainedMessage},
-            topic::{QueueKey, TopicName},
-        },
-        unix_time::now_ms,
+use super::{
+    refusal::RequestRefusal,
+    state::{
+        ClusterState,
+        scheduled::ScheduledMessage,
+        store::{MessageContent, NewMessage, RetainedMessage},
+        topic::{QueueKey, TopicName},
     },
+    unix_time::now_ms,
+};
+use crate::{
     message::properties::{self, DELAY, DELAYS, TIMER_DELAY_MS, TIMER_DELIVER_MS},
-    protocol::{code, send::SendRequest},
-    wait::until,
+    protocol::{code, produce::send::SendRequest},
+    runtime::wait::until,
 };
 
 /// How long the message with these `properties` is delayed. `None` if it is not.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr};
 use bytes::Bytes;
 use rocketmq_transport::Excerpt;
 
-use crate::queue::MessageQueue;
+use crate::message::queue::MessageQueue;
 
 /// A message that an [`EmbeddedBroker`](crate::EmbeddedBroker) has stored.
 ///

@@ -24,16 +24,20 @@ use tokio::io::AsyncReadExt as _;
 
 use self::test_client::TestClient;
 use super::*;
-use crate::protocol::{
-    committed_offset::{CommittedOffset, Uncommitted},
-    heartbeat::{ConsumerData, Heartbeat, ProducerData, SubscriptionData, Unregister},
-    json::JsonBody,
-    offset::OffsetRequest,
-    pull::PullRequest,
-    route::TopicRoute,
-    send::{SendRequest, SendResponse},
-    served::code,
-    stored::StoredRecord,
+use crate::{
+    message::stored::StoredRecord,
+    protocol::{
+        consume::pull::PullRequest,
+        heartbeat::{ConsumerData, Heartbeat, ProducerData, SubscriptionData, Unregister},
+        json::JsonBody,
+        offsets::{
+            committed_offset::{CommittedOffset, Uncommitted},
+            offset::OffsetRequest,
+        },
+        produce::send::{SendRequest, SendResponse},
+        route::TopicRoute,
+        served::code,
+    },
 };
 
 /// The heartbeat of a client in the consumer group `g`, which reads the tags `a` and `b` of the topic `t`.

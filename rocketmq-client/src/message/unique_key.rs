@@ -10,7 +10,7 @@ use std::{
 use tokio::time::Instant;
 
 use super::{calendar::start_of_month, properties};
-use crate::random;
+use crate::runtime::random;
 
 /// The id of a message, stored as its encoded property.
 #[derive(Clone, Copy, PartialEq, Eq)]

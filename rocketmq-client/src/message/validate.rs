@@ -2,8 +2,10 @@
 
 use rocketmq_transport::Excerpt;
 
-use super::properties::{NAME_END, VALUE_END};
-use crate::queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX};
+use super::{
+    properties::{NAME_END, VALUE_END},
+    queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
+};
 
 /// Why a message is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

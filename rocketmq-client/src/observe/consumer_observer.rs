@@ -9,7 +9,7 @@ use super::metrics::{ConsumerMetrics, Stopwatch};
 #[cfg(not(feature = "metrics"))]
 use super::no_metrics::{ConsumerMetrics, Stopwatch};
 use super::{error_type::ErrorType, operation::ConsumerOperation, span};
-use crate::received::ReceivedMessage;
+use crate::message::received::ReceivedMessage;
 
 /// Shows the operations of a consumer to operators. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! The kind of an error, for labels and spans.
 
-use crate::operation_error::OperationError;
+use crate::error::operation::OperationError;
 
 /// An error with a kind.
 pub(crate) trait ErrorType {

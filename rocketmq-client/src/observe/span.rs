@@ -3,7 +3,7 @@
 use tracing::{Span, field::Empty};
 
 use super::operation::ConsumerOperation;
-use crate::received::ReceivedMessage;
+use crate::message::received::ReceivedMessage;
 
 /// The target of spans, and of the events in them.
 pub(crate) const TARGET: &str = "rocketmq::span";

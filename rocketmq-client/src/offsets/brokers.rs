@@ -14,11 +14,10 @@ use super::{
     read::QueueOutcome,
 };
 use crate::{
-    message::validate,
+    cluster::routes::Routes,
+    message::{queue::MessageQueue, validate},
     protocol::route::{BrokerData, TopicRoute},
-    queue::MessageQueue,
-    routes::Routes,
-    tasks::joined,
+    runtime::tasks::joined,
 };
 
 /// The servers that a call may ask.

@@ -5,11 +5,13 @@ use std::fmt;
 use rocketmq_transport::{Certainty, Stage, TransportErrorKind};
 
 use crate::{
+    cluster::{
+        retry::certainty,
+        routes::{LookupError, RouteError},
+    },
+    error::operation::OperationError,
     message::MessageError,
-    operation_error::OperationError,
     protocol::status::is_rejection,
-    retryable::certainty,
-    routes::{LookupError, RouteError},
 };
 
 /// Why the operation on one queue has failed. Its text includes the causes, so it has no source.

@@ -21,7 +21,9 @@ use super::{
     order::{BrokerQueues, DistinctQueues},
     read::{QueueOutcome, QueueReader},
 };
-use crate::{addresses::AnnouncedAddress, core::ClientCore, queue::MessageQueue, tasks::joined};
+use crate::{
+    address::AnnouncedAddress, core::ClientCore, message::queue::MessageQueue, runtime::tasks::joined,
+};
 
 /// The limits of one call.
 #[derive(Clone, Copy, Debug)]

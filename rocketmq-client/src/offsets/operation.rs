@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::error::OffsetError;
-use crate::{message::validate, queue::MessageQueue};
+use crate::message::{queue::MessageQueue, validate};
 
 /// Which of several messages is meant by a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

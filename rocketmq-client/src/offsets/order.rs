@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use rocketmq_transport::Peer;
 
 use super::error::OffsetError;
-use crate::{protocol::route::TopicRoute, queue::MessageQueue};
+use crate::{message::queue::MessageQueue, protocol::route::TopicRoute};
 
 /// The queues of one call, each once.
 #[derive(Debug, Default)]

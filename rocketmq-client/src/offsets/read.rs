@@ -15,20 +15,23 @@ use super::{
     operation::{OffsetOperation, TimeBoundary},
 };
 use crate::{
-    addresses::AnnouncedAddress,
-    core::ClientCore,
-    operation::{self, Operation},
-    operation_error::OperationError,
-    protocol::{
-        commit_offset::CommitOffset,
-        committed_offset::{CommittedOffset, Uncommitted},
-        offset::{MaxOffset, MinOffset, OffsetResult, SearchOffset},
+    address::AnnouncedAddress,
+    cluster::{
+        read_limits::ReadPermit,
+        retry::{BrokerRetry, call_options},
     },
-    queue::MessageQueue,
-    read_limits::ReadPermit,
-    retryable::{BrokerRetry, call_options},
-    tasks::BackgroundTasks,
-    wait::until,
+    core::ClientCore,
+    error::operation::OperationError,
+    message::queue::MessageQueue,
+    protocol::{
+        offsets::{
+            commit_offset::CommitOffset,
+            committed_offset::{CommittedOffset, Uncommitted},
+            offset::{MaxOffset, MinOffset, OffsetResult, SearchOffset},
+        },
+        operation::{self, Operation},
+    },
+    runtime::{tasks::BackgroundTasks, wait::until},
 };
 
 /// The outcome for one queue. `None` if the broker has no offset.

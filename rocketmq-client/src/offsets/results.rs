@@ -6,7 +6,7 @@ use super::{
     error::{OffsetError, OffsetStage},
     fan_out::Outcomes,
 };
-use crate::{addresses::AnnouncedAddress, queue::MessageQueue};
+use crate::{address::AnnouncedAddress, message::queue::MessageQueue};
 
 /// The results of one call: one per queue, in the order in which the queues were passed in.
 ///

@@ -10,7 +10,7 @@ use super::{
     failure::{AttemptFailure, SendErrorKind},
     plan::AttemptPlan,
 };
-use crate::{observe::span, queue::MessageQueue};
+use crate::{message::queue::MessageQueue, observe::span};
 
 /// One attempt of a send: the broker, the stage reached, and the outcome.
 #[derive(Clone, Debug)]

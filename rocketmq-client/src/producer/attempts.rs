@@ -5,7 +5,7 @@ use std::{fmt, mem, slice};
 use rocketmq_transport::Certainty;
 
 use super::attempt::Attempt;
-use crate::retryable::combined;
+use crate::cluster::retry::combined;
 
 /// The attempts of one send, with the certainty over all of them. The list is bounded.
 #[derive(Clone, Debug, Default)]
@@ -116,12 +116,12 @@ mod tests {
 
     use super::*;
     use crate::{
+        message::queue::MessageQueue,
         producer::{
             failure::{AttemptFailure, SendErrorKind},
             plan::{Alternative, AttemptPlan},
             retry::Duplicates,
         },
-        queue::MessageQueue,
     };
 
     fn attempt(number: u32, certainty: Certainty) -> Attempt {

@@ -19,10 +19,7 @@ use tokio::{
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{batch, error::SendError, receipt::SendReceipt};
-use crate::{
-    message::{Message, UniqueKey},
-    queue::RETRY_PREFIX,
-};
+use crate::message::{Message, UniqueKey, queue::RETRY_PREFIX};
 
 /// The limits of the batches that a producer makes by itself
 /// ([`ProducerBuilder::auto_batch`](crate::ProducerBuilder::auto_batch)).

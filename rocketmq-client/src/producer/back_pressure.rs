@@ -9,7 +9,7 @@ use super::{
     send_permits::{SendPermit, SendPermits},
     send_state::SendState,
 };
-use crate::wait::until;
+use crate::runtime::wait::until;
 
 impl ProducerBuilder {
     /// Limits the sends in flight, by their number and the bytes of their bodies. Others wait for their turn, first come, first served, within

@@ -3,10 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use tokio::time::Instant;
 
-use crate::{
-    message::{Message, MessageError, UniqueKey, UniqueKeys, properties},
-    queue::RETRY_PREFIX,
-};
+use crate::message::{Message, MessageError, UniqueKey, UniqueKeys, properties, queue::RETRY_PREFIX};
 
 /// A batch as it is sent.
 pub(super) struct EncodedBatch {
@@ -108,9 +105,9 @@ mod tests {
     use std::{net::Ipv4Addr, time::Duration};
 
     use super::*;
-    use crate::{
-        message::Delay,
-        protocol::stored::{BatchEntry, RecordSlices},
+    use crate::message::{
+        Delay,
+        stored::{BatchEntry, RecordSlices},
     };
 
     fn encode(messages: &[Message]) -> Result<EncodedBatch, MessageError> {

@@ -20,7 +20,7 @@ use super::{
     send_state::{MessageKind, SendState},
     state::ProducerState,
 };
-use crate::{message::Message, protocol::status::StatusClass, tasks::joined};
+use crate::{message::Message, protocol::status::StatusClass, runtime::tasks::joined};
 
 /// Sends a message and waits until a broker has stored it.
 pub(super) async fn send(

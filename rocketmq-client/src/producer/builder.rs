@@ -15,14 +15,14 @@ use super::{
     state::{BeforeSend, ProducerState, SendSettings},
 };
 use crate::{
-    addresses::AddressTranslation,
-    build_error::{BuildError, DEFAULT_GROUP, MAX_GROUP},
-    compression::Compression,
-    core::{ClientCore, ClientSettings, Shutdown},
-    message::{UniqueKeys, validate},
+    address::AddressTranslation,
+    core::{
+        ClientCore, ClientSettings, Shutdown,
+        transaction_checks::{CheckFunction, TransactionState},
+    },
+    error::build::{BuildError, DEFAULT_GROUP, MAX_GROUP},
+    message::{UniqueKeys, compression::Compression, received::ReceivedMessage, validate},
     observe::ProducerMetrics,
-    received::ReceivedMessage,
-    transaction_checks::{CheckFunction, TransactionState},
 };
 
 /// The settings of a [`Producer`](crate::Producer), returned by [`Producer::builder`](crate::Producer::builder) and

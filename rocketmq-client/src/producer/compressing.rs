@@ -8,7 +8,7 @@ use super::{
     failure::SendErrorKind,
     send_state::{MessageKind, SendState},
 };
-use crate::{compression::compress, wait::until};
+use crate::{message::compression::compress, runtime::wait::until};
 
 impl<'p> SendState<'p> {
     /// The compressor, if the body is to be compressed.

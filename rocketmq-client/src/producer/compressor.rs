@@ -6,9 +6,11 @@ use bytes::Bytes;
 use tokio::{runtime::Handle, sync::Semaphore};
 
 use crate::{
-    compression::{Compression, compress},
-    message::Message,
-    tasks::joined,
+    message::{
+        Message,
+        compression::{Compression, compress},
+    },
+    runtime::tasks::joined,
 };
 
 /// Compresses the bodies of a producer.

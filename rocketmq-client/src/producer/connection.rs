@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{
     attempt::Attempt, failure::SendErrorKind, retry::Duplicates, select::Pick, send_state::SendState,
 };
-use crate::broker_health::Health;
+use crate::core::broker_health::Health;
 
 impl SendState<'_> {
     /// Whether the connection of `pick` has to be checked first. A load balancer may have forgotten it, or may accept connections while no

@@ -11,7 +11,8 @@ use super::{
     part::BatchPart,
 };
 use crate::{
-    addresses::AnnouncedAddress, message::UniqueKey, operation_error::PeerFailure, routes::FailureList,
+    address::AnnouncedAddress, cluster::routes::FailureList, error::operation::PeerFailure,
+    message::UniqueKey,
 };
 
 /// A send has failed. One pointer wide and cheap to clone.

@@ -6,9 +6,9 @@ use rocketmq_transport::Code;
 
 use super::failure::{AttemptFailure, SendErrorKind};
 use crate::{
-    broker_health::{Evidence, HealthMonitor},
+    cluster::routes::PublishBroker,
+    core::broker_health::{Evidence, HealthMonitor},
     protocol::{code, status::StatusClass},
-    routes::PublishBroker,
 };
 
 /// The evidence of an attempt that failed after it had `waited` for the broker. `None` if the client or the message is

@@ -8,9 +8,9 @@ use rocketmq_transport::{
 
 use super::failure::{self, AttemptFailure};
 use crate::{
+    core::trace_topic::MessageTrace,
     message::Message,
-    message_trace::MessageTrace,
-    protocol::send::{ExtraFields, SendResponse, SendStatus},
+    protocol::produce::send::{ExtraFields, SendResponse, SendStatus},
 };
 
 /// A request that has ended in the transport.

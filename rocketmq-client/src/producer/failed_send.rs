@@ -5,7 +5,7 @@ use std::fmt;
 use rocketmq_transport::FailureLine;
 
 use super::{attempt::Attempt, error::SendError, failure::SendErrorKind};
-use crate::failure_logger::{ClientFields, FailedOperation};
+use crate::observe::log::{ClientFields, FailedOperation};
 
 /// A failed send in the log. Its text is the reason.
 #[derive(Debug)]

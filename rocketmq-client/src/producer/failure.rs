@@ -5,14 +5,13 @@ use std::{fmt, sync::Arc};
 use rocketmq_transport::{Certainty, Code, Command, Excerpt, FieldError, Refusal, TransportError};
 
 use crate::{
-    message::MessageError,
-    operation::{self, ErrorStatus},
+    cluster::routes::RouteError,
+    message::{MessageError, queue::MessageQueue},
     protocol::{
-        send::{SendRequest, SendResponse, SendStatus},
+        operation::{self, ErrorStatus},
+        produce::send::{SendRequest, SendResponse, SendStatus},
         status::StatusClass,
     },
-    queue::MessageQueue,
-    routes::RouteError,
 };
 
 /// Why an attempt or a send failed. Its text includes the causes, so it has no source.

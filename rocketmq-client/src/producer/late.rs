@@ -16,7 +16,7 @@ use super::{
     failure::{self, AttemptFailure, SendErrorKind},
     location::MessageLocation,
 };
-use crate::{protocol::send::SendStatus, queue::MessageQueue, wait::until};
+use crate::{message::queue::MessageQueue, protocol::produce::send::SendStatus, runtime::wait::until};
 
 /// The outcome of a send that had ended as [`Certainty::Unknown`], according to late responses.
 #[derive(Clone, Debug, PartialEq, Eq)]

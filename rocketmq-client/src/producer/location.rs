@@ -4,7 +4,7 @@ use std::{fmt, time::SystemTime};
 
 use rocketmq_transport::Excerpt;
 
-use crate::{protocol::send::SendResponse, queue::MessageQueue};
+use crate::{message::queue::MessageQueue, protocol::produce::send::SendResponse};
 
 /// The location of a message that a broker has stored.
 #[derive(Clone, PartialEq, Eq)]

@@ -16,8 +16,8 @@ use super::{
     state::ProducerState,
 };
 use crate::{
+    core::trace_topic::{MessageTrace, SendTrace},
     message::Message,
-    message_trace::{MessageTrace, SendTrace},
     observe::span,
 };
 

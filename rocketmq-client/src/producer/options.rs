@@ -5,7 +5,7 @@ use std::{num::NonZeroU32, time::Duration};
 use rocketmq_transport::RequestDeadline;
 
 use super::retry::{Duplicates, WhenUnreachable};
-use crate::queue::MessageQueue;
+use crate::message::queue::MessageQueue;
 
 /// The options of one send. They take precedence over the settings of the producer.
 ///

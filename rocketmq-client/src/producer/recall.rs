@@ -6,14 +6,16 @@ use rocketmq_transport::{Certainty, Code, Excerpt, RequestDeadline};
 
 use super::{handle::Producer, state::ProducerState};
 use crate::{
+    cluster::{
+        retry::BrokerRetry,
+        routes::{LookupError, RouteError},
+    },
+    error::operation::{OperationError, PeerFailure},
     message::validate,
-    operation_error::{OperationError, PeerFailure},
     protocol::{
         code,
-        recall::{RecallHandle, RecallMessage},
+        produce::recall::{RecallHandle, RecallMessage},
     },
-    retryable::BrokerRetry,
-    routes::{LookupError, RouteError},
 };
 
 /// Why a message was not recalled.

@@ -6,9 +6,8 @@ use rocketmq_transport::StageClock;
 
 use super::{attempt::Attempt, attempts::AttemptList, location::MessageLocation, part::BatchPart};
 use crate::{
-    message::UniqueKey,
-    protocol::send::{ExtraFields, SendStatus},
-    queue::MessageQueue,
+    message::{UniqueKey, queue::MessageQueue},
+    protocol::produce::send::{ExtraFields, SendStatus},
 };
 
 /// The part that both receipts have.

@@ -19,9 +19,9 @@ use crate::{
     message::{
         Message, MessageError,
         properties::{CLUSTER, CORRELATION_ID, MESSAGE_TYPE, REPLY, REPLY_TO_CLIENT, TTL},
+        received::ReceivedMessage,
     },
-    protocol::push_reply::reply_topic,
-    received::ReceivedMessage,
+    protocol::produce::push_reply::reply_topic,
 };
 
 /// The options of one reply.

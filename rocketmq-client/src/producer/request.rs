@@ -14,12 +14,11 @@ use super::{
     state::ProducerState,
 };
 use crate::{
-    broker_health::Health,
-    message::{Message, properties},
-    protocol::push_reply::reply_topic,
-    received::ReceivedMessage,
-    routes::PublishRoute,
-    wait::until,
+    cluster::routes::PublishRoute,
+    core::broker_health::Health,
+    message::{Message, properties, received::ReceivedMessage},
+    protocol::produce::push_reply::reply_topic,
+    runtime::wait::until,
 };
 
 impl Producer {

@@ -7,10 +7,9 @@ use tokio::time::Instant;
 
 use super::{attempt::Attempt, error::SendError, receipt::SendReceipt};
 use crate::{
-    failure_logger::{ClientFields, FailedOperation},
-    operation::Operation,
-    protocol::send::SendRequest,
-    received::CorruptMessage,
+    message::received::CorruptMessage,
+    observe::log::{ClientFields, FailedOperation},
+    protocol::{operation::Operation, produce::send::SendRequest},
 };
 
 /// Why [`Producer::request`](crate::Producer::request) has returned no reply. Cheap to clone.

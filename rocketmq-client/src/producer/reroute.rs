@@ -16,8 +16,8 @@ use super::{
     send_state::SendState,
 };
 use crate::{
-    routes::{LookupError, PublishBroker, PublishRoute, StaleRoute},
-    wait::until,
+    cluster::routes::{LookupError, PublishBroker, PublishRoute, StaleRoute},
+    runtime::wait::until,
 };
 
 impl SendState<'_> {

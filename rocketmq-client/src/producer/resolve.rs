@@ -12,11 +12,11 @@ pub use self::error::{ResolveError, ResolveErrorKind};
 use self::{broker_query::BrokerQuery, error::ResolveReport};
 use super::{attempt::Attempt, error::SendError, location::StoredCopy, state::ProducerState};
 use crate::{
-    broker_address::BrokerAddress,
+    address::broker::BrokerAddress,
+    cluster::routes::LookupError,
+    error::operation::{OperationError, PeerFailure},
     message::validate,
-    operation_error::{OperationError, PeerFailure},
-    routes::LookupError,
-    tasks::joined,
+    runtime::tasks::joined,
 };
 
 /// A message for [`Producer::resolve_unknown`](crate::Producer::resolve_unknown): its topic and id, and the brokers

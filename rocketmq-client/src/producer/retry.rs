@@ -7,7 +7,7 @@ use rocketmq_transport::{
 };
 
 use super::failure::{AttemptFailure, SendErrorKind};
-use crate::{backoff::exponential, protocol::status::StatusClass};
+use crate::{protocol::status::StatusClass, runtime::backoff::exponential};
 
 /// Whether a send may be repeated if its outcome is unknown. If the first attempt was stored after all, the message is
 /// stored twice.

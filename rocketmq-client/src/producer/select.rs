@@ -10,9 +10,9 @@ use super::{
     retry::{RetryAfter, RetryPauses},
 };
 use crate::{
-    broker_health::{Health, RouteHealth},
-    queue::MessageQueue,
-    routes::{PublishBroker, PublishRoute},
+    cluster::routes::{PublishBroker, PublishRoute},
+    core::broker_health::{Health, RouteHealth},
+    message::queue::MessageQueue,
 };
 
 /// The brokers that a send has tried. A broker that has moved since then counts as untried.

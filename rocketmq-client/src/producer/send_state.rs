@@ -26,16 +26,15 @@ use super::{
     state::ProducerState,
 };
 use crate::{
+    cluster::routes::PublishRoute,
+    error::operation::PeerFailure,
     message::{
         Message, MessageError, UniqueKey,
         properties::{self, INSTANCE_ID},
+        queue::MessageQueue,
         validate,
     },
-    operation::Operation,
-    operation_error::PeerFailure,
-    protocol::{code, send::SendRequest},
-    queue::MessageQueue,
-    routes::PublishRoute,
+    protocol::{code, operation::Operation, produce::send::SendRequest},
 };
 
 /// The state of one send.

@@ -24,14 +24,14 @@ use super::{
     state::ProducerState,
 };
 use crate::{
-    broker_health::{Evidence, Health, SLOW},
+    cluster::routes::{PublishBroker, PublishRoute},
+    core::broker_health::{Evidence, Health, SLOW},
     message::{Message, MessageError, properties},
     observe::span,
     protocol::{
+        produce::send::SendRequest,
         route::{DEFAULT_TOPIC, DEFAULT_TOPIC_QUEUES},
-        send::SendRequest,
     },
-    routes::{PublishBroker, PublishRoute},
 };
 
 /// Sends messages in one request and waits until a broker has stored them.

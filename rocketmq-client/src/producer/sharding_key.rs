@@ -7,9 +7,9 @@ use super::{
     send_state::{Prepared, SendState},
 };
 use crate::{
+    cluster::routes::PublishRoute,
     message::properties::{self, SHARDING_KEY},
     protocol::code,
-    routes::PublishRoute,
 };
 
 impl SendState<'_> {

@@ -9,11 +9,9 @@ use super::{
     send_permits::SendPermits,
 };
 use crate::{
-    core::{ClientCore, Shutdown},
-    members::ClientMember,
+    core::{ClientCore, Shutdown, members::ClientMember, transaction_checks::TransactionChecker},
     message::{Message, UniqueKeys},
     observe::ProducerMetrics,
-    transaction_checks::TransactionChecker,
 };
 
 /// The state that all handles of a producer share.

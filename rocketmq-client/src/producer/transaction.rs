@@ -10,11 +10,10 @@ use super::{
     state::ProducerState,
 };
 use crate::{
+    core::{trace_topic::TransactionTrace, transaction_checks::UnconfirmedCommits},
     message::{Message, OffsetMessageId},
-    message_trace::TransactionTrace,
-    protocol::end_transaction::EndTransaction,
-    transaction_checks::UnconfirmedCommits,
-    wait::until,
+    protocol::produce::end_transaction::EndTransaction,
+    runtime::wait::until,
 };
 
 /// A transaction whose half message a broker has stored, returned by

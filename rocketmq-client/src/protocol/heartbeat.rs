@@ -10,8 +10,8 @@ use super::{
     header::DecodeHeader,
     java_hash::java_hash,
     json::{JsonBody, null_as_default},
+    operation::Operation,
 };
-use crate::operation::Operation;
 
 /// The groups of a client (`HeartbeatData`), sent as a body. The header of a heartbeat has no fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

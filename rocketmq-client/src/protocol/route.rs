@@ -9,9 +9,9 @@ use super::{
     code,
     header::DecodeHeader,
     json::{JsonBody, null_as_default},
+    operation::Operation,
     static_topic::QueueMappings,
 };
-use crate::operation::Operation;
 
 /// The header of a route lookup (`GetRouteInfoRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

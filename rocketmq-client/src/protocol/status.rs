@@ -3,7 +3,7 @@
 use rocketmq_transport::{Certainty, Code};
 
 use super::code;
-use crate::operation_error::OperationError;
+use crate::error::operation::OperationError;
 
 /// The meaning of a status other than success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

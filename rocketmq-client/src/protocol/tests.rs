@@ -9,21 +9,21 @@ use rocketmq_transport::{
 };
 
 use super::{
+    admin::{
+        create_topic::CreateTopic,
+        query::{KeyKind, QueryMessage},
+    },
     code,
-    heartbeat::Unregister,
-    query::{KeyKind, QueryMessage},
-    route::RouteRequest,
-    send,
-    send::SendRequest,
-};
-use crate::protocol::{
-    check_transaction::CheckTransaction,
-    create_topic::CreateTopic,
-    end_transaction::EndTransaction,
     header::DecodeHeader,
-    push_reply::PushReply,
-    recall::RecallMessage,
-    send::{ExtraFields, SendResponse},
+    heartbeat::Unregister,
+    produce::{
+        check_transaction::CheckTransaction,
+        end_transaction::EndTransaction,
+        push_reply::PushReply,
+        recall::RecallMessage,
+        send::{self, ExtraFields, SendRequest, SendResponse},
+    },
+    route::RouteRequest,
 };
 
 const ENCODINGS: [HeaderEncoding; 2] = [HeaderEncoding::Json, HeaderEncoding::Binary];

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::queue::{AssignedQueue, UnackedMessage};
-use crate::queue::MessageQueue;
+use crate::message::queue::MessageQueue;
 
 /// The queues of a consumer, with their progress.
 #[derive(Debug, Default)]

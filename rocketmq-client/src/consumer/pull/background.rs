@@ -18,7 +18,8 @@ use super::{
     start::{GroupStart, Moment},
 };
 use crate::{
-    consumer::route_watcher::RouteWatcher, offsets::readable_queues, queue::MessageQueue, tasks::joined,
+    consumer::route_watcher::RouteWatcher, message::queue::MessageQueue, offsets::readable_queues,
+    runtime::tasks::joined,
 };
 
 /// Pulls and commits until the consumer closes, and then commits once more.

@@ -6,7 +6,6 @@ use rocketmq_transport::Excerpt;
 
 use super::position::{InvalidOffset, QueuePosition};
 use crate::{
-    build_error::BuildError,
     consumer::{
         builder::{check, check_group, check_polls},
         filter::MessageFilter,
@@ -15,9 +14,12 @@ use crate::{
         window::WindowLimits,
     },
     core::ClientCore,
-    message::validate,
-    queue::MessageQueue,
-    received::{CorruptMessage, DecodeLimits},
+    error::build::BuildError,
+    message::{
+        queue::MessageQueue,
+        received::{CorruptMessage, DecodeLimits},
+        validate,
+    },
 };
 
 /// The settings of a [`PullConsumer`](crate::PullConsumer), returned by [`Client::pull_consumer`](crate::Client::pull_consumer).

@@ -8,10 +8,13 @@ use rocketmq_transport::{Code, Peer, RequestDeadline};
 use super::{request::PullTarget, shared::PullShared};
 use crate::{
     consumer::filter::MessageFilter,
-    operation,
-    operation_error::OperationError,
+    error::operation::OperationError,
     protocol::{
-        check_filter::CheckFilter, code, heartbeat::SubscriptionData, json::JsonBody, pull::PullStatus,
+        code,
+        consume::{check_filter::CheckFilter, pull::PullStatus},
+        heartbeat::SubscriptionData,
+        json::JsonBody,
+        operation,
         route::RouteRequest,
     },
 };

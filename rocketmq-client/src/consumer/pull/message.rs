@@ -15,8 +15,8 @@ use crate::{
         error::ReceiveError,
         window::{Buffered, Window},
     },
-    message_trace::{MessageTrace, TracedProcessing},
-    received::{CorruptMessage, PackedMessage, ReceivedMessage},
+    core::trace_topic::{MessageTrace, TracedProcessing},
+    message::received::{CorruptMessage, PackedMessage, ReceivedMessage},
 };
 
 /// A message that [`PullConsumer::receive`](crate::PullConsumer::receive) has returned.

@@ -23,10 +23,10 @@ use crate::{
         long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options},
         monitor::{MAX_ABSENCE, SourceMonitor},
     },
+    error::operation::OperationError,
     offsets::OffsetError,
-    operation_error::OperationError,
     protocol::{
-        pull::{PullResponse, PullStatus},
+        consume::pull::{PullResponse, PullStatus},
         route::BrokerData,
     },
 };

@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use crate::{
+    message::queue::MessageQueue,
     offsets::{OffsetError, OffsetResults, Offsets, TimeBoundary},
-    queue::MessageQueue,
 };
 
 /// A position in a queue, at which a [`PullConsumer`](crate::PullConsumer) continues.

@@ -8,7 +8,7 @@ use std::{
 use tokio::{sync::Notify, time::Instant};
 
 use super::{position::QueuePosition, unacked::UnackedOffsets};
-use crate::queue::MessageQueue;
+use crate::message::queue::MessageQueue;
 
 /// A queue of a consumer: where the next pull begins, and which messages are not acked.
 ///

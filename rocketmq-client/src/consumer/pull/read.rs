@@ -4,9 +4,11 @@ use bytes::Bytes;
 
 use super::message::PulledContent;
 use crate::{
-    protocol::pull::PullResponse,
-    queue::MessageQueue,
-    received::{CorruptMessageKind, DecodeLimits, decode_packed},
+    message::{
+        queue::MessageQueue,
+        received::{CorruptMessageKind, DecodeLimits, decode_packed},
+    },
+    protocol::consume::pull::PullResponse,
 };
 
 /// The messages of a response to a pull of `queue` from `offset` on, and the offset for the next pull.
@@ -55,7 +57,7 @@ pub(super) fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{protocol::stored::StoredRecord, received::ReceivedMessage};
+    use crate::message::{received::ReceivedMessage, stored::StoredRecord};
 
     fn read(
         body: Bytes,

@@ -8,10 +8,10 @@ use rocketmq_transport::{CallOptions, Code, Completed, LateAnswer, Peer, Request
 use super::{queue::AssignedQueue, shared::PullShared};
 use crate::{
     consumer::{filter::MessageFilter, long_poll::millis},
-    operation::{self, Operation},
-    operation_error::OperationError,
+    error::operation::OperationError,
     protocol::{
-        pull::{PullRequest, PullResponse, PullStatus},
+        consume::pull::{PullRequest, PullResponse, PullStatus},
+        operation::{self, Operation},
         route::BrokerData,
     },
 };

@@ -9,11 +9,10 @@ use tokio_util::sync::CancellationToken;
 use super::{assignment::Assignment, builder::PullSettings, message::Pulled, queue::AssignedQueue};
 use crate::{
     consumer::{monitor::Monitor, window::Window},
-    core::ClientCore,
+    core::{ClientCore, subscriptions::Subscription},
+    message::received::CorruptMessage,
     observe::ConsumerObserver,
     offsets::{OffsetResults, Offsets},
-    received::CorruptMessage,
-    subscriptions::Subscription,
 };
 
 /// The state of a pull consumer.

@@ -11,7 +11,7 @@ use super::{
     position::{QueuePosition, single},
     shared::PullShared,
 };
-use crate::{offsets::OffsetError, queue::MessageQueue};
+use crate::{message::queue::MessageQueue, offsets::OffsetError};
 
 /// The start of a consumer or a seek: the moment that [`QueuePosition::Latest`] refers to.
 #[derive(Clone, Copy, Debug)]

@@ -14,9 +14,9 @@ use super::{
     request::PullTarget,
 };
 use crate::{
-    operation_error::OperationError,
-    protocol::pull::{PullResponse, PullStatus},
-    received::decode_packed,
+    error::operation::OperationError,
+    message::received::decode_packed,
+    protocol::consume::pull::{PullResponse, PullStatus},
 };
 
 /// The last response of a master, if no request has failed since.

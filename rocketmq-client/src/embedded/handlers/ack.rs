@@ -12,13 +12,15 @@ use crate::{
         },
     },
     protocol::{
-        ack::AckMessage,
-        batch_ack::BatchAck,
         code,
+        consume::{
+            ack::AckMessage,
+            batch_ack::BatchAck,
+            invisible_time::{ChangeInvisibleTime, ChangedTime},
+            receipt_handle::{ReceiptHandle, RetryFlag},
+        },
         header::DecodeHeader,
-        invisible_time::{ChangeInvisibleTime, ChangedTime},
         json::JsonBody,
-        receipt_handle::{ReceiptHandle, RetryFlag},
     },
 };
 

@@ -12,7 +12,7 @@ use crate::{
         state::clients::{ChangedGroup, ClientGroups},
     },
     protocol::{
-        consumer_list::{ConsumerGroup, ConsumerList, NO_MEMBERS},
+        consume::consumer_list::{ConsumerGroup, ConsumerList, NO_MEMBERS},
         header::DecodeHeader,
         heartbeat::{Heartbeat, Unregister},
         json::JsonBody,

@@ -7,10 +7,12 @@ use crate::{
     embedded::{refusal::RequestRefusal, state::topic::QueueKey},
     protocol::{
         code,
-        commit_offset::CommitOffset,
-        committed_offset::{CommittedOffset, Uncommitted},
         header::DecodeHeader,
-        offset::{MaxOffset, MinOffset, OffsetResponse, SearchOffset},
+        offsets::{
+            commit_offset::CommitOffset,
+            committed_offset::{CommittedOffset, Uncommitted},
+            offset::{MaxOffset, MinOffset, OffsetResponse, SearchOffset},
+        },
         served::earliest_time::EarliestTime,
     },
 };

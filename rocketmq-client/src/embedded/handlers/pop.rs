@@ -17,13 +17,14 @@ use crate::{
             topic::{TopicConfig, TopicName},
         },
     },
-    message::properties,
+    message::{properties, stored::StoredRecord},
     protocol::{
         code,
+        consume::{
+            pop::{OrderCounts, PopRequest, PopResponse, PoppedQueue, StartPosition},
+            receipt_handle::{ReceiptHandle, RetryFlag},
+        },
         header::DecodeHeader,
-        pop::{OrderCounts, PopRequest, PopResponse, PoppedQueue, StartPosition},
-        receipt_handle::{ReceiptHandle, RetryFlag},
-        stored::StoredRecord,
     },
 };
 

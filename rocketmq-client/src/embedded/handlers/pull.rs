@@ -17,11 +17,13 @@ use crate::{
         state::{store::Scan, topic::QueueKey},
     },
     protocol::{
-        check_filter::CheckFilter,
+        consume::{
+            check_filter::CheckFilter,
+            pull::{PullRequest, PullResponse},
+        },
         header::DecodeHeader,
         java_hash::java_hash,
         json::JsonBody,
-        pull::{PullRequest, PullResponse},
         route::BrokerData,
         served::code,
     },

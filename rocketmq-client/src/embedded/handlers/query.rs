@@ -10,9 +10,9 @@ use crate::{
     embedded::{refusal::RequestRefusal, state::store::MessageContent},
     message::properties,
     protocol::{
+        admin::query::{KeyKind, QueryMessage},
         code,
         header::DecodeHeader,
-        query::{KeyKind, QueryMessage},
         served::index_state::IndexState,
     },
 };

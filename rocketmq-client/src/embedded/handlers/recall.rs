@@ -9,7 +9,7 @@ use crate::{
     protocol::{
         code,
         header::DecodeHeader,
-        recall::{RecallHandle, RecallMessage},
+        produce::recall::{RecallHandle, RecallMessage},
     },
 };
 

@@ -9,7 +9,11 @@ use super::{context::BrokerContext, send::send_message};
 use crate::{
     embedded::{refusal::RequestRefusal, unix_time::now_ms},
     message::properties::{self, REPLY_TO_CLIENT},
-    protocol::{code, header::DecodeHeader, push_reply::PushReply, send::SendRequest},
+    protocol::{
+        code,
+        header::DecodeHeader,
+        produce::{push_reply::PushReply, send::SendRequest},
+    },
 };
 
 /// Stores the reply of the client at `born_host`, and passes it on to the client of the requester. A real broker waits until that client

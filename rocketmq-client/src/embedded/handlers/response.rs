@@ -6,7 +6,7 @@ use rocketmq_transport::{Code, FieldError, Header, Response};
 use super::context::BrokerContext;
 use crate::{
     embedded::{refusal::RequestRefusal, state::store::RetainedMessage},
-    protocol::stored::StoredRecord,
+    message::stored::StoredRecord,
 };
 
 /// A response with status 0.

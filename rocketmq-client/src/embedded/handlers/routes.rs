@@ -15,12 +15,11 @@ use crate::{
         },
     },
     protocol::{
-        cluster_info::ClusterInfo,
+        admin::{cluster_info::ClusterInfo, topic_list::TopicList},
         code,
         header::DecodeHeader,
         json::JsonBody,
         route::{BrokerData, QueueData, RouteRequest, TopicRoute},
-        topic_list::TopicList,
     },
 };
 

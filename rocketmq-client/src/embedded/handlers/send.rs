@@ -19,13 +19,17 @@ use crate::{
         },
         unix_time::now_ms,
     },
-    message::{OffsetMessageId, properties},
+    message::{
+        OffsetMessageId, properties,
+        stored::{BatchEntry, RecordSlices},
+    },
     protocol::{
         code,
         header::DecodeHeader,
-        recall::RecallHandle,
-        send::{DEFAULT_REGION, ExtraFields, SendRequest, SendResponse},
-        stored::{BatchEntry, RecordSlices},
+        produce::{
+            recall::RecallHandle,
+            send::{DEFAULT_REGION, ExtraFields, SendRequest, SendResponse},
+        },
     },
 };
 

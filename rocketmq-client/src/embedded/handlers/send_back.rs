@@ -12,9 +12,8 @@ use crate::{
         },
         unix_time::now_ms,
     },
-    message::properties,
-    protocol::{header::DecodeHeader, send_back::SendBack},
-    queue::RETRY_PREFIX,
+    message::{properties, queue::RETRY_PREFIX},
+    protocol::{consume::send_back::SendBack, header::DecodeHeader},
 };
 
 /// Copies a message to the retry topic of its group, or to the dead letters if the request says so or it was the last attempt.

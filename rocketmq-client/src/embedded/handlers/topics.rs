@@ -9,7 +9,7 @@ use crate::{
         state::topic::{TopicConfig, TopicName},
     },
     protocol::{
-        create_topic::CreateTopic,
+        admin::create_topic::CreateTopic,
         header::DecodeHeader,
         json::JsonBody,
         queue_name::QueueName,

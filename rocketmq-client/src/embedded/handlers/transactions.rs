@@ -17,9 +17,11 @@ use crate::{
     },
     message::properties,
     protocol::{
-        check_transaction::CheckTransaction, code, end_transaction::EndTransaction, header::DecodeHeader,
+        code,
+        header::DecodeHeader,
+        produce::{check_transaction::CheckTransaction, end_transaction::EndTransaction},
     },
-    wait::until,
+    runtime::wait::until,
 };
 
 /// Commits or rolls back a half message.

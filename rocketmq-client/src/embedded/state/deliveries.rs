@@ -8,13 +8,10 @@ use std::{
 
 use tokio::{sync::Notify, time::Instant};
 
+use super::{store::Scan, topic::QueueKey};
 use crate::{
-    embedded::{
-        refusal::RequestRefusal,
-        state::{store::Scan, topic::QueueKey},
-        unix_time::now_ms,
-    },
-    protocol::receipt_handle::RetryFlag,
+    embedded::{refusal::RequestRefusal, unix_time::now_ms},
+    protocol::consume::receipt_handle::RetryFlag,
 };
 
 /// The messages that consumer groups have received and not acked, and the offsets at which the groups continue.

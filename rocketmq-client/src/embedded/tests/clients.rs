@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::protocol::{
-    consumer_list::{ConsumerGroup, ConsumerList},
+    consume::consumer_list::{ConsumerGroup, ConsumerList},
     header::DecodeHeader,
     json::JsonBody,
     queue_name::QueueName,

@@ -6,7 +6,7 @@ use rocketmq_transport::fault::Fault;
 use tokio::net::TcpStream;
 
 use super::*;
-use crate::protocol::offset::MaxOffset;
+use crate::protocol::offsets::offset::MaxOffset;
 
 #[tokio::test]
 async fn a_fault_strikes_only_at_its_site() {

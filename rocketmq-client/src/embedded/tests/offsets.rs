@@ -1,7 +1,7 @@
 //! Offsets by position and by time, and committed offsets.
 
 use super::*;
-use crate::protocol::{commit_offset::CommitOffset, offset::MinOffset};
+use crate::protocol::offsets::{commit_offset::CommitOffset, offset::MinOffset};
 
 #[tokio::test]
 async fn offsets_are_found_by_the_ends_of_a_queue_and_by_time() {

@@ -4,13 +4,15 @@ use super::*;
 use crate::{
     message::properties::POP_CK,
     protocol::{
-        ack::AckMessage,
-        batch_ack::BatchAck,
+        consume::{
+            ack::AckMessage,
+            batch_ack::BatchAck,
+            invisible_time::{ChangeInvisibleTime, ChangedTime},
+            pop::{PopRequest, PopResponse, PoppedMessage, StartPosition},
+            receipt_handle::ReceiptHandle,
+            send_back::SendBack,
+        },
         header::DecodeHeader,
-        invisible_time::{ChangeInvisibleTime, ChangedTime},
-        pop::{PopRequest, PopResponse, PoppedMessage, StartPosition},
-        receipt_handle::ReceiptHandle,
-        send_back::SendBack,
     },
 };
 

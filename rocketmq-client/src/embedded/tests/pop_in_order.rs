@@ -5,10 +5,12 @@ use super::{
     *,
 };
 use crate::protocol::{
-    ack::AckMessage,
+    consume::{
+        ack::AckMessage,
+        pop::{PopRequest, PopResponse},
+        receipt_handle::ReceiptHandle,
+    },
     header::DecodeHeader,
-    pop::{PopRequest, PopResponse},
-    receipt_handle::ReceiptHandle,
 };
 
 /// A request for ordered messages.

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::protocol::{
+    admin::query::{KeyKind, QueryMessage},
     header::DecodeHeader,
-    query::{KeyKind, QueryMessage},
 };
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! The name server.
 
 use super::*;
-use crate::protocol::topic_list::TopicList;
+use crate::protocol::admin::topic_list::TopicList;
 
 #[tokio::test]
 async fn old_clients_get_number_keys_without_quotes_unless_they_ask_for_standard_json() {

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::{
+    message::queue::MessageQueue,
     protocol::{header::DecodeHeader, json::JsonBody},
-    queue::MessageQueue,
 };
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::protocol::{code, route::RouteRequest, send::SendRequest};
+use crate::protocol::{code, produce::send::SendRequest, route::RouteRequest};
 
 /// A connection to a name server or broker.
 pub(super) struct TestClient {

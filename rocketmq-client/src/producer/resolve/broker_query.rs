@@ -11,22 +11,26 @@ use rocketmq_transport::{Code, Peer, RequestDeadline, Transport};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    broker_address::BrokerAddress,
-    message::properties::UNIQ_KEY,
-    operation,
-    operation_error::OperationError,
+    address::broker::BrokerAddress,
+    cluster::{
+        retry::{BrokerRetry, MAX_PAUSE, MIN_PAUSE, call_options},
+        routes::Routes,
+    },
+    error::operation::OperationError,
+    message::{
+        properties::UNIQ_KEY,
+        queue::MessageQueue,
+        stored::{StoredRecord, StoredRecords},
+    },
     producer::{
         location::{MessageLocation, StoredCopy},
         plan::is_worth_starting,
     },
     protocol::{
-        query::{KeyKind, QueryMessage},
+        admin::query::{KeyKind, QueryMessage},
+        operation,
         status::StatusClass,
-        stored::{StoredRecord, StoredRecords},
     },
-    queue::MessageQueue,
-    retryable::{BrokerRetry, MAX_PAUSE, MIN_PAUSE, call_options},
-    routes::Routes,
 };
 
 /// A query for one message at one broker.

@@ -5,9 +5,9 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 use rocketmq_transport::Excerpt;
 
 use crate::{
+    cluster::routes::{FailureList, RouteError},
+    error::operation::PeerFailure,
     message::MessageError,
-    operation_error::PeerFailure,
-    routes::{FailureList, RouteError},
 };
 
 /// It could not be determined whether a message is stored. One pointer wide and cheap to clone.

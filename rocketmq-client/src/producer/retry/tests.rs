@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use rocketmq_transport::{Class, CloseCause, Code, Dimension};
 
 use super::*;
-use crate::protocol::send::SendStatus;
+use crate::protocol::produce::send::SendStatus;
 
 const MS: Duration = Duration::from_millis(1);
 

@@ -2,7 +2,7 @@
 
 use rocketmq_transport::{Fields, Header};
 
-/// The header of the response. That of the request is an [`OffsetRequest`](crate::protocol::offset::OffsetRequest).
+/// The header of the response. That of the request is an [`OffsetRequest`](crate::protocol::offsets::offset::OffsetRequest).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EarliestTime {
     /// Milliseconds since the Unix epoch. -1 for a queue without messages.

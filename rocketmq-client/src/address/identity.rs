@@ -1,0 +1,29 @@
+//! The address and the id of this client.
+
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+
+use crate::runtime::random;
+
+/// The address of this machine that peers see, as far as it can be determined without sending anything.
+pub(crate) fn local_address() -> IpAddr {
+    let routed = || {
+        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+        // Connecting a datagram socket selects a route and sends nothing. The address is reserved for documentation.
+        socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9))?;
+        socket.local_addr()
+    };
+    routed().map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip())
+}
+
+/// A unique client id: `address@process#number@noshare`.
+pub(crate) fn client_id(address: IpAddr) -> String {
+    format!("{address}@{}#{:x}{NO_SHARE}", std::process::id(), random::number())
+}
+
+/// Whether the member of a consumer group with this id may divide the queues by the list of members, as those of Java and Go do.
+pub(crate) fn takes_a_share(client_id: &str) -> bool {
+    !client_id.ends_with(NO_SHARE)
+}
+
+/// Lets the clients of this crate recognise each other in a list of members. Other versions rely on it.
+const NO_SHARE: &str = "@noshare";

@@ -1,8 +1,0 @@
-//! The addresses that brokers announce, and those at which they can be reached.
-
-mod announced;
-mod map;
-mod translation;
-
-pub use self::map::AddressMapError;
-pub(crate) use self::{announced::AnnouncedAddress, translation::AddressTranslation};

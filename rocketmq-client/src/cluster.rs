@@ -1,0 +1,6 @@
+//! Reaching the servers: name servers, routes, and repeated requests to a broker.
+
+pub(crate) mod name_server_list;
+pub(crate) mod read_limits;
+pub(crate) mod retry;
+pub(crate) mod routes;

@@ -1,0 +1,141 @@
+//! A list that is fetched again and again.
+
+use std::{
+    fmt,
+    future::Future,
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use futures_util::future::{FutureExt, Shared, WeakShared};
+use rocketmq_transport::{Connector, Peer, RequestDeadline};
+use tokio::time::{Instant, sleep};
+
+use super::{http, peers::NameServerPeers, url::ListUrl};
+use crate::{error::operation::OperationError, runtime::wait::until};
+
+/// The name servers that a URL returns. The last list is kept until there is another one.
+pub(crate) struct FetchedList {
+    url: ListUrl,
+    connector: Arc<dyn Connector>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Empty until a fetch has succeeded.
+    peers: Arc<NameServerPeers>,
+    /// The end of the last fetch, and its result.
+    last: Option<(Instant, Fetched)>,
+    /// The fetch in progress. It lasts as long as somebody waits for it.
+    fetch: Option<WeakShared<Fetch>>,
+}
+
+type Fetched = Result<Arc<NameServerPeers>, OperationError>;
+type Fetch = Pin<Box<dyn Future<Output = Fetched> + Send>>;
+
+impl FetchedList {
+    pub(crate) fn new(url: ListUrl, connector: Arc<dyn Connector>) -> Self {
+        Self { url, connector, state: Mutex::default() }
+    }
+
+    /// The host and the port of the URL.
+    pub(super) const fn server(&self) -> &Peer {
+        self.url.peer()
+    }
+
+    /// The last list. Empty before the first one.
+    pub(super) fn current(&self) -> Arc<NameServerPeers> {
+        Arc::clone(&self.state().peers)
+    }
+
+    /// Fetches the list. Callers at the same time share one fetch, which does not end with any of them.
+    ///
+    /// Within [`MIN_PAUSE`] after a fetch its result is returned again, so that many failing sends do not cause many requests.
+    pub(super) async fn fetch(self: &Arc<Self>) -> Fetched {
+        let fetch = match self.recent_or_shared(Instant::now()) {
+            Ok(recent) => return recent,
+            Err(fetch) => fetch,
+        };
+        fetch.await
+    }
+
+    /// The result of a recent fetch, else the fetch in progress, else a new one.
+    fn recent_or_shared(self: &Arc<Self>, now: Instant) -> Result<Fetched, Shared<Fetch>> {
+        let mut state = self.state();
+        if let Some(fetch) = state.fetch.as_ref().and_then(WeakShared::upgrade) {
+            return Err(fetch);
+        }
+        if let Some((ended, result)) = &state.last {
+            // After a timeout there was a pause already.
+            let was_silent = matches!(result, Err(OperationError::Silent { .. }));
+            if !was_silent && now < *ended + MIN_PAUSE {
+                return Ok(result.clone());
+            }
+        }
+        let list = Arc::clone(self);
+        let fetch = async move { list.run().await };
+        let fetch = (Box::pin(fetch) as Fetch).shared();
+        state.fetch = fetch.downgrade();
+        Err(fetch)
+    }
+
+    /// Makes one request and updates the list.
+    async fn run(&self) -> Fetched {
+        let began = Instant::now();
+        let deadline = RequestDeadline::from(began, TIMEOUT);
+        let fetched = until(deadline.at(), http::fetch(&self.url, &*self.connector, deadline)).await;
+        let now = Instant::now();
+        let result = match fetched {
+            Some(Ok(peers)) => Ok(self.replace(peers)),
+            Some(Err(error)) => Err(OperationError::NoNameServerList { reason: Arc::new(error) }),
+            None => Err(OperationError::Silent { elapsed: now.saturating_duration_since(began) }),
+        };
+        let mut state = self.state();
+        state.last = Some((now, result.clone()));
+        state.fetch = None;
+        drop(state);
+        result
+    }
+
+    /// Replaces the list if `peers` are others.
+    fn replace(&self, peers: Vec<Peer>) -> Arc<NameServerPeers> {
+        let current = self.current();
+        if current.all() == peers {
+            return current;
+        }
+        tracing::info!(url = ?self.url, name_servers = ?peers, "the list of name servers has changed");
+        let new = Arc::new(NameServerPeers::new(peers));
+        self.state().peers = Arc::clone(&new);
+        new
+    }
+
+    /// Fetches the list at regular intervals. Never ends.
+    pub(super) async fn keep_fresh(self: &Arc<Self>) {
+        loop {
+            if let Err(error) = self.fetch().await {
+                tracing::warn!(url = ?self.url, %error, "the list of name servers was not fetched");
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        // No code that can panic runs under the lock while the state is inconsistent.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for FetchedList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FetchedList").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+/// The interval of the fetches (`MQClientInstance.startScheduledTask`).
+const INTERVAL: Duration = Duration::from_secs(120);
+/// The timeout of one fetch (`DefaultTopAddressing`).
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// The minimum time between two fetches.
+const MIN_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,118 @@
+//! The limit of reads in flight at each broker.
+
+use std::{
+    collections::{HashMap, HashSet},
+    num::NonZeroUsize,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
+
+use rocketmq_transport::Peer;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use crate::message::queue::MessageQueue;
+
+/// Limits the reads in flight at each broker, over all callers of a client. Cheap to clone.
+///
+/// At most one read of a queue is in flight. So a queue whose reads get no response uses one permit, and not all permits
+/// of its broker.
+#[derive(Clone, Debug)]
+pub(crate) struct ReadLimits {
+    max: NonZeroUsize,
+    turns: Arc<AtomicUsize>,
+    brokers: Arc<Mutex<HashMap<Peer, Arc<BrokerReads>>>>,
+}
+
+/// The reads at one broker.
+#[derive(Debug)]
+struct BrokerReads {
+    permits: Arc<Semaphore>,
+    /// The queues with a read that has a permit or waits for one.
+    queues: Mutex<HashSet<MessageQueue>>,
+    /// Notified when a read ends.
+    ended: Notify,
+}
+
+/// The permit for one read. Its drop returns it.
+#[derive(Debug)]
+pub(crate) struct ReadPermit {
+    _queue: ReadQueue,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// The exclusive right to read a queue.
+#[derive(Debug)]
+struct ReadQueue {
+    broker: Arc<BrokerReads>,
+    queue: MessageQueue,
+}
+
+impl ReadLimits {
+    /// Allows `max` reads at each broker.
+    pub(crate) fn new(max: NonZeroUsize) -> Self {
+        Self { max, turns: Arc::default(), brokers: Arc::default() }
+    }
+
+    /// Waits for a permit to read `queue` at `peer`. Permits are granted in the order of the calls. Cancel safe.
+    pub(crate) async fn acquire(&self, peer: &Peer, queue: &MessageQueue) -> ReadPermit {
+        let broker = self.broker(peer);
+        let queue = broker.lock(queue).await;
+        let permit =
+            Arc::clone(&broker.permits).acquire_owned().await.expect("the semaphore is never closed");
+        ReadPermit { _queue: queue, _permit: permit }
+    }
+
+    /// A number that grows with each call, from which a call takes its starting point.
+    pub(crate) fn next_turn(&self) -> usize {
+        // Relaxed: the counter synchronises no other memory.
+        self.turns.fetch_add(1, Relaxed)
+    }
+
+    /// Whether a read of `queue` is in flight at `peer`.
+    pub(crate) fn is_read(&self, peer: &Peer, queue: &MessageQueue) -> bool {
+        lock(&self.brokers).get(peer).is_some_and(|broker| lock(&broker.queues).contains(queue))
+    }
+
+    fn broker(&self, peer: &Peer) -> Arc<BrokerReads> {
+        let mut brokers = lock(&self.brokers);
+        if let Some(broker) = brokers.get(peer) {
+            return Arc::clone(broker);
+        }
+        // Brokers that have moved are not kept.
+        brokers.retain(|_, broker| Arc::strong_count(broker) > 1);
+        let broker = Arc::new(BrokerReads {
+            permits: Arc::new(Semaphore::new(self.max.get().min(Semaphore::MAX_PERMITS))),
+            queues: Mutex::default(),
+            ended: Notify::new(),
+        });
+        brokers.insert(peer.clone(), Arc::clone(&broker));
+        broker
+    }
+}
+
+impl BrokerReads {
+    /// Waits until no other read of `queue` is in flight.
+    async fn lock(self: &Arc<Self>, queue: &MessageQueue) -> ReadQueue {
+        loop {
+            let ended = self.ended.notified();
+            if lock(&self.queues).insert(queue.clone()) {
+                return ReadQueue { broker: Arc::clone(self), queue: queue.clone() };
+            }
+            ended.await;
+        }
+    }
+}
+
+impl Drop for ReadQueue {
+    fn drop(&mut self) {
+        lock(&self.broker.queues).remove(&self.queue);
+        self.broker.ended.notify_waiters();
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No code that can panic runs under these locks.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,195 @@
+//! The cached routes of a client.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use rocketmq_transport::Peer;
+use tokio::{sync::Notify, time::Instant};
+
+use super::{
+    name_servers::NameServers,
+    publish::{PublishBroker, PublishRoute},
+    topic::CachedTopic,
+};
+use crate::{
+    address::{AddressTranslation, broker::BrokerAddress},
+    cluster::name_server_list::NameServerList,
+    message::{namespace::Namespace, queue::MessageQueue},
+    observe::log::FailureLogger,
+    runtime::tasks::BackgroundTasks,
+};
+
+/// The routes of a client. Cheap to clone.
+///
+/// A topic has at most one lookup at a time. The lookup runs in its own task, so a caller that stops waiting does not
+/// end it for the others. Topics in use are looked up every 30 s ([`keep_fresh`](Self::keep_fresh)), and at once when a
+/// send fails in a way that suggests an outdated route ([`request_refresh`](Self::request_refresh)). A failed lookup
+/// leaves the cached route as it is.
+#[derive(Clone, Debug)]
+pub(crate) struct Routes(pub(super) Arc<RouteCache>);
+
+#[derive(Debug)]
+pub(super) struct RouteCache {
+    pub(super) servers: NameServers,
+    pub(super) addresses: AddressTranslation,
+    pub(super) namespace: Namespace,
+    pub(super) tasks: BackgroundTasks,
+    pub(super) log: FailureLogger,
+    /// An ordered map, because a few comparisons of short names cost less than hashing one.
+    topics: Mutex<BTreeMap<Arc<str>, CachedTopic>>,
+    pub(super) changed: Notify,
+}
+
+/// A route by which a send has failed. The replacement must be another route, with the queue that the send is for.
+#[derive(Clone, Copy)]
+pub(crate) struct StaleRoute<'a> {
+    pub(crate) topic: &'a Arc<str>,
+    pub(crate) route: &'a Arc<PublishRoute>,
+    /// Set for a send to one queue. The queue can be missing for a while because its broker restarts.
+    pub(crate) queue: Option<&'a MessageQueue>,
+}
+
+impl StaleRoute<'_> {
+    fn is_replaced_by(&self, route: &Arc<PublishRoute>) -> bool {
+        !Arc::ptr_eq(route, self.route) && self.queue.is_none_or(|queue| route.find(queue).is_some())
+    }
+}
+
+impl Routes {
+    /// Creates an empty cache. Its routes have the addresses of brokers as `addresses` translates them. Lookups run in `tasks`.
+    pub(crate) fn new(
+        servers: NameServers,
+        addresses: AddressTranslation,
+        namespace: Namespace,
+        tasks: BackgroundTasks,
+        log: FailureLogger,
+    ) -> Self {
+        let (topics, changed) = (Mutex::default(), Notify::new());
+        Self(Arc::new(RouteCache { servers, addresses, namespace, tasks, log, topics, changed }))
+    }
+
+    /// How the addresses that brokers announce are translated.
+    pub(crate) fn addresses(&self) -> &AddressTranslation {
+        &self.0.addresses
+    }
+
+    /// The namespace of all topics. The names in the cache are those without it.
+    #[inline]
+    pub(crate) fn namespace(&self) -> &Namespace {
+        &self.0.namespace
+    }
+
+    /// The name servers.
+    pub(crate) fn name_servers(&self) -> &NameServerList {
+        &self.0.servers.list
+    }
+
+    /// The writable queues of `topic`, if they are cached and fresh at `now`.
+    pub(crate) fn cached(&self, topic: &str, now: Instant) -> Option<Arc<PublishRoute>> {
+        let mut topics = self.topics();
+        let cached = topics.get_mut(topic).filter(|cached| cached.fresh_until > now)?;
+        cached.used = now;
+        cached.publish.clone()
+    }
+
+    /// The route that has replaced `stale`, if there is one.
+    pub(crate) fn replacement(&self, stale: &StaleRoute<'_>) -> Option<Arc<PublishRoute>> {
+        let latest = self.topics().get(stale.topic)?.publish.clone();
+        latest.filter(|route| stale.is_replaced_by(route))
+    }
+
+    /// The brokers of `topic` that have a master, also those that cannot be written. Empty if the topic has no cached
+    /// route.
+    pub(crate) fn brokers(&self, topic: &str) -> Vec<BrokerAddress> {
+        let route = self.topics().get(topic).and_then(|cached| cached.route.clone());
+        let brokers = route.iter().flat_map(|route| &route.broker_datas);
+        let address = |master: &str| master.parse().ok();
+        brokers
+            .filter_map(|broker| {
+                let peer = broker.master().and_then(address)?;
+                Some(BrokerAddress { name: broker.broker_name.as_str().into(), peer })
+            })
+            .collect()
+    }
+
+    /// The clusters of the brokers in the cached route of `topic`.
+    pub(crate) fn clusters(&self, topic: &str) -> BTreeSet<String> {
+        let route = self.topics().get(topic).and_then(|cached| cached.route.clone());
+        let clusters =
+            route.iter().flat_map(|route| &route.broker_datas).map(|broker| broker.cluster.clone());
+        clusters.filter(|cluster| !cluster.is_empty()).collect()
+    }
+
+    /// The master of `broker` in the cached route of `topic`, if it has one.
+    pub(crate) fn master(&self, topic: &str, broker: &str) -> Option<Peer> {
+        self.brokers(topic).into_iter().find(|known| *known.name == *broker).map(|known| known.peer)
+    }
+
+    /// The broker to read `topic` from: that with `id` among those named `broker`, else the master, else any replica. Returns its id, too.
+    pub(crate) fn reader(&self, topic: &str, broker: &str, id: i64) -> Option<(i64, Peer)> {
+        let route = self.topics().get(topic)?.route.clone()?;
+        let known = route.broker_datas.iter().find(|known| known.broker_name == broker)?;
+        let address = |id: &i64| Some((*id, known.broker_addrs.get(id)?.as_deref()?.parse().ok()?));
+        address(&id).or_else(|| known.broker_addrs.keys().find_map(address))
+    }
+
+    /// Whether a replica serves `topic` in the place of the master of `broker`.
+    pub(crate) fn lacks_master(&self, topic: &str, broker: &str) -> bool {
+        let route = self.topics().get(topic).and_then(|cached| cached.route.clone());
+        route.is_some_and(|route| route.lacks_master(broker))
+    }
+
+    /// The masters that producers send to, over all topics in use.
+    pub(crate) fn masters(&self) -> HashSet<Peer> {
+        let now = Instant::now();
+        let topics = self.topics();
+        let in_use = topics.values().filter(|cached| cached.is_in_use(now));
+        let routes = in_use.filter_map(|cached| cached.publish.as_ref());
+        routes.flat_map(|route| route.brokers()).map(|broker| broker.master.clone()).collect()
+    }
+
+    /// The brokers with a master at `peer`. There are several if it is a proxy.
+    pub(crate) fn brokers_at(&self, peer: &Peer) -> Vec<BrokerAddress> {
+        let topics = self.topics();
+        let routes = topics.values().filter_map(|cached| cached.publish.as_ref());
+        let at_peer = routes.flat_map(|route| route.brokers()).filter(|broker| broker.master == *peer);
+        let mut brokers: Vec<_> = at_peer.map(PublishBroker::address).collect();
+        brokers.sort();
+        brokers.dedup();
+        brokers
+    }
+
+    /// The addresses that several brokers share.
+    pub(crate) fn proxies(&self) -> HashSet<Peer> {
+        let topics = self.topics();
+        let brokers =
+            topics.values().filter_map(|cached| cached.publish.as_ref()).flat_map(|route| route.brokers());
+        let mut names = HashMap::new();
+        let shared =
+            brokers.filter(|broker| *names.entry(&broker.master).or_insert(broker.name()) != broker.name());
+        shared.map(|broker| broker.master.clone()).collect()
+    }
+
+    /// A queue of `broker`, if it shares its address with another broker.
+    pub(crate) fn proxied_queue(&self, broker: &BrokerAddress) -> Option<MessageQueue> {
+        let topics = self.topics();
+        let routes = topics.values().filter_map(|cached| cached.publish.as_ref());
+        let mut at_peer =
+            routes.flat_map(|route| route.brokers()).filter(|known| known.master == broker.peer);
+        let own = at_peer.clone().find(|known| *known.name() == broker.name)?;
+        at_peer.any(|known| *known.name() != broker.name).then(|| own.queue(own.queue_at(0)))
+    }
+
+    /// Waits until a route may have a new broker. Only one task may wait at a time. A change before the call ends the
+    /// wait at once.
+    pub(crate) async fn changed(&self) {
+        self.0.changed.notified().await;
+    }
+
+    pub(super) fn topics(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, CachedTopic>> {
+        // No code that can panic runs under the lock while the map is inconsistent.
+        self.0.topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

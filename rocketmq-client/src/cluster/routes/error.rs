@@ -1,0 +1,197 @@
+//! Why the route of a topic was not found.
+
+use std::{error::Error, fmt, sync::Arc};
+
+use rocketmq_transport::{ErrorChain, TransportErrorKind};
+
+use super::unusable::UnusableBroker;
+use crate::{
+    error::operation::{OperationError, PeerFailure},
+    protocol::status::is_rejection,
+};
+
+/// The route of a topic was not found. Cheap to clone, because one lookup serves many senders.
+///
+/// Its text includes the failures of the name servers and the reasons for each broker, so it has no source.
+/// [`failures`](Self::failures) and [`brokers`](Self::brokers) return them as values.
+#[derive(Clone)]
+pub struct RouteError(Arc<RouteReport>);
+
+struct RouteReport {
+    kind: RouteErrorKind,
+    topic: Arc<str>,
+    failures: Vec<PeerFailure>,
+    brokers: Box<[UnusableBroker]>,
+}
+
+/// Why a caller did not get a route.
+#[derive(Debug)]
+pub(crate) enum LookupError {
+    /// The lookup has failed.
+    Failed(RouteError),
+    /// The deadline of the caller came first. Lists the name servers that were asked by then.
+    DeadlineExpired(Vec<PeerFailure>),
+}
+
+impl LookupError {
+    /// The error for a caller that reports an expired deadline as silent name servers.
+    pub(crate) fn into_route_error(self, topic: &Arc<str>) -> RouteError {
+        match self {
+            Self::Failed(error) => error,
+            Self::DeadlineExpired(silent) => {
+                RouteError::new(RouteErrorKind::Unavailable, Arc::clone(topic), silent)
+            }
+        }
+    }
+}
+
+impl RouteError {
+    /// No name server has returned a route.
+    pub(crate) fn new(kind: RouteErrorKind, topic: Arc<str>, failures: Vec<PeerFailure>) -> Self {
+        Self(Arc::new(RouteReport { kind, topic, failures, brokers: Box::default() }))
+    }
+
+    /// The topic has a route without a usable broker.
+    pub(crate) fn unusable(topic: Arc<str>, brokers: Box<[UnusableBroker]>) -> Self {
+        let kind = RouteErrorKind::NoUsableBroker;
+        Self(Arc::new(RouteReport { kind, topic, failures: Vec::new(), brokers }))
+    }
+
+    /// The kind of failure.
+    #[must_use]
+    pub fn kind(&self) -> RouteErrorKind {
+        self.0.kind
+    }
+
+    /// The stable identifier of the kind, as in `docs/errors.md`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        self.0.kind.code_id()
+    }
+
+    /// The topic.
+    #[must_use]
+    pub fn topic(&self) -> &str {
+        &self.0.topic
+    }
+
+    /// The failures of the name servers, in the order in which they ended.
+    #[must_use]
+    pub fn failures(&self) -> &[PeerFailure] {
+        &self.0.failures
+    }
+
+    /// The brokers in the route, each with the reason why messages cannot be sent to it.
+    ///
+    /// Empty unless the kind is [`RouteErrorKind::NoUsableBroker`], and also for that kind if the route has no brokers.
+    #[must_use]
+    pub fn brokers(&self) -> &[UnusableBroker] {
+        &self.0.brokers
+    }
+
+    /// Whether waiting alone does not help: the topic does not exist, or all name servers reject the request or the TLS handshake.
+    #[must_use]
+    pub fn is_permanent(&self) -> bool {
+        match self.kind() {
+            RouteErrorKind::TopicNotFound => true,
+            RouteErrorKind::NoUsableBroker => false,
+            RouteErrorKind::Unavailable => {
+                !self.failures().is_empty()
+                    && self.failures().iter().all(|failure| is_rejection(failure.error()))
+            }
+        }
+    }
+
+    /// Whether an operator has closed the topic for writing. The other causes are faults that may pass.
+    pub(super) fn is_intended(&self) -> bool {
+        !self.brokers().is_empty() && self.brokers().iter().all(|broker| broker.defect().is_intended())
+    }
+
+    /// Whether a name server did not respond in time, so that a longer lookup might succeed.
+    pub(super) fn is_silence(&self) -> bool {
+        self.failures().iter().any(|failure| match failure.error() {
+            OperationError::Transport(error) => matches!(error.kind(), TransportErrorKind::DeadlineExpired),
+            OperationError::Silent { .. } => true,
+            OperationError::Answer { .. }
+            | OperationError::Unreadable { .. }
+            | OperationError::NoNameServerList { .. } => false,
+        })
+    }
+
+    /// The failures and the brokers as text.
+    pub(crate) fn causes(&self) -> FailureList<'_> {
+        FailureList { name_servers: &self.0.failures, brokers: &self.0.brokers }
+    }
+}
+
+impl fmt::Display for RouteError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}: topic {}{}", self.code_id(), self.kind(), self.topic(), self.causes())
+    }
+}
+
+/// The text is bounded, while a route may have any number of brokers.
+impl fmt::Debug for RouteError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "RouteError({:?})", ErrorChain::new(self))
+    }
+}
+
+impl Error for RouteError {}
+
+/// Why no route was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
+pub enum RouteErrorKind {
+    /// Every name server that responded has no route for the topic, nor for the topic whose settings new topics
+    /// inherit.
+    #[error("topic not found")]
+    TopicNotFound,
+    /// The topic has a route, but no broker in it has both a master and a writable queue. [`RouteError::brokers`] has
+    /// the reason for each broker.
+    #[error("no writable broker")]
+    NoUsableBroker,
+    /// No name server has returned a usable response.
+    #[error("no name server answered")]
+    Unavailable,
+}
+
+impl RouteErrorKind {
+    /// Every identifier that [`code_id`](Self::code_id) returns. `docs/errors.md` explains them.
+    pub const CODE_IDS: [&'static str; 3] = ["RMQ-C03", "RMQ-C04", "RMQ-C05"];
+
+    /// The stable identifier of the kind.
+    #[must_use]
+    pub const fn code_id(self) -> &'static str {
+        // Indexes the list, so that every identifier is in it.
+        Self::CODE_IDS[match self {
+            Self::TopicNotFound => 0,
+            Self::NoUsableBroker => 1,
+            Self::Unavailable => 2,
+        }]
+    }
+}
+
+/// The causes of a missing route as one line: `; name servers: …; brokers: …`. Empty lists are left out.
+pub(crate) struct FailureList<'a> {
+    pub(crate) name_servers: &'a [PeerFailure],
+    pub(crate) brokers: &'a [UnusableBroker],
+}
+
+impl fmt::Display for FailureList<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, failure) in self.name_servers.iter().enumerate() {
+            write!(f, "{} {failure}", if index == 0 { "; name servers:" } else { "," })?;
+        }
+        for (index, broker) in self.brokers.iter().take(MAX_BROKERS).enumerate() {
+            write!(f, "{} {broker}", if index == 0 { "; brokers:" } else { "," })?;
+        }
+        match self.brokers.len().checked_sub(MAX_BROKERS) {
+            None | Some(0) => Ok(()),
+            Some(more) => write!(f, " and {more} more"),
+        }
+    }
+}
+
+/// The maximum number of brokers in a text.
+const MAX_BROKERS: usize = 8;

@@ -1,0 +1,224 @@
+//! Finding the route of a topic: in the cache, or by a lookup that all callers share.
+
+use std::{borrow::Cow, sync::Arc, time::Duration};
+
+use rocketmq_transport::{Peer, RequestDeadline};
+use tokio::time::Instant;
+
+use super::{
+    cache::Routes,
+    error::{FailureList, LookupError, RouteError, RouteErrorKind},
+    lookup::{FoundRoute, Lookup, LookupOutcome, LookupTask},
+    publish::PublishRoute,
+    topic::CachedTopic,
+};
+use crate::{
+    error::operation::{OperationError, PeerFailure},
+    protocol::{
+        code,
+        route::{DEFAULT_TOPIC, TopicRoute},
+    },
+    runtime::wait::until,
+};
+
+/// What a caller gets from the cache.
+enum Cached {
+    Fresh(Arc<PublishRoute>),
+    /// A lookup is in progress. The stale route is missing for a new topic.
+    Pending {
+        stale: Option<Arc<PublishRoute>>,
+        lookup: Lookup,
+    },
+}
+
+impl Routes {
+    /// The writable queues of `topic`: cached, or from the lookup in progress, until `deadline`. The caller has checked
+    /// the name of the topic, so the cache has valid names only.
+    ///
+    /// If the cached route is stale, the lookup gets up to [`MAX_STALE_WAIT`] to replace it. After that the stale route
+    /// is used.
+    ///
+    /// Dropping the future does not end the lookup.
+    pub(crate) async fn publish(
+        &self,
+        topic: &Arc<str>,
+        deadline: RequestDeadline,
+    ) -> Result<Arc<PublishRoute>, LookupError> {
+        let mut was_lost = false;
+        loop {
+            let now = Instant::now();
+            let lookup = match self.find(topic, now) {
+                Cached::Fresh(route) => return Ok(route),
+                Cached::Pending { stale: Some(stale), lookup } => {
+                    let limit = lookup.began + MAX_STALE_WAIT.min(deadline.remaining(now) / 4);
+                    let outcome = until(Some(limit), lookup.ended()).await.flatten();
+                    return match outcome.map(publish_view) {
+                        Some(Err(error)) if error.is_intended() => Err(LookupError::Failed(error)),
+                        Some(Ok(route)) => Ok(route),
+                        Some(Err(_)) | None => Ok(stale),
+                    };
+                }
+                Cached::Pending { stale: None, lookup } => lookup,
+            };
+            lookup.extend(deadline, now);
+            let outcome = until(deadline.at(), lookup.clone().ended()).await;
+            let now = Instant::now();
+            match outcome.map(|ended| ended.map(publish_view)) {
+                None => return Err(LookupError::DeadlineExpired(lookup.unanswered(now))),
+                Some(Some(Ok(route))) => return Ok(route),
+                // The lookup was started for a caller with less time.
+                Some(Some(Err(error))) if error.is_silence() && !deadline.is_expired(now) => {}
+                Some(Some(Err(error))) => return Err(LookupError::Failed(error)),
+                // The runtime of the lookup has ended, or the client has.
+                Some(None) if !was_lost => was_lost = true,
+                Some(None) => {
+                    let (kind, failures) = (RouteErrorKind::Unavailable, lookup.unanswered(now));
+                    return Err(LookupError::Failed(RouteError::new(kind, topic.clone(), failures)));
+                }
+            }
+        }
+    }
+
+    fn find(&self, topic: &Arc<str>, now: Instant) -> Cached {
+        let mut topics = self.topics();
+        let cached = topics.entry(topic.clone()).or_insert_with(|| CachedTopic::new(now));
+        cached.used = now;
+        let lookup = cached.in_flight().cloned();
+        // A stale route is not held back by a lookup that takes long.
+        let is_slow = lookup.as_ref().is_some_and(|lookup| lookup.began + MAX_STALE_WAIT <= now);
+        match &cached.publish {
+            Some(route) if cached.fresh_until > now || is_slow => return Cached::Fresh(route.clone()),
+            Some(_) | None => {}
+        }
+        let stale = cached.publish.clone();
+        if let Some(lookup) = lookup {
+            return Cached::Pending { stale, lookup };
+        }
+        let (task, lookup) = cached.look_up(now);
+        drop(topics);
+        self.start(topic.clone(), task);
+        Cached::Pending { stale, lookup }
+    }
+
+    /// Starts the task of a lookup. Must not be called under the lock of the topics.
+    pub(super) fn start(&self, topic: Arc<str>, task: LookupTask) {
+        let routes = self.clone();
+        self.0.tasks.spawn(async move {
+            let outcome = routes.look_up(&topic, &task).await;
+            let outcome = routes.settle(&topic, &task, outcome);
+            task.end(outcome);
+        });
+    }
+
+    async fn look_up(&self, topic: &Arc<str>, task: &LookupTask) -> LookupOutcome {
+        let found = |route: TopicRoute, view: Result<PublishRoute, _>, source| FoundRoute {
+            route: Arc::new(route),
+            publish: view.map(Arc::new).map_err(|brokers| RouteError::unusable(topic.clone(), brokers)),
+            source,
+        };
+        let failures = match self.ask(topic, task).await {
+            Ok((route, source)) => {
+                let view = PublishRoute::of(topic, &route, task.turns.clone());
+                return Ok(found(route, view, source));
+            }
+            Err(failures) => failures,
+        };
+        // The first send to an unknown topic creates it with the settings of the default topic.
+        if !task.is_known && failures.iter().any(has_no_route) {
+            match self.ask(&DEFAULT_TOPIC.into(), task).await {
+                Ok((default, source)) => {
+                    match PublishRoute::of_default(topic, &default, task.turns.clone()) {
+                        Ok(view) => {
+                            // The topic itself has no queues yet.
+                            let route = TopicRoute { queue_datas: Vec::new(), ..default };
+                            return Ok(found(route, Ok(view), source));
+                        }
+                        Err(brokers) => {
+                            let brokers = FailureList { name_servers: &[], brokers: &brokers };
+                            tracing::debug!(%topic, "no broker creates topics{brokers}");
+                        }
+                    }
+                }
+                Err(failures) => {
+                    let name_servers = FailureList { name_servers: &failures, brokers: &[] };
+                    tracing::debug!(%topic, "no broker is known that creates topics{name_servers}");
+                }
+            }
+        }
+        let is_unknown = !failures.is_empty() && failures.iter().all(has_no_route);
+        let kind = if is_unknown { RouteErrorKind::TopicNotFound } else { RouteErrorKind::Unavailable };
+        Err(RouteError::new(kind, topic.clone(), failures))
+    }
+
+    /// The route of `topic` with the addresses at which brokers can be reached, and the name server that has returned it.
+    async fn ask(&self, topic: &Arc<str>, task: &LookupTask) -> Result<(TopicRoute, Peer), Vec<PeerFailure>> {
+        let qualified = match self.namespace().qualify(topic) {
+            Cow::Borrowed(_) => topic.clone(),
+            Cow::Owned(qualified) => qualified.into(),
+        };
+        let (mut route, source) = self.0.servers.ask(&qualified, &task.progress).await?;
+        let addresses = route.broker_datas.iter_mut().flat_map(|broker| broker.broker_addrs.values_mut());
+        for address in addresses.flatten() {
+            // An invalid address stays as it is, for the error.
+            if let Some(reachable) = self.0.addresses.reachable(address) {
+                *address = reachable.to_string();
+            }
+        }
+        Ok((route, source))
+    }
+
+    /// Updates the cache with the outcome of a lookup. Returns the outcome for those who wait for it.
+    fn settle(&self, topic: &Arc<str>, task: &LookupTask, mut outcome: LookupOutcome) -> LookupOutcome {
+        let mut topics = self.topics();
+        let mut has_changed = false;
+        if let Some(cached) = topics.get_mut(topic) {
+            has_changed = cached.settle(&mut outcome, Instant::now());
+            if cached.route.is_none() {
+                topics.remove(topic);
+            }
+        }
+        drop(topics);
+        if let Ok(found) = &outcome
+            && task.is_requested
+            && !has_changed
+        {
+            // Another name server may have a newer route.
+            self.name_servers().current().did_not_help(&found.source);
+        }
+        if outcome.is_ok() {
+            // Also if sends see no change: consumers register with brokers that are closed for writing.
+            self.0.changed.notify_one();
+        }
+        match outcome.as_ref().map(|found| &found.publish) {
+            Ok(Ok(route)) if has_changed => {
+                for broker in route.unusable() {
+                    tracing::debug!(%topic, %broker, "a broker of the topic cannot be sent to");
+                }
+            }
+            Ok(Ok(_)) => {}
+            // No caller gets the error of a regular lookup.
+            Err(error)
+                if task.is_known
+                    && !task.is_requested
+                    && error.kind() == RouteErrorKind::Unavailable
+                    && self.0.log.is_due("name servers") =>
+            {
+                tracing::warn!(%topic, %error, "a route cannot be renewed; the last one is used");
+            }
+            Ok(Err(error)) | Err(error) => tracing::debug!(%topic, %error, "route lookup failed"),
+        }
+        outcome
+    }
+}
+
+fn publish_view(outcome: LookupOutcome) -> Result<Arc<PublishRoute>, RouteError> {
+    outcome.and_then(|found| found.publish)
+}
+
+fn has_no_route(failure: &PeerFailure) -> bool {
+    matches!(failure.error(), OperationError::Answer { code, .. } if *code == code::TOPIC_NOT_EXIST)
+}
+
+/// How long a caller with a stale route waits for the lookup: enough for one name server that does not respond, and the
+/// response of the next one.
+pub(super) const MAX_STALE_WAIT: Duration = Duration::from_millis(400);

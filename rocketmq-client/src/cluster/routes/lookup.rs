@@ -1,0 +1,151 @@
+//! A lookup: shared by all callers that need the route of one topic.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use rocketmq_transport::{Peer, RequestDeadline};
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    error::RouteError,
+    publish::{PublishRoute, TurnCounter},
+};
+use crate::{
+    error::operation::{OperationError, PeerFailure},
+    protocol::route::TopicRoute,
+};
+
+/// The result of a lookup.
+pub(super) type LookupOutcome = Result<FoundRoute, RouteError>;
+
+/// A route that a name server has returned. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct FoundRoute {
+    /// The whole route. For a topic that does not exist yet, that of the default topic.
+    pub(super) route: Arc<TopicRoute>,
+    /// The writable queues. An error if there are none.
+    pub(super) publish: Result<Arc<PublishRoute>, RouteError>,
+    /// The name server.
+    pub(super) source: Peer,
+}
+
+/// The side of a lookup for those who wait for it. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct Lookup {
+    pub(super) began: Instant,
+    progress: Arc<Progress>,
+    /// The lookup is in flight while the sender exists and the value is `None`.
+    outcome: watch::Receiver<Option<LookupOutcome>>,
+}
+
+/// The side of a lookup for the task that carries it out.
+#[derive(Debug)]
+pub(super) struct LookupTask {
+    /// Whether the topic has a route already.
+    pub(super) is_known: bool,
+    /// Whether a send has failed by the known route.
+    pub(super) is_requested: bool,
+    pub(super) turns: TurnCounter,
+    pub(super) progress: Arc<Progress>,
+    outcome: watch::Sender<Option<LookupOutcome>>,
+}
+
+impl LookupTask {
+    /// Creates both sides of a lookup that begins at `now`.
+    pub(super) fn new(now: Instant, is_known: bool, turns: TurnCounter) -> (Self, Lookup) {
+        let (sender, outcome) = watch::channel(None);
+        let progress = Arc::new(Progress {
+            needed_until: watch::Sender::new(now + MIN_LOOKUP),
+            servers: Mutex::default(),
+        });
+        let lookup = Lookup { began: now, progress: progress.clone(), outcome };
+        (Self { is_known, is_requested: false, turns, progress, outcome: sender }, lookup)
+    }
+
+    /// Ends the lookup and wakes everybody who waits for it.
+    pub(super) fn end(self, outcome: LookupOutcome) {
+        self.outcome.send_replace(Some(outcome));
+    }
+}
+
+impl Lookup {
+    /// Whether the lookup has not ended.
+    pub(super) fn is_in_flight(&self) -> bool {
+        // `has_changed` is an error once the sender was dropped, with or without an outcome.
+        self.outcome.has_changed().is_ok() && self.outcome.borrow().is_none()
+    }
+
+    /// Waits for the outcome. `None` if the lookup was dropped with its runtime or its client. Cancel safe.
+    pub(super) async fn ended(mut self) -> Option<LookupOutcome> {
+        self.outcome.wait_for(Option::is_some).await.ok()?.clone()
+    }
+
+    /// Makes the lookup continue until `deadline` if necessary, but at most for [`MAX_LOOKUP`] from `now`. A caller
+    /// that can wait longer starts another lookup.
+    pub(super) fn extend(&self, deadline: RequestDeadline, now: Instant) {
+        let until = deadline.capped_at(now + MAX_LOOKUP).at().unwrap_or(now);
+        self.progress.needed_until.send_if_modified(|needed_until| {
+            let is_later = *needed_until < until;
+            *needed_until = until.max(*needed_until);
+            is_later
+        });
+    }
+
+    /// The name servers that were asked so far, each with its error, or the time it has been silent at `now`.
+    pub(super) fn unanswered(&self, now: Instant) -> Vec<PeerFailure> {
+        let failure = |server: &AskedServer| {
+            let silent = || OperationError::Silent { elapsed: now.saturating_duration_since(server.since) };
+            PeerFailure::name_server(server.peer.clone(), server.error.clone().unwrap_or_else(silent))
+        };
+        self.progress.servers().iter().map(failure).collect()
+    }
+}
+
+/// The state of a lookup in progress.
+#[derive(Debug)]
+pub(super) struct Progress {
+    /// The latest deadline of those who wait for the lookup.
+    needed_until: watch::Sender<Instant>,
+    servers: Mutex<Vec<AskedServer>>,
+}
+
+#[derive(Debug)]
+struct AskedServer {
+    peer: Peer,
+    since: Instant,
+    error: Option<OperationError>,
+}
+
+impl Progress {
+    /// Records that `peer` is asked from `now` on.
+    pub(super) fn ask(&self, peer: &Peer, now: Instant) {
+        let mut servers = self.servers();
+        servers.retain(|server| server.peer != *peer);
+        servers.push(AskedServer { peer: peer.clone(), since: now, error: None });
+    }
+
+    /// Records the error of `peer`.
+    pub(super) fn fail(&self, peer: &Peer, error: &OperationError) {
+        if let Some(server) = self.servers().iter_mut().find(|server| server.peer == *peer) {
+            server.error = Some(error.clone());
+        }
+    }
+
+    /// Waits until somebody waits for the lookup.
+    pub(super) async fn needed(&self) {
+        // The sender exists as long as `self`, so this cannot fail.
+        let _ = self.needed_until.subscribe().wait_for(|until| *until > Instant::now()).await;
+    }
+
+    fn servers(&self) -> MutexGuard<'_, Vec<AskedServer>> {
+        // No code that can panic runs under the lock while the list is inconsistent.
+        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// How long a lookup continues for a caller that does not extend it.
+const MIN_LOOKUP: Duration = Duration::from_secs(3);
+/// How long a lookup continues at most for one caller.
+const MAX_LOOKUP: Duration = Duration::from_secs(60);

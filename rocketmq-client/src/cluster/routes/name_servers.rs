@@ -1,0 +1,218 @@
+//! Asking the name servers for a route.
+
+use std::{borrow::Cow, collections::VecDeque, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use rocketmq_transport::{Command, Peer, Transport, TransportErrorKind};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, sleep_until},
+};
+
+use super::lookup::Progress;
+use crate::{
+    cluster::name_server_list::{NameServerList, NameServerPeers},
+    error::operation::{OperationError, PeerFailure},
+    protocol::{
+        operation::{self, Operation},
+        route::{RouteRequest, TopicRoute},
+    },
+    runtime::tasks::joined,
+};
+
+/// The name servers of a client. Each of them knows every route.
+///
+/// They are asked in turn, starting with the one that responded last. The next one is asked when the previous one has
+/// failed, has no route, or has not responded within [`HEDGE_DELAY`]. The first route counts. So a name server that
+/// hangs costs little, and one that does not know a topic does not hide another that does. If a send has failed by a route
+/// and a lookup returns the same one, the next lookup starts with another name server.
+///
+/// If their list is fetched from a URL, it is fetched again in the same way after the last one, unless one has responded.
+#[derive(Debug)]
+pub(crate) struct NameServers {
+    transport: Transport,
+    pub(super) list: NameServerList,
+}
+
+/// What is asked for a route.
+enum Source {
+    NameServer(Peer),
+    /// A URL at this peer, for another list of name servers.
+    Url(NameServerList, Peer),
+}
+
+/// What a source has returned.
+enum Found {
+    Route(Box<TopicRoute>),
+    NameServers(Arc<NameServerPeers>),
+}
+
+impl NameServers {
+    pub(crate) const fn new(transport: Transport, list: NameServerList) -> Self {
+        Self { transport, list }
+    }
+
+    /// The route of `topic` and the name server that has returned it, or the failure of each name server.
+    pub(super) async fn ask(
+        &self,
+        topic: &Arc<str>,
+        progress: &Arc<Progress>,
+    ) -> Result<(TopicRoute, Peer), Vec<PeerFailure>> {
+        let servers = self.list.current();
+        let mut rest: VecDeque<_> = servers.in_turn().cloned().map(Source::NameServer).collect();
+        rest.extend(self.list.server().map(|server| Source::Url(self.list.clone(), server.clone())));
+        let mut queries = JoinSet::new();
+        let mut failures = Vec::new();
+        loop {
+            match rest.pop_front() {
+                Some(source) if source.is_needed(&failures) => {
+                    let peer = source.peer().clone();
+                    let query = self.query(source, topic, progress);
+                    queries.spawn(async move { (query.await, peer) });
+                }
+                _ if queries.is_empty() => return Err(failures),
+                _ => {}
+            }
+            let next_query = sleep_until(Instant::now() + HEDGE_DELAY);
+            tokio::select! {
+                biased;
+                Some(ended) = queries.join_next() => match joined(ended) {
+                    Some((Ok(Found::Route(route)), peer)) => {
+                        self.list.current().responded(&peer);
+                        return Ok((*route, peer));
+                    }
+                    Some((Ok(Found::NameServers(new)), _)) => {
+                        let new = new.all().iter().filter(|peer| !servers.all().contains(peer));
+                        rest.extend(new.cloned().map(Source::NameServer));
+                    }
+                    Some((Err(error), peer)) => {
+                        progress.fail(&peer, &error);
+                        failures.push(PeerFailure::name_server(peer, error));
+                    }
+                    None => {}
+                },
+                () = next_query, if !rest.is_empty() => {}
+            }
+        }
+    }
+
+    fn query(
+        &self,
+        source: Source,
+        topic: &Arc<str>,
+        progress: &Arc<Progress>,
+    ) -> impl Future<Output = Result<Found, OperationError>> + Send + 'static {
+        progress.ask(source.peer(), Instant::now());
+        let (transport, topic, progress) = (self.transport.clone(), topic.clone(), progress.clone());
+        async move {
+            match source {
+                Source::NameServer(peer) => {
+                    let query = RouteQuery { transport, peer, topic, progress };
+                    Ok(Found::Route(Box::new(query.run().await?)))
+                }
+                Source::Url(list, _) => Ok(Found::NameServers(list.fetch().await?)),
+            }
+        }
+    }
+}
+
+impl Source {
+    const fn peer(&self) -> &Peer {
+        match self {
+            Self::NameServer(peer) | Self::Url(_, peer) => peer,
+        }
+    }
+
+    /// Whether the source can help after these failures. Another list cannot if a name server has responded.
+    fn is_needed(&self, failures: &[PeerFailure]) -> bool {
+        match self {
+            Self::NameServer(_) => true,
+            Self::Url(..) => {
+                !failures.iter().any(|failure| matches!(failure.error(), OperationError::Answer { .. }))
+            }
+        }
+    }
+}
+
+/// A query for one route at one name server.
+struct RouteQuery {
+    transport: Transport,
+    peer: Peer,
+    topic: Arc<str>,
+    progress: Arc<Progress>,
+}
+
+impl RouteQuery {
+    /// Sends requests until the name server responds or fails, or until nobody has waited for [`IDLE_LIMIT`].
+    ///
+    /// The first request gets [`MIN_TIMEOUT`], each later one four times as long, up to [`MAX_TIMEOUT`]: a connection can be
+    /// dead without a sign. A late response to an earlier request counts as well, because the name server may only be
+    /// slow. After a lost connection, the next one may lead to another server at the same address.
+    async fn run(self) -> Result<TopicRoute, OperationError> {
+        let mut late = JoinSet::new();
+        let mut timeout = MIN_TIMEOUT;
+        // The reason for a back-off that follows.
+        let mut first_error = None;
+        loop {
+            let header = RouteRequest { topic: Cow::Borrowed(&self.topic) };
+            let called = tokio::select! {
+                biased;
+                Some(response) = first_response(&mut late) => return read(&response),
+                called = self.transport.call_with_resend(&self.peer, header.request(Bytes::new()), timeout) => called,
+            };
+            let error = match called {
+                Ok(completed) => return read(&completed.response),
+                Err(error) => error,
+            };
+            let pause = match error.kind() {
+                TransportErrorKind::DeadlineExpired => REPLACEMENT_TIME,
+                TransportErrorKind::BackingOff { remaining, .. } if !late.is_empty() => *remaining,
+                TransportErrorKind::ConnectionLost(_) if first_error.is_none() => Duration::ZERO,
+                TransportErrorKind::BackingOff { .. } => return Err(first_error.unwrap_or(error).into()),
+                _ => return Err(error.into()),
+            };
+            if let Some(answer) = error.late_answer().cloned() {
+                late.spawn(async move { answer.wait().await });
+                timeout = (timeout * 4).min(MAX_TIMEOUT);
+            }
+            let first_error = first_error.get_or_insert(error);
+            let next = async {
+                sleep(pause).await;
+                self.progress.needed().await;
+            };
+            tokio::select! {
+                biased;
+                // Later callers will find the route in the cache.
+                Some(response) = first_response(&mut late) => return read(&response),
+                () = next => {}
+                () = sleep(IDLE_LIMIT) => return Err(first_error.clone().into()),
+            }
+        }
+    }
+}
+
+/// The first late response to any of the earlier requests. `None` if none can come any more. Cancel safe.
+async fn first_response(late: &mut JoinSet<Option<Command>>) -> Option<Command> {
+    while let Some(ended) = late.join_next().await {
+        if let Ok(Some(response)) = ended {
+            return Some(response);
+        }
+    }
+    None
+}
+
+fn read(response: &Command) -> Result<TopicRoute, OperationError> {
+    let unreadable = |reason| OperationError::Unreadable { content: "route", reason };
+    operation::read::<RouteRequest<'_>>(response)?.map_err(unreadable)
+}
+
+/// How long a name server may take before the next one is asked as well.
+const HEDGE_DELAY: Duration = Duration::from_millis(200);
+/// The timeout of the first request to a name server.
+const MIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before a later request. Meanwhile the transport leaves the connection if it is silent.
+const REPLACEMENT_TIME: Duration = Duration::from_millis(50);
+/// The longest timeout of a later request.
+const MAX_TIMEOUT: Duration = Duration::from_secs(12);
+/// How long a query continues while nobody waits for it.
+const IDLE_LIMIT: Duration = Duration::from_secs(7);

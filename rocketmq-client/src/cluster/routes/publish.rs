@@ -1,0 +1,308 @@
+//! The view of a route for producers: the writable queues. Pure.
+
+use std::{
+    collections::BTreeMap,
+    num::NonZeroU32,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use rocketmq_transport::Peer;
+
+use super::{
+    queue_numbers::QueueNumbers,
+    unusable::{BrokerDefect, UnusableBroker},
+};
+use crate::{
+    address::broker::BrokerAddress,
+    message::queue::MessageQueue,
+    protocol::{
+        java_hash::java_hash,
+        route::{BrokerData, DEFAULT_TOPIC_QUEUES, QueueData, TopicRoute},
+        static_topic::static_queues,
+    },
+};
+
+/// The writable queues of a topic, by broker. Never empty.
+#[derive(Debug)]
+pub(crate) struct PublishRoute {
+    /// Ordered by name, or as the topic's order of queues says. Sends take the queues in this order, in turn.
+    brokers: Box<[PublishBroker]>,
+    /// The number of queues of a static topic, also those that no broker has now.
+    static_queues: Option<NonZeroU32>,
+    /// The brokers of the route that cannot be sent to.
+    unusable: Box<[UnusableBroker]>,
+    turns: TurnCounter,
+    /// Relaxed: a send that reads an old value is refused and repeated.
+    refuses_sharding_keys: AtomicBool,
+}
+
+/// The round-robin counter of a topic. All versions of its route share it.
+pub(crate) type TurnCounter = Arc<AtomicU64>;
+
+/// A broker that a topic can be sent to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PublishBroker {
+    /// The first queue of the topic. The others share its names.
+    first: MessageQueue,
+    pub(crate) master: Peer,
+    /// The writable queues.
+    queues: QueueNumbers,
+}
+
+impl PublishBroker {
+    /// The name of the broker.
+    pub(crate) fn name(&self) -> &Arc<str> {
+        self.first.shared_broker()
+    }
+
+    /// The name, and the address of the master.
+    pub(crate) fn address(&self) -> BrokerAddress {
+        BrokerAddress { name: self.name().clone(), peer: self.master.clone() }
+    }
+
+    /// Queue `id` of the topic.
+    pub(crate) fn queue(&self, id: u32) -> MessageQueue {
+        self.first.clone().with_id(id)
+    }
+
+    /// The queue for `turn`, if only the queues of this broker are used.
+    pub(crate) fn queue_at(&self, turn: u64) -> u32 {
+        self.queues.at(u32::try_from(turn % u64::from(self.queues.len())).unwrap_or(0))
+    }
+}
+
+impl PublishRoute {
+    /// Creates the view of `route`, the route of `topic`.
+    ///
+    /// # Errors
+    ///
+    /// No queue is writable. The error has the reason for each broker.
+    pub(crate) fn of(
+        topic: &Arc<str>,
+        route: &TopicRoute,
+        turns: TurnCounter,
+    ) -> Result<Self, Box<[UnusableBroker]>> {
+        let mappings = &route.topic_queue_mapping_by_broker;
+        let queues = match route.order_topic_conf.as_deref() {
+            Some(order) if !order.trim().is_empty() => ordered(order, route),
+            _ if !mappings.is_empty() => {
+                let total = mappings.values().map(|mapping| mapping.total_queues).max();
+                let total = total.and_then(|total| u32::try_from(total).ok()).and_then(NonZeroU32::new);
+                let route = Self::new(topic, &route.broker_datas, writable_static(route), turns)?;
+                return Ok(Self { static_queues: total, ..route });
+            }
+            _ => writable(route, |queues| queues.write_queue_nums),
+        };
+        Self::new(topic, &route.broker_datas, queues, turns)
+    }
+
+    /// Creates the view that `topic` will have after the first send to it. Brokers then create it with the settings of
+    /// the `default` topic, and at most [`DEFAULT_TOPIC_QUEUES`] queues each.
+    ///
+    /// # Errors
+    ///
+    /// As for [`of`](Self::of).
+    pub(crate) fn of_default(
+        topic: &Arc<str>,
+        default: &TopicRoute,
+        turns: TurnCounter,
+    ) -> Result<Self, Box<[UnusableBroker]>> {
+        let max = DEFAULT_TOPIC_QUEUES.cast_signed();
+        let queues = writable(default, |queues| queues.write_queue_nums.min(max));
+        Self::new(topic, &default.broker_datas, queues, turns)
+    }
+
+    /// The brokers.
+    pub(crate) fn brokers(&self) -> &[PublishBroker] {
+        &self.brokers
+    }
+
+    /// The brokers of the route that cannot be sent to, with the reasons.
+    pub(crate) fn unusable(&self) -> &[UnusableBroker] {
+        &self.unusable
+    }
+
+    /// The broker of `queue`. `None` if the route does not have the queue. A queue of a static topic may have moved to another broker.
+    pub(crate) fn find(&self, queue: &MessageQueue) -> Option<&PublishBroker> {
+        let has_queue = |broker: &&PublishBroker| broker.queues.contains(queue.id());
+        match self.static_queues {
+            None => self.named(queue.broker()).filter(has_queue),
+            Some(_) => self.brokers.iter().find(has_queue),
+        }
+    }
+
+    /// The broker with this name.
+    pub(crate) fn named(&self, name: &str) -> Option<&PublishBroker> {
+        self.brokers.iter().find(|broker| **broker.name() == *name)
+    }
+
+    /// The index of the broker for `turn`, and the queue there. Turns go through all queues of the first broker, then
+    /// of the next one, and so on, and start again after the last.
+    pub(crate) fn at(&self, turn: u64) -> (usize, u32) {
+        let mut left = turn % self.queues();
+        let holds_turn = |broker: &PublishBroker| match left.checked_sub(broker.queues.len().into()) {
+            Some(rest) => {
+                left = rest;
+                false
+            }
+            None => true,
+        };
+        let index = self.brokers.iter().position(holds_turn).expect("a turn below the sum is at one broker");
+        let left = u32::try_from(left).expect("a turn at a broker is below its 32-bit count");
+        (index, self.brokers[index].queues.at(left))
+    }
+
+    /// The queue for messages with a sharding key (`SelectMessageQueueByHash`).
+    pub(crate) fn queue_of_key(&self, key: &str) -> MessageQueue {
+        let hash = java_hash(key);
+        if let Some(total) = self.static_queues {
+            // The queue of a key stays the same, wherever it is. `find` returns its broker.
+            return self.brokers[0].queue(hash.unsigned_abs() % total);
+        }
+        let (index, queue_id) = self.at(u64::from(hash.unsigned_abs()));
+        self.brokers[index].queue(queue_id)
+    }
+
+    /// Whether a proxy has refused the property of a sharding key for this topic.
+    pub(crate) fn refuses_sharding_keys(&self) -> bool {
+        self.refuses_sharding_keys.load(Ordering::Relaxed)
+    }
+
+    /// Records whether it has.
+    pub(crate) fn set_refuses_sharding_keys(&self, refuses: bool) {
+        self.refuses_sharding_keys.store(refuses, Ordering::Relaxed);
+    }
+
+    /// The first turn of the broker with this name. Without such a broker, the turn is that of the first one.
+    pub(crate) fn turn_of(&self, name: &str) -> u64 {
+        let before = self.brokers.iter().take_while(|broker| **broker.name() != *name);
+        before.map(|broker| u64::from(broker.queues.len())).sum::<u64>() % self.queues()
+    }
+
+    /// How many times every queue was used before `turn`.
+    pub(crate) fn round(&self, turn: u64) -> u64 {
+        turn / self.queues()
+    }
+
+    /// The number of queues over all brokers. Never 0.
+    fn queues(&self) -> u64 {
+        self.brokers.iter().map(|broker| u64::from(broker.queues.len())).sum()
+    }
+
+    /// Takes the topic's next turn.
+    pub(crate) fn take_turn(&self) -> u64 {
+        // Relaxed: the counter synchronises no other memory.
+        self.turns.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn new(
+        topic: &Arc<str>,
+        brokers: &[BrokerData],
+        queues: BrokerQueues<'_>,
+        turns: TurnCounter,
+    ) -> Result<Self, Box<[UnusableBroker]>> {
+        let by_name: BTreeMap<_, _> = brokers.iter().map(|broker| (&*broker.broker_name, broker)).collect();
+        let (mut usable, mut unusable) = (Vec::new(), Vec::new());
+        for (name, queues) in queues {
+            let queues = queues.and_then(|queues| Ok((queues, master(by_name.get(name).copied())?)));
+            match queues {
+                Ok((queues, master)) => {
+                    let first = MessageQueue::new(topic.clone(), name, 0);
+                    usable.push(PublishBroker { first, master, queues });
+                }
+                Err(defect) => unusable.push(UnusableBroker::new(name, defect)),
+            }
+        }
+        if usable.is_empty() {
+            return Err(unusable.into());
+        }
+        Ok(Self {
+            brokers: usable.into(),
+            static_queues: None,
+            unusable: unusable.into(),
+            turns,
+            refuses_sharding_keys: AtomicBool::new(false),
+        })
+    }
+}
+
+/// The writable queues of each broker, in the order in which sends use them. An error if the broker has none.
+type BrokerQueues<'a> = Vec<(&'a str, Result<QueueNumbers, BrokerDefect>)>;
+
+/// The queues of each broker, ordered by name. `count_of` returns their number.
+fn writable(route: &TopicRoute, count_of: impl Fn(&QueueData) -> i32) -> BrokerQueues<'_> {
+    // The entries of `queue_datas` replace these errors.
+    let mut brokers: BTreeMap<&str, Result<QueueNumbers, BrokerDefect>> =
+        route.broker_datas.iter().map(|broker| (&*broker.broker_name, Err(BrokerDefect::NoQueue))).collect();
+    for queues in &route.queue_datas {
+        let permission = queues.perm;
+        let numbers = if permission & TopicRoute::PERM_WRITE == 0 {
+            Err(BrokerDefect::NotWritable { permission })
+        } else {
+            below(count_of(queues))
+        };
+        let known = brokers.entry(&queues.broker_name).or_insert(Err(BrokerDefect::NoQueue));
+        if known.is_err() {
+            *known = numbers;
+        }
+    }
+    brokers.into_iter().collect()
+}
+
+/// The queues of each broker of a static topic, ordered by name.
+fn writable_static(route: &TopicRoute) -> BrokerQueues<'_> {
+    let mut numbers: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+    for (number, broker) in static_queues(&route.topic_queue_mapping_by_broker) {
+        numbers.entry(broker).or_default().push(number);
+    }
+    let mut brokers = writable(route, |queues| queues.write_queue_nums);
+    for (broker, queues) in &mut brokers {
+        if queues.is_ok() {
+            let numbers = numbers.remove(*broker).ok_or(BrokerDefect::NoQueue);
+            *queues = numbers.map(|numbers| QueueNumbers::Listed(numbers.into()));
+        }
+    }
+    brokers
+}
+
+/// Reads the queues from `order`, which has the form `broker:count;broker:count`, and keeps this order. An error for brokers that are not in
+/// it. If a broker has several entries, the first valid one counts.
+fn ordered<'a>(order: &'a str, route: &'a TopicRoute) -> BrokerQueues<'a> {
+    let mut brokers: BrokerQueues<'_> = Vec::new();
+    for entry in order.split(';').map(str::trim).filter(|entry| !entry.is_empty()) {
+        let (name, count) = entry.rsplit_once(':').unwrap_or((entry, ""));
+        let queues = count.parse().map_or(Err(BrokerDefect::UnreadableOrder), below);
+        match brokers.iter_mut().find(|(known, _)| *known == name) {
+            None => brokers.push((name, queues)),
+            Some((_, known)) if known.is_err() => *known = queues,
+            Some(_) => {}
+        }
+    }
+    for broker in &route.broker_datas {
+        if !brokers.iter().any(|(known, _)| *known == broker.broker_name) {
+            brokers.push((&broker.broker_name, Err(BrokerDefect::NotInOrder)));
+        }
+    }
+    brokers
+}
+
+fn below(count: i32) -> Result<QueueNumbers, BrokerDefect> {
+    let count = u32::try_from(count).ok().filter(|count| *count > 0);
+    count.map(QueueNumbers::Below).ok_or(BrokerDefect::NoQueue)
+}
+
+/// The address of the master of `broker`.
+fn master(broker: Option<&BrokerData>) -> Result<Peer, BrokerDefect> {
+    let broker = broker.ok_or(BrokerDefect::NoAddress)?;
+    match (broker.master(), broker.broker_addrs.len()) {
+        (Some(address), _) => address.parse().map_err(BrokerDefect::InvalidAddress),
+        (None, 0) => Err(BrokerDefect::NoAddress),
+        (None, replicas) => Err(BrokerDefect::NoMaster { replicas }),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,118 @@
+//! Replacing routes: regularly, and when a send has failed by one.
+
+use std::sync::Arc;
+
+use rocketmq_transport::RequestDeadline;
+use tokio::time::{Instant, sleep_until};
+
+use super::{
+    cache::{Routes, StaleRoute},
+    find::MAX_STALE_WAIT,
+    publish::PublishRoute,
+    topic::{CachedTopic, MIN_REFRESH},
+};
+use crate::runtime::wait::until;
+
+impl Routes {
+    /// Looks up the route of `topic`, because a send has failed in a way that suggests an outdated route. Many such
+    /// calls share one lookup, and there is a pause between two lookups.
+    pub(crate) fn request_refresh(&self, topic: &Arc<str>) {
+        let now = Instant::now();
+        let mut topics = self.topics();
+        let Some(cached) = topics.get_mut(topic) else { return };
+        let in_flight = cached.in_flight().cloned();
+        let task = cached.request_refresh(now);
+        drop(topics);
+        if let Some(lookup) = in_flight {
+            lookup.extend(RequestDeadline::from(now, MAX_STALE_WAIT), now);
+        }
+        if let Some(task) = task {
+            self.start(topic.clone(), task);
+        }
+    }
+
+    /// Looks up the route until there is a replacement for `stale`.
+    ///
+    /// The lookups may last until `deadline`, which the caller enforces. Dropping the future does not end them.
+    pub(crate) async fn renewed(
+        &self,
+        stale: StaleRoute<'_>,
+        deadline: RequestDeadline,
+    ) -> Arc<PublishRoute> {
+        loop {
+            if let Some(route) = self.replacement(&stale) {
+                return route;
+            }
+            self.request_refresh(stale.topic);
+            let now = Instant::now();
+            let (lookup, next_lookup) = match self.topics().get(stale.topic) {
+                Some(cached) => (cached.in_flight().cloned(), cached.next_requested()),
+                None => (None, now + MAX_STALE_WAIT),
+            };
+            match lookup {
+                Some(lookup) => {
+                    lookup.extend(deadline, now);
+                    drop(lookup.ended().await);
+                }
+                None => sleep_until(next_lookup).await,
+            }
+        }
+    }
+
+    /// Waits up to [`MAX_STALE_WAIT`] for the lookup in progress. Returns the replacement for `stale`, if there is one
+    /// then.
+    pub(crate) async fn settled(&self, stale: StaleRoute<'_>) -> Option<Arc<PublishRoute>> {
+        self.lookup_settled(stale.topic, RequestDeadline::never()).await;
+        self.replacement(&stale)
+    }
+
+    /// Waits for the lookup in progress, up to [`MAX_STALE_WAIT`] and until `deadline`.
+    pub(super) async fn lookup_settled(&self, topic: &str, deadline: RequestDeadline) {
+        let lookup = self.topics().get(topic).and_then(|cached| cached.in_flight().cloned());
+        if let Some(lookup) = lookup {
+            // The lookup updates the cache before it ends.
+            let limit = deadline.capped_at(Instant::now() + MAX_STALE_WAIT);
+            drop(until(limit.at(), lookup.ended()).await);
+        }
+    }
+
+    /// Waits until [`request_refresh`](Self::request_refresh) has an effect, and at most until `deadline`.
+    pub(super) async fn lookup_allowed(&self, topic: &str, deadline: RequestDeadline) {
+        let next = self.topics().get(topic).map(CachedTopic::next_requested);
+        if let Some(next) = next {
+            until(deadline.at(), sleep_until(next)).await;
+        }
+    }
+
+    /// Looks up the topics in use at regular intervals, and evicts those that are no longer used. Updates the list of name servers as
+    /// well. Never ends.
+    pub(crate) async fn keep_fresh(self) {
+        let refresh_topics = async {
+            loop {
+                let next = self.refresh(Instant::now());
+                sleep_until(next).await;
+            }
+        };
+        tokio::join!(refresh_topics, self.0.servers.list.keep_fresh());
+    }
+
+    /// Starts the lookups that are due. Returns when the next one may be due.
+    fn refresh(&self, now: Instant) -> Instant {
+        // A topic that is added before then has just been looked up.
+        let mut next = now + MIN_REFRESH;
+        let mut due = Vec::new();
+        self.topics().retain(|topic, cached| {
+            if cached.is_in_use(now) {
+                match cached.refresh(now) {
+                    Ok(task) => due.push((topic.clone(), task)),
+                    Err(at) => next = next.min(at),
+                }
+            }
+            !cached.can_be_evicted(now)
+        });
+        for (topic, task) in due {
+            self.start(topic, task);
+        }
+        next
+    }
+}

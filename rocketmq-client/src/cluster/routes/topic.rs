@@ -1,0 +1,229 @@
+//! The cache entry of a topic, and the times at which it is looked up. Time is an argument.
+
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+use rocketmq_transport::with_jitter;
+use tokio::time::Instant;
+
+use super::{
+    error::RouteError,
+    lookup::{Lookup, LookupOutcome, LookupTask},
+    publish::{PublishRoute, TurnCounter},
+};
+use crate::{protocol::route::TopicRoute, runtime::random};
+
+/// A topic in the cache.
+#[derive(Debug)]
+pub(super) struct CachedTopic {
+    /// The route that a name server returned last. `None` until the first lookup has succeeded.
+    pub(super) route: Option<Arc<TopicRoute>>,
+    /// The writable queues. `None` if the topic is closed for writing. A fault that may pass keeps the previous queues.
+    pub(super) publish: Option<Arc<PublishRoute>>,
+    /// The error of the last lookup that has ended.
+    pub(super) failure: Option<RouteError>,
+    pub(super) turns: TurnCounter,
+    /// When the route was last requested.
+    pub(super) used: Instant,
+    /// Until when sends use the route without a lookup.
+    pub(super) fresh_until: Instant,
+    /// When the next regular lookup is due.
+    refresh_at: Instant,
+    /// The earliest time for a lookup that a failed send requests.
+    next_requested: Instant,
+    /// The current pause between such lookups.
+    request_pause: Duration,
+    /// The latest lookup.
+    lookup: Option<Lookup>,
+}
+
+impl CachedTopic {
+    /// Creates the entry for a topic that is used for the first time.
+    pub(super) fn new(now: Instant) -> Self {
+        Self {
+            route: None,
+            publish: None,
+            failure: None,
+            turns: Arc::new(AtomicU64::new(random::number())),
+            used: now,
+            fresh_until: now,
+            refresh_at: now,
+            next_requested: now,
+            request_pause: MIN_REQUEST_PAUSE / 2,
+            lookup: None,
+        }
+    }
+
+    /// The lookup in flight.
+    pub(super) fn in_flight(&self) -> Option<&Lookup> {
+        self.lookup.as_ref().filter(|lookup| lookup.is_in_flight())
+    }
+
+    /// Creates a lookup. None may be in flight. The caller starts the task after it has released the lock.
+    pub(super) fn look_up(&mut self, now: Instant) -> (LookupTask, Lookup) {
+        // After a quiet time the pauses start at their minimum again.
+        let was_quiet = self.next_requested + MAX_REQUEST_PAUSE <= now;
+        self.request_pause =
+            if was_quiet { MIN_REQUEST_PAUSE } else { (self.request_pause * 2).min(MAX_REQUEST_PAUSE) };
+        self.next_requested = now + self.request_pause;
+        let (task, lookup) = LookupTask::new(now, self.publish.is_some(), self.turns.clone());
+        self.lookup = Some(lookup.clone());
+        (task, lookup)
+    }
+
+    /// Creates a lookup that a failed send requests. `None` if one is in flight, or the pause has not ended.
+    pub(super) fn request_refresh(&mut self, now: Instant) -> Option<LookupTask> {
+        if self.in_flight().is_some() || now < self.next_requested {
+            return None;
+        }
+        let (mut task, _) = self.look_up(now);
+        task.is_requested = true;
+        Some(task)
+    }
+
+    /// The earliest time at which [`request_refresh`](Self::request_refresh) creates a lookup.
+    pub(super) const fn next_requested(&self) -> Instant {
+        self.next_requested
+    }
+
+    /// Creates the regular lookup if it is due. Otherwise returns when it will be.
+    pub(super) fn refresh(&mut self, now: Instant) -> Result<LookupTask, Instant> {
+        if self.in_flight().is_some() {
+            return Err(now + MIN_REFRESH);
+        }
+        if self.refresh_at <= now { Ok(self.look_up(now).0) } else { Err(self.refresh_at) }
+    }
+
+    /// Updates the entry with the outcome of a lookup. Returns whether the brokers for sends have changed. If they have
+    /// not, the outcome gets the view that is already in use.
+    pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, now: Instant) -> bool {
+        self.fresh_until = now + MAX_AGE;
+        self.refresh_at = now + MIN_REFRESH + with_jitter(MIN_REFRESH / 10);
+        self.failure = outcome.as_ref().err().cloned();
+        let Ok(found) = outcome else { return false };
+        self.route = Some(found.route.clone());
+        match (&mut found.publish, &self.publish) {
+            (Ok(new), Some(old)) if new.brokers() == old.brokers() => {
+                *new = old.clone();
+                false
+            }
+            (Ok(new), _) => {
+                self.publish = Some(new.clone());
+                true
+            }
+            (Err(error), _) => error.is_intended() && self.publish.take().is_some(),
+        }
+    }
+
+    /// Whether the topic is looked up regularly, and heartbeats go to its brokers.
+    pub(super) fn is_in_use(&self, now: Instant) -> bool {
+        now < self.used + IN_USE
+    }
+
+    /// Whether the entry can be evicted.
+    pub(super) fn can_be_evicted(&self, now: Instant) -> bool {
+        self.in_flight().is_none()
+            && (self.used + MAX_UNUSED <= now || self.publish.is_none() && !self.is_in_use(now))
+    }
+}
+
+/// The interval of regular lookups, up to a tenth longer.
+pub(super) const MIN_REFRESH: Duration = Duration::from_secs(30);
+/// How old a route may be when a send uses it without a lookup. Longer than two refresh intervals, so only topics
+/// without regular lookups exceed it.
+const MAX_AGE: Duration = Duration::from_secs(66);
+/// How long after the last send a topic is looked up regularly.
+const IN_USE: Duration = Duration::from_secs(600);
+/// How long after the last send the route of a topic is kept.
+const MAX_UNUSED: Duration = Duration::from_secs(3_600);
+/// The first pause between two lookups that failed sends request. It doubles with each lookup, up to
+/// [`MAX_REQUEST_PAUSE`].
+const MIN_REQUEST_PAUSE: Duration = Duration::from_millis(100);
+const MAX_REQUEST_PAUSE: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        cluster::routes::{RouteErrorKind, lookup::FoundRoute},
+        protocol::json::JsonBody,
+    };
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The outcome of a lookup that returned `route`.
+    fn found(route: &str) -> LookupOutcome {
+        let (topic, route) = ("t".into(), TopicRoute::parse(route.as_bytes()).unwrap());
+        let view = PublishRoute::of(&topic, &route, Arc::default());
+        let publish = view.map(Arc::new).map_err(|brokers| RouteError::unusable(topic, brokers));
+        Ok(FoundRoute { route: Arc::new(route), publish, source: "ns:1".parse().unwrap() })
+    }
+
+    /// The same for a route with one writable queue at `address`.
+    fn writable_at(address: &str) -> LookupOutcome {
+        found(&format!(
+            r#"{{"brokerDatas":[{{"brokerName":"a","brokerAddrs":{{"0":"{address}"}}}}],
+                "queueDatas":[{{"brokerName":"a","perm":6,"writeQueueNums":1}}]}}"#
+        ))
+    }
+
+    /// Looks `topic` up at `now` with this `outcome`. Returns whether the brokers have changed.
+    fn look_up(topic: &mut CachedTopic, mut outcome: LookupOutcome, now: Instant) -> bool {
+        drop(topic.look_up(now));
+        topic.settle(&mut outcome, now)
+    }
+
+    #[test]
+    fn requested_lookups_have_growing_pauses_and_short_ones_again_after_a_quiet_time() {
+        let start = Instant::now();
+        let mut topic = CachedTopic::new(start);
+        look_up(&mut topic, writable_at("a:1"), start);
+        let mut lookups = Vec::new();
+        for ms in 0..4_000 {
+            let now = start + Duration::from_millis(ms);
+            if topic.request_refresh(now).is_some() {
+                lookups.push(ms);
+            }
+        }
+        assert_eq!(lookups, [100, 300, 700, 1_500, 2_500, 3_500]);
+        assert!(topic.request_refresh(start + 10 * SECOND).is_some());
+        assert_eq!(topic.next_requested(), start + 10 * SECOND + MIN_REQUEST_PAUSE);
+    }
+
+    #[test]
+    fn the_same_route_is_no_change_and_a_failure_keeps_it() {
+        let now = Instant::now();
+        let mut topic = CachedTopic::new(now);
+        assert!(look_up(&mut topic, writable_at("a:1"), now));
+        let first = topic.publish.clone().unwrap();
+        assert!(!look_up(&mut topic, writable_at("a:1"), now));
+        let unavailable = RouteError::new(RouteErrorKind::Unavailable, "t".into(), Vec::new());
+        assert!(!look_up(&mut topic, Err(unavailable), now));
+        let only_replicas = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"1":"a:2"}}],
+            "queueDatas":[{"brokerName":"a","perm":6,"writeQueueNums":1}]}"#;
+        assert!(!look_up(&mut topic, found(only_replicas), now), "a new master will come");
+        assert!(Arc::ptr_eq(topic.publish.as_ref().unwrap(), &first));
+        assert!(look_up(&mut topic, writable_at("b:1"), now));
+
+        let read_only = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"a:1"}}],
+            "queueDatas":[{"brokerName":"a","perm":4,"writeQueueNums":1}]}"#;
+        assert!(look_up(&mut topic, found(read_only), now));
+        assert!(topic.publish.is_none(), "it is closed for writing");
+        assert_eq!(topic.route.unwrap().queue_datas[0].perm, 4, "the whole route stays cached");
+    }
+
+    #[test]
+    fn a_topic_is_refreshed_while_it_is_used_and_evicted_later() {
+        let start = Instant::now();
+        let mut topic = CachedTopic::new(start);
+        look_up(&mut topic, writable_at("a:1"), start);
+        assert!(matches!(topic.refresh(start + 29 * SECOND), Err(at) if at >= start + MIN_REFRESH));
+        assert!(topic.refresh(start + 33 * SECOND).is_ok());
+        assert!(topic.is_in_use(start + 599 * SECOND) && !topic.is_in_use(start + 600 * SECOND));
+        assert!(
+            !topic.can_be_evicted(start + 3_599 * SECOND) && topic.can_be_evicted(start + 3_600 * SECOND)
+        );
+    }
+}

@@ -1,0 +1,247 @@
+//! The health of a client's brokers, and the probes of those that do not respond.
+
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Class, Code, Excerpt, LateAnswer, Peer, RequestDeadline};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    evidence::Evidence,
+    table::{Health, HealthTable, ProbeTarget},
+};
+use crate::{
+    address::broker::BrokerAddress,
+    cluster::routes::{PublishBroker, PublishRoute, Routes},
+    core::registration::Registration,
+    error::operation::OperationError,
+    message::queue::MessageQueue,
+    protocol::{offsets::offset::MaxOffset, operation, status::StatusClass},
+    runtime::tasks::BackgroundTasks,
+};
+
+/// The health of a client's brokers. Cheap to clone.
+///
+/// While an unreachable broker is in a route, a task of its own probes it, so that one broker does not
+/// delay the probes of another.
+#[derive(Clone, Debug)]
+pub(crate) struct HealthMonitor(Arc<MonitorState>);
+
+#[derive(Debug)]
+struct MonitorState {
+    /// Lets sends skip the lock of `table`. Relaxed: a send that reads an old value only uses another order of brokers.
+    is_all_healthy: AtomicBool,
+    table: Mutex<HealthTable>,
+    registration: Registration,
+    routes: Routes,
+    tasks: BackgroundTasks,
+}
+
+/// The health of the brokers of a route, by index. Empty if all are healthy.
+#[derive(Debug)]
+pub(crate) struct RouteHealth(Vec<Health>);
+
+impl RouteHealth {
+    /// All brokers are healthy.
+    pub(crate) const fn all_healthy() -> Self {
+        Self(Vec::new())
+    }
+
+    /// The health of the broker at `index`.
+    pub(crate) fn of(&self, index: usize) -> Health {
+        self.0.get(index).copied().unwrap_or_default()
+    }
+}
+
+impl FromIterator<Health> for RouteHealth {
+    fn from_iter<I: IntoIterator<Item = Health>>(brokers: I) -> Self {
+        Self(brokers.into_iter().collect())
+    }
+}
+
+impl HealthMonitor {
+    /// Creates a monitor without unhealthy brokers. Probes run in `tasks`.
+    pub(crate) fn new(registration: Registration, routes: Routes, tasks: BackgroundTasks) -> Self {
+        let (is_all_healthy, table) = (AtomicBool::new(true), Mutex::default());
+        Self(Arc::new(MonitorState { is_all_healthy, table, registration, routes, tasks }))
+    }
+
+    /// The health of the brokers of `route` at `now`.
+    #[inline]
+    pub(crate) fn route_health(&self, route: &PublishRoute, now: Instant) -> RouteHealth {
+        if self.0.is_all_healthy.load(Ordering::Relaxed) {
+            RouteHealth::all_healthy()
+        } else {
+            self.look_up(route, now)
+        }
+    }
+
+    /// Records the `evidence` of a request to `broker`, whose `late` response may still come.
+    #[cold]
+    pub(crate) fn record(&self, broker: &PublishBroker, evidence: Evidence, late: Option<&LateAnswer>) {
+        let broker = broker.address();
+        let is_proxied = late.is_some() && self.0.routes.proxied_queue(&broker).is_some();
+        self.update(&broker, if is_proxied { evidence.behind_proxy() } else { evidence }, late);
+    }
+
+    /// Records that the caller has dropped a request to `broker`. The probe starts with the next send, because a drop
+    /// can happen outside of a runtime.
+    #[cold]
+    pub(crate) fn record_dropped(&self, broker: &PublishBroker) {
+        let now = Instant::now();
+        let mut table = self.table();
+        table.record(&broker.address(), Evidence::Inconclusive, now);
+        self.0.is_all_healthy.store(table.is_all_healthy(now), Ordering::Relaxed);
+    }
+
+    /// Probes the brokers at `peer`, for which a heartbeat has proved nothing.
+    pub(crate) fn request_probe(&self, peer: &Peer) {
+        for broker in self.0.routes.brokers_at(peer) {
+            self.update(&broker, Evidence::Inconclusive, None);
+        }
+    }
+
+    /// The brokers that are not healthy.
+    pub(crate) fn unhealthy(&self) -> Vec<(BrokerAddress, Health)> {
+        let table = self.table();
+        table.unhealthy(Instant::now()).map(|(broker, health)| (broker.clone(), health)).collect()
+    }
+
+    #[cold]
+    fn look_up(&self, route: &PublishRoute, now: Instant) -> RouteHealth {
+        let table = self.table();
+        let brokers = route.brokers().iter();
+        let health = brokers.map(|broker| table.health(broker.name(), &broker.master, now)).collect();
+        self.start_probes(table, now, |_| None);
+        health
+    }
+
+    fn update(&self, broker: &BrokerAddress, evidence: Evidence, late: Option<&LateAnswer>) {
+        let now = Instant::now();
+        let mut table = self.table();
+        table.record(broker, evidence, now);
+        self.start_probes(table, now, |target| late.filter(|_| target == broker).cloned());
+    }
+
+    /// Starts a task for each broker that has to be probed and has none. `late` returns the response that may still
+    /// come from a broker.
+    fn start_probes(
+        &self,
+        mut table: MutexGuard<'_, HealthTable>,
+        now: Instant,
+        late: impl Fn(&BrokerAddress) -> Option<LateAnswer>,
+    ) {
+        let targets = table.take_unprobed(now);
+        self.0.is_all_healthy.store(table.is_all_healthy(now), Ordering::Relaxed);
+        drop(table);
+        for target in targets {
+            let late = late(&target.broker);
+            self.0.tasks.spawn(self.clone().probe_until_healthy(target, late));
+        }
+    }
+
+    /// Probes a broker until it responds, its cool-down is over, or it is in no route any more.
+    async fn probe_until_healthy(self, target: ProbeTarget, mut late: Option<LateAnswer>) {
+        let broker = &target.broker;
+        let mut is_reported = false;
+        loop {
+            let wait = self.table().until_probe(broker, Instant::now());
+            match wait {
+                None => break,
+                Some(Duration::ZERO) if !self.0.routes.masters().contains(&broker.peer) => {
+                    return self.table().remove(broker);
+                }
+                Some(Duration::ZERO) => {
+                    let Err(error) = self.probe(broker).await else { continue };
+                    if let OperationError::Transport(error) = &error {
+                        late = error.late_answer().cloned().or(late);
+                    }
+                    if !is_reported {
+                        let (name, peer) = (Excerpt::name(&broker.name), &broker.peer);
+                        tracing::info!(broker = %name, %peer, %error, "the broker does not respond; others are preferred");
+                        is_reported = true;
+                    }
+                }
+                Some(wait) => tokio::select! {
+                    Some(_) = self.late_response(broker, late.as_ref()) => self.update(broker, Evidence::Responded, None),
+                    () = sleep(wait) => {}
+                },
+            }
+        }
+        if is_reported {
+            let (name, peer) = (Excerpt::name(&broker.name), &broker.peer);
+            tracing::info!(broker = %name, %peer, "the broker is used as before");
+        }
+    }
+
+    /// Probes a broker once. The failure is not logged, because there may be many.
+    async fn probe(&self, broker: &BrokerAddress) -> Result<(), OperationError> {
+        let started = Instant::now();
+        let deadline = RequestDeadline::from(started, PROBE_TIMEOUT);
+        let proxied = self.0.routes.proxied_queue(broker);
+        let probed = match &proxied {
+            None => self.0.registration.probe(&broker.peer, deadline).await.map_err(OperationError::from),
+            Some(queue) => self.probe_through(&broker.peer, queue, deadline).await,
+        };
+        let evidence = match &probed {
+            Ok(()) => Some(Evidence::Responded),
+            Err(OperationError::Transport(error)) => {
+                let evidence = Evidence::of(error, started.elapsed());
+                if proxied.is_some() { evidence.map(Evidence::behind_proxy) } else { evidence }
+            }
+            Err(OperationError::Answer { code, remark })
+                if StatusClass::of(*code, remark) == StatusClass::Unknown =>
+            {
+                Some(Evidence::Unreachable)
+            }
+            // The proxy may refuse the probe without asking the broker.
+            Err(_) => return Ok(()),
+        };
+        if let Some(evidence) = evidence {
+            self.update(broker, evidence, None);
+        }
+        probed
+    }
+
+    /// Asks for the latest offset of `queue`. A proxy passes that on to the broker, unlike a heartbeat.
+    async fn probe_through(
+        &self,
+        proxy: &Peer,
+        queue: &MessageQueue,
+        deadline: RequestDeadline,
+    ) -> Result<(), OperationError> {
+        let request = MaxOffset {
+            topic: self.0.routes.namespace().qualify(queue.topic()),
+            queue_id: queue.id().cast_signed(),
+            timestamp: None,
+            boundary: None,
+            broker: queue.broker().into(),
+        };
+        let mut options = CallOptions::from(deadline);
+        options.class = Class::Control;
+        operation::call(&self.0.registration.transport, proxy, &request, Bytes::new(), options)
+            .await
+            .map(drop)
+    }
+
+    /// Waits for a late response of `broker`. `None` if none can come any more.
+    async fn late_response(&self, broker: &BrokerAddress, late: Option<&LateAnswer>) -> Option<()> {
+        let response = late?.wait().await?;
+        // An error may be the timeout of a proxy.
+        (response.code() == Code::SUCCESS || self.0.routes.proxied_queue(broker).is_none()).then_some(())
+    }
+
+    fn table(&self) -> MutexGuard<'_, HealthTable> {
+        // No code that can panic runs under the lock while a record is inconsistent.
+        self.0.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The timeout of a probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

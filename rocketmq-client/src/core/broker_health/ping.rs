@@ -1,0 +1,45 @@
+//! Pings of a proxy while one of its brokers does not respond.
+
+use std::{collections::HashSet, time::Duration};
+
+use futures_util::future::join_all;
+use rocketmq_transport::{InFlightRequest, Peer, RequestDeadline};
+use tokio::{sync::watch, time::sleep};
+
+use crate::core::registration::Registration;
+
+/// Pings each of `proxies` that is quiet while a request to it is about to time out. Ends with the sender of `proxies`.
+///
+/// The transport retires a connection that had no response in the `min_silence` before a timeout. Behind a proxy, that may be the fault of
+/// one broker. The proxy answers pings itself, so the connection is kept if it works.
+pub(crate) async fn ping_proxies(
+    registration: Registration,
+    mut proxies: watch::Receiver<HashSet<Peer>>,
+    min_silence: Duration,
+) {
+    let (transport, interval) = (&registration.transport, (min_silence / 4).max(MIN_INTERVAL));
+    let is_due = |request: &InFlightRequest| match request.stage {
+        Some(_) => request.budget_left < min_silence,
+        // The silence after a request that has ended early is checked later.
+        None => request.age < min_silence.saturating_mul(4),
+    };
+    while proxies.wait_for(|proxies| !proxies.is_empty()).await.is_ok() {
+        sleep(interval).await;
+        let mut quiet = proxies.borrow().clone();
+        quiet.retain(|proxy| transport.needs_check(proxy, interval));
+        if quiet.is_empty() {
+            continue;
+        }
+        let requests = transport.in_flight(MAX_REQUESTS).requests;
+        quiet.retain(|proxy| {
+            let current = transport.generation(proxy);
+            requests.iter().any(|request| Some(request.generation) == current && is_due(request))
+        });
+        let deadline = RequestDeadline::after(min_silence);
+        join_all(quiet.iter().map(|proxy| registration.probe(proxy, deadline))).await;
+    }
+}
+
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
+/// The maximum number of requests that one pass looks at.
+const MAX_REQUESTS: usize = 4_096;

@@ -1,0 +1,71 @@
+//! What a client knows about the other members of its consumer groups.
+//!
+//! Java and Go consumers give each registered member a share of every topic of the group, and each heartbeat removes the topics that it lacks.
+//! Our consumers serve no such share. So they register only in groups without those members. They receive messages in either case.
+
+use std::{
+    collections::{HashMap, HashSet},
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use rocketmq_transport::Peer;
+use tokio::{sync::Notify, time::Instant};
+
+use crate::address::identity::takes_a_share;
+
+/// The groups whose members divide the queues, and those whose members have changed. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OtherMembers {
+    groups: Arc<Mutex<GroupTable>>,
+    changed: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct GroupTable {
+    /// When a member that takes a share was last seen, at any broker.
+    divided: HashMap<Arc<str>, Instant>,
+    /// Has only groups of this client.
+    changed: HashSet<(Peer, Arc<str>)>,
+}
+
+impl OtherMembers {
+    /// Records the `members` that a broker has listed. Returns whether members of `group` divide its queues.
+    pub(super) fn record(&self, group: &Arc<str>, members: &[String]) -> bool {
+        let mut groups = self.groups();
+        groups.divided.retain(|_, seen| seen.elapsed() < MEMORY);
+        if !members.iter().any(|id| takes_a_share(id)) {
+            return groups.divided.contains_key(group);
+        }
+        let is_new = groups.divided.insert(group.clone(), Instant::now()).is_none();
+        drop(groups);
+        if is_new {
+            tracing::warn!(
+                group = &**group,
+                "other members of the group divide its queues: this consumer takes no share, so both may receive a message"
+            );
+        }
+        true
+    }
+
+    /// Records the notice of `broker` that the members of `group` have changed.
+    pub(crate) fn notify(&self, broker: Peer, group: Arc<str>) {
+        self.groups().changed.insert((broker, group));
+        self.changed.notify_one();
+    }
+
+    /// Waits for such notices. Cancel safe.
+    pub(crate) async fn changes(&self) -> HashSet<(Peer, Arc<str>)> {
+        self.changed.notified().await;
+        mem::take(&mut self.groups().changed)
+    }
+
+    fn groups(&self) -> MutexGuard<'_, GroupTable> {
+        // No code that can panic runs under the lock.
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// How long a group counts as divided. A restarted broker lists nobody until the next heartbeats, and a member may be restarting.
+const MEMORY: Duration = Duration::from_secs(120);

@@ -1,0 +1,207 @@
+//! The subscriptions of a client's consumers.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use tokio::sync::{Notify, watch};
+
+use crate::{
+    error::build::BuildError,
+    message::{namespace::Namespace, queue::MessageQueue},
+    protocol::{
+        heartbeat::{ConsumerData, SubscriptionData},
+        offsets::reset_offset::{QueueOffset, ResetOffsets},
+    },
+};
+
+/// The messages that a consumer receives. Heartbeats register it with the brokers.
+#[derive(Debug)]
+pub(crate) struct Subscription {
+    pub(crate) group: Arc<str>,
+    topic: Arc<str>,
+    /// The filter: tags separated by `||`, or `*` for every message.
+    expression: String,
+    /// The language of the filter.
+    expression_type: &'static str,
+    sharing: Sharing,
+    /// Whether the consumer was closed.
+    is_closed: AtomicBool,
+    /// Offsets that an operator has set, and the consumer has not taken yet.
+    resets: Mutex<BTreeMap<MessageQueue, i64>>,
+    was_reset: Notify,
+}
+
+/// How the consumers of a group divide the messages of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    /// Each consumer receives what it asks for.
+    None,
+    /// Each message is delivered to one of them.
+    PerMessage,
+    /// The same, and a message is delivered after the previous one of its queue was acked.
+    InOrder,
+}
+
+impl Subscription {
+    pub(crate) fn new(
+        group: Arc<str>,
+        topic: Arc<str>,
+        (expression_type, expression): (&'static str, String),
+        sharing: Sharing,
+    ) -> Self {
+        Self {
+            group,
+            topic,
+            expression,
+            expression_type,
+            sharing,
+            is_closed: AtomicBool::new(false),
+            resets: Mutex::default(),
+            was_reset: Notify::new(),
+        }
+    }
+
+    /// Marks the consumer as closed. Brokers know it until it is dropped, because its messages can still be acked.
+    pub(crate) fn close(&self) {
+        self.is_closed.store(true, Relaxed);
+    }
+
+    /// Waits until an operator resets offsets at a broker that leaves this to the consumers, and returns them. Cancel safe.
+    pub(crate) async fn next_reset(&self) -> BTreeMap<MessageQueue, i64> {
+        self.was_reset.notified().await;
+        mem::take(&mut self.resets())
+    }
+
+    fn resets(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, i64>> {
+        // No code that can panic runs under the lock.
+        self.resets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether two consumers share messages, but select them in different ways. Messages that one of them does not select would be lost for
+    /// the other.
+    fn contradicts(&self, other: &Self) -> bool {
+        (&self.group, &self.topic) == (&other.group, &other.topic)
+            && !self.is_closed.load(Relaxed)
+            && ![self.sharing, other.sharing].contains(&Sharing::None)
+            && (self.sharing, self.expression_type, &self.expression)
+                != (other.sharing, other.expression_type, &other.expression)
+    }
+}
+
+/// The subscriptions of a client. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Subscriptions(Arc<watch::Sender<Vec<Arc<Subscription>>>>);
+
+impl Subscriptions {
+    /// Adds `subscription`, unless another one contradicts it.
+    pub(crate) fn add(&self, subscription: Subscription) -> Result<Arc<Subscription>, BuildError> {
+        let subscription = Arc::new(subscription);
+        let is_added = self.0.send_if_modified(|list| {
+            let is_valid = !list.iter().any(|known| known.contradicts(&subscription));
+            if is_valid {
+                list.push(subscription.clone());
+            }
+            is_valid
+        });
+        if is_added { Ok(subscription) } else { Err(BuildError::ConsumerGroupInUse) }
+    }
+
+    /// Removes `subscription`. Returns whether its group has ended, because no other subscription has it.
+    ///
+    /// Does not wake [`changes`](Self::changes), because the group is unregistered by a request of its own.
+    pub(crate) fn remove(&self, subscription: &Arc<Subscription>) -> bool {
+        let mut has_ended = false;
+        self.0.send_if_modified(|list| {
+            list.retain(|known| !Arc::ptr_eq(known, subscription));
+            has_ended = list.iter().all(|known| known.group != subscription.group);
+            false
+        });
+        has_ended
+    }
+
+    pub(crate) fn groups(&self) -> BTreeSet<Arc<str>> {
+        self.0.borrow().iter().map(|subscription| subscription.group.clone()).collect()
+    }
+
+    pub(crate) fn topics(&self) -> BTreeSet<Arc<str>> {
+        self.0.borrow().iter().map(|subscription| subscription.topic.clone()).collect()
+    }
+
+    /// Passes new offsets on to the consumers of their group and topic.
+    pub(crate) fn reset(&self, reset: &ResetOffsets, namespace: &Namespace) {
+        let list = self.0.borrow().clone();
+        for subscription in list.iter().filter(|it| namespace.qualify(&it.group) == reset.group) {
+            let topic = namespace.qualify(&subscription.topic);
+            let offsets = reset.offsets.iter().filter_map(|QueueOffset { queue, offset }| {
+                let id = u32::try_from(queue.queue_id).ok().filter(|_| queue.topic == topic)?;
+                Some((MessageQueue::new(subscription.topic.clone(), &*queue.broker_name, id), *offset))
+            });
+            subscription.resets().extend(offsets);
+            subscription.was_reset.notify_one();
+        }
+    }
+
+    /// Returns a receiver that is notified when a subscription is added.
+    pub(crate) fn changes(&self) -> watch::Receiver<Vec<Arc<Subscription>>> {
+        self.0.subscribe()
+    }
+
+    /// The groups as a heartbeat has them. The last subscription to a topic counts.
+    pub(crate) fn consumer_data(&self, namespace: &Namespace) -> Vec<ConsumerData> {
+        let list = self.0.borrow();
+        let mut groups: BTreeMap<&str, BTreeMap<&str, SubscriptionData>> = BTreeMap::new();
+        for subscription in &*list {
+            let Subscription { group, topic, expression, expression_type, .. } = &**subscription;
+            let data =
+                SubscriptionData::new(namespace.qualify(topic).into_owned(), expression_type, expression);
+            groups.entry(group).or_default().insert(topic, data);
+        }
+        let data = |(group, topics): (&str, BTreeMap<_, SubscriptionData>)| {
+            ConsumerData::new(namespace.qualify(group).into_owned(), topics.into_values().collect())
+        };
+        groups.into_iter().map(data).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subscription(group: &str, topic: &str, expression: &str) -> Subscription {
+        Subscription::new(group.into(), topic.into(), ("TAG", expression.into()), Sharing::None)
+    }
+
+    #[test]
+    fn a_group_ends_with_its_last_subscription() {
+        let subscriptions = Subscriptions::default();
+        let [first, second] =
+            ["T", "U"].map(|topic| subscriptions.add(subscription("g", topic, "*")).unwrap());
+        assert!(!subscriptions.remove(&first));
+        assert_eq!(subscriptions.groups(), BTreeSet::from(["g".into()]));
+        assert!(subscriptions.remove(&second));
+        assert!(subscriptions.groups().is_empty());
+    }
+
+    #[test]
+    fn a_heartbeat_has_one_subscription_per_group_and_topic() {
+        let subscriptions = Subscriptions::default();
+        for (group, topic, expression) in [("g", "T", "a"), ("h", "T", "*"), ("g", "U", "*"), ("g", "T", "b")]
+        {
+            subscriptions.add(subscription(group, topic, expression)).unwrap();
+        }
+        let data = subscriptions.consumer_data(&Namespace::default());
+        let filters = |data: &ConsumerData| -> Vec<_> {
+            data.subscription_data_set.iter().map(|it| (it.topic.clone(), it.sub_string.clone())).collect()
+        };
+        let expected = |topic: &str, filter: &str| (topic.to_owned(), filter.to_owned());
+        assert_eq!(data.iter().map(|data| &*data.group_name).collect::<Vec<_>>(), ["g", "h"]);
+        assert_eq!(filters(&data[0]), [expected("T", "b"), expected("U", "*")]);
+        assert_eq!(filters(&data[1]), [expected("T", "*")]);
+    }
+}

@@ -1,0 +1,236 @@
+//! Sending the records of a trace topic in the background.
+
+use std::{
+    collections::BTreeSet,
+    mem,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use rocketmq_transport::{CallOptions, RequestDeadline, Transport};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
+
+use super::record::TraceRecord;
+use crate::{
+    cluster::routes::Routes,
+    message::{Message, UniqueKeys, properties::KEY_SEPARATOR},
+    protocol::{
+        operation,
+        produce::send::SendRequest,
+        route::{DEFAULT_TOPIC, DEFAULT_TOPIC_QUEUES},
+    },
+    runtime::tasks::{BackgroundTasks, RestartableTask},
+};
+
+/// Sends records to a trace topic in the background, several in a message.
+///
+/// It never delays the operations that it records. Up to [`MAX_WAITING`] records wait. Others, and those that cannot be sent, are dropped,
+/// counted and logged.
+#[derive(Debug)]
+pub(crate) struct MessageTrace {
+    topic: Arc<str>,
+    transport: Transport,
+    routes: Routes,
+    tasks: BackgroundTasks,
+    task: RestartableTask,
+    keys: UniqueKeys,
+    waiting: Mutex<Vec<TraceRecord>>,
+    /// Notified when the first record waits.
+    arrived: Notify,
+    /// Notified when the records of a message wait.
+    is_full: Notify,
+    dropped: AtomicU64,
+    /// Held while records are sent.
+    sending: tokio::sync::Mutex<()>,
+}
+
+impl MessageTrace {
+    pub(crate) fn new(
+        topic: Arc<str>,
+        transport: Transport,
+        routes: Routes,
+        tasks: BackgroundTasks,
+        keys: UniqueKeys,
+    ) -> Self {
+        Self {
+            topic,
+            transport,
+            routes,
+            tasks,
+            task: RestartableTask::default(),
+            keys,
+            waiting: Mutex::default(),
+            arrived: Notify::new(),
+            is_full: Notify::new(),
+            dropped: AtomicU64::new(0),
+            sending: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Whether operations on `topic` are recorded.
+    pub(crate) fn includes(&self, topic: &str) -> bool {
+        *topic != *self.topic
+    }
+
+    /// Adds a record.
+    pub(crate) fn add(self: &Arc<Self>, record: impl Into<TraceRecord>) {
+        let record = record.into();
+        let mut waiting = self.waiting();
+        if waiting.len() >= MAX_WAITING {
+            drop(waiting);
+            self.dropped.fetch_add(1, Relaxed);
+            return;
+        }
+        waiting.push(record);
+        let count = waiting.len();
+        drop(waiting);
+        match count {
+            1 => self.arrived.notify_one(),
+            MAX_RECORDS => self.is_full.notify_one(),
+            _ => {}
+        }
+        self.tasks.ensure_running(&self.task, || Arc::clone(self).run());
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut next_log = Instant::now();
+        loop {
+            if self.waiting().is_empty() && self.dropped.load(Relaxed) == 0 {
+                self.arrived.notified().await;
+            }
+            // Others join meanwhile.
+            let _ = timeout(MAX_DELAY, self.is_full.notified()).await;
+            let sending = self.sending.lock().await;
+            let is_sent = self.send_waiting().await;
+            if Instant::now() >= next_log && self.log_dropped() {
+                next_log = Instant::now() + PAUSE;
+            }
+            drop(sending);
+            // A pause after a mere overflow would cause the next one.
+            if !is_sent {
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Sends the records that wait, and logs how many were dropped.
+    pub(crate) async fn flush(&self) {
+        let _sending = self.sending.lock().await;
+        self.send_waiting().await;
+        self.log_dropped();
+    }
+
+    /// Returns whether all waiting records were sent. After a failure it drops the rest, since it would probably fail as well.
+    async fn send_waiting(&self) -> bool {
+        let mut waiting = mem::take(&mut *self.waiting());
+        // They count as dropped until they are sent, also if this future is dropped.
+        self.dropped.fetch_add(waiting.len() as u64, Relaxed);
+        while !waiting.is_empty() {
+            let rest = waiting.split_off(count_of_next(&waiting));
+            let records = mem::replace(&mut waiting, rest);
+            let count = records.len() as u64;
+            if !self.send(records).await {
+                return false;
+            }
+            self.dropped.fetch_sub(count, Relaxed);
+        }
+        true
+    }
+
+    /// Logs the number of records that were dropped. Returns whether there are any.
+    fn log_dropped(&self) -> bool {
+        let dropped = self.dropped.swap(0, Relaxed);
+        if dropped > 0 {
+            tracing::warn!(dropped, topic = &*self.topic, "message traces were dropped");
+        }
+        dropped > 0
+    }
+
+    /// Sends `records` in one message. Returns whether a broker has stored it.
+    async fn send(&self, records: Vec<TraceRecord>) -> bool {
+        let body: String = records.iter().map(|record| record.text.as_str()).collect();
+        let keys: BTreeSet<_> = records.into_iter().flat_map(|record| record.keys).collect();
+        let message = Message::new(Arc::clone(&self.topic), body).with_keys(keys);
+        let deadline = RequestDeadline::after(TIMEOUT);
+        if message.check(usize::MAX).is_err() {
+            return false;
+        }
+        let properties = message.encode_properties(&self.keys.next(Instant::now())).unwrap_or_default();
+        for _ in 0..MAX_ATTEMPTS {
+            let Ok(route) = self.routes.publish(&self.topic, deadline).await else { return false };
+            let (index, queue_id) = route.at(route.take_turn());
+            let broker = &route.brokers()[index];
+            let born = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let request = SendRequest {
+                group: GROUP.into(),
+                topic: self.routes.namespace().qualify(message.topic()),
+                default_topic: DEFAULT_TOPIC.into(),
+                default_topic_queue_nums: DEFAULT_TOPIC_QUEUES.cast_signed(),
+                queue_id: queue_id.cast_signed(),
+                sys_flag: 0,
+                born_timestamp: i64::try_from(born.as_millis()).unwrap_or(i64::MAX),
+                flag: 0,
+                properties: properties.as_str().into(),
+                reconsume_times: 0,
+                batch: false,
+                broker: (&**broker.name()).into(),
+            };
+            let (body, options) = (message.body().clone(), CallOptions::from(deadline));
+            match operation::call(&self.transport, &broker.master, &request, body, options).await {
+                Ok(_) => return true,
+                Err(error) => {
+                    tracing::debug!(%error, broker = &**broker.name(), "message traces were not sent")
+                }
+            }
+        }
+        false
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Vec<TraceRecord>> {
+        // No code that can panic runs under the lock while the list is inconsistent.
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for MessageTrace {
+    fn drop(&mut self) {
+        self.dropped.fetch_add(self.waiting().len() as u64, Relaxed);
+        self.log_dropped();
+    }
+}
+
+/// The number of records that the next message takes, at least one.
+fn count_of_next(waiting: &[TraceRecord]) -> usize {
+    let (mut bytes, mut key_bytes) = (0, 0);
+    let fits = |record: &&TraceRecord| {
+        bytes += record.text.len();
+        key_bytes += record.keys.iter().map(|key| key.len() + KEY_SEPARATOR.len()).sum::<usize>();
+        bytes <= MAX_BYTES && key_bytes <= MAX_KEY_BYTES
+    };
+    waiting.iter().take(MAX_RECORDS).take_while(fits).count().max(1)
+}
+
+/// The producer group of the messages with traces (`TraceConstants.GROUP_NAME_PREFIX`).
+const GROUP: &str = "_INNER_TRACE_PRODUCER";
+/// How many records wait at most. The same as in Java.
+const MAX_WAITING: usize = 2_048;
+/// The maximum number of records in a message.
+const MAX_RECORDS: usize = 100;
+/// The maximum size of the records in a message in bytes.
+const MAX_BYTES: usize = 128_000;
+/// The maximum size of their keys in bytes, which are a property of the message.
+const MAX_KEY_BYTES: usize = 30_000;
+/// How long a record waits for others.
+const MAX_DELAY: Duration = Duration::from_secs(1);
+/// The pause after a failed send, and between two log lines.
+const PAUSE: Duration = Duration::from_secs(5);
+/// The time limit for a message, as in Java.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of requests for a message.
+const MAX_ATTEMPTS: usize = 3;

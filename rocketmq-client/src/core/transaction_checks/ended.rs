@@ -1,0 +1,160 @@
+//! The transactions that a producer has ended recently, from which it answers checks.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    fmt,
+    sync::Arc,
+};
+
+use crate::protocol::produce::end_transaction::EndTransaction;
+
+/// Commits that may not have taken effect, returned by [`Producer::confirm_commits`](crate::Producer::confirm_commits). Their messages
+/// are delivered only if a producer of the group answers the broker's check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnconfirmedCommits {
+    /// Their number, including all that the producer has forgotten at its limit of 65,536.
+    pub count: usize,
+    /// The ids of the messages that it remembers, oldest first.
+    pub message_ids: Vec<String>,
+}
+
+impl fmt::Display for UnconfirmedCommits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let listed = &self.message_ids[..self.message_ids.len().min(MAX_LISTED)];
+        write!(f, "{} commits are unconfirmed, and their messages may never be delivered:", self.count)?;
+        listed.iter().try_for_each(|id| write!(f, " {id}"))?;
+        if self.count > listed.len() { f.write_str(" ...") } else { Ok(()) }
+    }
+}
+
+impl std::error::Error for UnconfirmedCommits {}
+
+/// Decisions by message id. Unconfirmed commits have a limit of their own, so that other transactions do not displace them.
+#[derive(Debug, Default)]
+pub(super) struct EndedTransactions {
+    decisions: HashMap<Arc<str>, EndedEntry>,
+    /// The ids of unconfirmed commits, by the number of their entry.
+    unconfirmed: BTreeMap<u64, Arc<str>>,
+    /// The same for rollbacks and confirmed commits. A broker still asks about one if it has lost the end in a crash.
+    settled: BTreeMap<u64, Arc<str>>,
+    next_number: u64,
+    /// The number of unconfirmed commits that were removed at the limit.
+    forgotten: usize,
+}
+
+#[derive(Debug)]
+struct EndedEntry {
+    number: u64,
+    decision: i32,
+    /// Whether a check was answered from it.
+    is_checked: bool,
+}
+
+impl EndedTransactions {
+    /// Adds a decision. If that displaces an unconfirmed commit, returns how many were displaced so far.
+    pub(super) fn add(&mut self, id: &str, decision: i32) -> Option<usize> {
+        let (id, number) = (Arc::<str>::from(id), self.next_number);
+        self.next_number += 1;
+        self.decisions.insert(id.clone(), EndedEntry { number, decision, is_checked: false });
+        if decision != EndTransaction::COMMIT {
+            self.settle(number, id);
+            return None;
+        }
+        self.unconfirmed.insert(number, id);
+        if self.unconfirmed.len() <= MAX_UNCONFIRMED {
+            return None;
+        }
+        self.decisions.remove(&self.unconfirmed.pop_first()?.1);
+        self.forgotten += 1;
+        Some(self.forgotten)
+    }
+
+    /// The decision with which to answer a check.
+    pub(super) fn check(&mut self, id: &str) -> Option<i32> {
+        let entry = self.decisions.get_mut(id)?;
+        entry.is_checked = true;
+        Some(entry.decision)
+    }
+
+    /// Records that a commit has taken effect.
+    pub(super) fn confirm(&mut self, id: &str) {
+        if let Some(entry) = self.decisions.get(id)
+            && let Some((number, id)) = self.unconfirmed.remove_entry(&entry.number)
+        {
+            self.settle(number, id);
+        }
+    }
+
+    /// Takes a decision back. Returns false if it is too late, because a check was answered from it.
+    pub(super) fn withdraw(&mut self, id: &str) -> bool {
+        if self.decisions.get(id).is_some_and(|entry| entry.is_checked) {
+            return false;
+        }
+        if let Some(EndedEntry { number, .. }) = self.decisions.remove(id) {
+            self.unconfirmed.remove(&number);
+            self.settled.remove(&number);
+        }
+        true
+    }
+
+    /// Whether a check could still confirm a commit.
+    pub(super) fn awaits_checks(&self) -> bool {
+        !self.unconfirmed.is_empty()
+    }
+
+    pub(super) fn unconfirmed(&self) -> Option<UnconfirmedCommits> {
+        let count = self.unconfirmed.len() + self.forgotten;
+        let message_ids = self.unconfirmed.values().map(ToString::to_string).collect();
+        (count > 0).then_some(UnconfirmedCommits { count, message_ids })
+    }
+
+    fn settle(&mut self, number: u64, id: Arc<str>) {
+        self.settled.insert(number, id);
+        if self.settled.len() > MAX_SETTLED
+            && let Some((_, oldest)) = self.settled.pop_first()
+        {
+            self.decisions.remove(&oldest);
+        }
+    }
+}
+
+/// Behind a proxy, a minute of 1,000 commits a second.
+const MAX_UNCONFIRMED: usize = 65_536;
+const MAX_SETTLED: usize = 8_192;
+/// The number of ids in a text.
+const MAX_LISTED: usize = 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unconfirmed_commits_displace_one_and_it_is_still_counted() {
+        let mut ended = EndedTransactions::default();
+        for id in 0..MAX_UNCONFIRMED - 1 {
+            assert_eq!(ended.add(&id.to_string(), EndTransaction::COMMIT), None);
+        }
+        for id in 0..MAX_SETTLED {
+            ended.add(&format!("r{id}"), EndTransaction::ROLLBACK);
+            ended.add(&format!("c{id}"), EndTransaction::COMMIT);
+            ended.confirm(&format!("c{id}"));
+        }
+        assert_eq!((ended.check("0"), ended.check("c0")), (Some(EndTransaction::COMMIT), None));
+        assert_eq!(["a", "b"].map(|id| ended.add(id, EndTransaction::COMMIT)), [None, Some(1)]);
+        assert_eq!(ended.decisions.len(), MAX_UNCONFIRMED + MAX_SETTLED);
+        let left = ended.unconfirmed().unwrap();
+        assert_eq!((left.count, &*left.message_ids[0]), (MAX_UNCONFIRMED + 1, "1"));
+        assert!(left.to_string().ends_with(" 19 20 ..."), "{left}");
+    }
+
+    #[test]
+    fn a_decision_is_withdrawn_unless_it_has_answered_a_check() {
+        let mut ended = EndedTransactions::default();
+        ended.add("asked", EndTransaction::COMMIT);
+        ended.add("other", EndTransaction::COMMIT);
+        ended.check("asked");
+        assert_eq!((ended.withdraw("asked"), ended.withdraw("other")), (false, true));
+        assert_eq!((ended.check("other"), ended.unconfirmed().unwrap().count), (None, 1));
+    }
+}

@@ -1,0 +1,135 @@
+//! Why an operation failed at a peer.
+
+use std::{error::Error, fmt, sync::Arc, time::Duration};
+
+use rocketmq_transport::{Certainty, Code, ErrorChain, Excerpt, Peer, TransportError};
+
+use crate::address::{AddressTranslation, AnnouncedAddress};
+
+/// Why a broker or a name server did not carry out an operation. Its text includes the causes, so it has no source.
+#[derive(Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum OperationError {
+    /// The transport failed.
+    #[error("{} {}", .0.code_id(), .0.reason())]
+    Transport(TransportError),
+    /// The peer responded with a status other than success. A name server without a route responds with code 17.
+    #[error("answered {code}{}{}", if remark.is_empty() { "" } else { ": " }, Excerpt::text(remark))]
+    Answer {
+        /// The status.
+        code: Code,
+        /// An [`Excerpt`] of the peer's text.
+        remark: Arc<str>,
+    },
+    /// The peer responded with content that cannot be read.
+    #[error("answered an unreadable {content}: {}", Excerpt::text(reason))]
+    Unreadable {
+        /// The content: `route` or `record`.
+        content: &'static str,
+        /// Why it cannot be read.
+        reason: Arc<dyn Error + Send + Sync>,
+    },
+    /// The URL of the name servers has returned no list of them.
+    #[error("returned no list of name servers: {}", ErrorChain::new(reason))]
+    NoNameServerList {
+        /// The cause.
+        reason: Arc<dyn Error + Send + Sync>,
+    },
+    /// The peer had not responded by the deadline of the caller.
+    #[error("silent for {} ms", elapsed.as_millis())]
+    Silent {
+        /// The time since the request.
+        elapsed: Duration,
+    },
+}
+
+impl OperationError {
+    /// Whether a repetition at the same peer fails in the same way until a certificate or a setting is changed.
+    pub(crate) fn is_permanent(&self) -> bool {
+        matches!(self, Self::Transport(error) if error.kind().is_permanent())
+    }
+}
+
+impl From<TransportError> for OperationError {
+    fn from(error: TransportError) -> Self {
+        Self::Transport(error)
+    }
+}
+
+/// The reason may quote what the peer sent.
+impl fmt::Debug for OperationError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "OperationError({:?})", ErrorChain::new(self))
+    }
+}
+
+/// A peer at which an operation failed.
+#[derive(Clone, Debug)]
+pub struct PeerFailure {
+    broker: Option<Arc<str>>,
+    peer: Peer,
+    error: OperationError,
+    /// The address, if the broker should announce another one.
+    announced: Option<AnnouncedAddress>,
+    /// The certainty over the requests before the last one.
+    pub(crate) earlier: Certainty,
+}
+
+impl PeerFailure {
+    /// A failure at a name server.
+    pub(crate) const fn name_server(peer: Peer, error: OperationError) -> Self {
+        Self { broker: None, peer, error, announced: None, earlier: Certainty::NotSent }
+    }
+
+    /// A failure at the broker `name`.
+    pub(crate) fn broker_named(name: &Arc<str>, peer: Peer, error: OperationError) -> Self {
+        Self {
+            broker: Some(Excerpt::name(name).into()),
+            peer,
+            error,
+            announced: None,
+            earlier: Certainty::NotSent,
+        }
+    }
+
+    /// Adds whether the broker should announce another address.
+    pub(crate) fn with_addresses(mut self, addresses: &AddressTranslation) -> Self {
+        if let OperationError::Transport(error) = &self.error {
+            self.announced = addresses.announced(error);
+        }
+        self
+    }
+
+    pub(crate) const fn announced(&self) -> Option<&AnnouncedAddress> {
+        self.announced.as_ref()
+    }
+
+    /// The broker's name, as an [`Excerpt`]. `None` for a name server.
+    #[must_use]
+    pub fn broker(&self) -> Option<&str> {
+        self.broker.as_deref()
+    }
+
+    /// The address of the peer.
+    #[must_use]
+    pub const fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
+    /// Why the operation failed.
+    #[must_use]
+    pub const fn error(&self) -> &OperationError {
+        &self.error
+    }
+}
+
+impl fmt::Display for PeerFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(broker) = &self.broker {
+            write!(f, "{broker} ")?;
+        }
+        write!(f, "{} {}", self.peer, self.error)
+    }
+}
+
+impl Error for PeerFailure {}

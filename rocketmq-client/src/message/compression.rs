@@ -1,0 +1,48 @@
+//! Compressed bodies, in the formats of the Java clients.
+
+pub(crate) mod compress;
+pub(super) mod decompress;
+mod format;
+mod lz4;
+
+pub use self::format::CompressionFormat;
+pub(crate) use self::{
+    compress::compress,
+    decompress::{DecompressError, decompress},
+    format::COMPRESSED,
+};
+
+/// Which bodies a producer compresses ([`ProducerBuilder::compression`](crate::ProducerBuilder::compression)), and how.
+///
+/// The default is what the Java client does: zlib for bodies from 4 KiB on.
+///
+/// # Examples
+///
+/// ```
+/// use rocketmq_client::{Compression, CompressionFormat, Producer};
+///
+/// let mut compression = Compression::from(CompressionFormat::Lz4);
+/// compression.min_bytes = 1_024;
+/// let producer = Producer::builder("orders").namesrv("127.0.0.1:9876").compression(compression).build()?;
+/// # Ok::<(), rocketmq_client::BuildError>(())
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Compression {
+    /// The format. Default zlib.
+    pub format: CompressionFormat,
+    /// The length in bytes from which a body is compressed. Default 4,096, as in the Java client.
+    pub min_bytes: usize,
+}
+
+impl Default for Compression {
+    fn default() -> Self {
+        CompressionFormat::Zlib.into()
+    }
+}
+
+impl From<CompressionFormat> for Compression {
+    fn from(format: CompressionFormat) -> Self {
+        Self { format, min_bytes: 4_096 }
+    }
+}

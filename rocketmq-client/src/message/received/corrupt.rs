@@ -1,0 +1,137 @@
+//! Messages that cannot be read.
+
+use std::sync::Arc;
+
+use rocketmq_transport::Excerpt;
+
+use super::message::ReceivedMessage;
+use crate::message::{
+    compression::DecompressError,
+    stored::{RecordError, RecordPosition},
+};
+
+/// A message that cannot be read. Its source says why.
+///
+/// The other messages of the response are not affected, see [`CorruptMessageKind::Length`] for the exception. Cheap to clone.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("a message of {}{} cannot be read", Excerpt::name(.broker), place(.position))]
+pub struct CorruptMessage {
+    broker: Arc<str>,
+    position: Option<RecordPosition>,
+    /// The message without its body, if that much can be read.
+    pub(super) header: Option<ReceivedMessage>,
+    #[source]
+    pub(super) cause: Arc<Corruption>,
+}
+
+/// What is wrong with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum CorruptMessageKind {
+    /// Its length is impossible. The messages after it, in the same response or batch, cannot be found.
+    Length,
+    /// A field is impossible.
+    Field,
+    /// The body does not match its checksum.
+    Checksum,
+    /// The body cannot be decompressed.
+    Compression,
+    /// The body is longer than the limit after its decompression, see [`ConsumerBuilder::max_body_bytes`](crate::ConsumerBuilder::max_body_bytes).
+    TooLarge,
+}
+
+impl CorruptMessage {
+    pub(super) fn new(broker: &Arc<str>, position: Option<RecordPosition>, cause: Corruption) -> Self {
+        Self { broker: Arc::clone(broker), position, header: None, cause: Arc::new(cause) }
+    }
+
+    /// The error of a message of which everything but the body is known.
+    pub(super) fn of(header: ReceivedMessage, cause: Corruption) -> Self {
+        Self::with_shared_cause(header, Arc::new(cause))
+    }
+
+    pub(super) fn with_shared_cause(header: ReceivedMessage, cause: Arc<Corruption>) -> Self {
+        let position = Some(RecordPosition {
+            queue_id: header.queue().id().cast_signed(),
+            queue_offset: header.queue_offset(),
+            log_offset: header.log_offset(),
+        });
+        let broker = Arc::clone(header.queue().shared_broker());
+        Self { broker, position, header: Some(header), cause }
+    }
+
+    /// The message without its body, if that much can be read.
+    pub(crate) const fn header(&self) -> Option<&ReceivedMessage> {
+        self.header.as_ref()
+    }
+
+    /// The same error for a message that is in no queue.
+    pub(super) fn without_position(self) -> Self {
+        Self { position: None, ..self }
+    }
+
+    /// The id of the message, see [`ReceivedMessage::message_id`]. `None` if it cannot be read either.
+    #[must_use]
+    pub fn message_id(&self) -> Option<&str> {
+        self.header.as_ref().map(ReceivedMessage::message_id)
+    }
+
+    /// The name of the broker that has the message.
+    #[must_use]
+    pub fn broker(&self) -> &str {
+        &self.broker
+    }
+
+    /// The number of the queue. `None` if it cannot be read either.
+    #[must_use]
+    pub fn queue_id(&self) -> Option<u32> {
+        self.position.and_then(|position| position.queue_id.try_into().ok())
+    }
+
+    /// The offset of the message in its queue. `None` if it cannot be read either.
+    #[must_use]
+    pub fn queue_offset(&self) -> Option<i64> {
+        self.position.map(|position| position.queue_offset)
+    }
+
+    /// The offset of the message in the commit log of its broker. `None` if it cannot be read either.
+    #[must_use]
+    pub fn log_offset(&self) -> Option<i64> {
+        self.position.map(|position| position.log_offset)
+    }
+
+    /// What is wrong with the message.
+    #[must_use]
+    pub fn kind(&self) -> CorruptMessageKind {
+        match &*self.cause {
+            Corruption::Record(RecordError::Length { .. }) => CorruptMessageKind::Length,
+            Corruption::Record(RecordError::Checksum { .. }) => CorruptMessageKind::Checksum,
+            Corruption::Record(
+                RecordError::Magic(_)
+                | RecordError::CutShort
+                | RecordError::Value { .. }
+                | RecordError::NotUtf8(_),
+            ) => CorruptMessageKind::Field,
+            Corruption::Body(DecompressError::TooLarge { .. }) => CorruptMessageKind::TooLarge,
+            Corruption::Body(DecompressError::UnknownType(_) | DecompressError::Corrupt { .. }) => {
+                CorruptMessageKind::Compression
+            }
+        }
+    }
+}
+
+/// Why a message cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Corruption {
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error(transparent)]
+    Body(#[from] DecompressError),
+}
+
+/// The position in the text of the error.
+fn place(position: &Option<RecordPosition>) -> String {
+    position.map_or_else(String::new, |RecordPosition { queue_id, queue_offset, log_offset }| {
+        format!(" at offset {queue_offset} of queue {queue_id} (log offset {log_offset})")
+    })
+}

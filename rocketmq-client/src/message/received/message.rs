@@ -1,0 +1,217 @@
+//! A received message.
+
+use std::{
+    fmt,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use rocketmq_transport::Excerpt;
+
+use crate::message::{id::OffsetMessageId, namespace::Namespace, properties, queue::MessageQueue};
+
+/// A message that a consumer has received. Cheap to clone.
+///
+/// A message that is kept does not keep the other messages of its response in memory: its body is a copy, unless it is at
+/// least half of the response. `Debug` shows neither the body nor any property.
+#[derive(Clone)]
+pub struct ReceivedMessage(Arc<Content>);
+
+/// The content of a message.
+#[derive(Clone)]
+pub(super) struct Content {
+    /// The original topic, if `queue` is one of a retry topic.
+    pub(super) original_topic: Option<Arc<str>>,
+    pub(super) queue: MessageQueue,
+    pub(super) queue_offset: i64,
+    /// The offset of the record that has the message, which differs from `queue_offset` within a batch.
+    pub(super) record_offset: i64,
+    pub(super) log_offset: i64,
+    pub(super) flag: i32,
+    /// Milliseconds since the Unix epoch.
+    pub(super) born_timestamp: i64,
+    pub(super) born_host: SocketAddr,
+    /// Milliseconds since the Unix epoch.
+    pub(super) store_timestamp: i64,
+    pub(super) store_host: SocketAddr,
+    pub(super) attempt: u32,
+    pub(super) check_point: Option<Arc<str>>,
+    /// Encoded properties.
+    pub(super) properties: String,
+    pub(super) body: Bytes,
+    /// The id from the broker. It is built when it is first used, because most messages have an id from their producer.
+    pub(super) offset_message_id: OnceLock<String>,
+}
+
+impl ReceivedMessage {
+    pub(super) fn new(content: Content) -> Self {
+        Self(Arc::new(content))
+    }
+
+    pub(super) fn with_body(mut self, body: Bytes) -> Self {
+        Arc::make_mut(&mut self.0).body = body;
+        self
+    }
+
+    pub(super) fn properties_len(&self) -> usize {
+        self.0.properties.len()
+    }
+
+    /// The same message in `queue` of a static topic, where its offset is `delta` later than in the store of the broker.
+    pub(crate) fn located(mut self, queue: &MessageQueue, delta: i64) -> Self {
+        let content = Arc::make_mut(&mut self.0);
+        content.queue = queue.clone();
+        content.queue_offset = content.queue_offset.saturating_add(delta);
+        content.record_offset = content.record_offset.saturating_add(delta);
+        self
+    }
+
+    /// The topic to which the message was sent. If it was delivered through a retry topic, this is still the original
+    /// topic, and that of [`queue`](Self::queue) is the retry topic.
+    #[must_use]
+    pub fn topic(&self) -> &str {
+        self.0.original_topic.as_deref().unwrap_or_else(|| self.0.queue.topic())
+    }
+
+    /// The body, as it was sent. A compressed body has been decompressed.
+    #[must_use]
+    pub fn body(&self) -> &Bytes {
+        &self.0.body
+    }
+
+    /// The tag.
+    #[must_use]
+    pub fn tag(&self) -> Option<&str> {
+        self.property(properties::TAGS)
+    }
+
+    /// The keys.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.property(properties::KEYS).into_iter().flat_map(str::split_whitespace)
+    }
+
+    /// The value of property `name`. Tag, keys and values from clients and brokers are properties too.
+    ///
+    /// Bytes that are not UTF-8 are replaced by U+FFFD, as in the Java client.
+    #[must_use]
+    pub fn property(&self, name: &str) -> Option<&str> {
+        properties::get(&self.0.properties, name)
+    }
+
+    /// All properties, in the order in which they are stored.
+    pub fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
+        properties::decode(&self.0.properties)
+    }
+
+    /// The id of the message: the unique key that its producer has given it, or else the id from the broker, which tells
+    /// where it is stored. A message that is delivered again, or was sent twice by its producer, has the same unique key.
+    #[must_use]
+    pub fn message_id(&self) -> &str {
+        self.property(properties::UNIQ_KEY).unwrap_or_else(|| {
+            let Content { store_host, log_offset, offset_message_id: id, .. } = &*self.0;
+            id.get_or_init(|| OffsetMessageId::new(*store_host, *log_offset).to_string())
+        })
+    }
+
+    /// The queue that the message was read from.
+    #[must_use]
+    pub fn queue(&self) -> &MessageQueue {
+        &self.0.queue
+    }
+
+    /// The offset of the message in its queue.
+    #[must_use]
+    pub fn queue_offset(&self) -> i64 {
+        self.0.queue_offset
+    }
+
+    /// When the message was sent, by the clock of its producer, in milliseconds.
+    #[must_use]
+    pub fn born_at(&self) -> SystemTime {
+        time(self.0.born_timestamp)
+    }
+
+    /// When the message was stored, by the clock of the broker, in milliseconds.
+    #[must_use]
+    pub fn stored_at(&self) -> SystemTime {
+        time(self.0.store_timestamp)
+    }
+
+    /// The address of the producer, as the broker saw it.
+    #[must_use]
+    pub fn born_host(&self) -> SocketAddr {
+        self.0.born_host
+    }
+
+    /// The number of this delivery to the consumer group: 1 for the first, 2 for the first retry.
+    #[must_use]
+    pub fn attempt(&self) -> u32 {
+        self.0.attempt
+    }
+
+    /// The application's own flag.
+    #[must_use]
+    pub fn flag(&self) -> i32 {
+        self.0.flag
+    }
+
+    /// The offset of the record that has the message. Messages of one batch are in one record, which has one handle.
+    pub(crate) fn record_offset(&self) -> i64 {
+        self.0.record_offset
+    }
+
+    /// The offset of the record in the log of its broker.
+    pub(crate) fn log_offset(&self) -> i64 {
+        self.0.log_offset
+    }
+
+    /// The handle that the broker has stored with the record (`POP_CK`), as it does for a retry.
+    pub(crate) fn check_point(&self) -> Option<&str> {
+        self.0.check_point.as_deref()
+    }
+
+    /// Sets the number of this delivery, which the response to an ordered receive has outside of its messages.
+    pub(crate) fn set_attempt(&mut self, attempt: u32) {
+        Arc::make_mut(&mut self.0).attempt = attempt;
+    }
+
+    /// Sets the original topic, which retries of old brokers do not have.
+    pub(crate) fn set_topic(&mut self, topic: Arc<str>) {
+        Arc::make_mut(&mut self.0).original_topic = Some(topic);
+    }
+
+    /// Removes the namespace from the names of the topic and the queue.
+    pub(crate) fn strip_namespace(&mut self, namespace: &Namespace) {
+        if namespace.name().is_none() {
+            return;
+        }
+        let Content { queue, original_topic, .. } = Arc::make_mut(&mut self.0);
+        if let Some(topic) = namespace.strip(queue.topic()) {
+            *queue = MessageQueue::new(&*topic, Arc::clone(queue.shared_broker()), queue.id());
+        }
+        if let Some(topic) = original_topic.as_deref().and_then(|topic| namespace.strip(topic)) {
+            *original_topic = Some(topic.into());
+        }
+    }
+}
+
+impl fmt::Debug for ReceivedMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReceivedMessage")
+            .field("topic", &Excerpt::name(self.topic()))
+            .field("message_id", &Excerpt::name(self.message_id()))
+            .field("queue", self.queue())
+            .field("queue_offset", &self.queue_offset())
+            .field("attempt", &self.attempt())
+            .field("bytes", &self.body().len())
+            .finish_non_exhaustive()
+    }
+}
+
+/// The Unix epoch, if the time is before it or the platform cannot represent it.
+fn time(timestamp: i64) -> SystemTime {
+    let since_epoch = Duration::from_millis(u64::try_from(timestamp).unwrap_or_default());
+    UNIX_EPOCH.checked_add(since_epoch).unwrap_or(UNIX_EPOCH)
+}

@@ -1,0 +1,111 @@
+//! A message that waits in a buffer.
+
+use std::{
+    fmt,
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
+
+use bytes::Bytes;
+
+use super::{
+    corrupt::{CorruptMessage, Corruption},
+    message::ReceivedMessage,
+};
+use crate::message::compression::{DecompressError, decompress};
+
+/// A message whose body is still compressed, if it is stored so. A body can be a thousand times as long after its decompression, so
+/// buffers hold this form, and [`unpack`](Self::unpack) a message when they hand it out.
+pub(crate) struct PackedMessage {
+    /// The message, with an empty body if that is compressed. Not for the application.
+    pub(crate) header: ReceivedMessage,
+    pub(super) body: PackedBody,
+}
+
+pub(super) enum PackedBody {
+    /// The body is in the header.
+    Plain,
+    Compressed(Box<CompressedBody>),
+    /// A range of a batch after its decompression.
+    InBatch(Arc<CompressedBatch>, Range<usize>),
+    Corrupt(Arc<Corruption>),
+}
+
+pub(super) struct CompressedBody {
+    pub(super) stored: Bytes,
+    pub(super) sys_flag: i32,
+    pub(super) max_bytes: usize,
+}
+
+pub(super) struct CompressedBatch {
+    pub(super) body: CompressedBody,
+    pub(super) original_len: usize,
+    /// Kept from the first to the last message that is unpacked.
+    pub(super) original: OnceLock<Bytes>,
+}
+
+impl PackedMessage {
+    /// A message that fails with `error` when it is unpacked. Returns the error if it has no header.
+    pub(crate) fn corrupt(error: CorruptMessage) -> Result<Self, CorruptMessage> {
+        match error.header {
+            Some(header) => Ok(Self { header, body: PackedBody::Corrupt(error.cause) }),
+            None => Err(error),
+        }
+    }
+
+    /// Whether it is known to be corrupt. Its header may lack the tag then.
+    pub(crate) const fn is_corrupt(&self) -> bool {
+        matches!(self.body, PackedBody::Corrupt(_))
+    }
+
+    /// The bytes of its body and properties, as they are kept.
+    pub(crate) fn stored_len(&self) -> usize {
+        let body = match &self.body {
+            PackedBody::Plain | PackedBody::Corrupt(_) => self.header.body().len(),
+            PackedBody::Compressed(body) => body.stored.len(),
+            PackedBody::InBatch(batch, range) => {
+                range.len().saturating_mul(batch.body.stored.len()).div_ceil(batch.original_len)
+            }
+        };
+        body + self.header.properties_len()
+    }
+
+    /// The message with its original body.
+    pub(crate) fn unpack(self) -> Result<ReceivedMessage, CorruptMessage> {
+        let body = match self.body {
+            PackedBody::Plain => return Ok(self.header),
+            PackedBody::Compressed(body) => body.decompress(),
+            PackedBody::InBatch(batch, range) => batch.part(range),
+            PackedBody::Corrupt(cause) => return Err(CorruptMessage::with_shared_cause(self.header, cause)),
+        };
+        match body {
+            Ok(body) => Ok(self.header.with_body(body)),
+            Err(error) => Err(CorruptMessage::of(self.header, error.into())),
+        }
+    }
+}
+
+impl CompressedBody {
+    pub(super) fn decompress(&self) -> Result<Bytes, DecompressError> {
+        decompress(&self.stored, self.sys_flag, self.max_bytes)
+    }
+}
+
+impl CompressedBatch {
+    fn part(&self, range: Range<usize>) -> Result<Bytes, DecompressError> {
+        let original = self.original.get().cloned().map_or_else(|| self.body.decompress(), Ok)?;
+        Ok(release_shared(self.original.get_or_init(|| original).slice(range), self.original_len))
+    }
+}
+
+impl fmt::Debug for PackedMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.header.fmt(f)
+    }
+}
+
+/// Copies `body` if it is less than half of the memory that it shares with others, so that a message that is kept does not
+/// keep a whole response.
+pub(super) fn release_shared(body: Bytes, shared_len: usize) -> Bytes {
+    if body.len() < shared_len.div_ceil(2) { Bytes::copy_from_slice(&body) } else { body }
+}

@@ -1,0 +1,187 @@
+//! The log lines of failed operations. Bodies, properties, keys and secrets are never part of them.
+
+mod repeated;
+
+use std::{fmt, sync::Arc};
+
+use rocketmq_transport::{
+    Certainty, Excerpt, FailureLine, LogDecision, LogThrottle, Peer, Stage, Suppressed, Transport,
+    TransportError, log_failure,
+};
+use tokio::time::{Instant, sleep_until};
+
+use self::repeated::LoggedBrokers;
+use crate::{
+    address::{AddressTranslation, AnnouncedAddress},
+    runtime::tasks::BackgroundTasks,
+};
+
+/// Logs the failed operations of one client.
+///
+/// The first few failures with the same [`Key`] get one line each. The others share one line, with their count and the latest of them as a
+/// sample. That line is written after a second, and then less and less often while failures go on; by [`flush`](Self::flush); or by the
+/// drop of the last handle. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct FailureLogger(Arc<LoggerState>);
+
+#[derive(Debug)]
+struct LoggerState {
+    throttle: LogThrottle<Key, Box<dyn FailedOperation>>,
+    repeated: LoggedBrokers,
+    transport: Transport,
+    addresses: AddressTranslation,
+    tasks: BackgroundTasks,
+}
+
+/// The peer, the stage, the certainty and the code id of a failure. A shared line has to be true of each failure.
+type Key = (Option<Peer>, Stage, Certainty, &'static str);
+
+/// A failed operation. Its `Display` text is the reason.
+pub(crate) trait FailedOperation: fmt::Display + fmt::Debug + Send + Sync {
+    /// The name of the operation in the message, such as `send`.
+    fn name(&self) -> &'static str;
+
+    /// The fields of the transport.
+    fn line(&self) -> FailureLine<'_>;
+
+    /// The fields of the client. Default: none.
+    fn client_fields(&self) -> ClientFields<'_> {
+        ClientFields::default()
+    }
+}
+
+/// The fields that the client adds to a line. Those that are `None` are left out.
+#[derive(Debug, Default)]
+pub(crate) struct ClientFields<'a> {
+    pub(crate) broker: Option<&'a str>,
+    pub(crate) topic: Option<&'a str>,
+    pub(crate) queue_id: Option<u32>,
+    pub(crate) attempt: Option<u32>,
+}
+
+impl FailureLogger {
+    /// Creates a log for the requests of `transport`. LoggerState lines are written in `tasks`.
+    pub(crate) fn new(transport: Transport, addresses: AddressTranslation, tasks: BackgroundTasks) -> Self {
+        let (throttle, repeated) = (LogThrottle::new(), LoggedBrokers::default());
+        Self(Arc::new(LoggerState { throttle, repeated, transport, addresses, tasks }))
+    }
+
+    /// Logs a failed operation.
+    pub(crate) fn record(&self, failed: impl FailedOperation + 'static) {
+        let line = failed.line();
+        let key = (line.peer.cloned(), line.stage, line.certainty, line.code_id);
+        match self.0.throttle.record(key, Box::new(failed), Instant::now()) {
+            LogDecision::Write(failed) => {
+                let in_flight = self.0.in_flight(failed.line().peer);
+                write(&*failed, in_flight, None);
+            }
+            LogDecision::Suppress { report_at: Some(due) } => {
+                let report = PendingReport { log: self.clone(), due };
+                self.0.tasks.spawn(async move {
+                    sleep_until(due).await;
+                    drop(report);
+                });
+            }
+            LogDecision::Suppress { report_at: None } => {}
+        }
+    }
+
+    /// Logs a failed request of the client itself to a broker, such as a heartbeat.
+    pub(crate) fn record_request(&self, error: &TransportError) {
+        self.record(FailedRequest { announced: self.0.addresses.announced(error), error: error.clone() });
+    }
+
+    /// Whether to log the failure of an operation that is repeated until it succeeds. If so, further ones of `subject`, such as a
+    /// broker, are not logged for a minute.
+    pub(crate) fn is_due(&self, subject: &str) -> bool {
+        self.0.repeated.is_due(subject, Instant::now())
+    }
+
+    /// Writes the shared lines now.
+    pub(crate) fn flush(&self) {
+        self.0.flush();
+    }
+}
+
+impl LoggerState {
+    fn flush(&self) {
+        self.throttle.take_all().iter().for_each(write_suppressed);
+    }
+
+    /// The number of requests in flight at `peer`. Only computed for a line, because it visits every peer.
+    fn in_flight(&self, peer: Option<&Peer>) -> Option<u64> {
+        let usage = self.transport.usage();
+        usage.peers.iter().find(|usage| Some(&usage.peer) == peer).map(|usage| usage.pending)
+    }
+}
+
+impl Drop for LoggerState {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
+/// Writes the shared lines when it is dropped: at `due`, or earlier if the runtime of the task ends.
+struct PendingReport {
+    log: FailureLogger,
+    due: Instant,
+}
+
+impl Drop for PendingReport {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        if now < self.due {
+            self.log.flush();
+        } else {
+            self.log.0.throttle.take_due(now).0.iter().for_each(write_suppressed);
+        }
+    }
+}
+
+/// A failed request of the client itself.
+#[derive(Debug)]
+struct FailedRequest {
+    error: TransportError,
+    announced: Option<AnnouncedAddress>,
+}
+
+impl FailedOperation for FailedRequest {
+    fn name(&self) -> &'static str {
+        "request"
+    }
+
+    fn line(&self) -> FailureLine<'_> {
+        FailureLine::of(&self.error)
+    }
+}
+
+impl fmt::Display for FailedRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.error.reason().fmt(f)?;
+        self.announced.as_ref().map_or(Ok(()), |announced| announced.fmt(f))
+    }
+}
+
+fn write_suppressed(Suppressed { count, sample, .. }: &Suppressed<Key, Box<dyn FailedOperation>>) {
+    write(&**sample, None, (*count > 1).then_some(*count));
+}
+
+/// Writes the line of `failed`. If `folded` is set, the line stands for this number of similar failures.
+fn write(failed: &dyn FailedOperation, in_flight: Option<u64>, folded: Option<u64>) {
+    let mut line = failed.line();
+    (line.in_flight, line.folded) = (in_flight, folded);
+    let ClientFields { broker, topic, queue_id, attempt } = failed.client_fields();
+    let [broker, topic] = [broker, topic].map(|name| name.map(|name| Excerpt::name(name).into_cow()));
+    let message = match folded {
+        None => format!("{} failed: {failed}", failed.name()),
+        Some(count) => format!("{count} more requests failed like this one: {failed}"),
+    };
+    log_failure!(
+        line,
+        message,
+        broker = broker.as_deref(),
+        topic = topic.as_deref(),
+        queue_id = queue_id,
+        attempt = attempt,
+    );
+}

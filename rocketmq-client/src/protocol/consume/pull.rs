@@ -1,0 +1,172 @@
+//! Pulling the messages of a queue.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
+
+use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+
+/// The header of a pull (`PullMessageRequestHeader`).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PullRequest<'a> {
+    pub(crate) group: Cow<'a, str>,
+    pub(crate) topic: Cow<'a, str>,
+    pub(crate) queue_id: i32,
+    /// The offset to read from.
+    pub(crate) queue_offset: i64,
+    pub(crate) max_messages: i32,
+    /// Says which of the fields below apply: [`COMMIT`](PullRequest::COMMIT), [`SUSPEND`](PullRequest::SUSPEND),
+    /// [`WITH_SUBSCRIPTION`](PullRequest::WITH_SUBSCRIPTION).
+    pub(crate) sys_flag: i32,
+    /// The offset that the group commits with this request.
+    pub(crate) commit_offset: i64,
+    /// How long the broker may hold the request while there is no message, in milliseconds.
+    pub(crate) suspend_ms: i64,
+    /// The filter: tags separated by `||`, or `*` for every message.
+    pub(crate) subscription: Cow<'a, str>,
+    /// The least version of the filter from the group's heartbeats, if the request has no filter of its own.
+    pub(crate) subscription_version: i64,
+    /// The language of the filter. Empty means `TAG`.
+    pub(crate) expression_type: Cow<'a, str>,
+    /// The name of the broker, which proxies require.
+    pub(crate) broker: Cow<'a, str>,
+}
+
+impl PullRequest<'static> {
+    /// The bit of `sys_flag` for a request that commits an offset (`PullSysFlag.FLAG_COMMIT_OFFSET`).
+    #[cfg_attr(
+        not(feature = "embedded-broker"),
+        expect(dead_code, reason = "this client commits offsets with requests of their own")
+    )]
+    pub(crate) const COMMIT: i32 = 1;
+    /// The bit for a request that may be held (`PullSysFlag.FLAG_SUSPEND`).
+    pub(crate) const SUSPEND: i32 = 2;
+    /// The bit for a request with a filter (`PullSysFlag.FLAG_SUBSCRIPTION`).
+    pub(crate) const WITH_SUBSCRIPTION: i32 = 4;
+}
+
+impl DecodeHeader for PullRequest<'static> {
+    fn decode(command: &Command) -> Result<Self, FieldError> {
+        let [group, topic, subscription, expression_type, broker] =
+            command.select(["consumerGroup", "topic", "subscription", "expressionType", "bname"]);
+        let [queue_id, queue_offset, max_messages, sys_flag] =
+            command.select(["queueId", "queueOffset", "maxMsgNums", "sysFlag"]);
+        let [commit_offset, suspend_ms, subscription_version] =
+            command.select(["commitOffset", "suspendTimeoutMillis", "subVersion"]);
+        Ok(Self {
+            group: Cow::Owned(group.require()?),
+            topic: Cow::Owned(topic.require()?),
+            queue_id: queue_id.require()?,
+            queue_offset: queue_offset.require()?,
+            max_messages: max_messages.require()?,
+            sys_flag: sys_flag.require()?,
+            commit_offset: commit_offset.require()?,
+            suspend_ms: suspend_ms.require()?,
+            subscription: Cow::Owned(subscription.into_value().unwrap_or_default().into_owned()),
+            subscription_version: subscription_version.require()?,
+            expression_type: Cow::Owned(expression_type.into_value().unwrap_or_default().into_owned()),
+            broker: Cow::Owned(broker.into_value().unwrap_or_default().into_owned()),
+        })
+    }
+}
+
+impl Header for PullRequest<'_> {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.str("consumerGroup", &self.group);
+        fields.str("topic", &self.topic);
+        fields.int("queueId", self.queue_id.into());
+        fields.int("queueOffset", self.queue_offset);
+        fields.int("maxMsgNums", self.max_messages.into());
+        fields.int("sysFlag", self.sys_flag.into());
+        fields.int("commitOffset", self.commit_offset);
+        fields.int("suspendTimeoutMillis", self.suspend_ms);
+        fields.str("subscription", &self.subscription);
+        fields.int("subVersion", self.subscription_version);
+        fields.str("expressionType", &self.expression_type);
+        fields.str("bname", &self.broker);
+    }
+}
+
+impl Operation for PullRequest<'_> {
+    const CODE: Code = code::PULL_MESSAGE;
+    type Response = Result<(PullStatus, PullResponse), FieldError>;
+
+    fn decode_response(response: &Command) -> Option<Self::Response> {
+        let status = match response.code() {
+            Code::SUCCESS => PullStatus::Found(response.body_bytes()),
+            code::PULL_NOT_FOUND => PullStatus::NotFound,
+            code::PULL_RETRY_IMMEDIATELY => PullStatus::NoneMatches,
+            code::PULL_OFFSET_MOVED if response.remark().as_deref() == Some(OFFSET_RESET) => {
+                PullStatus::OffsetReset
+            }
+            code::PULL_OFFSET_MOVED => PullStatus::OffsetInvalid,
+            _ => return None,
+        };
+        Some(PullResponse::decode(response).map(|offsets| (status, offsets)))
+    }
+}
+
+/// The outcome of a pull.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum PullStatus {
+    /// Stored messages, one after another.
+    Found(Bytes),
+    /// No message arrived while the broker held the request.
+    NotFound,
+    /// None of the messages up to the next offset passes the filter.
+    NoneMatches,
+    /// An operator has moved the group to the next offset.
+    OffsetReset,
+    /// The queue does not have the requested offset.
+    OffsetInvalid,
+}
+
+/// The header of the response (`PullMessageResponseHeader`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PullResponse {
+    /// The id of the broker to read from next: 0 for the master, else a replica.
+    pub(crate) suggested_broker: i64,
+    /// The offset to continue at.
+    pub(crate) next_offset: i64,
+    /// The offset of the first message.
+    pub(crate) min_offset: i64,
+    /// The offset that the next message will have.
+    pub(crate) max_offset: i64,
+    /// How much later the offsets in a queue of a static topic are than those in the stored messages. Missing for other topics.
+    pub(crate) offset_delta: Option<i64>,
+}
+
+impl DecodeHeader for PullResponse {
+    fn decode(command: &Command) -> Result<Self, FieldError> {
+        let [suggested_broker, next_offset, min_offset, max_offset, offset_delta] = command.select([
+            "suggestWhichBrokerId",
+            "nextBeginOffset",
+            "minOffset",
+            "maxOffset",
+            "offsetDelta",
+        ]);
+        Ok(Self {
+            suggested_broker: suggested_broker.require()?,
+            next_offset: next_offset.require()?,
+            min_offset: min_offset.require()?,
+            max_offset: max_offset.require()?,
+            offset_delta: offset_delta.parse()?,
+        })
+    }
+}
+
+impl Header for PullResponse {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.int("suggestWhichBrokerId", self.suggested_broker);
+        fields.int("nextBeginOffset", self.next_offset);
+        fields.int("minOffset", self.min_offset);
+        fields.int("maxOffset", self.max_offset);
+        if let Some(delta) = self.offset_delta {
+            fields.int("offsetDelta", delta);
+        }
+    }
+}
+
+/// The remark of a response after a reset of the group's offset (`GetMessageStatus`).
+const OFFSET_RESET: &str = "OFFSET_RESET";

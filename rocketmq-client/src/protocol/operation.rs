@@ -1,0 +1,62 @@
+//! The operations of the protocol: requests and their responses.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rocketmq_transport::{Code, Command, Excerpt, Header, IntoCallOptions, Peer, Request, Transport};
+
+use crate::error::operation::OperationError;
+
+/// An operation: the header of its request, and the meaning of its responses.
+pub(crate) trait Operation: Header + Sized {
+    /// The request code.
+    const CODE: Code;
+    /// The content of a response that reports success.
+    type Response;
+
+    /// Reads `response`. `None` if its status is not one of success.
+    fn decode_response(response: &Command) -> Option<Self::Response>;
+
+    /// Creates the request.
+    fn request(&self, body: Bytes) -> Request<'_> {
+        Request { code: Self::CODE, header: self, body }
+    }
+}
+
+/// A status other than success.
+#[derive(Clone, Debug)]
+pub(crate) struct ErrorStatus {
+    pub(crate) code: Code,
+    /// An excerpt of the peer's text.
+    pub(crate) remark: Arc<str>,
+}
+
+impl From<ErrorStatus> for OperationError {
+    fn from(ErrorStatus { code, remark }: ErrorStatus) -> Self {
+        Self::Answer { code, remark }
+    }
+}
+
+/// Reads the response to an operation.
+pub(crate) fn read<O: Operation>(response: &Command) -> Result<O::Response, ErrorStatus> {
+    O::decode_response(response).ok_or_else(|| error_status(response))
+}
+
+/// Sends a request to `peer` and reads the response. If the peer is going away, the request is sent once more on a new connection.
+pub(crate) async fn call<O: Operation>(
+    transport: &Transport,
+    peer: &Peer,
+    operation: &O,
+    body: Bytes,
+    options: impl IntoCallOptions,
+) -> Result<O::Response, OperationError> {
+    let completed = transport.call_with_resend(peer, operation.request(body), options).await?;
+    Ok(read::<O>(&completed.response)?)
+}
+
+#[cold]
+fn error_status(response: &Command) -> ErrorStatus {
+    let code = response.code();
+    let remark: Arc<str> = Excerpt::text(&*response.remark().unwrap_or_default()).into_cow().into();
+    ErrorStatus { code, remark }
+}

@@ -1,0 +1,7 @@
+//! The operations of producers.
+
+pub(crate) mod check_transaction;
+pub(crate) mod end_transaction;
+pub(crate) mod push_reply;
+pub(crate) mod recall;
+pub(crate) mod send;

@@ -1,0 +1,6 @@
+//! Background tasks, time and randomness.
+
+pub(crate) mod backoff;
+pub(crate) mod random;
+pub(crate) mod tasks;
+pub(crate) mod wait;

@@ -1,0 +1,150 @@
+//! The background tasks of a client, which end together.
+
+use std::{
+    future::Future,
+    panic,
+    sync::{
+        Arc,
+        atomic::{
+            AtomicBool,
+            Ordering::{AcqRel, Acquire, Release},
+        },
+    },
+    time::Duration,
+};
+
+use rocketmq_transport::{RequestDeadline, Transport};
+use tokio::{task::JoinError, time::timeout};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::{TaskTracker, task_tracker::TaskTrackerToken},
+};
+
+use super::wait::until;
+
+/// Starts tasks in the runtime of the transport and stops them together. Cheap to clone.
+///
+/// A task holds clones of the parts that it uses, never the client itself. So the last handle of the client can be
+/// dropped while tasks run, and [`stop_on_drop`](Self::stop_on_drop) stops them.
+#[derive(Clone, Debug)]
+pub(crate) struct BackgroundTasks {
+    transport: Transport,
+    stop: CancellationToken,
+    running: TaskTracker,
+    /// Cancelled when the client begins to shut down, or is dropped.
+    shutdown: CancellationToken,
+    finishing: TaskTracker,
+}
+
+/// A task that runs as long as its client is used. After the end of its runtime the next use starts it again.
+#[derive(Debug, Default)]
+pub(crate) struct RestartableTask {
+    is_running: Arc<AtomicBool>,
+}
+
+impl BackgroundTasks {
+    /// Creates an empty set of tasks that run in the runtime of `transport`.
+    pub(crate) fn new(transport: Transport) -> Self {
+        let stop = CancellationToken::new();
+        let shutdown = stop.child_token();
+        Self { transport, stop, running: TaskTracker::new(), shutdown, finishing: TaskTracker::new() }
+    }
+
+    /// Runs `task` until it ends or is stopped, which can happen at each of its awaits.
+    ///
+    /// The runtime may end before the first poll. What a task must do in any case belongs into the drop of a value that
+    /// it holds.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.stop.clone();
+        let task = async move {
+            stop.run_until_cancelled(task).await;
+        };
+        self.transport.spawn(self.running.track_future(task));
+    }
+
+    /// Runs `task` to its end, also while the client shuts down or after its drop. The task needs a time limit of its own.
+    pub(crate) fn spawn_to_end(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.transport.spawn(self.finishing.track_future(task));
+    }
+
+    /// Returns a token that is cancelled when the client begins to shut down, or is dropped.
+    pub(crate) fn shutdown_token(&self) -> CancellationToken {
+        self.shutdown.child_token()
+    }
+
+    /// Returns a token that [`finish`](Self::finish) waits for, until it is dropped.
+    pub(crate) fn finishing_token(&self) -> TaskTrackerToken {
+        self.finishing.token()
+    }
+
+    /// Begins the shutdown, and waits until `deadline` for the tasks that run to their end.
+    pub(crate) async fn finish(&self, deadline: RequestDeadline) {
+        self.shutdown.cancel();
+        self.finishing.close();
+        let _ = until(deadline.at(), self.finishing.wait()).await;
+    }
+
+    /// Starts the task of `background` with `start` unless it is running. Each use of the client calls this; while the
+    /// task runs, the cost is one atomic load.
+    #[inline]
+    pub(crate) fn ensure_running<F>(&self, background: &RestartableTask, start: impl FnOnce() -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        // Pairs with the release in the drop of `Running`.
+        if !background.is_running.load(Acquire) {
+            self.start(background, start);
+        }
+    }
+
+    #[cold]
+    fn start<F>(&self, background: &RestartableTask, start: impl FnOnce() -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if self.stop.is_cancelled() || background.is_running.swap(true, AcqRel) {
+            return;
+        }
+        let running = Running(Arc::clone(&background.is_running));
+        let task = start();
+        self.spawn(async move {
+            let _running = running;
+            task.await;
+        });
+    }
+
+    /// Stops all tasks and waits up to [`STOP_LIMIT`] for their end. The tasks of a runtime that is not driven end when
+    /// it runs again.
+    pub(crate) async fn stop(&self) {
+        self.stop.cancel();
+        self.running.close();
+        let _ = timeout(STOP_LIMIT, self.running.wait()).await;
+    }
+
+    /// Returns a guard whose drop stops all tasks.
+    pub(crate) fn stop_on_drop(&self) -> DropGuard {
+        self.stop.clone().drop_guard()
+    }
+}
+
+/// The output of a task that has ended. A panic of the task is continued in the caller. `None` if the task was aborted,
+/// which does not happen while the caller waits for it.
+pub(crate) fn joined<T>(ended: Result<T, JoinError>) -> Option<T> {
+    match ended.map_err(JoinError::try_into_panic) {
+        Ok(output) => Some(output),
+        Err(Ok(cause)) => panic::resume_unwind(cause),
+        Err(Err(_)) => None,
+    }
+}
+
+/// Held by the running task of a [`RestartableTask`].
+struct Running(Arc<AtomicBool>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.store(false, Release);
+    }
+}
+
+/// How long [`BackgroundTasks::stop`] waits. A task needs one poll to end.
+const STOP_LIMIT: Duration = Duration::from_millis(100);
