@@ -1,41 +1,15 @@
 //! The producer: sends messages, each under one budget.
 
-mod attempt;
-mod attempts;
-mod auto_batch;
-mod back_pressure;
 mod batch;
-mod batches;
-mod batching;
 mod builder;
-mod compressing;
-mod compressor;
-mod connection;
-mod error;
-mod evidence;
-mod exchange;
-mod failed_send;
-mod failure;
 mod handle;
-mod late;
-mod location;
-mod observed;
-mod options;
-mod part;
-mod plan;
+mod outcome;
+mod policy;
 mod recall;
-mod receipt;
 mod reply;
 mod request;
-mod request_error;
-mod reroute;
 mod resolve;
-mod retry;
-mod select;
-mod send_permits;
-mod send_state;
-mod sending;
-mod sharding_key;
+mod send;
 mod state;
 mod transaction;
 
@@ -45,23 +19,27 @@ use rocketmq_transport::{Excerpt, InFlight, RequestDeadline, Usage};
 
 use self::state::ProducerState;
 pub use self::{
-    attempt::Attempt,
-    auto_batch::AutoBatch,
-    batches::{BatchLimits, SentBatch},
+    batch::split::{BatchLimits, SentBatch},
     builder::ProducerBuilder,
-    error::SendError,
-    failure::SendErrorKind,
     handle::Producer,
-    late::LateOutcome,
-    location::{MessageLocation, StoredCopy},
-    options::SendOptions,
-    plan::AttemptPlan,
+    outcome::{
+        attempts::Attempt,
+        error::SendError,
+        error_kind::SendErrorKind,
+        late::LateOutcome,
+        location::{MessageLocation, StoredCopy},
+        receipt::{BatchReceipt, OnewayReceipt, SendReceipt},
+    },
+    policy::{
+        options::SendOptions,
+        plan::AttemptPlan,
+        retry::{Duplicates, WhenUnreachable},
+    },
     recall::RecallError,
-    receipt::{BatchReceipt, OnewayReceipt, SendReceipt},
     reply::ReplyOptions,
-    request_error::{MissingReply, RequestError},
+    request::error::{MissingReply, RequestError},
     resolve::{Resolution, ResolveError, ResolveErrorKind, UnknownMessage},
-    retry::{Duplicates, WhenUnreachable},
+    state::open_batches::AutoBatch,
     transaction::Transaction,
 };
 use crate::{
@@ -153,7 +131,7 @@ impl Producer {
     /// If the future is dropped, a request that is still queued is withdrawn. A request whose first byte was written is
     /// finished, so the broker may store the message. No further attempt is made.
     pub fn send(&self, message: Message) -> impl Future<Output = Result<SendReceipt, SendError>> + Send {
-        batching::send(&self.0, message, SendOptions::default())
+        batch::auto::send(&self.0, message, SendOptions::default())
     }
 
     /// Sends `message` as [`send`](Self::send) does, with `options`.
@@ -170,7 +148,7 @@ impl Producer {
         message: Message,
         options: SendOptions,
     ) -> impl Future<Output = Result<SendReceipt, SendError>> + Send {
-        batching::send(&self.0, message, options)
+        batch::auto::send(&self.0, message, options)
     }
 
     /// Sends `message` without requesting a response.
@@ -191,7 +169,7 @@ impl Producer {
         &self,
         message: Message,
     ) -> impl Future<Output = Result<OnewayReceipt, SendError>> + Send {
-        observed::send_oneway(&self.0, message)
+        send::observed::send_oneway(&self.0, message)
     }
 
     /// Sends messages of one topic in one request, and waits until a broker has stored them. It stores all of them or
@@ -226,7 +204,7 @@ impl Producer {
         messages: &[Message],
         options: SendOptions,
     ) -> Result<BatchReceipt, SendError> {
-        observed::send_batch(&self.0, messages, options).await
+        send::observed::send_batch(&self.0, messages, options).await
     }
 
     /// Stores `message` as the half message of a transaction. Consumers receive it after

@@ -8,11 +8,13 @@ use rocketmq_transport::{Connector, Excerpt, HeaderEncoding, Limit, Peer, Signer
 use tokio::runtime::Handle;
 
 use super::{
-    auto_batch::{AutoBatch, OpenBatches},
-    compressor::Compressor,
-    retry::{Duplicates, RetryPauses, WhenUnreachable},
-    send_permits::SendPermits,
-    state::{BeforeSend, ProducerState, SendSettings},
+    policy::retry::{Duplicates, RetryPauses, WhenUnreachable},
+    state::{
+        BeforeSend, ProducerState, SendSettings,
+        compressor::Compressor,
+        open_batches::{AutoBatch, OpenBatches},
+        permits::SendPermits,
+    },
 };
 use crate::{
     address::AddressTranslation,

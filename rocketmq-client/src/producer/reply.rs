@@ -6,13 +6,13 @@ use bytes::Bytes;
 use rocketmq_transport::RequestDeadline;
 
 use super::{
-    error::SendError,
-    failure::SendErrorKind,
     handle::Producer,
-    observed::ObservedSend,
-    options::SendOptions,
-    receipt::SendReceipt,
-    send_state::{MessageKind, SendState},
+    outcome::{error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
+    policy::options::SendOptions,
+    send::{
+        observed::ObservedSend,
+        state::{MessageKind, SendState},
+    },
     state::ProducerState,
 };
 use crate::{

@@ -1,16 +1,17 @@
 //! Requests: messages that are answered by another one.
 
+pub(super) mod error;
+
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use rocketmq_transport::{Certainty, Peer, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
+use self::error::{MissingReply, RequestError};
 use super::{
     handle::Producer,
-    observed::ObservedSend,
-    options::SendOptions,
-    request_error::{MissingReply, RequestError},
-    send_state::SendState,
+    policy::options::SendOptions,
+    send::{observed::ObservedSend, state::SendState},
     state::ProducerState,
 };
 use crate::{

@@ -10,7 +10,10 @@ use tokio::{task::JoinSet, time::Instant};
 
 pub use self::error::{ResolveError, ResolveErrorKind};
 use self::{broker_query::BrokerQuery, error::ResolveReport};
-use super::{attempt::Attempt, error::SendError, location::StoredCopy, state::ProducerState};
+use super::{
+    outcome::{attempts::Attempt, error::SendError, location::StoredCopy},
+    state::ProducerState,
+};
 use crate::{
     address::broker::BrokerAddress,
     cluster::routes::LookupError,

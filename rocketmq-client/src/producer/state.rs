@@ -1,13 +1,13 @@
 //! The state that all handles of a producer share.
 
+pub(super) mod compressor;
+pub(super) mod open_batches;
+pub(super) mod permits;
+
 use std::{sync::Arc, time::Duration};
 
-use super::{
-    auto_batch::OpenBatches,
-    compressor::Compressor,
-    retry::{Duplicates, RetryPauses, WhenUnreachable},
-    send_permits::SendPermits,
-};
+use self::{compressor::Compressor, open_batches::OpenBatches, permits::SendPermits};
+use super::policy::retry::{Duplicates, RetryPauses, WhenUnreachable};
 use crate::{
     core::{ClientCore, Shutdown, members::ClientMember, transaction_checks::TransactionChecker},
     message::{Message, UniqueKeys},

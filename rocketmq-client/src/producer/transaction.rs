@@ -6,7 +6,10 @@ use rocketmq_transport::{Peer, RequestDeadline, TransportError};
 use tokio::time::Instant;
 
 use super::{
-    error::SendError, handle::Producer, observed::send_half, options::SendOptions, receipt::SendReceipt,
+    handle::Producer,
+    outcome::{error::SendError, receipt::SendReceipt},
+    policy::options::SendOptions,
+    send::observed::send_half,
     state::ProducerState,
 };
 use crate::{

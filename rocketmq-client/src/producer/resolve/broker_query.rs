@@ -23,8 +23,8 @@ use crate::{
         stored::{StoredRecord, StoredRecords},
     },
     producer::{
-        location::{MessageLocation, StoredCopy},
-        plan::is_worth_starting,
+        outcome::location::{MessageLocation, StoredCopy},
+        policy::plan::is_worth_starting,
     },
     protocol::{
         admin::query::{KeyKind, QueryMessage},

@@ -5,10 +5,10 @@ use std::{fmt, sync::Arc};
 use rocketmq_transport::{Certainty, FailureLine, Stage};
 use tokio::time::Instant;
 
-use super::{attempt::Attempt, error::SendError, receipt::SendReceipt};
 use crate::{
     message::received::CorruptMessage,
     observe::log::{ClientFields, FailedOperation},
+    producer::outcome::{attempts::Attempt, error::SendError, receipt::SendReceipt},
     protocol::{operation::Operation, produce::send::SendRequest},
 };
 
@@ -60,7 +60,7 @@ pub struct MissingReply(Arc<SendReceipt>);
 
 impl MissingReply {
     /// For the receipt of the request, whose wait ends now.
-    pub(super) fn new(mut receipt: SendReceipt) -> Self {
+    pub(crate) fn new(mut receipt: SendReceipt) -> Self {
         // The last stage of the send is that in which the reply was awaited.
         receipt.sent.clock.stop(Instant::now());
         Self(Arc::new(receipt))

@@ -1,14 +1,11 @@
 //! Sharding keys behind a proxy, which requires their property for FIFO topics and refuses it for NORMAL ones. Routes do not have the type
 //! of a topic, so it is learned from a refusal.
 
-use super::{
-    attempt::Attempt,
-    failure::SendErrorKind,
-    send_state::{Prepared, SendState},
-};
+use super::state::{Prepared, SendState};
 use crate::{
     cluster::routes::PublishRoute,
     message::properties::{self, SHARDING_KEY},
+    producer::outcome::{attempts::Attempt, error_kind::SendErrorKind},
     protocol::code,
 };
 

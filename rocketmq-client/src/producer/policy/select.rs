@@ -17,7 +17,7 @@ use crate::{
 
 /// The brokers that a send has tried. A broker that has moved since then counts as untried.
 #[derive(Debug, Default)]
-pub(super) struct TriedBrokers(Vec<TriedBroker>);
+pub(crate) struct TriedBrokers(Vec<TriedBroker>);
 
 #[derive(Debug)]
 struct TriedBroker {
@@ -33,26 +33,26 @@ struct TriedBroker {
 
 /// The queue for an attempt.
 #[derive(Debug)]
-pub(super) struct Pick<'r> {
-    pub(super) broker: &'r PublishBroker,
-    pub(super) queue_id: u32,
+pub(crate) struct Pick<'r> {
+    pub(crate) broker: &'r PublishBroker,
+    pub(crate) queue_id: u32,
     /// When the broker may be used. Set if the send has tried it before.
-    pub(super) ready_at: Option<Instant>,
+    pub(crate) ready_at: Option<Instant>,
     /// The health of the broker. `Healthy` if the queue was requested, because health does not matter then.
-    pub(super) health: Health,
-    pub(super) alternative: Alternative,
+    pub(crate) health: Health,
+    pub(crate) alternative: Alternative,
 }
 
 impl Pick<'_> {
     /// The queue.
-    pub(super) fn queue(&self) -> MessageQueue {
+    pub(crate) fn queue(&self) -> MessageQueue {
         self.broker.queue(self.queue_id)
     }
 }
 
 impl TriedBrokers {
     /// Records that an attempt at `broker` has failed at `now`.
-    pub(super) fn record(
+    pub(crate) fn record(
         &mut self,
         broker: &PublishBroker,
         retry_after: RetryAfter,
@@ -88,7 +88,7 @@ impl TriedBrokers {
     }
 
     /// Picks the `requested` queue. `None` if it does not exist, or its broker may not be used any more.
-    pub(super) fn pick_requested<'r>(
+    pub(crate) fn pick_requested<'r>(
         &self,
         route: &'r PublishRoute,
         requested: &MessageQueue,
@@ -110,7 +110,7 @@ impl TriedBrokers {
     /// 3. an unreachable broker, in the same order.
     ///
     /// All attempts of a send share its turn. If each took its own, every send could begin with a broker that is down.
-    pub(super) fn pick<'r>(
+    pub(crate) fn pick<'r>(
         &self,
         route: &'r PublishRoute,
         turn: u64,
@@ -149,7 +149,7 @@ impl TriedBrokers {
     }
 
     /// Whether all of `brokers` that may still be used have refused the last connection.
-    pub(super) fn are_unreachable<'r>(&self, brokers: impl IntoIterator<Item = &'r PublishBroker>) -> bool {
+    pub(crate) fn are_unreachable<'r>(&self, brokers: impl IntoIterator<Item = &'r PublishBroker>) -> bool {
         let mut usable = brokers.into_iter().filter(|broker| self.is_usable(broker));
         usable.all(|broker| self.find(broker).is_some_and(|tried| tried.is_unreachable))
     }

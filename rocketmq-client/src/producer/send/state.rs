@@ -11,20 +11,7 @@ use rocketmq_transport::{Code, Permit, RequestDeadline, Stage, StageClock};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::{
-    attempt::Attempt,
-    attempts::Attempts,
-    batch,
-    error::{SendError, SendReport},
-    exchange::StoredResponse,
-    failed_send::FailedSend,
-    failure::SendErrorKind,
-    options::SendOptions,
-    receipt::ReceiptDetails,
-    retry::{Duplicates, WhenUnreachable},
-    select::TriedBrokers,
-    state::ProducerState,
-};
+use super::exchange::StoredResponse;
 use crate::{
     cluster::routes::PublishRoute,
     error::operation::PeerFailure,
@@ -34,51 +21,69 @@ use crate::{
         queue::MessageQueue,
         validate,
     },
-    protocol::{code, operation::Operation, produce::send::SendRequest},
+    producer::{
+        outcome::{
+            attempts::{Attempt, Attempts},
+            error::{FailedSend, SendError, SendReport},
+            error_kind::SendErrorKind,
+            receipt::ReceiptDetails,
+        },
+        policy::{
+            options::SendOptions,
+            retry::{Duplicates, WhenUnreachable},
+            select::TriedBrokers,
+        },
+        state::ProducerState,
+    },
+    protocol::{
+        code,
+        operation::Operation,
+        produce::{batch, send::SendRequest},
+    },
 };
 
 /// The state of one send.
-pub(super) struct SendState<'p> {
-    pub(super) producer: &'p ProducerState,
-    pub(super) message: Message,
-    pub(super) message_id: UniqueKey,
-    pub(super) kind: MessageKind,
+pub(crate) struct SendState<'p> {
+    pub(crate) producer: &'p ProducerState,
+    pub(crate) message: Message,
+    pub(crate) message_id: UniqueKey,
+    pub(crate) kind: MessageKind,
     /// The format of a body that was compressed, as bits of `sysFlag`.
-    pub(super) compressed: i32,
+    pub(crate) compressed: i32,
     /// Whether the producer had accepted the message before this send began, so that a shutdown waits for it.
-    pub(super) is_accepted: bool,
+    pub(crate) is_accepted: bool,
     /// The requested queue.
-    pub(super) queue: Option<MessageQueue>,
+    pub(crate) queue: Option<MessageQueue>,
     /// The name of the broker for the first attempt. Without one, it is the next in turn.
-    pub(super) first_broker: Option<Arc<str>>,
-    pub(super) deadline: RequestDeadline,
-    pub(super) duplicates: Duplicates,
-    pub(super) when_unreachable: WhenUnreachable,
+    pub(crate) first_broker: Option<Arc<str>>,
+    pub(crate) deadline: RequestDeadline,
+    pub(crate) duplicates: Duplicates,
+    pub(crate) when_unreachable: WhenUnreachable,
     /// The maximum duration of an attempt that another one may follow.
-    pub(super) attempt_timeout: Duration,
+    pub(crate) attempt_timeout: Duration,
     /// The maximum number of requests.
-    pub(super) limit: u32,
+    pub(crate) limit: u32,
     /// The number of requests so far.
-    pub(super) made: u32,
-    pub(super) attempts: Attempts,
-    pub(super) tried: TriedBrokers,
+    pub(crate) made: u32,
+    pub(crate) attempts: Attempts,
+    pub(crate) tried: TriedBrokers,
     /// The response of the broker that has stored the message.
-    pub(super) stored: Option<StoredResponse>,
+    pub(crate) stored: Option<StoredResponse>,
     /// Whether the failure of an attempt suggests that the route is outdated.
-    pub(super) is_route_suspect: bool,
+    pub(crate) is_route_suspect: bool,
     /// Whether the message was sent once more because its broker was going away.
-    pub(super) is_resent: bool,
+    pub(crate) is_resent: bool,
     /// The name servers that had not returned a route by the deadline.
-    pub(super) name_servers: Option<Box<[PeerFailure]>>,
-    pub(super) clock: StageClock,
+    pub(crate) name_servers: Option<Box<[PeerFailure]>>,
+    pub(crate) clock: StageClock,
     /// The last reading of the clock: at the start, and after each wait.
-    pub(super) now: Instant,
+    pub(crate) now: Instant,
     _in_progress: TaskTrackerToken,
 }
 
 /// The kind of message that a send carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MessageKind {
+pub(crate) enum MessageKind {
     Single,
     /// The body has several messages.
     Batch,
@@ -91,7 +96,7 @@ pub(super) enum MessageKind {
 impl MessageKind {
     /// Sets what the header has for messages of this kind.
     #[inline]
-    pub(super) const fn mark(self, header: &mut SendRequest<'_>) {
+    pub(crate) const fn mark(self, header: &mut SendRequest<'_>) {
         match self {
             Self::Single | Self::Reply => {}
             Self::Batch => header.batch = true,
@@ -100,7 +105,7 @@ impl MessageKind {
     }
 
     /// The code of the requests that carry the message.
-    pub(super) const fn code(self) -> Code {
+    pub(crate) const fn code(self) -> Code {
         match self {
             Self::Single | Self::Batch | Self::Half => SendRequest::CODE,
             Self::Reply => code::SEND_REPLY_MESSAGE_V2,
@@ -109,10 +114,10 @@ impl MessageKind {
 }
 
 /// The parts of a request that are the same in all attempts.
-pub(super) struct Prepared {
+pub(crate) struct Prepared {
     /// The encoded properties. `None` if the unique key is the only one.
-    pub(super) properties: Option<String>,
-    pub(super) born_timestamp: i64,
+    pub(crate) properties: Option<String>,
+    pub(crate) born_timestamp: i64,
     /// The memory of a body that is kept for a retry.
     _retained: Option<Permit>,
 }
@@ -120,7 +125,7 @@ pub(super) struct Prepared {
 impl<'p> SendState<'p> {
     /// Begins a send. Inlined, so that the state is created in place and not copied.
     #[inline(always)]
-    pub(super) fn new(producer: &'p ProducerState, message: Message, options: SendOptions) -> Self {
+    pub(crate) fn new(producer: &'p ProducerState, message: Message, options: SendOptions) -> Self {
         producer.client.ensure_running();
         let now = Instant::now();
         let settings = &producer.settings;
@@ -154,7 +159,7 @@ impl<'p> SendState<'p> {
     }
 
     /// The error for messages that cannot be sent together.
-    pub(super) fn refuse_batch(
+    pub(crate) fn refuse_batch(
         producer: &'p ProducerState,
         messages: &[Message],
         options: SendOptions,
@@ -165,7 +170,7 @@ impl<'p> SendState<'p> {
     }
 
     /// Checks everything that can be refused without a request. The topic of a cached `route` was checked before.
-    pub(super) fn prepare(&self, route: Option<&PublishRoute>) -> Result<Prepared, SendErrorKind> {
+    pub(crate) fn prepare(&self, route: Option<&PublishRoute>) -> Result<Prepared, SendErrorKind> {
         if self.producer.member.is_closed() && !self.is_accepted {
             return Err(SendErrorKind::Closed);
         }
@@ -201,7 +206,7 @@ impl<'p> SendState<'p> {
     }
 
     /// The failure of the last attempt, with which the send ends.
-    pub(super) fn last_failure(&self) -> SendErrorKind {
+    pub(crate) fn last_failure(&self) -> SendErrorKind {
         let failure = self.attempts.last().and_then(Attempt::error);
         failure.expect("a send without further brokers, attempts or time has made an attempt").clone()
     }
@@ -209,7 +214,7 @@ impl<'p> SendState<'p> {
     /// Ends a send that has succeeded. Returns the queue of the last attempt as well. Inlined for the same reason as
     /// [`new`](Self::new).
     #[inline(always)]
-    pub(super) fn succeed(&mut self) -> (ReceiptDetails, MessageQueue) {
+    pub(crate) fn succeed(&mut self) -> (ReceiptDetails, MessageQueue) {
         self.clock.stop(self.now);
         let attempts = self.attempts.take_list();
         let last = attempts.as_slice().last().expect("a send that succeeds has made an attempt");
@@ -220,7 +225,7 @@ impl<'p> SendState<'p> {
 
     /// Ends a send that has failed, and logs it.
     #[cold]
-    pub(super) fn fail(&mut self, kind: SendErrorKind) -> SendError {
+    pub(crate) fn fail(&mut self, kind: SendErrorKind) -> SendError {
         let now = Instant::now();
         if let SendErrorKind::QueueSaturated(_) = kind {
             self.clock.enter(Stage::Admission, now);

@@ -6,8 +6,11 @@ use rocketmq_transport::{
     Certainty, Level, Refusal, TlsErrorKind, TransportError, TransportErrorKind, with_jitter,
 };
 
-use super::failure::{AttemptFailure, SendErrorKind};
-use crate::{protocol::status::StatusClass, runtime::backoff::exponential};
+use crate::{
+    producer::outcome::error_kind::{AttemptFailure, SendErrorKind},
+    protocol::status::StatusClass,
+    runtime::backoff::exponential,
+};
 
 /// Whether a send may be repeated if its outcome is unknown. If the first attempt was stored after all, the message is
 /// stored twice.
@@ -36,7 +39,7 @@ pub enum WhenUnreachable {
 
 /// The decision after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(crate) enum Decision {
     /// An attempt at another broker. If there is none, at the same broker, as [`RetryAfter`] allows.
     Next(RetryAfter),
     /// No further attempt.
@@ -45,7 +48,7 @@ pub(super) enum Decision {
 
 /// When the broker of a failed attempt may be used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RetryAfter {
+pub(crate) enum RetryAfter {
     /// At once.
     Now,
     /// At the end of the transport's back-off, which still lasts this long. The attempt did not reach a dial.
@@ -61,7 +64,7 @@ pub(super) enum RetryAfter {
 }
 
 /// Decides whether and when another attempt follows `failure`.
-pub(super) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decision {
+pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decision {
     match &failure.kind {
         SendErrorKind::Transport(error) if is_restarting(error) => Decision::Next(RetryAfter::FailedDial),
         SendErrorKind::Transport(error) => after_transport_error(error.kind(), failure.certainty, duplicates),
@@ -125,7 +128,7 @@ fn is_closed_handshake(kind: &TransportErrorKind) -> bool {
 }
 
 /// Whether `failure` suggests that the route is outdated: the broker was not reached, or it is not responsible.
-pub(super) fn suggests_outdated_route(failure: &SendErrorKind) -> bool {
+pub(crate) fn suggests_outdated_route(failure: &SendErrorKind) -> bool {
     match failure {
         SendErrorKind::Transport(error) => matches!(
             error.kind(),
@@ -140,29 +143,29 @@ pub(super) fn suggests_outdated_route(failure: &SendErrorKind) -> bool {
 }
 
 /// Whether a broker has responded that it is not, or no longer, responsible for the message.
-pub(super) fn is_misdirected(failure: &SendErrorKind) -> bool {
+pub(crate) fn is_misdirected(failure: &SendErrorKind) -> bool {
     matches!(failure, SendErrorKind::Answer { code, remark }
         if StatusClass::of(*code, remark) == StatusClass::Misdirected)
 }
 
 /// The pauses before a broker is used again.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RetryPauses {
+pub(crate) struct RetryPauses {
     /// The transport's pause after a first failed dial.
-    pub(super) min_dial: Duration,
+    pub(crate) min_dial: Duration,
     /// The transport's longest pause.
-    pub(super) max_dial: Duration,
+    pub(crate) max_dial: Duration,
 }
 
 impl RetryPauses {
     /// The pause after the `nth` failed dial (from 1). The transport never pauses longer.
-    pub(super) fn after_dial(&self, nth: u32) -> Duration {
+    pub(crate) fn after_dial(&self, nth: u32) -> Duration {
         exponential(self.min_dial, nth).min(self.max_dial)
     }
 
     /// The pause after the `nth` response of an overloaded broker (from 1). It doubles each time, and is shortened by
     /// up to half at random.
-    pub(super) fn after_overload(&self, nth: u32) -> Duration {
+    pub(crate) fn after_overload(&self, nth: u32) -> Duration {
         let longest = exponential(MIN_OVERLOAD_PAUSE, nth).min(MAX_OVERLOAD_PAUSE);
         with_jitter(longest)
     }

@@ -9,14 +9,14 @@ use crate::{message::queue::MessageQueue, protocol::produce::send::SendResponse}
 /// The location of a message that a broker has stored.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MessageLocation {
-    pub(super) queue: MessageQueue,
-    pub(super) queue_offset: i64,
-    pub(super) offset_message_id: String,
+    pub(crate) queue: MessageQueue,
+    pub(crate) queue_offset: i64,
+    pub(crate) offset_message_id: String,
 }
 
 impl MessageLocation {
     /// The location that a broker returned for a message that was sent to `queue`.
-    pub(super) fn new(queue: MessageQueue, stored: SendResponse) -> Self {
+    pub(crate) fn new(queue: MessageQueue, stored: SendResponse) -> Self {
         Self {
             queue: queue.with_id(stored.queue_id),
             queue_offset: stored.queue_offset,
@@ -25,7 +25,7 @@ impl MessageLocation {
     }
 
     /// The location of message `index` of a batch, if `self` is that of the batch. Its message id lists those of all messages.
-    pub(super) fn of_message(&self, index: usize) -> Self {
+    pub(crate) fn of_message(&self, index: usize) -> Self {
         let ids = &self.offset_message_id;
         // All ids of a broker have the same length.
         let length = ids.find(',').unwrap_or(ids.len());
@@ -75,8 +75,8 @@ impl fmt::Debug for MessageLocation {
 /// A copy of a message that was found at a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredCopy {
-    pub(super) location: MessageLocation,
-    pub(super) stored_at: SystemTime,
+    pub(crate) location: MessageLocation,
+    pub(crate) stored_at: SystemTime,
 }
 
 impl StoredCopy {

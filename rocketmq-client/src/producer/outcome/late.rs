@@ -11,9 +11,10 @@ use std::{
 use rocketmq_transport::{Certainty, Code, Excerpt, LateAnswer, RequestDeadline};
 
 use super::{
-    attempt::Attempt,
+    attempts::Attempt,
     error::SendError,
-    failure::{self, AttemptFailure, SendErrorKind},
+    error_kind,
+    error_kind::{AttemptFailure, SendErrorKind},
     location::MessageLocation,
 };
 use crate::{message::queue::MessageQueue, protocol::produce::send::SendStatus, runtime::wait::until};
@@ -142,7 +143,7 @@ fn outcome(attempt: &Attempt, index: usize) -> Pin<Box<dyn Future<Output = LateO
 
 async fn read(late: &LateAnswer, queue: MessageQueue, index: usize) -> LateOutcome {
     let Some(response) = late.wait().await else { return LateOutcome::NotSettled };
-    match failure::read(&response) {
+    match error_kind::read(&response) {
         Ok((status, stored)) => {
             let location = MessageLocation::new(queue, stored).of_message(index);
             LateOutcome::Stored { status, location }

@@ -4,7 +4,11 @@ use std::{slice, sync::Arc, time::Duration};
 
 use rocketmq_transport::StageClock;
 
-use super::{attempt::Attempt, attempts::AttemptList, location::MessageLocation, part::BatchPart};
+use super::{
+    attempts::{Attempt, AttemptList},
+    location::MessageLocation,
+    part::BatchPart,
+};
 use crate::{
     message::{UniqueKey, queue::MessageQueue},
     protocol::produce::send::{ExtraFields, SendStatus},
@@ -12,15 +16,15 @@ use crate::{
 
 /// The part that both receipts have.
 #[derive(Clone, Debug)]
-pub(super) struct ReceiptDetails {
-    pub(super) message_id: UniqueKey,
-    pub(super) attempts: AttemptList,
-    pub(super) clock: StageClock,
-    pub(super) budget: Duration,
+pub(crate) struct ReceiptDetails {
+    pub(crate) message_id: UniqueKey,
+    pub(crate) attempts: AttemptList,
+    pub(crate) clock: StageClock,
+    pub(crate) budget: Duration,
 }
 
 /// A receipt of any kind.
-pub(super) trait Receipt {
+pub(crate) trait Receipt {
     fn details(&self) -> &ReceiptDetails;
 
     /// The receipt of the broker, with the ids of the messages. `None` for a one-way message.
@@ -58,15 +62,15 @@ impl Receipt for BatchReceipt {
 /// The receipt for a message that a broker has stored.
 #[derive(Clone, Debug)]
 pub struct SendReceipt {
-    pub(super) sent: ReceiptDetails,
-    pub(super) status: SendStatus,
-    pub(super) location: MessageLocation,
-    pub(super) extra: Option<Arc<ExtraFields>>,
+    pub(crate) sent: ReceiptDetails,
+    pub(crate) status: SendStatus,
+    pub(crate) location: MessageLocation,
+    pub(crate) extra: Option<Arc<ExtraFields>>,
 }
 
 impl SendReceipt {
     /// The receipt for one message, if `self` is that for its batch.
-    pub(super) fn of_message(&self, part: &BatchPart) -> Self {
+    pub(crate) fn of_message(&self, part: &BatchPart) -> Self {
         let sent = ReceiptDetails {
             message_id: part.message_id,
             attempts: self.sent.attempts.clone(),
@@ -156,8 +160,8 @@ impl SendReceipt {
 /// The receipt for a one-way message. A socket has accepted its last byte; the broker may not have received it.
 #[derive(Clone, Debug)]
 pub struct OnewayReceipt {
-    pub(super) sent: ReceiptDetails,
-    pub(super) queue: MessageQueue,
+    pub(crate) sent: ReceiptDetails,
+    pub(crate) queue: MessageQueue,
 }
 
 impl OnewayReceipt {
@@ -195,8 +199,8 @@ impl OnewayReceipt {
 /// The receipt for a batch that a broker has stored. Its messages are in one queue, one after the other.
 #[derive(Clone, Debug)]
 pub struct BatchReceipt {
-    pub(super) receipt: SendReceipt,
-    pub(super) keys: Vec<UniqueKey>,
+    pub(crate) receipt: SendReceipt,
+    pub(crate) keys: Vec<UniqueKey>,
 }
 
 impl BatchReceipt {

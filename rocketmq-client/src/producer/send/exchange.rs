@@ -6,10 +6,10 @@ use rocketmq_transport::{
     Completed, Opaque, PendingRequestOwner, Stage, StageClock, TransportError, Written,
 };
 
-use super::failure::{self, AttemptFailure};
 use crate::{
     core::trace_topic::MessageTrace,
     message::Message,
+    producer::outcome::{error_kind, error_kind::AttemptFailure},
     protocol::produce::send::{ExtraFields, SendResponse, SendStatus},
 };
 
@@ -30,7 +30,7 @@ impl Exchange {
         trace: Option<&Arc<MessageTrace>>,
     ) -> Self {
         let Completed { response, clock, generation, opaque, .. } = completed;
-        let mut outcome = failure::read(&response);
+        let mut outcome = error_kind::read(&response);
         if (trace.is_some() || message.delay_property().is_some())
             && let Ok((_, stored)) = &mut outcome
         {

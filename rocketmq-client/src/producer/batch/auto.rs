@@ -7,23 +7,26 @@ use tokio::{runtime::Handle, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-use super::{
-    auto_batch::{Batch, BatchEnd, GatheredMessage, OpenBatches},
-    batch::EncodedBatch,
-    error::SendError,
-    failure::SendErrorKind,
-    observed::ObservedSend,
-    options::SendOptions,
-    part::BatchPart,
-    plan,
-    receipt::SendReceipt,
-    send_state::{MessageKind, SendState},
-    state::ProducerState,
+use crate::{
+    message::Message,
+    producer::{
+        outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
+        policy::{options::SendOptions, plan},
+        send::{
+            observed::ObservedSend,
+            state::{MessageKind, SendState},
+        },
+        state::{
+            ProducerState,
+            open_batches::{Batch, BatchEnd, GatheredMessage, OpenBatches},
+        },
+    },
+    protocol::{produce::batch::EncodedBatch, status::StatusClass},
+    runtime::tasks::joined,
 };
-use crate::{message::Message, protocol::status::StatusClass, runtime::tasks::joined};
 
 /// Sends a message and waits until a broker has stored it.
-pub(super) async fn send(
+pub(crate) async fn send(
     producer: &Arc<ProducerState>,
     message: Message,
     options: SendOptions,

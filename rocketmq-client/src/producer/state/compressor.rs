@@ -14,25 +14,25 @@ use crate::{
 };
 
 /// Compresses the bodies of a producer.
-pub(super) struct Compressor {
-    pub(super) settings: Compression,
+pub(crate) struct Compressor {
+    pub(crate) settings: Compression,
     /// Has a permit for each processor. More threads that compress would keep the tasks of the runtime from running.
     threads: Arc<Semaphore>,
 }
 
 impl Compressor {
-    pub(super) fn new(settings: Compression) -> Self {
+    pub(crate) fn new(settings: Compression) -> Self {
         let processors = available_parallelism().map_or(1, NonZeroUsize::get);
         Self { settings, threads: Arc::new(Semaphore::new(processors)) }
     }
 
     /// Whether the body of `message` is long enough.
-    pub(super) fn accepts(&self, message: &Message) -> bool {
+    pub(crate) fn accepts(&self, message: &Message) -> bool {
         message.body().len() >= self.settings.min_bytes
     }
 
     /// Compresses `body` in a blocking thread of `runtime`. `None` if it does not become smaller.
-    pub(super) async fn compress(&self, runtime: &Handle, body: Bytes) -> Option<Vec<u8>> {
+    pub(crate) async fn compress(&self, runtime: &Handle, body: Bytes) -> Option<Vec<u8>> {
         let thread = self.threads.clone().acquire_owned().await.ok()?;
         let format = self.settings.format;
         let compressing = runtime.spawn_blocking(move || {

@@ -8,15 +8,16 @@ use std::{sync::Arc, time::Duration};
 use rocketmq_transport::{Stage, TransportError, TransportErrorKind};
 use tokio::time::{Instant, sleep_until};
 
-use super::{
-    attempt::Attempt,
-    failure::SendErrorKind,
-    plan,
-    retry::{WhenUnreachable, is_misdirected, suggests_outdated_route},
-    send_state::SendState,
-};
+use super::state::SendState;
 use crate::{
     cluster::routes::{LookupError, PublishBroker, PublishRoute, StaleRoute},
+    producer::{
+        outcome::{attempts::Attempt, error_kind::SendErrorKind},
+        policy::{
+            plan,
+            retry::{WhenUnreachable, is_misdirected, suggests_outdated_route},
+        },
+    },
     runtime::wait::until,
 };
 

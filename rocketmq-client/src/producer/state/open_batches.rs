@@ -18,8 +18,11 @@ use tokio::{
 };
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::{batch, error::SendError, receipt::SendReceipt};
-use crate::message::{Message, UniqueKey, queue::RETRY_PREFIX};
+use crate::{
+    message::{Message, UniqueKey, queue::RETRY_PREFIX},
+    producer::outcome::{error::SendError, receipt::SendReceipt},
+    protocol::produce::batch,
+};
 
 /// The limits of the batches that a producer makes by itself
 /// ([`ProducerBuilder::auto_batch`](crate::ProducerBuilder::auto_batch)).
@@ -69,7 +72,7 @@ impl Default for AutoBatch {
 }
 
 /// The batches that messages can still join, by topic.
-pub(super) struct OpenBatches {
+pub(crate) struct OpenBatches {
     limits: AutoBatch,
     topics: Mutex<HashMap<Arc<str>, TopicBatches>>,
 }
@@ -81,7 +84,7 @@ struct TopicBatches {
 }
 
 /// A batch that gathers messages.
-pub(super) struct Batch {
+pub(crate) struct Batch {
     limits: AutoBatch,
     /// The runtime of all callers.
     runtime: runtime::Id,
@@ -102,46 +105,46 @@ struct Gathered {
 }
 
 /// A message that waits for its batch.
-pub(super) struct GatheredMessage {
+pub(crate) struct GatheredMessage {
     /// The number within the batch, in ascending order. Messages that were withdrawn leave gaps.
-    pub(super) number: usize,
-    pub(super) message: Message,
-    pub(super) deadline: RequestDeadline,
-    pub(super) in_progress: TaskTrackerToken,
+    pub(crate) number: usize,
+    pub(crate) message: Message,
+    pub(crate) deadline: RequestDeadline,
+    pub(crate) in_progress: TaskTrackerToken,
 }
 
 /// The send of a batch by a task that begins with the first poll. The drop aborts it. `None` if all messages were withdrawn.
-pub(super) type BatchSend = Pin<Box<dyn Future<Output = Option<Arc<BatchEnd>>> + Send>>;
+pub(crate) type BatchSend = Pin<Box<dyn Future<Output = Option<Arc<BatchEnd>>> + Send>>;
 
 /// A batch and its send, which all of its callers wait for.
 type JoinedBatch = (Arc<Batch>, Shared<BatchSend>);
 
 /// A batch that was sent, or has failed.
-pub(super) struct BatchEnd {
+pub(crate) struct BatchEnd {
     /// The numbers of the messages.
-    pub(super) numbers: Vec<usize>,
-    pub(super) messages: Vec<Message>,
-    pub(super) keys: Vec<UniqueKey>,
-    pub(super) began: Instant,
+    pub(crate) numbers: Vec<usize>,
+    pub(crate) messages: Vec<Message>,
+    pub(crate) keys: Vec<UniqueKey>,
+    pub(crate) began: Instant,
     /// The first of the deadlines, at which the batch ends.
-    pub(super) deadline: RequestDeadline,
-    pub(super) result: Result<SendReceipt, SendError>,
+    pub(crate) deadline: RequestDeadline,
+    pub(crate) result: Result<SendReceipt, SendError>,
 }
 
 /// The place of a message in a batch. Its drop withdraws the message, unless the batch is complete.
-pub(super) struct Membership {
+pub(crate) struct Membership {
     batch: Arc<Batch>,
-    pub(super) number: usize,
+    pub(crate) number: usize,
 }
 
 impl OpenBatches {
-    pub(super) fn new(limits: AutoBatch, max_message_size: usize) -> Self {
+    pub(crate) fn new(limits: AutoBatch, max_message_size: usize) -> Self {
         let limits = AutoBatch { max_bytes: limits.max_bytes.min(max_message_size), ..limits };
         Self { limits, topics: Mutex::default() }
     }
 
     /// Whether `message` may share a request.
-    pub(super) fn accepts(&self, message: &Message, remaining: Duration) -> bool {
+    pub(crate) fn accepts(&self, message: &Message, remaining: Duration) -> bool {
         batch::size_bound(message) <= self.limits.max_bytes
             && remaining > self.limits.max_delay.saturating_add(MAX_TURN)
             && message.sharding_key().is_none()
@@ -150,7 +153,7 @@ impl OpenBatches {
     }
 
     /// Adds a message to the open batch of its topic. If it does not fit there, it begins a new one, which `send` sends.
-    pub(super) fn join(
+    pub(crate) fn join(
         &self,
         mut message: GatheredMessage,
         runtime: runtime::Id,
@@ -222,7 +225,7 @@ impl Batch {
     }
 
     /// Waits until the batch is full, or its delay has passed and it is its turn.
-    pub(super) async fn gather(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) async fn gather(&self) -> Option<OwnedSemaphorePermit> {
         let turn = async {
             if self.limits.max_delay.is_zero() {
                 // Other callers that are ready join meanwhile.
@@ -239,7 +242,7 @@ impl Batch {
     }
 
     /// Accepts no more messages, and returns those that have joined.
-    pub(super) fn complete(&self) -> Vec<GatheredMessage> {
+    pub(crate) fn complete(&self) -> Vec<GatheredMessage> {
         let mut gathered = lock(&self.gathered);
         gathered.is_complete = true;
         mem::take(&mut gathered.messages)
@@ -248,7 +251,7 @@ impl Batch {
 
 impl Membership {
     /// Takes the message out of the batch if it is the only one and does not have to wait. No task is needed then.
-    pub(super) async fn alone(&self) -> Option<(GatheredMessage, OwnedSemaphorePermit)> {
+    pub(crate) async fn alone(&self) -> Option<(GatheredMessage, OwnedSemaphorePermit)> {
         if self.number > 0 || !self.batch.limits.max_delay.is_zero() {
             return None;
         }

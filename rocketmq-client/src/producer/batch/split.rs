@@ -2,11 +2,17 @@
 
 use std::ops::Range;
 
-use super::{
-    batch, error::SendError, handle::Producer, observed, options::SendOptions, receipt::BatchReceipt,
-    send_state::SendState, state::ProducerState,
+use crate::{
+    message::{Message, MessageError},
+    producer::{
+        handle::Producer,
+        outcome::{error::SendError, receipt::BatchReceipt},
+        policy::options::SendOptions,
+        send::{observed, state::SendState},
+        state::ProducerState,
+    },
+    protocol::produce::batch,
 };
-use crate::message::{Message, MessageError};
 
 /// The limits of each request of [`Producer::send_batches`](crate::Producer::send_batches).
 ///

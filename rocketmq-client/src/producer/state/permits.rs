@@ -4,7 +4,7 @@ use rocketmq_transport::Limit;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// The permits that are left.
-pub(super) struct SendPermits {
+pub(crate) struct SendPermits {
     sends: Semaphore,
     bytes: Semaphore,
     /// The bytes of all permits.
@@ -12,13 +12,13 @@ pub(super) struct SendPermits {
 }
 
 /// The permit of a send. Its drop admits the next one.
-pub(super) struct SendPermit<'p> {
+pub(crate) struct SendPermit<'p> {
     _send: SemaphorePermit<'p>,
     _bytes: SemaphorePermit<'p>,
 }
 
 impl SendPermits {
-    pub(super) fn new(limit: Limit) -> Self {
+    pub(crate) fn new(limit: Limit) -> Self {
         let sends = usize::try_from(limit.requests).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
         // A send can take this many at most.
         let max_bytes = u32::try_from(limit.bytes.min(Semaphore::MAX_PERMITS as u64)).unwrap_or(u32::MAX);
@@ -26,7 +26,7 @@ impl SendPermits {
     }
 
     /// Waits in turn for a permit for a body of `bytes` bytes.
-    pub(super) async fn take(&self, bytes: usize) -> SendPermit<'_> {
+    pub(crate) async fn take(&self, bytes: usize) -> SendPermit<'_> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.max_bytes);
         // Nobody holds bytes and waits, so they are returned.
         let send = self.sends.acquire().await.expect(NEVER_CLOSED);

@@ -9,7 +9,7 @@ use super::retry::Duplicates;
 
 /// Whether another broker could take another attempt after this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Alternative {
+pub(crate) enum Alternative {
     Available,
     /// This is the last attempt, or there is no other usable broker.
     Unavailable,
@@ -27,7 +27,7 @@ impl AttemptPlan {
     ///
     /// If another attempt may follow, this one has to start within half of the time, and to end within two thirds. `limit` may shorten
     /// both. Where duplicates are forbidden, no attempt follows one that has started, so it may use all of the time.
-    pub(super) fn new(
+    pub(crate) fn new(
         deadline: RequestDeadline,
         now: Instant,
         alternative: Alternative,
@@ -48,12 +48,12 @@ impl AttemptPlan {
     }
 
     /// When the first byte of an attempt that began at `began` must be written. `None` if only the deadline applies.
-    pub(super) fn start_by(&self, began: Instant) -> Option<Instant> {
+    pub(crate) fn start_by(&self, began: Instant) -> Option<Instant> {
         (self.start_within < self.end_within).then(|| began + self.start_within)
     }
 
     /// The deadline of an attempt that began at `began`, within the `deadline` of the send.
-    pub(super) fn deadline(&self, deadline: RequestDeadline, began: Instant) -> RequestDeadline {
+    pub(crate) fn deadline(&self, deadline: RequestDeadline, began: Instant) -> RequestDeadline {
         began.checked_add(self.end_within).map_or(deadline, |end| deadline.capped_at(end))
     }
 
@@ -71,12 +71,12 @@ impl AttemptPlan {
 }
 
 /// Whether an attempt after the first may begin if this time remains.
-pub(super) fn is_worth_starting(remaining: Duration) -> bool {
+pub(crate) fn is_worth_starting(remaining: Duration) -> bool {
     remaining >= MIN_REMAINING
 }
 
 /// The latest start after `now` of an attempt after the first.
-pub(super) fn last_start(deadline: RequestDeadline, now: Instant) -> Instant {
+pub(crate) fn last_start(deadline: RequestDeadline, now: Instant) -> Instant {
     now + deadline.remaining(now).saturating_sub(MIN_REMAINING)
 }
 

@@ -1,18 +1,20 @@
-//! The error of a failed send.
+//! The error of a failed send, and its line in the log.
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
-use rocketmq_transport::{Certainty, Code, Excerpt, Stage, StageClock};
+use rocketmq_transport::{Certainty, Code, Excerpt, FailureLine, Stage, StageClock};
 
 use super::{
-    attempt::Attempt,
-    attempts::Attempts,
-    failure::{KindSummary, SendErrorKind},
+    attempts::{Attempt, Attempts},
+    error_kind::{KindSummary, SendErrorKind},
     part::BatchPart,
 };
 use crate::{
-    address::AnnouncedAddress, cluster::routes::FailureList, error::operation::PeerFailure,
+    address::AnnouncedAddress,
+    cluster::routes::FailureList,
+    error::operation::PeerFailure,
     message::UniqueKey,
+    observe::log::{ClientFields, FailedOperation},
 };
 
 /// A send has failed. One pointer wide and cheap to clone.
@@ -27,33 +29,33 @@ pub struct SendError(Arc<SendReport>);
 
 /// The facts about a failed send.
 #[derive(Clone, Debug)]
-pub(super) struct SendReport {
-    pub(super) kind: SendErrorKind,
+pub(crate) struct SendReport {
+    pub(crate) kind: SendErrorKind,
     /// The code of its requests.
-    pub(super) request: Code,
-    pub(super) topic: Arc<str>,
-    pub(super) message_id: UniqueKey,
+    pub(crate) request: Code,
+    pub(crate) topic: Arc<str>,
+    pub(crate) message_id: UniqueKey,
     /// The position of the message in its batch.
-    pub(super) index: usize,
-    pub(super) bytes: usize,
-    pub(super) attempts: Attempts,
+    pub(crate) index: usize,
+    pub(crate) bytes: usize,
+    pub(crate) attempts: Attempts,
     /// The name servers that had not returned a route by the deadline.
-    pub(super) name_servers: Vec<PeerFailure>,
+    pub(crate) name_servers: Vec<PeerFailure>,
     /// The address of a broker that could not be connected to, if the broker should announce another one.
-    pub(super) announced: Option<AnnouncedAddress>,
-    pub(super) clock: StageClock,
-    pub(super) budget: Duration,
+    pub(crate) announced: Option<AnnouncedAddress>,
+    pub(crate) clock: StageClock,
+    pub(crate) budget: Duration,
 }
 
 impl SendError {
-    pub(super) fn new(report: SendReport) -> Self {
+    pub(crate) fn new(report: SendReport) -> Self {
         // An invalid topic may have any length.
         let topic = Excerpt::name(&report.topic).into();
         Self(Arc::new(SendReport { topic, ..report }))
     }
 
     /// The error of one message, if `self` is that of its batch.
-    pub(super) fn of_message(&self, part: &BatchPart) -> Self {
+    pub(crate) fn of_message(&self, part: &BatchPart) -> Self {
         Self(Arc::new(SendReport {
             message_id: part.message_id,
             index: part.index,
@@ -98,7 +100,7 @@ impl SendError {
     }
 
     /// Whether [`attempts`](Self::attempts) lacks some of them.
-    pub(super) fn is_abridged(&self) -> bool {
+    pub(crate) fn is_abridged(&self) -> bool {
         self.0.attempts.is_abridged()
     }
 
@@ -113,7 +115,7 @@ impl SendError {
     }
 
     /// The causes of a missing route as text.
-    pub(super) fn route_failures(&self) -> FailureList<'_> {
+    pub(crate) fn route_failures(&self) -> FailureList<'_> {
         match self.kind() {
             SendErrorKind::Route(error) => error.causes(),
             _ => FailureList { name_servers: &self.0.name_servers, brokers: &[] },
@@ -121,7 +123,7 @@ impl SendError {
     }
 
     /// The address that a broker should not have announced, as text.
-    pub(super) fn announced(&self) -> Option<&AnnouncedAddress> {
+    pub(crate) fn announced(&self) -> Option<&AnnouncedAddress> {
         self.0.announced.as_ref()
     }
 
@@ -132,7 +134,7 @@ impl SendError {
     }
 
     /// The topic, for cloning.
-    pub(super) fn shared_topic(&self) -> &Arc<str> {
+    pub(crate) fn shared_topic(&self) -> &Arc<str> {
         &self.0.topic
     }
 
@@ -144,12 +146,12 @@ impl SendError {
     }
 
     /// The code of the requests that carried the message.
-    pub(super) fn request_code(&self) -> Code {
+    pub(crate) fn request_code(&self) -> Code {
         self.0.request
     }
 
     /// The position of the message in its batch.
-    pub(super) fn index(&self) -> usize {
+    pub(crate) fn index(&self) -> usize {
         self.0.index
     }
 
@@ -200,3 +202,56 @@ impl fmt::Debug for SendError {
 }
 
 impl Error for SendError {}
+
+/// A failed send in the log. Its text is the reason.
+#[derive(Debug)]
+pub(crate) struct FailedSend(pub(crate) SendError);
+
+impl FailedOperation for FailedSend {
+    fn name(&self) -> &'static str {
+        "send"
+    }
+
+    /// The whole send, with the connection of its last attempt.
+    fn line(&self) -> FailureLine<'_> {
+        let Self(error) = self;
+        let (stage, certainty) = (error.stage(), error.certainty());
+        let mut line = FailureLine::new(error.code_id(), stage, certainty, error.stage_clock());
+        if let Some(last) = error.attempts().last() {
+            if let Some(failure) = last.transport_error() {
+                line = line.caused_by(failure);
+            }
+            line.peer = Some(last.peer());
+            line.generation = last.generation();
+            line.opaque = last.opaque().map(|opaque| opaque.0);
+            line.request = Some(error.request_code().0);
+        }
+        line.budget = error.budget();
+        line.bytes = error.bytes() as u64;
+        if let SendErrorKind::QueueSaturated(refusal) = error.kind() {
+            line.admission = Some(*refusal);
+        }
+        line
+    }
+
+    fn client_fields(&self) -> ClientFields<'_> {
+        let last = self.0.attempts().last();
+        ClientFields {
+            broker: last.map(Attempt::broker),
+            topic: Some(self.0.topic()),
+            queue_id: last.map(|last| last.queue().id()),
+            attempt: last.map(Attempt::number),
+        }
+    }
+}
+
+impl fmt::Display for FailedSend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.kind() {
+            // The text of the kind includes the name servers.
+            kind @ SendErrorKind::Route(_) => kind.fmt(f)?,
+            kind => write!(f, "{kind}{}", self.0.route_failures())?,
+        }
+        self.0.announced().map_or(Ok(()), |announced| announced.fmt(f))
+    }
+}

@@ -1,15 +1,20 @@
 //! The attempts of one send.
 
-use std::{fmt, mem, slice};
+use std::{fmt, mem, slice, time::Duration};
 
-use rocketmq_transport::Certainty;
+use rocketmq_transport::{
+    Certainty, Excerpt, Opaque, Peer, PendingRequestOwner, Stage, TransportError, TransportErrorKind,
+};
 
-use super::attempt::Attempt;
-use crate::cluster::retry::combined;
+use super::error_kind::{AttemptFailure, SendErrorKind};
+use crate::{
+    cluster::retry::combined, message::queue::MessageQueue, observe::span,
+    producer::policy::plan::AttemptPlan,
+};
 
 /// The attempts of one send, with the certainty over all of them. The list is bounded.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Attempts {
+pub(crate) struct Attempts {
     list: AttemptList,
     count: u32,
     certainty: Option<Certainty>,
@@ -17,7 +22,7 @@ pub(super) struct Attempts {
 
 impl Attempts {
     /// Adds the next attempt. Of more than [`MAX_LISTED`] attempts, the list keeps the first and the last ones.
-    pub(super) fn push(&mut self, attempt: Attempt) {
+    pub(crate) fn push(&mut self, attempt: Attempt) {
         if let Some(certainty) = attempt.certainty() {
             self.certainty = Some(self.certainty.map_or(certainty, |so_far| combined(so_far, certainty)));
         }
@@ -26,32 +31,32 @@ impl Attempts {
     }
 
     /// The number of the next attempt.
-    pub(super) const fn next_number(&self) -> u32 {
+    pub(crate) const fn next_number(&self) -> u32 {
         self.count.saturating_add(1)
     }
 
     /// Moves the list out.
-    pub(super) fn take_list(&mut self) -> AttemptList {
+    pub(crate) fn take_list(&mut self) -> AttemptList {
         mem::take(&mut self.list)
     }
 
     /// The listed attempts, in order.
-    pub(super) fn list(&self) -> &[Attempt] {
+    pub(crate) fn list(&self) -> &[Attempt] {
         self.list.as_slice()
     }
 
     /// The last attempt.
-    pub(super) fn last(&self) -> Option<&Attempt> {
+    pub(crate) fn last(&self) -> Option<&Attempt> {
         self.list().last()
     }
 
     /// Whether the list lacks some of the attempts.
-    pub(super) fn is_abridged(&self) -> bool {
+    pub(crate) fn is_abridged(&self) -> bool {
         self.count as usize > self.list().len()
     }
 
     /// The certainty over all attempts. `None` if none has failed.
-    pub(super) const fn certainty(&self) -> Option<Certainty> {
+    pub(crate) const fn certainty(&self) -> Option<Certainty> {
         self.certainty
     }
 }
@@ -74,7 +79,7 @@ impl fmt::Display for Attempts {
 
 /// A bounded list of attempts. A list with one attempt, which is the usual case, allocates nothing.
 #[derive(Clone, Debug, Default)]
-pub(super) enum AttemptList {
+pub(crate) enum AttemptList {
     #[default]
     Empty,
     One(Attempt),
@@ -82,7 +87,7 @@ pub(super) enum AttemptList {
 }
 
 impl AttemptList {
-    pub(super) fn as_slice(&self) -> &[Attempt] {
+    pub(crate) fn as_slice(&self) -> &[Attempt] {
         match self {
             Self::Empty => &[],
             Self::One(attempt) => slice::from_ref(attempt),
@@ -107,6 +112,151 @@ impl AttemptList {
 /// The maximum number of attempts in the list.
 const MAX_LISTED: usize = 16;
 
+/// One attempt of a send: the broker, the stage reached, and the outcome.
+#[derive(Clone, Debug)]
+pub struct Attempt {
+    pub(crate) number: u32,
+    pub(crate) queue: MessageQueue,
+    pub(crate) peer: Peer,
+    pub(crate) carrier: Option<(PendingRequestOwner, Opaque)>,
+    pub(crate) stage: Stage,
+    pub(crate) elapsed: Duration,
+    pub(crate) plan: AttemptPlan,
+    /// Boxed, so that a successful attempt is small.
+    pub(crate) failure: Option<Box<AttemptFailure>>,
+}
+
+impl Attempt {
+    /// The number of the attempt within the send, from 1.
+    #[must_use]
+    pub const fn number(&self) -> u32 {
+        self.number
+    }
+
+    /// The queue that the message was sent to.
+    #[must_use]
+    pub const fn queue(&self) -> &MessageQueue {
+        &self.queue
+    }
+
+    /// The name of the broker.
+    #[must_use]
+    pub fn broker(&self) -> &str {
+        self.queue.broker()
+    }
+
+    /// The address of the broker.
+    #[must_use]
+    pub const fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
+    /// The connection that carried the request. `None` if the request was not written.
+    #[must_use]
+    pub fn generation(&self) -> Option<PendingRequestOwner> {
+        self.carrier.map(|(generation, _)| generation)
+    }
+
+    /// The opaque of the request on that connection. `None` if the request was not written.
+    #[must_use]
+    pub fn opaque(&self) -> Option<Opaque> {
+        self.carrier.map(|(_, opaque)| opaque)
+    }
+
+    /// The stage that the attempt reached.
+    #[must_use]
+    pub const fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    /// Whether the broker may have stored the message. `None` if it has.
+    #[must_use]
+    pub fn certainty(&self) -> Option<Certainty> {
+        self.failure.as_ref().map(|failure| failure.certainty)
+    }
+
+    /// The duration of the attempt.
+    #[must_use]
+    pub const fn elapsed(&self) -> Duration {
+        self.elapsed
+    }
+
+    /// The time that the attempt got.
+    #[must_use]
+    pub const fn plan(&self) -> &AttemptPlan {
+        &self.plan
+    }
+
+    /// Why the attempt failed. `None` if the broker has stored the message.
+    #[must_use]
+    pub fn error(&self) -> Option<&SendErrorKind> {
+        self.failure.as_ref().map(|failure| &failure.kind)
+    }
+
+    /// Adds an event to the span of the send.
+    #[cold]
+    pub(crate) fn add_to_span(&self) {
+        tracing::debug!(
+            target: span::TARGET,
+            attempt = self.number,
+            broker = &*Excerpt::name(self.broker()).into_cow(),
+            peer = %self.peer,
+            stage = self.stage.as_str(),
+            certainty = self.certainty().map(Certainty::as_str),
+            code_id = self.error().map(SendErrorKind::code_id),
+            elapsed_ms = u64::try_from(self.elapsed.as_millis()).unwrap_or(u64::MAX),
+            "attempt"
+        );
+    }
+
+    /// Whether `next` was made right after this attempt, and both found no connection to the same broker.
+    pub(crate) fn is_repeated_by(&self, next: &Self) -> bool {
+        let unconnected = |attempt: &Self| {
+            attempt.stage == Stage::Connect && attempt.certainty() == Some(Certainty::NotSent)
+        };
+        self.number + 1 == next.number && self.peer == next.peer && unconnected(self) && unconnected(next)
+    }
+
+    /// The error of the transport, if that is why the attempt failed.
+    pub(crate) fn transport_error(&self) -> Option<&TransportError> {
+        self.failure.as_deref()?.transport_error()
+    }
+}
+
+impl fmt::Display for Attempt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", Excerpt::name(self.broker()), self.peer, self.stage)?;
+        if let Some(AttemptFailure { kind, certainty }) = self.failure.as_deref() {
+            write!(f, " {certainty} {} ({kind}", kind.code_id())?;
+            self.transport_error().map_or(Ok(()), |error| write!(f, "{}", TimeoutDetails(error)))?;
+            f.write_str(")")?;
+        }
+        write!(f, " {} ms", self.elapsed.as_millis())
+    }
+}
+
+/// Details of an expired deadline: whether anything was received from the broker after the request was written, and how
+/// long the client stood still.
+struct TimeoutDetails<'a>(&'a TransportError);
+
+impl fmt::Display for TimeoutDetails<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(error) = self;
+        if !matches!(error.kind(), TransportErrorKind::DeadlineExpired) {
+            return Ok(());
+        }
+        match (error.received_since_written(), error.last_heard()) {
+            (Some(true), Some(heard)) => write!(f, ", heard {} ms before", heard.as_millis())?,
+            (Some(_), _) => f.write_str(", silent since written")?,
+            (None, _) => {}
+        }
+        match error.client_stalled() {
+            Some(stalled) => write!(f, ", client stalled for {} ms", stalled.as_millis()),
+            None => Ok(()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -118,9 +268,11 @@ mod tests {
     use crate::{
         message::queue::MessageQueue,
         producer::{
-            failure::{AttemptFailure, SendErrorKind},
-            plan::{Alternative, AttemptPlan},
-            retry::Duplicates,
+            outcome::error_kind::{AttemptFailure, SendErrorKind},
+            policy::{
+                plan::{Alternative, AttemptPlan},
+                retry::Duplicates,
+            },
         },
     };
 

@@ -5,10 +5,14 @@ use std::{mem, time::Duration};
 use rocketmq_transport::{Code, Peer, Stage};
 use tokio::time::Instant;
 
-use super::{
-    attempt::Attempt, failure::SendErrorKind, retry::Duplicates, select::Pick, send_state::SendState,
+use super::state::SendState;
+use crate::{
+    core::broker_health::Health,
+    producer::{
+        outcome::{attempts::Attempt, error_kind::SendErrorKind},
+        policy::{retry::Duplicates, select::Pick},
+    },
 };
-use crate::core::broker_health::Health;
 
 impl SendState<'_> {
     /// Whether the connection of `pick` has to be checked first. A load balancer may have forgotten it, or may accept connections while no

@@ -6,30 +6,35 @@ use rocketmq_transport::{Admission, CallOptions, Request, Stage, StageClock};
 use tokio::time::Instant;
 
 use super::{
-    attempt::Attempt,
-    batch::EncodedBatch,
     connection::is_going_away,
-    error::SendError,
-    evidence::{self, ProbeOnDrop},
     exchange::{Exchange, StoredResponse},
-    failure::{AttemptFailure, SendErrorKind},
-    location::MessageLocation,
-    options::SendOptions,
-    plan::{self, Alternative, AttemptPlan},
-    receipt::{BatchReceipt, OnewayReceipt, SendReceipt},
     reroute::is_long_dial,
-    retry::{self, Decision, Duplicates, RetryAfter},
-    select::Pick,
-    send_state::{MessageKind, Prepared, SendState},
-    state::ProducerState,
+    state::{MessageKind, Prepared, SendState},
 };
 use crate::{
     cluster::routes::{PublishBroker, PublishRoute},
     core::broker_health::{Evidence, Health, SLOW},
     message::{Message, MessageError, properties},
     observe::span,
+    producer::{
+        outcome::{
+            attempts::Attempt,
+            error::SendError,
+            error_kind::{AttemptFailure, SendErrorKind},
+            location::MessageLocation,
+            receipt::{BatchReceipt, OnewayReceipt, SendReceipt},
+        },
+        policy::{
+            evidence::{self, ProbeOnDrop},
+            options::SendOptions,
+            plan::{self, Alternative, AttemptPlan},
+            retry::{self, Decision, Duplicates, RetryAfter},
+            select::Pick,
+        },
+        state::ProducerState,
+    },
     protocol::{
-        produce::send::SendRequest,
+        produce::{batch::EncodedBatch, send::SendRequest},
         route::{DEFAULT_TOPIC, DEFAULT_TOPIC_QUEUES},
     },
 };
@@ -99,7 +104,7 @@ enum SendMode {
 
 impl SendState<'_> {
     /// Makes attempts until a broker has confirmed the message.
-    pub(super) async fn confirmed(&mut self) -> Result<SendReceipt, SendError> {
+    pub(crate) async fn confirmed(&mut self) -> Result<SendReceipt, SendError> {
         match self.deliver(SendMode::Confirmed).await {
             Ok(()) => {
                 let (status, mut response) = self.stored.take().expect("a broker has confirmed the message");

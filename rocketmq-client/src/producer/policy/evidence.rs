@@ -4,16 +4,16 @@ use std::{mem, time::Duration};
 
 use rocketmq_transport::Code;
 
-use super::failure::{AttemptFailure, SendErrorKind};
 use crate::{
     cluster::routes::PublishBroker,
     core::broker_health::{Evidence, HealthMonitor},
+    producer::outcome::error_kind::{AttemptFailure, SendErrorKind},
     protocol::{code, status::StatusClass},
 };
 
 /// The evidence of an attempt that failed after it had `waited` for the broker. `None` if the client or the message is
 /// the cause.
-pub(super) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<Evidence> {
+pub(crate) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<Evidence> {
     match &failure.kind {
         SendErrorKind::Transport(error) => Evidence::of(error, waited),
         SendErrorKind::Answer { code, remark } => match StatusClass::of(*code, remark) {
@@ -38,14 +38,14 @@ pub(super) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<E
 ///
 /// A caller may use a timeout that is shorter than every limit of the send. A broker that hangs would then fail each of
 /// its messages.
-pub(super) struct ProbeOnDrop<'a> {
-    pub(super) brokers: &'a HealthMonitor,
-    pub(super) broker: &'a PublishBroker,
+pub(crate) struct ProbeOnDrop<'a> {
+    pub(crate) brokers: &'a HealthMonitor,
+    pub(crate) broker: &'a PublishBroker,
 }
 
 impl ProbeOnDrop<'_> {
     /// Ends the guard without a probe.
-    pub(super) fn disarm(self) {
+    pub(crate) fn disarm(self) {
         mem::forget(self);
     }
 }

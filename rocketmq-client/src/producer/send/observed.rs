@@ -5,20 +5,21 @@ use std::{borrow::Cow, slice, sync::Arc};
 use rocketmq_transport::Excerpt;
 use tracing::{Instrument, Span};
 
-use super::{
-    attempt::Attempt,
-    builder::ProducerBuilder,
-    error::SendError,
-    options::SendOptions,
-    receipt::{BatchReceipt, OnewayReceipt, Receipt, SendReceipt},
-    send_state::SendState,
-    sending,
-    state::ProducerState,
-};
+use super::{attempt_loop, state::SendState};
 use crate::{
     core::trace_topic::{MessageTrace, SendTrace},
     message::Message,
     observe::span,
+    producer::{
+        builder::ProducerBuilder,
+        outcome::{
+            attempts::Attempt,
+            error::SendError,
+            receipt::{BatchReceipt, OnewayReceipt, Receipt, SendReceipt},
+        },
+        policy::options::SendOptions,
+        state::ProducerState,
+    },
 };
 
 impl ProducerBuilder {
@@ -51,13 +52,13 @@ impl ProducerBuilder {
 impl ProducerState {
     /// Whether a send needs more than its metrics.
     #[inline]
-    pub(super) fn is_observed(&self) -> bool {
+    pub(crate) fn is_observed(&self) -> bool {
         self.before_send.is_some() || self.client.trace.is_some() || span::is_enabled()
     }
 
     /// Measures a send of `messages` that has ended.
     #[inline]
-    pub(super) fn measure<R: Receipt>(&self, messages: usize, result: &Result<R, SendError>) {
+    pub(crate) fn measure<R: Receipt>(&self, messages: usize, result: &Result<R, SendError>) {
         match result {
             Ok(receipt) => {
                 let details = receipt.details();
@@ -74,17 +75,17 @@ impl ProducerState {
 }
 
 /// A send that has begun.
-pub(super) struct ObservedSend<'p> {
+pub(crate) struct ObservedSend<'p> {
     producer: &'p ProducerState,
     messages: usize,
     /// The messages, if they are recorded in a trace topic.
     traced: Option<(Arc<MessageTrace>, Vec<Message>)>,
     is_half: bool,
-    pub(super) span: Span,
+    pub(crate) span: Span,
 }
 
 impl<'p> ObservedSend<'p> {
-    pub(super) fn begin(producer: &'p ProducerState, messages: &[Message]) -> Self {
+    pub(crate) fn begin(producer: &'p ProducerState, messages: &[Message]) -> Self {
         let span = match messages {
             [first, ..] if span::is_enabled() => {
                 let bytes = messages.iter().map(|message| message.body().len()).sum();
@@ -99,27 +100,27 @@ impl<'p> ObservedSend<'p> {
     }
 
     /// Begins the send of `message`, and calls the function that the application has set.
-    pub(super) fn prepared(producer: &'p ProducerState, message: &mut Message) -> Self {
+    pub(crate) fn prepared(producer: &'p ProducerState, message: &mut Message) -> Self {
         let observed = Self::begin(producer, slice::from_ref(message));
         observed.prepare(slice::from_mut(message));
         observed
     }
 
     /// Makes the attempts of `send`, which is this one.
-    pub(super) async fn confirmed(self, send: &mut SendState<'_>) -> Result<SendReceipt, SendError> {
+    pub(crate) async fn confirmed(self, send: &mut SendState<'_>) -> Result<SendReceipt, SendError> {
         let result = send.confirmed().instrument(self.span.clone()).await;
         self.end(&result);
         result
     }
 
     /// Calls the function that the application has set.
-    pub(super) fn prepare(&self, messages: &mut [Message]) {
+    pub(crate) fn prepare(&self, messages: &mut [Message]) {
         if let Some(change) = &self.producer.before_send {
             self.span.in_scope(|| messages.iter_mut().for_each(|message| change(message)));
         }
     }
 
-    pub(super) fn end<R: Receipt>(self, result: &Result<R, SendError>) {
+    pub(crate) fn end<R: Receipt>(self, result: &Result<R, SendError>) {
         self.producer.measure(self.messages, result);
         if let Ok(receipt) = result {
             self.trace(receipt);
@@ -162,7 +163,7 @@ impl<'p> ObservedSend<'p> {
 }
 
 /// Sends messages in one request.
-pub(super) async fn send_batch(
+pub(crate) async fn send_batch(
     producer: &ProducerState,
     messages: &[Message],
     options: SendOptions,
@@ -172,33 +173,33 @@ pub(super) async fn send_batch(
     if producer.before_send.is_some() {
         observed.prepare(messages.to_mut());
     }
-    let sending = sending::send_batch(producer, &messages, options);
+    let sending = attempt_loop::send_batch(producer, &messages, options);
     let result = sending.instrument(observed.span.clone()).await;
     observed.end(&result);
     result
 }
 
 /// Sends the half message of a transaction.
-pub(super) async fn send_half(
+pub(crate) async fn send_half(
     producer: &ProducerState,
     mut message: Message,
     options: SendOptions,
 ) -> Result<SendReceipt, SendError> {
     let mut observed = ObservedSend::prepared(producer, &mut message);
     observed.is_half = true;
-    let sending = sending::send_half(producer, message, options);
+    let sending = attempt_loop::send_half(producer, message, options);
     let result = sending.instrument(observed.span.clone()).await;
     observed.end(&result);
     result
 }
 
 /// Sends a message without requesting a response.
-pub(super) async fn send_oneway(
+pub(crate) async fn send_oneway(
     producer: &ProducerState,
     mut message: Message,
 ) -> Result<OnewayReceipt, SendError> {
     let observed = ObservedSend::prepared(producer, &mut message);
-    let result = sending::send_oneway(producer, message).instrument(observed.span.clone()).await;
+    let result = attempt_loop::send_oneway(producer, message).instrument(observed.span.clone()).await;
     observed.end(&result);
     result
 }

@@ -76,7 +76,7 @@ impl SendErrorKind {
     }
 
     /// The certainty of a send that failed before its first attempt.
-    pub(super) const fn certainty(&self) -> Certainty {
+    pub(crate) const fn certainty(&self) -> Certainty {
         match self {
             Self::InvalidMessage(_) | Self::QueueSaturated(_) | Self::NoSuchQueue(_) => Certainty::Refused,
             Self::DeadlineExpired | Self::Route(_) | Self::Closed => Certainty::NotSent,
@@ -87,7 +87,7 @@ impl SendErrorKind {
 }
 
 /// The text of a kind without its causes.
-pub(super) struct KindSummary<'a>(pub(super) &'a SendErrorKind);
+pub(crate) struct KindSummary<'a>(pub(crate) &'a SendErrorKind);
 
 impl fmt::Display for KindSummary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -101,14 +101,14 @@ impl fmt::Display for KindSummary<'_> {
 
 /// How an attempt failed.
 #[derive(Clone, Debug)]
-pub(super) struct AttemptFailure {
-    pub(super) kind: SendErrorKind,
-    pub(super) certainty: Certainty,
+pub(crate) struct AttemptFailure {
+    pub(crate) kind: SendErrorKind,
+    pub(crate) certainty: Certainty,
 }
 
 impl AttemptFailure {
     /// The error of the transport, if that is the cause.
-    pub(super) const fn transport_error(&self) -> Option<&TransportError> {
+    pub(crate) const fn transport_error(&self) -> Option<&TransportError> {
         match &self.kind {
             SendErrorKind::Transport(error) => Some(error),
             _ => None,
@@ -123,7 +123,7 @@ impl From<TransportError> for AttemptFailure {
 }
 
 /// Reads the response of a broker to a send.
-pub(super) fn read(response: &Command) -> Result<(SendStatus, SendResponse), AttemptFailure> {
+pub(crate) fn read(response: &Command) -> Result<(SendStatus, SendResponse), AttemptFailure> {
     match operation::read::<SendRequest<'_>>(response) {
         Ok(Ok(stored)) => Ok(stored),
         Ok(Err(error)) => Err(AttemptFailure {

@@ -8,22 +8,22 @@ use tokio::time::Instant;
 use crate::message::UniqueKey;
 
 /// One message of a batch that has ended.
-pub(super) struct BatchPart {
+pub(crate) struct BatchPart {
     /// The position in the batch.
-    pub(super) index: usize,
-    pub(super) message_id: UniqueKey,
+    pub(crate) index: usize,
+    pub(crate) message_id: UniqueKey,
     /// The size of the body.
-    pub(super) bytes: usize,
-    pub(super) budget: Duration,
+    pub(crate) bytes: usize,
+    pub(crate) budget: Duration,
     /// The start of the send of this message.
-    pub(super) began: Instant,
+    pub(crate) began: Instant,
     /// When the batch was complete, and its send began.
-    pub(super) batch_began: Instant,
+    pub(crate) batch_began: Instant,
 }
 
 impl BatchPart {
     /// The time that the message has spent in each stage. `batch` is the clock of the batch.
-    pub(super) fn clock(&self, batch: &StageClock) -> StageClock {
+    pub(crate) fn clock(&self, batch: &StageClock) -> StageClock {
         let mut clock = StageClock::start(Stage::Admission, self.began);
         clock.stop(self.batch_began);
         clock.absorb(batch, Instant::now());

@@ -1,0 +1,7 @@
+//! The decisions of a send, without I/O: which queue, how much time, whether to try again.
+
+pub(super) mod evidence;
+pub(super) mod options;
+pub(super) mod plan;
+pub(super) mod retry;
+pub(super) mod select;

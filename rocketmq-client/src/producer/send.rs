@@ -1,0 +1,10 @@
+//! Carrying out one send.
+
+mod attempt_loop;
+mod connection;
+mod exchange;
+pub(super) mod observed;
+mod prepare;
+mod reroute;
+mod sharding_key;
+pub(super) mod state;

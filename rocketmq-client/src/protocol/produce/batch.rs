@@ -1,0 +1,147 @@
+//! Several messages in one body (`MessageDecoder.encodeMessages`).
+
+use bytes::{BufMut, BytesMut};
+use tokio::time::Instant;
+
+use crate::message::{Message, MessageError, UniqueKey, UniqueKeys, properties, queue::RETRY_PREFIX};
+
+/// A batch as it is sent.
+pub(crate) struct EncodedBatch {
+    /// The topic and the sharding key of the batch, and the entries as its body.
+    pub(crate) message: Message,
+    /// The unique key of each message.
+    pub(crate) keys: Vec<UniqueKey>,
+}
+
+impl EncodedBatch {
+    /// Encodes `messages` and gives each a unique key.
+    ///
+    /// # Errors
+    ///
+    /// There is no message, one is invalid, or one cannot be part of the same batch as the first.
+    pub(crate) fn new(
+        messages: &[Message],
+        keys: &UniqueKeys,
+        max_size: usize,
+    ) -> Result<Self, MessageError> {
+        let first = messages.first().ok_or(MessageError::BatchEmpty)?;
+        let bytes: usize = messages.iter().map(size_bound).sum();
+        let (mut body, now) = (BytesMut::with_capacity(bytes.min(max_size)), Instant::now());
+        let mut unique_keys = Vec::with_capacity(messages.len());
+        for (index, message) in messages.iter().enumerate() {
+            check(first, index, message, max_size)?;
+            let key = keys.next(now);
+            let properties = message.encode_properties(&key);
+            put_entry(&mut body, message, properties.as_deref().unwrap_or_else(|| key.as_property()));
+            unique_keys.push(key);
+        }
+        let mut message = Message::new(first.shared_topic().clone(), body.freeze());
+        if let Some(key) = first.sharding_key() {
+            message.put_property(properties::SHARDING_KEY.into(), key.into());
+        }
+        Ok(Self { message, keys: unique_keys })
+    }
+}
+
+/// The `encoded` properties of a batch itself, without its unique key.
+///
+/// With a key, a topic with `queue.type=BatchCQ` stores the batch as one record, whose messages no filter or query of the broker sees.
+/// Version 4 appends the key to each message, where it replaces the message's own.
+#[inline(never)]
+pub(crate) fn header_properties(encoded: Option<&str>, key: &UniqueKey) -> String {
+    let mut text = encoded.unwrap_or_default().replacen(key.as_property(), "", 1);
+    // The default of brokers. With it the field is never missing, as from the Java client.
+    properties::push(&mut text, "WAIT", ["true"]);
+    text
+}
+
+/// Checks message `index` of a batch with `first`.
+pub(crate) fn check(
+    first: &Message,
+    index: usize,
+    message: &Message,
+    max_size: usize,
+) -> Result<(), MessageError> {
+    let invalid = |reason| MessageError::BatchMessage { index, reason: Box::new(reason) };
+    message.check_content(max_size).map_err(invalid)?;
+    difference(first, message).map_or(Ok(()), |reason| Err(MessageError::Batch { index, reason }))
+}
+
+/// An upper bound of the size of `message` in a batch, in bytes.
+pub(crate) fn size_bound(message: &Message) -> usize {
+    FIXED_LENGTH + message.body().len() + message.properties_bound()
+}
+
+/// Why `message` cannot be in a batch with `first`.
+fn difference(first: &Message, message: &Message) -> Option<&'static str> {
+    if message.topic() != first.topic() {
+        return Some("it has another topic than the first one");
+    }
+    if message.topic().starts_with(RETRY_PREFIX) {
+        return Some("brokers refuse batches for retry topics");
+    }
+    if message.sharding_key() != first.sharding_key() {
+        return Some("it has another sharding key than the first one");
+    }
+    message.delay_property().map(|_| "it has a delay")
+}
+
+/// Appends an entry. Its length field counts itself; magic and checksum are not used.
+fn put_entry(body: &mut BytesMut, message: &Message, properties: &str) {
+    let length = FIXED_LENGTH + message.body().len() + properties.len();
+    body.put_u32(u32::try_from(length).expect("a valid message is shorter than 4 GiB"));
+    body.put_u64(0);
+    body.put_i32(message.flag());
+    body.put_u32(u32::try_from(message.body().len()).expect("a valid message is shorter than 4 GiB"));
+    body.put_slice(message.body());
+    body.put_u16(u16::try_from(properties.len()).expect("valid properties are shorter than 32 KiB"));
+    body.put_slice(properties.as_bytes());
+}
+
+const FIXED_LENGTH: usize = 22;
+
+#[cfg(test)]
+mod tests {
+    use std::{net::Ipv4Addr, time::Duration};
+
+    use super::*;
+    use crate::message::{
+        Delay,
+        stored::{BatchEntry, RecordSlices},
+    };
+
+    fn encode(messages: &[Message]) -> Result<EncodedBatch, MessageError> {
+        let keys = UniqueKeys::new(Ipv4Addr::LOCALHOST.into(), 0, Duration::ZERO);
+        EncodedBatch::new(messages, &keys, 4 << 20)
+    }
+
+    #[test]
+    fn the_messages_of_a_batch_read_as_they_were_written() {
+        let messages = [Message::new("t", "hello"), Message::new("t", "wd").with_flag(9).with_tag("x")];
+        let batch = encode(&messages).unwrap();
+        let entries = RecordSlices::new(batch.message.body().clone());
+        let entries: Vec<_> = entries.map(|entry| BatchEntry::decode(entry.unwrap()).unwrap()).collect();
+        assert_eq!(entries.len(), 2);
+        for ((entry, message), key) in entries.iter().zip(&messages).zip(&batch.keys) {
+            assert_eq!((&entry.body, entry.flag), (message.body(), message.flag()));
+            assert!(entry.properties.starts_with(key.as_property()), "{}", entry.properties);
+        }
+    }
+
+    #[test]
+    fn messages_that_cannot_share_a_batch_are_named_with_the_reason() {
+        let first = || Message::new("t", "a");
+        let keyed = first().with_sharding_key("k").unwrap();
+        let delayed = first().with_delay(Delay::Level(1));
+        for (second, reason) in
+            [(Message::new("u", "a"), "topic"), (keyed, "sharding key"), (delayed, "delay")]
+        {
+            let error = encode(&[first(), second]).err().unwrap();
+            assert!(matches!(error, MessageError::Batch { index: 1, .. }), "{error}");
+            assert!(error.to_string().contains(reason), "{error}");
+        }
+        let error = encode(&[Message::new("%RETRY%g", "a")]).err().unwrap();
+        assert!(error.to_string().contains("message 0") && error.to_string().contains("retry"), "{error}");
+        assert_eq!(encode(&[]).err(), Some(MessageError::BatchEmpty));
+    }
+}
