@@ -7,9 +7,9 @@ use rocketmq_transport::Excerpt;
 use super::position::{InvalidOffset, QueuePosition};
 use crate::{
     consumer::{
-        builder::{check, check_group, check_polls},
         filter::MessageFilter,
         monitor::{Monitor, MonitorSettings},
+        pop::builder::{check, check_group, check_polls},
         unreadable::OnUnreadable,
         window::WindowLimits,
     },

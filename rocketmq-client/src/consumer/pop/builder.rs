@@ -5,15 +5,14 @@ use std::{fmt, sync::Arc, time::Duration};
 use rocketmq_transport::Excerpt;
 use tracing::Span;
 
-use super::{
-    filter::MessageFilter,
-    monitor::{Monitor, MonitorSettings},
-    settle::MAX_INVISIBLE_TIME,
-    source::DeliveryOrder,
-    unreadable::OnUnreadable,
-    window::WindowLimits,
-};
+use super::{settle::MAX_INVISIBLE_TIME, source::DeliveryOrder};
 use crate::{
+    consumer::{
+        filter::MessageFilter,
+        monitor::{Monitor, MonitorSettings},
+        unreadable::OnUnreadable,
+        window::WindowLimits,
+    },
     core::ClientCore,
     error::build::{BuildError, DEFAULT_CONSUMER_GROUP},
     message::{
@@ -28,29 +27,29 @@ use crate::{
 #[derive(Clone)]
 #[must_use]
 pub struct ConsumerBuilder {
-    pub(super) client: Arc<ClientCore>,
-    pub(super) group: Arc<str>,
-    pub(super) topic: Arc<str>,
-    pub(super) filter: MessageFilter,
-    pub(super) start: StartPosition,
-    pub(super) wait_for_topic: bool,
-    pub(super) order: DeliveryOrder,
-    pub(super) invisible_time: Duration,
-    pub(super) poll_time: Duration,
-    pub(super) ack_timeout: Duration,
-    pub(super) max_attempts: u32,
-    pub(super) max_buffered: usize,
-    pub(super) max_buffered_bytes: usize,
-    pub(super) limits: DecodeLimits,
-    pub(super) on_unreadable: OnUnreadable,
-    pub(super) before_process: Option<BeforeProcess>,
-    pub(super) on_expired: Option<OnExpired>,
+    pub(crate) client: Arc<ClientCore>,
+    pub(crate) group: Arc<str>,
+    pub(crate) topic: Arc<str>,
+    pub(crate) filter: MessageFilter,
+    pub(crate) start: StartPosition,
+    pub(crate) wait_for_topic: bool,
+    pub(crate) order: DeliveryOrder,
+    pub(crate) invisible_time: Duration,
+    pub(crate) poll_time: Duration,
+    pub(crate) ack_timeout: Duration,
+    pub(crate) max_attempts: u32,
+    pub(crate) max_buffered: usize,
+    pub(crate) max_buffered_bytes: usize,
+    pub(crate) limits: DecodeLimits,
+    pub(crate) on_unreadable: OnUnreadable,
+    pub(crate) before_process: Option<BeforeProcess>,
+    pub(crate) on_expired: Option<OnExpired>,
 }
 
 /// A function of the application that completes the span in which a message is processed.
-pub(super) type BeforeProcess = Arc<dyn Fn(&ReceivedMessage, &Span) + Send + Sync>;
+pub(crate) type BeforeProcess = Arc<dyn Fn(&ReceivedMessage, &Span) + Send + Sync>;
 /// A function of the application for messages whose invisible time has ended too early.
-pub(super) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
+pub(crate) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
 
 impl ConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
@@ -236,7 +235,7 @@ impl ConsumerBuilder {
         self
     }
 
-    pub(super) fn monitor(&self) -> Monitor {
+    pub(crate) fn monitor(&self) -> Monitor {
         Monitor::new(MonitorSettings {
             log: self.client.log.clone(),
             group: Arc::clone(&self.group),
@@ -246,7 +245,7 @@ impl ConsumerBuilder {
         })
     }
 
-    pub(super) fn check(&self) -> Result<(), BuildError> {
+    pub(crate) fn check(&self) -> Result<(), BuildError> {
         let namespace = self.client.routes.namespace();
         check_group(&namespace.qualify(&self.group))?;
         validate::topic(&namespace.qualify(&self.topic)).map_err(BuildError::Topic)?;
@@ -263,7 +262,7 @@ impl ConsumerBuilder {
 }
 
 /// Checks the name of a consumer group as brokers know it.
-pub(super) fn check_group(group: &str) -> Result<(), BuildError> {
+pub(crate) fn check_group(group: &str) -> Result<(), BuildError> {
     match group {
         DEFAULT_CONSUMER_GROUP => Err(BuildError::ConsumerGroupReserved),
         group if validate::is_group(group) => Ok(()),
@@ -272,7 +271,7 @@ pub(super) fn check_group(group: &str) -> Result<(), BuildError> {
 }
 
 /// Checks the settings that all consumers have.
-pub(super) fn check_polls(
+pub(crate) fn check_polls(
     filter: &MessageFilter,
     poll_time: Duration,
     limits: WindowLimits,
@@ -286,7 +285,7 @@ pub(super) fn check_polls(
 }
 
 /// An error if the value of `setting` is not valid.
-pub(super) const fn check(
+pub(crate) const fn check(
     setting: &'static str,
     is_valid: bool,
     reason: &'static str,

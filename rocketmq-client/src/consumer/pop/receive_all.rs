@@ -8,10 +8,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     poll::Poller,
-    route_watcher::RouteWatcher,
     source::{DeliveryOrder, Source},
 };
-use crate::{core::subscriptions::Subscription, offsets::Offsets};
+use crate::{consumer::route_watcher::RouteWatcher, core::subscriptions::Subscription, offsets::Offsets};
 
 /// Receives messages from all brokers of the topic until `stop`, and follows `resets` meanwhile.
 pub(super) async fn receive_from_all(

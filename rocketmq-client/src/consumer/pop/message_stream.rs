@@ -8,7 +8,8 @@ use std::{
 use futures_core::Stream;
 use tokio_util::sync::ReusableBoxFuture;
 
-use super::{delivery::Delivery, error::ReceiveError};
+use super::delivery::Delivery;
+use crate::consumer::error::ReceiveError;
 
 /// Receives each item with a new future of `receive`. Ends when the consumer is closed.
 pub(super) struct MessageStream<F> {

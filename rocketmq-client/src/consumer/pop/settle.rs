@@ -15,13 +15,13 @@ use tokio::time::Instant;
 use super::{
     ack_queues::AckQueues,
     dead_letters::{AttemptLimit, DeadLetter},
-    error::SettleError,
     lease::{Lease, LeasedRecord, Outcome},
     report::Counters,
 };
 use crate::{
     address::broker::BrokerAddress,
     cluster::{retry::BrokerRetry, routes::Routes},
+    consumer::error::SettleError,
     error::operation::{OperationError, PeerFailure},
     message::received::ReceivedMessage,
     observe::ConsumerObserver,

@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use rocketmq_transport::{Code, Peer};
 
-use super::{error::ReceiveError, monitor::SourceMonitor, settle::Settler};
+use super::settle::Settler;
 use crate::{
+    consumer::{error::ReceiveError, monitor::SourceMonitor},
     error::operation::OperationError,
     protocol::{operation, route::RouteRequest},
 };

@@ -14,11 +14,11 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::{
-    error::SettleError,
     lease::{Lease, Outcome},
     settle::Settler,
 };
 use crate::{
+    consumer::error::SettleError,
     core::trace_topic::{MessageTrace, TracedProcessing},
     message::received::ReceivedMessage,
     observe::ConsumerOperation,

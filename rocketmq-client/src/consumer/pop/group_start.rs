@@ -18,9 +18,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{filter::MessageFilter, long_poll::millis, settle::Settler};
+use super::settle::Settler;
 use crate::{
     cluster::retry::call_options,
+    consumer::{filter::MessageFilter, long_poll::millis},
     error::operation::OperationError,
     protocol::{
         consume::pop::{PopRequest, StartPosition},

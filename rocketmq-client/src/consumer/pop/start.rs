@@ -5,14 +5,13 @@ use std::{collections::HashSet, sync::Arc};
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{
-    error::ReceiveError,
     group_start::{GroupAtBroker, REQUEST_TIMEOUT},
-    long_poll::PollPauses,
-    monitor::SourceMonitor,
     poll::Poller,
     proxy::pop_error,
-    route_watcher::RouteWatcher,
     source::{DeliveryOrder, Source},
+};
+use crate::consumer::{
+    error::ReceiveError, long_poll::PollPauses, monitor::SourceMonitor, route_watcher::RouteWatcher,
 };
 
 /// Asks all brokers of the topic until each has a position for the group.

@@ -10,20 +10,21 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{
     batch_size::BatchSize,
     delivery::Delivery,
-    filter::MessageFilter,
     group_start::{GroupAtBroker, GroupStart},
-    lease::{Lease, LeasedRecord, Outcome},
-    leased::Leased,
-    long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
+    lease::{Lease, Leased, LeasedRecord, Outcome},
     message_log::MessageLog,
-    monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
     proxy::pop_error,
     settle::Settler,
     source::Source,
-    unreadable::OnUnreadable,
-    window::{Room, Window},
 };
 use crate::{
+    consumer::{
+        filter::MessageFilter,
+        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
+        monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
+        unreadable::OnUnreadable,
+        window::{Room, Window},
+    },
     error::operation::OperationError,
     message::received::{CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
     protocol::{

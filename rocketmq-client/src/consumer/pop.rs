@@ -1,0 +1,471 @@
+//! The consumer whose brokers lend each message to one member of its group (POP).
+
+mod ack_queues;
+mod batch_size;
+pub(super) mod builder;
+mod dead_letters;
+mod delivery;
+mod group_start;
+mod handler;
+mod lease;
+mod message_log;
+mod message_stream;
+mod observed_process;
+mod poll;
+mod proxy;
+mod receive_all;
+mod report;
+mod settle;
+mod source;
+mod start;
+
+use std::{
+    fmt,
+    num::NonZeroUsize,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use futures_core::Stream;
+use rocketmq_transport::Excerpt;
+use tokio::{task::JoinSet, time::timeout};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tracing::Instrument;
+
+use self::{
+    batch_size::BatchSize,
+    dead_letters::AttemptLimit,
+    group_start::GroupStart,
+    handler::Handlers,
+    message_log::MessageLog,
+    message_stream::MessageStream,
+    observed_process::ProcessObserver,
+    poll::{PollSettings, Poller},
+    receive_all::{follow_resets, receive_from_all},
+    report::Counters,
+    settle::{Settler, SettlerState},
+    source::DeliveryOrder,
+};
+pub use self::{
+    builder::ConsumerBuilder,
+    delivery::Delivery,
+    report::{ConsumerReport, ConsumerShutdownReport},
+};
+use super::{
+    error::ReceiveError,
+    status::ConsumerStatus,
+    window::{Window, WindowLimits},
+};
+use crate::{
+    core::{ClientCore, DrainedConsumer, ShutdownReport, subscriptions::Subscription},
+    error::build::BuildError,
+    message::received::ReceivedMessage,
+    observe::{ConsumerObserver, ConsumerOperation},
+    offsets::Offsets,
+    runtime::tasks::RestartableTask,
+};
+
+/// Receives the messages of a topic for a consumer group. A handle is cheap to clone.
+///
+/// The consumers of a group share the messages of the topic: each message is delivered to one of them, and again after its invisible time
+/// unless it was acked. If it fails in attempt 16 ([`ConsumerBuilder::max_attempts`]) it is moved to the topic `%DLQ%<group>`. Needs brokers of
+/// version 5.0 or later.
+///
+/// Messages are requested before the application receives them, up to [`ConsumerBuilder::max_buffered`]. Acks and all other requests of the
+/// client complete whatever the application does with the messages that it has.
+///
+/// Dropping the last handle ends the requests and returns buffered messages to the brokers.
+///
+/// # Examples
+///
+/// ```no_run
+/// use rocketmq_client::Client;
+///
+/// # async fn doc() -> Result<(), Box<dyn std::error::Error>> {
+/// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+/// let consumer = client.consumer("billing", "orders").build()?;
+/// loop {
+///     let delivery = consumer.receive().await?;
+///     println!("{}: {} bytes", delivery.message_id(), delivery.body().len());
+///     delivery.ack().await?;
+/// }
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Consumer(Arc<ConsumerState>);
+
+struct ConsumerState {
+    client: Arc<ClientCore>,
+    subscription: Arc<Subscription>,
+    poller: Poller,
+    polling: RestartableTask,
+    handlers: Handlers,
+    order: DeliveryOrder,
+    /// Ends the requests in flight.
+    stop: CancellationToken,
+}
+
+impl ConsumerBuilder {
+    /// Checks the settings and creates the consumer. No message is requested before the first [`Consumer::receive`].
+    ///
+    /// # Errors
+    ///
+    /// The first invalid setting. [`BuildError::ConsumerGroupInUse`] if the client has a consumer of the group with another filter or order for
+    /// the topic.
+    pub fn build(self) -> Result<Consumer, BuildError> {
+        self.check()?;
+        let monitor = self.monitor();
+        let client = self.client;
+        let subscription = self.filter.subscription(&self.group, &self.topic, self.order.sharing());
+        let subscription = client.subscribe(subscription)?;
+        let namespace = client.routes.namespace();
+        let names = (namespace.qualify(&self.group).into(), namespace.qualify(&self.topic).into());
+        let settler = Settler {
+            observer: ConsumerObserver::new(&self.topic, &self.group),
+            acks: Arc::new(ack_queues::AckQueues::new(client.transport.clone(), client.tasks.clone(), names)),
+            transport: client.transport.clone(),
+            routes: client.routes.clone(),
+            group: self.group,
+            topic: self.topic,
+            timeout: self.ack_timeout,
+            state: Arc::new(SettlerState {
+                attempts: AttemptLimit::new(self.max_attempts),
+                counters: Counters::default(),
+                has_abandoned_polls: AtomicBool::new(false),
+            }),
+        };
+        let poller = Poller {
+            log: MessageLog::new(
+                Arc::clone(&settler.group),
+                Arc::clone(&settler.topic),
+                client.tasks.clone(),
+            ),
+            settler,
+            monitor,
+            tasks: client.tasks.clone(),
+            running: TaskTracker::new(),
+            closing: client.tasks.shutdown_token(),
+            window: Arc::new(Window::new(WindowLimits {
+                messages: self.max_buffered,
+                bytes: self.max_buffered_bytes,
+            })),
+            settings: Arc::new(PollSettings {
+                filter: self.filter,
+                start: self.start,
+                group_start: GroupStart::default(),
+                invisible_time: self.invisible_time,
+                poll_time: self.poll_time,
+                limits: self.limits,
+                on_unreadable: self.on_unreadable,
+                batch_size: BatchSize::new(client.config.max_frame_bytes),
+            }),
+        };
+        let observer = ProcessObserver::new(&poller.settler, self.before_process, client.trace.clone());
+        let handlers = Handlers::new(poller.clone(), observer, self.on_expired);
+        let state = Arc::new(ConsumerState {
+            client,
+            subscription,
+            poller,
+            polling: RestartableTask::default(),
+            handlers,
+            order: self.order,
+            stop: CancellationToken::new(),
+        });
+        state.client.consumers.add(&state);
+        Ok(Consumer(state))
+    }
+}
+
+impl Consumer {
+    /// Waits until each broker of the topic has accepted the consumer and has a position for its group. So the group receives every message that
+    /// is sent afterwards. No message is requested yet, so no invisible time begins.
+    ///
+    /// The call is optional. Without it, a new group gets its positions some time after the first [`receive`](Self::receive) has begun.
+    ///
+    /// # Errors
+    ///
+    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one if it lasts for 10 s, also at only one of the brokers; so does a
+    /// missing topic with `wait_for_topic`. The consumer can be used after an error, and the method can be called again.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn start(&self) -> Result<(), ReceiveError> {
+        let ConsumerState { client, poller, .. } = &*self.0;
+        client.ensure_running();
+        let started = start::start(poller);
+        poller.closing.run_until_cancelled(started).await.unwrap_or(Err(ReceiveError::Closed))
+    }
+
+    /// Returns which name servers and brokers cannot be asked for messages at the moment, and why.
+    #[must_use]
+    pub fn status(&self) -> ConsumerStatus {
+        self.0.poller.monitor.status()
+    }
+
+    /// Waits for the next message.
+    ///
+    /// # Errors
+    ///
+    /// Only [permanent](ReceiveError::is_permanent) ones: a broker rejects the consumer, or the topic does not exist. During other failures the
+    /// consumer continues at the remaining brokers. They are logged, and [`status`](Self::status) has them.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no message is lost if the future is dropped.
+    pub async fn receive(&self) -> Result<Delivery, ReceiveError> {
+        let receiving = self.0.poller.settler.observer.begin(ConsumerOperation::Receive, None);
+        let mut received = self.next().instrument(receiving.span.clone()).await;
+        if let Ok(delivery) = &mut received {
+            receiving.add_message(delivery);
+            delivery.trace(self.0.client.trace.as_ref());
+        }
+        receiving.end(&received);
+        received
+    }
+
+    async fn next(&self) -> Result<Delivery, ReceiveError> {
+        let ConsumerState { client, poller, polling, order, stop, .. } = &*self.0;
+        if poller.closing.is_cancelled() {
+            return Err(ReceiveError::Closed);
+        }
+        client.ensure_running();
+        let receive = || {
+            poller.settings.group_start.begin();
+            let resets = follow_resets(Arc::clone(&self.0.subscription), Offsets::new(Arc::clone(client)));
+            let received = receive_from_all(poller.clone(), *order, stop.clone(), resets);
+            poller.running.track_future(received)
+        };
+        client.tasks.ensure_running(polling, receive);
+        loop {
+            let next = tokio::select! {
+                biased;
+                next = poller.window.next() => next?,
+                () = poller.closing.cancelled() => return Err(ReceiveError::Closed),
+            };
+            if let Some(delivery) = poller.hand_out(next) {
+                return Ok(delivery);
+            }
+        }
+    }
+
+    /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
+    ///
+    /// Several streams and calls of [`receive`](Self::receive) share the messages.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no message is lost if the stream, or the future of its next item, is dropped. A stream that is not polled keeps no
+    /// message from other receivers.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use futures_util::StreamExt;
+    /// use rocketmq_client::Consumer;
+    ///
+    /// # async fn doc(consumer: Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut messages = consumer.messages();
+    /// while let Some(received) = messages.next().await {
+    ///     let delivery = received?;
+    ///     println!("{}: {} bytes", delivery.message_id(), delivery.body().len());
+    ///     delivery.ack().await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn messages(&self) -> impl Stream<Item = Result<Delivery, ReceiveError>> + Send + Unpin + use<> {
+        let consumer = self.clone();
+        MessageStream::new(move || {
+            let consumer = consumer.clone();
+            async move { consumer.receive().await }
+        })
+    }
+
+    /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
+    ///
+    /// A message is acked when its future returns `Ok`. After an error it is delivered again: after 10 s for the first time, and
+    /// later each time, as with the Java client. After a panic it is delivered again when its invisible time ends. That is extended while a
+    /// message is processed, however long that takes. [`ConsumerBuilder::on_expired`] says if that has failed.
+    ///
+    /// Each failure is logged as a warning, and many share a line. The line has the causes of a `Box<dyn Error + Send + Sync>` or an
+    /// `io::Error`. Other types are formatted with `{:#}`, which has the causes for `anyhow` and `eyre`. So box an error of your own to
+    /// see its sources.
+    ///
+    /// After [`close`](Self::close), the messages in progress are finished. [`shutdown`](Self::shutdown) stops those that take too long.
+    ///
+    /// # Errors
+    ///
+    /// As for [`receive`](Self::receive), once the messages in progress are finished. A closed consumer is no error.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the messages in progress are stopped, and delivered again after their invisible time.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use std::{io, num::NonZeroUsize};
+    /// use rocketmq_client::{Consumer, ReceivedMessage};
+    ///
+    /// async fn print(message: ReceivedMessage) -> io::Result<()> {
+    ///     println!("{}: {} bytes", message.message_id(), message.body().len());
+    ///     Ok(())
+    /// }
+    ///
+    /// # async fn doc(consumer: Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// let report = consumer.run(NonZeroUsize::new(16).unwrap(), print).await?;
+    /// println!("{} messages", report.acked);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn run<F, E>(
+        &self,
+        concurrency: NonZeroUsize,
+        process: impl Fn(ReceivedMessage) -> F,
+    ) -> Result<ConsumerReport, ReceiveError>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display + Send + 'static,
+    {
+        let handlers = &self.0.handlers;
+        let (counters, mut in_progress) = (self.0.poller.settler.state.counters.of_run(), JoinSet::new());
+        let result = loop {
+            tokio::select! {
+                Some(_) = in_progress.join_next() => {}
+                received = self.next(), if in_progress.len() < concurrency.get() => match received {
+                    Ok(delivery) => {
+                        let Some(_admitted) = handlers.admit(&delivery) else { continue };
+                        let counted = counters.begin_processing();
+                        let processed = catch_unwind(AssertUnwindSafe(|| process(delivery.message().clone())));
+                        // A panic of the function counts as one of its future.
+                        let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
+                        in_progress.spawn(handlers.handle(delivery, processed, counted));
+                    }
+                    Err(error) => break error,
+                },
+            }
+        };
+        while in_progress.join_next().await.is_some() {}
+        if matches!(result, ReceiveError::Closed) { Ok(counters.ended()) } else { Err(result) }
+    }
+
+    /// Ends all requests for messages, and returns buffered messages to the brokers. Calls of [`receive`](Self::receive) then fail as closed.
+    /// Deliveries can still be acked.
+    pub fn close(&self) {
+        self.0.close();
+    }
+
+    /// Closes the consumer within `bound`, and returns what has become of its messages.
+    ///
+    /// It is meant for the end of a process. No more messages are requested. Those that [`run`](Self::run) processes are finished and
+    /// acked, and buffered messages are returned to their brokers, so that other consumers receive them at once. At the bound, `run` stops
+    /// what is still processed, and these messages are returned, too.
+    ///
+    /// Requests that brokers hold are abandoned after half a second, or up to 1.5 s if [`ConsumerBuilder::poll_time`] is at most 1 s. Messages
+    /// that arrive for them later are returned as long as the client runs.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the consumer requests no more messages. It returns its buffered ones when it is closed or dropped.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn doc(consumer: rocketmq_client::Consumer) {
+    /// let report = consumer.shutdown(Duration::from_secs(20)).await;
+    /// if report.processed.stopped > 0 {
+    ///     println!("{} messages took too long", report.processed.stopped);
+    /// }
+    /// # }
+    /// ```
+    pub async fn shutdown(&self, bound: Duration) -> ConsumerShutdownReport {
+        self.0.shut_down(bound).await
+    }
+}
+
+impl ConsumerState {
+    fn close(&self) {
+        self.poller.closing.cancel();
+        self.stop.cancel();
+        self.subscription.close();
+        self.poller.release(self.poller.window.close());
+    }
+
+    async fn shut_down(&self, bound: Duration) -> ConsumerShutdownReport {
+        let Self { poller, handlers, .. } = self;
+        poller.closing.cancel();
+        poller.running.close();
+        let returned = async {
+            let short_poll = Some(poller.settings.poll_time).filter(|time| *time <= MAX_AWAITED_POLL);
+            let wait = RESPONSE_WAIT + short_poll.unwrap_or_default();
+            if timeout(wait.min(bound / 4 * 3), poller.running.wait()).await.is_err() {
+                poller.settler.state.has_abandoned_polls.store(true, Relaxed);
+            }
+            self.close();
+        };
+        let finished = async {
+            tokio::join!(returned, handlers.finished());
+            poller.running.wait().await;
+        };
+        if timeout(bound, finished).await.is_err() {
+            self.close();
+            handlers.stop().await;
+        }
+        poller.settler.state.counters.report()
+    }
+}
+
+impl DrainedConsumer for ConsumerState {
+    fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
+        self.poller.closing.cancel();
+        let before = self.poller.settler.state.counters.ended();
+        Box::pin(async move {
+            let ConsumerShutdownReport { processed: after, unreturned, .. } = self.shut_down(bound).await;
+            let growth = |count: fn(ConsumerReport) -> u64| {
+                usize::try_from(count(after).saturating_sub(count(before))).unwrap_or(usize::MAX)
+            };
+            let unfinished = growth(|it| it.stopped) + growth(|it| it.unconfirmed);
+            ShutdownReport {
+                finished: growth(|it| it.acked + it.failed + it.unconfirmed + it.stopped) - unfinished,
+                unfinished,
+                unreturned: usize::try_from(unreturned).unwrap_or(usize::MAX),
+                ..ShutdownReport::default()
+            }
+        })
+    }
+
+    fn handlers(&self) -> &TaskTracker {
+        &self.handlers.running
+    }
+}
+
+impl Drop for ConsumerState {
+    fn drop(&mut self) {
+        self.poller.closing.cancel();
+        self.stop.cancel();
+        self.poller.release(self.poller.window.close());
+        self.client.unsubscribe(&self.subscription);
+    }
+}
+
+impl fmt::Debug for Consumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Settler { group, topic, .. } = &self.0.poller.settler;
+        f.debug_struct("Consumer")
+            .field("group", &Excerpt::name(group))
+            .field("topic", &Excerpt::name(topic))
+            .finish_non_exhaustive()
+    }
+}
+
+/// How long a shutdown waits for responses with messages that may be on their way.
+const RESPONSE_WAIT: Duration = Duration::from_millis(500);
+/// The longest poll time whose end a shutdown waits for.
+const MAX_AWAITED_POLL: Duration = Duration::from_secs(1);
