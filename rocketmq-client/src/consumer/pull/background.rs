@@ -51,7 +51,10 @@ async fn commit_regularly(shared: &PullShared) {
 
 /// Commits where queues without an offset begin. After a crash they would begin later.
 async fn commit_starts(shared: &PullShared) {
-    while shared.settings.commit_interval != Duration::MAX {
+    if shared.settings.commit_interval == Duration::MAX {
+        return;
+    }
+    loop {
         shared.started.notified().await;
         sleep(FIRST_COMMIT).await;
         drop(shared.commit().await);
