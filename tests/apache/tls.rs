@@ -110,7 +110,8 @@ impl TlsCluster {
             assert_fails_at_once(&self.client(config), broker, reason).await;
         }
         self.create_topic(&self.client(None), &[PLAIN]).await;
-        assert_fails_at_once(&client, PLAIN, "it may not accept TLS").await;
+        // A send waits only briefly for the replacement of a cached route.
+        assert_fails_at_once(&self.client(Some(trusted())), PLAIN, "it may not accept TLS").await;
         self.check_replaced_files(&foreign).await;
         self.check_version_1().await;
     }
