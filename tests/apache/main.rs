@@ -4,6 +4,7 @@ mod access;
 mod acks;
 mod admin;
 mod applications;
+mod as_java;
 mod audit;
 mod batches;
 mod consumer;
