@@ -150,6 +150,7 @@ impl TlsCluster {
     fn client(&self, tls: Option<TlsConfig>) -> Client {
         let mut config = TransportConfig::default();
         config.max_idle = Duration::from_millis(100);
+        config.connect_timeout = BUDGET;
         let builder = Client::builder().namesrv(&self.cluster.namesrv().to_string()).transport(config);
         let builder = tls.into_iter().fold(builder, ClientBuilder::tls);
         builder.build().expect("the settings are valid")
