@@ -54,7 +54,7 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
     let printer = Printer::new(args.output, worker.input.len(), log);
     let is_one_queue = args.sharding_key.is_some() || args.queue.is_some();
     // Brokers handle the requests of a connection in several threads, and a repeated request is overtaken.
-    let concurrency = args.sending.concurrency.unwrap_or(if is_one_queue { 1 } else { DEFAULT_CONCURRENCY });
+    let concurrency = args.sending.concurrency;
     if is_one_queue && (concurrency > 1 || args.sending.oneway) && worker.input.len() != Some(1) {
         printer.remark("messages may be stored out of order with --oneway, or --concurrency above 1");
     }
@@ -194,8 +194,6 @@ impl ProduceRun {
     }
 }
 
-/// The sends in flight if their order does not matter.
-const DEFAULT_CONCURRENCY: u16 = 64;
 /// The limit of the client's shutdown. No send is in flight then; only the brokers are notified.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long lines of the report are buffered at most.

@@ -102,9 +102,10 @@ pub(crate) struct ContentArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct SendingArgs {
-    /// Maximum number of sends in flight. Only 1 keeps the order of the input [default: 64, or 1 with --sharding-key or --queue]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    pub(crate) concurrency: Option<u16>,
+    /// Maximum number of sends in flight. Only 1 keeps the order of the input, and is the default with --sharding-key or --queue
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    #[arg(default_value_ifs = ["sharding_key", "queue"].map(|id| (id, clap::builder::ArgPredicate::IsPresent, "1")))]
+    pub(crate) concurrency: u16,
 
     /// Timeout of one send in milliseconds, including the route lookup, all attempts and the pauses between them
     #[arg(long, value_name = "MS", default_value_t = 3_000, value_parser = clap::value_parser!(u64).range(1..))]
