@@ -119,32 +119,12 @@ impl ConsumerBuilder {
     /// the topic.
     pub fn build(self) -> Result<Consumer, BuildError> {
         self.check()?;
-        let monitor = self.monitor();
+        let (monitor, settler) = (self.monitor(), self.settler());
         let client = self.client;
         let subscription = self.filter.subscription(&self.group, &self.topic, self.order.sharing());
         let subscription = client.subscribe(subscription)?;
-        let namespace = client.routes.namespace();
-        let names = (namespace.qualify(&self.group).into(), namespace.qualify(&self.topic).into());
-        let settler = Settler {
-            observer: ConsumerObserver::new(&self.topic, &self.group),
-            acks: Arc::new(ack_queues::AckQueues::new(client.transport.clone(), client.tasks.clone(), names)),
-            transport: client.transport.clone(),
-            routes: client.routes.clone(),
-            group: self.group,
-            topic: self.topic,
-            timeout: self.ack_timeout,
-            state: Arc::new(SettlerState {
-                attempts: AttemptLimit::new(self.max_attempts),
-                counters: Counters::default(),
-                has_abandoned_polls: AtomicBool::new(false),
-            }),
-        };
         let poller = Poller {
-            log: MessageLog::new(
-                Arc::clone(&settler.group),
-                Arc::clone(&settler.topic),
-                client.tasks.clone(),
-            ),
+            log: MessageLog::new(self.group, self.topic, client.tasks.clone()),
             settler,
             monitor,
             tasks: client.tasks.clone(),
@@ -178,6 +158,26 @@ impl ConsumerBuilder {
         });
         state.client.consumers.add(&state);
         Ok(Consumer(state))
+    }
+
+    fn settler(&self) -> Settler {
+        let client = &self.client;
+        let namespace = client.routes.namespace();
+        let names = (namespace.qualify(&self.group).into(), namespace.qualify(&self.topic).into());
+        Settler {
+            observer: ConsumerObserver::new(&self.topic, &self.group),
+            acks: Arc::new(ack_queues::AckQueues::new(client.transport.clone(), client.tasks.clone(), names)),
+            transport: client.transport.clone(),
+            routes: client.routes.clone(),
+            group: Arc::clone(&self.group),
+            topic: Arc::clone(&self.topic),
+            timeout: self.ack_timeout,
+            state: Arc::new(SettlerState {
+                attempts: AttemptLimit::new(self.max_attempts),
+                counters: Counters::default(),
+                has_abandoned_polls: AtomicBool::new(false),
+            }),
+        }
     }
 }
 
