@@ -18,7 +18,7 @@ mod produce_transactions;
 mod released;
 mod report;
 mod request;
-#[path = "../../../rocketmq-transport/tests/support/socks5_proxy.rs"]
+// A symbolic link to the transport's file, which `cargo package` replaces by a copy.
 mod socks5_proxy;
 mod stub_broker;
 mod tls;

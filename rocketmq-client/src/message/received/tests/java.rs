@@ -7,8 +7,8 @@ use crate::message::received::ReceivedMessage;
 
 /// The records of versions 4.9.7 and 5.5.0.
 const FILES: [&str; 2] = [
-    include_str!("../../../../../tests/golden/records-4.9.7.tsv"),
-    include_str!("../../../../../tests/golden/records-5.5.0.tsv"),
+    include_str!("../../../../tests/golden/records-4.9.7.tsv"),
+    include_str!("../../../../tests/golden/records-5.5.0.tsv"),
 ];
 
 /// The records in a file, with their names.

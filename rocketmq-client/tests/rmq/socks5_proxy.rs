@@ -1,0 +1,1 @@
+../../../rocketmq-transport/tests/support/socks5_proxy.rs
