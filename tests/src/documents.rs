@@ -21,6 +21,7 @@ documents! {
     Contributing = "CONTRIBUTING.md",
     Readme = "README.md",
     Security = "SECURITY.md",
+    Acl = "docs/acl.md",
     Architecture = "docs/architecture.md",
     Certainty = "docs/certainty.md",
     Compatibility = "docs/compatibility.md",
