@@ -23,11 +23,11 @@ documents! {
     Security = "SECURITY.md",
     Acl = "docs/acl.md",
     Architecture = "docs/architecture.md",
-    Certainty = "docs/certainty.md",
+    Certainty = "tests/certainty.md",
     Compatibility = "docs/compatibility.md",
     Consumer = "docs/consumer.md",
     Errors = "docs/errors.md",
-    Faults = "docs/faults.md",
+    Faults = "tests/faults.md",
     Networks = "docs/networks.md",
     Observability = "docs/observability.md",
     Offsets = "docs/offsets.md",
@@ -40,6 +40,7 @@ documents! {
     Producer = "docs/producer.md",
     Protocol = "docs/protocol.md",
     Testing = "docs/testing.md",
+    Benchmark = "tests/bench/README.md",
     Golden = "tests/golden/README.md",
 }
 
