@@ -107,6 +107,7 @@ impl Client {
     /// # Cancel safety
     ///
     /// If the future is dropped, no more messages are received, and no more sends accepted unless handlers were still running. Another call continues the shutdown.
+    #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ShutdownReport {
         self.0.shut_down(bound).await
     }
@@ -251,6 +252,7 @@ impl ClientBuilder {
     }
 
     /// Sets the signer of requests, for brokers with access control. Default: requests are not signed.
+    #[doc(alias("ACL", "credentials"))]
     pub fn signer(mut self, signer: Arc<dyn Signer>) -> Self {
         self.0.signer = Some(signer);
         self

@@ -310,6 +310,7 @@ impl Producer {
     /// # Cancel safety
     ///
     /// If the future is dropped, the producer accepts no more sends. Another call continues the shutdown.
+    #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ShutdownReport {
         let ProducerState { client, member, shutdown, .. } = &*self.0;
         if self.0.owns_client {

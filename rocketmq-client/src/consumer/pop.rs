@@ -324,6 +324,7 @@ impl Consumer {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias("handler", "listener", "at-least-once"))]
     pub async fn run<F, E>(
         &self,
         concurrency: NonZeroUsize,
@@ -385,6 +386,7 @@ impl Consumer {
     /// }
     /// # }
     /// ```
+    #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ConsumerShutdownReport {
         self.0.shut_down(bound).await
     }

@@ -245,6 +245,7 @@ impl PullConsumer {
     /// # Cancel safety
     ///
     /// If the future is dropped, the consumer is closed, and commits its offsets in the background.
+    #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> PullShutdownReport {
         self.close();
         let _ = timeout(bound, self.0.shared.commit_all()).await;

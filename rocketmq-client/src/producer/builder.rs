@@ -113,12 +113,14 @@ impl ProducerBuilder {
     /// A broker that cannot be connected to gets no request. So the send tries it again, with pauses, until the budget
     /// is used up, and survives the restart of the only broker. With 1, the first failed dial ends the send, unless the
     /// broker has moved.
+    #[doc(alias("retry", "backoff", "failover"))]
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts;
         self
     }
 
     /// Sets whether a send may be repeated if its outcome is unknown. Default [`Duplicates::Allow`].
+    #[doc(alias("at-least-once", "at-most-once"))]
     pub const fn duplicates(mut self, duplicates: Duplicates) -> Self {
         self.duplicates = duplicates;
         self
@@ -206,6 +208,7 @@ impl ProducerBuilder {
 
     /// Sends messages that are ready at the same time in one request, within the limits of `batch`. Default: each message has
     /// a request of its own. [`AutoBatch`] has the details.
+    #[doc(alias("CPU time", "throughput"))]
     pub const fn auto_batch(mut self, batch: AutoBatch) -> Self {
         self.auto_batch = Some(batch);
         self
@@ -263,6 +266,7 @@ impl ProducerBuilder {
     }
 
     /// Sets the signer of requests, as [`ClientBuilder::signer`](crate::ClientBuilder::signer) does.
+    #[doc(alias("ACL", "credentials"))]
     pub fn signer(self, signer: Arc<dyn Signer>) -> Self {
         self.set_client("signer", |client| client.signer = Some(signer))
     }

@@ -136,6 +136,7 @@ impl ConsumerBuilder {
     ///
     /// Brokers also count deliveries that never reach the application, such as those in the buffer of a process that crashes. Such a
     /// message is still handed out, so its attempt can exceed this number.
+    #[doc(alias("retry", "DLQ"))]
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = attempts;
         self
@@ -145,6 +146,7 @@ impl ConsumerBuilder {
     ///
     /// Messages wait in the buffer during their invisible time. So use few if the application takes long for each, but at least as many as the
     /// topic has brokers. Otherwise one broker after the other is asked.
+    #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.max_buffered = messages;
         self

@@ -105,6 +105,7 @@ impl Delivery {
     /// # Cancel safety
     ///
     /// As for [`ack`](Self::ack).
+    #[doc(alias("nack", "backoff"))]
     pub async fn retry_after(self, delay: Duration) -> Result<(), SettleError> {
         self.fail(delay, "the application has asked for another attempt").await
     }

@@ -115,6 +115,7 @@ impl PullConsumerBuilder {
     /// Sets how many messages are requested before the application receives them, over all queues. Default 1,024.
     ///
     /// Use at least as many as there are queues. Otherwise one queue after the other is asked, for up to a second each.
+    #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.settings.limits.messages = messages;
         self

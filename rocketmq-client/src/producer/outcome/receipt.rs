@@ -146,6 +146,7 @@ impl SendReceipt {
 
     /// The duration of the send.
     #[must_use]
+    #[doc(alias("latency"))]
     pub fn elapsed(&self) -> Duration {
         self.sent.clock.elapsed()
     }

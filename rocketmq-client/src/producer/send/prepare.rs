@@ -32,6 +32,7 @@ impl ProducerBuilder {
     ///
     /// let builder = Producer::builder("shop").max_in_flight(Limit { requests: 1_024, bytes: 64 << 20 });
     /// ```
+    #[doc(alias("backpressure"))]
     pub const fn max_in_flight(mut self, limit: Limit) -> Self {
         self.max_in_flight = Some(limit);
         self
