@@ -7,8 +7,8 @@ mod monitor;
 mod pop;
 mod pull;
 mod route_watcher;
+mod settings;
 mod status;
-mod unreadable;
 mod window;
 
 pub use self::{

@@ -1,11 +1,8 @@
 //! Which messages of a topic a consumer receives.
 
-use std::{borrow::Cow, sync::Arc};
+use std::borrow::Cow;
 
-use crate::{
-    core::subscriptions::{Sharing, Subscription},
-    message::received::ReceivedMessage,
-};
+use crate::message::received::ReceivedMessage;
 
 /// Selects the messages of a topic that a [`Consumer`](crate::Consumer) receives. The broker applies it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,12 +42,6 @@ impl MessageFilter {
             Self::Tags(tags) => ("TAG", Cow::Owned(tags.join(" || "))),
             Self::Sql(expression) => ("SQL92", Cow::Borrowed(expression)),
         }
-    }
-
-    /// The subscription of a consumer of `group` to `topic` with this filter.
-    pub(super) fn subscription(&self, group: &Arc<str>, topic: &Arc<str>, sharing: Sharing) -> Subscription {
-        let (expression_type, expression) = self.expression();
-        Subscription::new(group.clone(), topic.clone(), (expression_type, expression.into_owned()), sharing)
     }
 
     /// Checks the tag again, because brokers compare hashes of tags.

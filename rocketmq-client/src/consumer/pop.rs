@@ -2,7 +2,7 @@
 
 mod ack_queues;
 mod batch_size;
-pub(super) mod builder;
+mod builder;
 mod dead_letters;
 mod delivery;
 mod group_start;
@@ -56,11 +56,7 @@ pub use self::{
     delivery::Delivery,
     report::{ConsumerReport, ConsumerShutdownReport},
 };
-use super::{
-    error::ReceiveError,
-    status::ConsumerStatus,
-    window::{Window, WindowLimits},
-};
+use super::{error::ReceiveError, status::ConsumerStatus, window::Window};
 use crate::{
     core::{ClientCore, DrainedConsumer, ShutdownReport, subscriptions::Subscription},
     error::build::BuildError,
@@ -119,29 +115,21 @@ impl ConsumerBuilder {
     /// the topic.
     pub fn build(self) -> Result<Consumer, BuildError> {
         self.check()?;
-        let (monitor, settler) = (self.monitor(), self.settler());
-        let client = self.client;
-        let subscription = self.filter.subscription(&self.group, &self.topic, self.order.sharing());
-        let subscription = client.subscribe(subscription)?;
+        let (settler, client, common) = (self.settler(), self.client, self.common);
+        let subscription = client.subscribe(common.subscription(self.order.sharing()))?;
         let poller = Poller {
-            log: MessageLog::new(self.group, self.topic, client.tasks.clone()),
+            log: MessageLog::new(Arc::clone(&common.group), Arc::clone(&common.topic), client.tasks.clone()),
             settler,
-            monitor,
+            monitor: common.monitor(&client, None),
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),
             closing: client.tasks.shutdown_token(),
-            window: Arc::new(Window::new(WindowLimits {
-                messages: self.max_buffered,
-                bytes: self.max_buffered_bytes,
-            })),
+            window: Arc::new(Window::new(common.limits)),
             settings: Arc::new(PollSettings {
-                filter: self.filter,
+                common,
                 start: self.start,
                 group_start: GroupStart::default(),
                 invisible_time: self.invisible_time,
-                poll_time: self.poll_time,
-                limits: self.limits,
-                on_unreadable: self.on_unreadable,
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
             }),
         };
@@ -161,16 +149,16 @@ impl ConsumerBuilder {
     }
 
     fn settler(&self) -> Settler {
-        let client = &self.client;
+        let (client, group, topic) = (&self.client, &self.common.group, &self.common.topic);
         let namespace = client.routes.namespace();
-        let names = (namespace.qualify(&self.group).into(), namespace.qualify(&self.topic).into());
+        let names = (namespace.qualify(group).into(), namespace.qualify(topic).into());
         Settler {
-            observer: ConsumerObserver::new(&self.topic, &self.group),
+            observer: ConsumerObserver::new(topic, group),
             acks: Arc::new(ack_queues::AckQueues::new(client.transport.clone(), client.tasks.clone(), names)),
             transport: client.transport.clone(),
             routes: client.routes.clone(),
-            group: Arc::clone(&self.group),
-            topic: Arc::clone(&self.topic),
+            group: Arc::clone(group),
+            topic: Arc::clone(topic),
             timeout: self.ack_timeout,
             state: Arc::new(SettlerState {
                 attempts: AttemptLimit::new(self.max_attempts),
@@ -405,7 +393,7 @@ impl ConsumerState {
         poller.closing.cancel();
         poller.running.close();
         let returned = async {
-            let short_poll = Some(poller.settings.poll_time).filter(|time| *time <= MAX_AWAITED_POLL);
+            let short_poll = Some(poller.settings.common.poll_time).filter(|time| *time <= MAX_AWAITED_POLL);
             let wait = RESPONSE_WAIT + short_poll.unwrap_or_default();
             if timeout(wait.min(bound / 4 * 3), poller.running.wait()).await.is_err() {
                 poller.settler.state.has_abandoned_polls.store(true, Relaxed);

@@ -89,18 +89,17 @@ impl PullConsumerBuilder {
     /// The first invalid setting.
     pub fn build(self) -> Result<PullConsumer, BuildError> {
         self.check()?;
-        let monitor = self.monitor();
-        let Self { client, settings } = self;
+        let Self { client, settings, pull } = self;
         let closing = client.tasks.shutdown_token();
-        let subscription = settings.filter.subscription(&settings.group, &settings.topic, Sharing::None);
-        let subscription = client.subscribe(subscription)?;
+        let subscription = client.subscribe(settings.subscription(Sharing::None))?;
         let shared = PullShared {
             observer: ConsumerObserver::new(&settings.topic, &settings.group),
             subscription,
-            monitor,
+            monitor: settings.monitor(&client, pull.queues.as_deref()),
             offsets: Offsets::repeated(Arc::clone(&client)).with_replicas(),
             window: Window::new(settings.limits),
             settings,
+            pull,
             assignment: Assignment::default(),
             closing: closing.clone(),
             started: tokio::sync::Notify::new(),

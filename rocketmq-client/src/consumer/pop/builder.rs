@@ -9,15 +9,13 @@ use super::{settle::MAX_INVISIBLE_TIME, source::DeliveryOrder};
 use crate::{
     consumer::{
         filter::MessageFilter,
-        monitor::{Monitor, MonitorSettings},
-        unreadable::OnUnreadable,
-        window::WindowLimits,
+        settings::{ConsumerSettings, check},
     },
     core::ClientCore,
-    error::build::{BuildError, DEFAULT_CONSUMER_GROUP},
+    error::build::BuildError,
     message::{
         queue::RETRY_PREFIX,
-        received::{CorruptMessage, DecodeLimits, ReceivedMessage},
+        received::{CorruptMessage, ReceivedMessage},
         validate,
     },
     protocol::consume::pop::StartPosition,
@@ -27,48 +25,32 @@ use crate::{
 #[derive(Clone)]
 #[must_use]
 pub struct ConsumerBuilder {
-    pub(crate) client: Arc<ClientCore>,
-    pub(crate) group: Arc<str>,
-    pub(crate) topic: Arc<str>,
-    pub(crate) filter: MessageFilter,
-    pub(crate) start: StartPosition,
-    pub(crate) wait_for_topic: bool,
-    pub(crate) order: DeliveryOrder,
-    pub(crate) invisible_time: Duration,
-    pub(crate) poll_time: Duration,
-    pub(crate) ack_timeout: Duration,
-    pub(crate) max_attempts: u32,
-    pub(crate) max_buffered: usize,
-    pub(crate) max_buffered_bytes: usize,
-    pub(crate) limits: DecodeLimits,
-    pub(crate) on_unreadable: OnUnreadable,
-    pub(crate) before_process: Option<BeforeProcess>,
-    pub(crate) on_expired: Option<OnExpired>,
+    pub(super) client: Arc<ClientCore>,
+    pub(super) common: ConsumerSettings,
+    pub(super) start: StartPosition,
+    pub(super) order: DeliveryOrder,
+    pub(super) invisible_time: Duration,
+    pub(super) ack_timeout: Duration,
+    pub(super) max_attempts: u32,
+    pub(super) before_process: Option<BeforeProcess>,
+    pub(super) on_expired: Option<OnExpired>,
 }
 
 /// A function of the application that completes the span in which a message is processed.
-pub(crate) type BeforeProcess = Arc<dyn Fn(&ReceivedMessage, &Span) + Send + Sync>;
+pub(super) type BeforeProcess = Arc<dyn Fn(&ReceivedMessage, &Span) + Send + Sync>;
 /// A function of the application for messages whose invisible time has ended too early.
-pub(crate) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
+pub(super) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
 
 impl ConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
         Self {
+            common: ConsumerSettings::new(&client, group, topic, 32),
             client,
-            group,
-            topic,
-            filter: MessageFilter::All,
             start: StartPosition::Latest,
-            wait_for_topic: false,
             order: DeliveryOrder::Any,
             invisible_time: Duration::from_secs(60),
-            poll_time: Duration::from_secs(15),
             ack_timeout: Duration::from_secs(3),
             max_attempts: 16,
-            max_buffered: 32,
-            max_buffered_bytes: 16 << 20,
-            limits: DecodeLimits::default(),
-            on_unreadable: OnUnreadable::default(),
             before_process: None,
             on_expired: None,
         }
@@ -76,7 +58,7 @@ impl ConsumerBuilder {
 
     /// Sets which messages are received. Default: all.
     pub fn filter(mut self, filter: MessageFilter) -> Self {
-        self.filter = filter;
+        self.common.filter = filter;
         self
     }
 
@@ -112,13 +94,13 @@ impl ConsumerBuilder {
     ///
     /// The topic is looked up every 3 s. A new group then begins at its first message, also with [`StartPosition::Latest`].
     pub const fn wait_for_topic(mut self) -> Self {
-        self.wait_for_topic = true;
+        self.common.wait_for_topic = true;
         self
     }
 
     /// Sets how long a broker without messages holds a request. Default 15 s, at most 30 s.
     pub const fn poll_time(mut self, time: Duration) -> Self {
-        self.poll_time = time;
+        self.common.poll_time = time;
         self
     }
 
@@ -148,7 +130,7 @@ impl ConsumerBuilder {
     /// topic has brokers. Otherwise one broker after the other is asked.
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
-        self.max_buffered = messages;
+        self.common.limits.messages = messages;
         self
     }
 
@@ -156,14 +138,14 @@ impl ConsumerBuilder {
     ///
     /// Bodies and properties count as they are stored. A compressed body is decompressed when its message is handed out.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
-        self.max_buffered_bytes = bytes;
+        self.common.limits.bytes = bytes;
         self
     }
 
     /// Sets the maximum length of a compressed body after its decompression. Default 32 MiB, at least 1. A message with a longer one is
     /// [unreadable](Self::on_unreadable). Bodies that are not compressed are limited by the length of a frame only.
     pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
-        self.limits.max_body_bytes = bytes;
+        self.common.decode.max_body_bytes = bytes;
         self
     }
 
@@ -174,7 +156,7 @@ impl ConsumerBuilder {
     ///
     /// The function should not block. Its panic is caught.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
-        self.on_unreadable = OnUnreadable::new(report);
+        self.common.on_unreadable = Some(Arc::new(report));
         self
     }
 
@@ -237,66 +219,21 @@ impl ConsumerBuilder {
         self
     }
 
-    pub(crate) fn monitor(&self) -> Monitor {
-        Monitor::new(MonitorSettings {
-            log: self.client.log.clone(),
-            group: Arc::clone(&self.group),
-            topic: Arc::clone(&self.topic),
-            brokers: None,
-            wait_for_topic: self.wait_for_topic,
-        })
-    }
-
-    pub(crate) fn check(&self) -> Result<(), BuildError> {
-        let namespace = self.client.routes.namespace();
-        check_group(&namespace.qualify(&self.group))?;
-        validate::topic(&namespace.qualify(&self.topic)).map_err(BuildError::Topic)?;
-        let limits = WindowLimits { messages: self.max_buffered, bytes: self.max_buffered_bytes };
-        check_polls(&self.filter, self.poll_time, limits)?;
-        let is_retry = self.topic.starts_with(RETRY_PREFIX);
+    pub(super) fn check(&self) -> Result<(), BuildError> {
+        self.common.check(validate::topic)?;
+        let is_retry = self.common.topic.starts_with(RETRY_PREFIX);
         check("topic", !is_retry, "must be no retry topic, which only a pull consumer can receive")?;
         let invisible_times = Duration::from_secs(5)..=MAX_INVISIBLE_TIME;
         check("invisible_time", invisible_times.contains(&self.invisible_time), "must be 5 s to 3 days")?;
-        check("max_body_bytes", self.limits.max_body_bytes > 0, "must be at least 1")?;
         check("max_attempts", self.max_attempts > 0, "must be at least 1")?;
         check("ack_timeout", !self.ack_timeout.is_zero(), "must be longer than zero")
     }
 }
 
-/// Checks the name of a consumer group as brokers know it.
-pub(crate) fn check_group(group: &str) -> Result<(), BuildError> {
-    match group {
-        DEFAULT_CONSUMER_GROUP => Err(BuildError::ConsumerGroupReserved),
-        group if validate::is_group(group) => Ok(()),
-        _ => Err(BuildError::ConsumerGroup),
-    }
-}
-
-/// Checks the settings that all consumers have.
-pub(crate) fn check_polls(
-    filter: &MessageFilter,
-    poll_time: Duration,
-    limits: WindowLimits,
-) -> Result<(), BuildError> {
-    let filter_rule = "must have tags that are not blank and hold neither * alone nor ||, or an expression \
-                       that is not blank";
-    check("filter", filter.is_valid(), filter_rule)?;
-    check("poll_time", poll_time <= Duration::from_secs(30), "must be at most 30 s")?;
-    check("max_buffered", limits.messages > 0, "must be at least 1")?;
-    check("max_buffered_bytes", limits.bytes > 0, "must be at least 1")
-}
-
-/// An error if the value of `setting` is not valid.
-pub(crate) const fn check(
-    setting: &'static str,
-    is_valid: bool,
-    reason: &'static str,
-) -> Result<(), BuildError> {
-    if is_valid { Ok(()) } else { Err(BuildError::Setting { setting, reason }) }
-}
-
 impl fmt::Debug for ConsumerBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsumerBuilder").field("group", &Excerpt::name(&self.group)).finish_non_exhaustive()
+        f.debug_struct("ConsumerBuilder")
+            .field("group", &Excerpt::name(&self.common.group))
+            .finish_non_exhaustive()
     }
 }

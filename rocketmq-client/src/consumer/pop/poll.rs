@@ -19,14 +19,13 @@ use super::{
 };
 use crate::{
     consumer::{
-        filter::MessageFilter,
         long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
         monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
-        unreadable::OnUnreadable,
+        settings::ConsumerSettings,
         window::{Room, Window},
     },
     error::operation::OperationError,
-    message::received::{CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
+    message::received::{CorruptMessage, PackedMessage},
     protocol::{
         consume::pop::{PopRequest, PopResponse, PoppedMessage, StartPosition},
         operation::{self, Operation},
@@ -52,15 +51,11 @@ pub(super) struct Poller {
 
 #[derive(Debug)]
 pub(super) struct PollSettings {
-    pub(super) filter: MessageFilter,
+    pub(super) common: ConsumerSettings,
     pub(super) start: StartPosition,
     pub(super) group_start: GroupStart,
     pub(super) invisible_time: Duration,
-    /// How long a broker holds a request while it has no message.
-    pub(super) poll_time: Duration,
     pub(super) batch_size: BatchSize,
-    pub(super) limits: DecodeLimits,
-    pub(super) on_unreadable: OnUnreadable,
 }
 
 impl Poller {
@@ -131,13 +126,13 @@ impl Poller {
     ) -> Result<Vec<Leased>, OperationError> {
         let broker = &source.broker;
         let Settler { acks, transport, .. } = &self.settler;
-        let PollSettings { filter, invisible_time, poll_time, batch_size, .. } = &*self.settings;
-        let (expression_type, expression) = filter.expression();
-        let connect_within = call_options(*poll_time, room).connect_within;
+        let PollSettings { common, invisible_time, batch_size, .. } = &*self.settings;
+        let (expression_type, expression) = common.filter.expression();
+        let connect_within = call_options(common.poll_time, room).connect_within;
         let start = self
             .start_position(GroupAtBroker { settler: &self.settler, broker, peer, connect_within })
             .await?;
-        let options = call_options(monitor.poll_time(*poll_time), room);
+        let options = call_options(monitor.poll_time(common.poll_time), room);
         let poll_time = options.suspend;
         let request = PopRequest {
             group: Cow::Borrowed(&acks.group),
@@ -182,7 +177,9 @@ impl Poller {
     ) -> Result<StartPosition, OperationError> {
         match self.monitor.start_position(self.settings.start) {
             StartPosition::Earliest => Ok(StartPosition::Earliest),
-            StartPosition::Latest => self.settings.group_start.position(at, &self.settings.filter).await,
+            StartPosition::Latest => {
+                self.settings.group_start.position(at, &self.settings.common.filter).await
+            }
         }
     }
 
@@ -227,19 +224,17 @@ impl Poller {
             };
             leased.push(Leased { message, lease });
         }
-        let (accepted, rejected): (Vec<_>, Vec<_>) = leased.into_iter().partition(|leased| {
-            leased.message.is_corrupt() || self.settings.filter.accepts(&leased.message.header)
-        });
+        let (accepted, rejected): (Vec<_>, Vec<_>) =
+            leased.into_iter().partition(|leased| self.settings.common.accepts(&leased.message));
         rejected.iter().for_each(|leased| self.settle(&leased.lease, Outcome::Ack));
         accepted
     }
 
     fn decode(&self, response: &PopResponse, broker: &Arc<str>) -> Vec<PackedMessage> {
         let mut messages = Vec::new();
-        for message in decode_packed(response.body.clone(), broker, self.settings.limits) {
-            match message.or_else(PackedMessage::corrupt) {
+        for message in self.settings.common.messages(response.body.clone(), broker) {
+            match message {
                 Ok(mut message) => {
-                    message.header.strip_namespace(self.settler.routes.namespace());
                     // Brokers of version 5.0 deliver a retry under the name of its retry topic.
                     if message.header.topic() != &*self.settler.topic {
                         message.header.set_topic(Arc::clone(&self.settler.topic));
@@ -278,7 +273,7 @@ impl Poller {
         let text = ErrorChain::new(error).to_string();
         self.log.warn("a message cannot be read", error.header(), &text);
         self.settler.state.counters.add_unreadable();
-        self.settings.on_unreadable.call(error);
+        self.settings.common.report_unreadable(error);
         text
     }
 

@@ -60,7 +60,7 @@ impl BrokerStart {
         let peer = peer.ok_or_else(|| ReceiveError::NoMaster { broker: Arc::clone(broker) })?;
         let at = GroupAtBroker { settler, broker, peer: &peer, connect_within: REQUEST_TIMEOUT };
         let accepted =
-            async { at.pop_nothing(self.poller.start_position(at).await?, &settings.filter).await };
+            async { at.pop_nothing(self.poller.start_position(at).await?, &settings.common.filter).await };
         match accepted.await {
             Ok(()) => Ok(()),
             Err(error) => Err(pop_error(settler, &self.source, &peer, error).await),

@@ -44,14 +44,14 @@ pub(super) async fn run(shared: Arc<PullShared>) {
 
 async fn commit_regularly(shared: &PullShared) {
     loop {
-        sleep(shared.settings.commit_interval).await;
+        sleep(shared.pull.commit_interval).await;
         shared.commit_all().await;
     }
 }
 
 /// Commits where queues without an offset begin. After a crash they would begin later.
 async fn commit_starts(shared: &PullShared) {
-    if shared.settings.commit_interval == Duration::MAX {
+    if shared.pull.commit_interval == Duration::MAX {
         return;
     }
     loop {
@@ -99,7 +99,7 @@ async fn pull_all(shared: &Arc<PullShared>, pulls: &mut JoinSet<()>) {
             joined(ended);
         }
         let all = || readable_queues(&shared.settings.topic, &route);
-        let queues = shared.settings.queues.clone().unwrap_or_else(all);
+        let queues = shared.pull.queues.clone().unwrap_or_else(all);
         let began = if watcher.has_failed() { began.passed() } else { began };
         let start = start.get_or_insert_with(|| GroupStart::new(began, queues.clone()));
         end_removed(shared, &queues, &mut running);

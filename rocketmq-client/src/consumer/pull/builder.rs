@@ -8,18 +8,11 @@ use super::position::{InvalidOffset, QueuePosition};
 use crate::{
     consumer::{
         filter::MessageFilter,
-        monitor::{Monitor, MonitorSettings},
-        pop::builder::{check, check_group, check_polls},
-        unreadable::OnUnreadable,
-        window::WindowLimits,
+        settings::{ConsumerSettings, check},
     },
     core::ClientCore,
     error::build::BuildError,
-    message::{
-        queue::MessageQueue,
-        received::{CorruptMessage, DecodeLimits},
-        validate,
-    },
+    message::{queue::MessageQueue, received::CorruptMessage, validate},
 };
 
 /// The settings of a [`PullConsumer`](crate::PullConsumer), returned by [`Client::pull_consumer`](crate::Client::pull_consumer).
@@ -27,50 +20,35 @@ use crate::{
 #[must_use]
 pub struct PullConsumerBuilder {
     pub(super) client: Arc<ClientCore>,
-    pub(super) settings: PullSettings,
+    pub(super) settings: ConsumerSettings,
+    pub(super) pull: PullSettings,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct PullSettings {
-    pub(super) group: Arc<str>,
-    pub(super) topic: Arc<str>,
     /// `None` for all queues of the topic.
     pub(super) queues: Option<Vec<MessageQueue>>,
-    pub(super) filter: MessageFilter,
     pub(super) start: QueuePosition,
-    pub(super) wait_for_topic: bool,
     pub(super) invalid_offset: InvalidOffset,
-    pub(super) poll_time: Duration,
-    pub(super) limits: WindowLimits,
-    pub(super) decode: DecodeLimits,
-    pub(super) on_unreadable: OnUnreadable,
     pub(super) commit_interval: Duration,
 }
 
 impl PullConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
-        let settings = PullSettings {
-            group,
-            topic,
+        let pull = PullSettings {
             queues: None,
-            filter: MessageFilter::All,
             start: QueuePosition::Latest,
-            wait_for_topic: false,
             invalid_offset: InvalidOffset::Earliest,
-            poll_time: Duration::from_secs(15),
-            limits: WindowLimits { messages: 1_024, bytes: 16 << 20 },
-            decode: DecodeLimits::default(),
-            on_unreadable: OnUnreadable::default(),
             commit_interval: Duration::from_secs(5),
         };
-        Self { client, settings }
+        Self { settings: ConsumerSettings::new(&client, group, topic, 1_024), client, pull }
     }
 
     /// Sets the queues to receive, each from the topic of the consumer. Default: all readable queues of the topic, also those that are added later.
     ///
     /// Consumers of the same group do not share the queues by themselves: each message of a queue goes to every consumer that has the queue.
     pub fn queues(mut self, queues: impl IntoIterator<Item = MessageQueue>) -> Self {
-        self.settings.queues = Some(queues.into_iter().collect());
+        self.pull.queues = Some(queues.into_iter().collect());
         self
     }
 
@@ -88,13 +66,13 @@ impl PullConsumerBuilder {
     ///
     /// Brokers before 5.0 name offset 0 for such a queue as long as it has its first message. So it begins there.
     pub const fn start(mut self, position: QueuePosition) -> Self {
-        self.settings.start = position;
+        self.pull.start = position;
         self
     }
 
     /// Sets what happens if a queue does not have the offset at which the consumer would continue. Default [`InvalidOffset::Earliest`].
     pub const fn invalid_offset(mut self, rule: InvalidOffset) -> Self {
-        self.settings.invalid_offset = rule;
+        self.pull.invalid_offset = rule;
         self
     }
 
@@ -139,37 +117,20 @@ impl PullConsumerBuilder {
     ///
     /// The function runs in [`receive`](crate::PullConsumer::receive) and should not block. Its panic is caught.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
-        self.settings.on_unreadable = OnUnreadable::new(report);
+        self.settings.on_unreadable = Some(Arc::new(report));
         self
     }
 
     /// Sets how often the offsets are committed. Default 5 s. [`Duration::MAX`] means only by
     /// [`commit`](crate::PullConsumer::commit) and at the end.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
-        self.settings.commit_interval = interval;
+        self.pull.commit_interval = interval;
         self
     }
 
-    pub(super) fn monitor(&self) -> Monitor {
-        let PullSettings { group, topic, queues, wait_for_topic, .. } = &self.settings;
-        Monitor::new(MonitorSettings {
-            log: self.client.log.clone(),
-            group: Arc::clone(group),
-            topic: Arc::clone(topic),
-            brokers: queues
-                .as_ref()
-                .map(|queues| queues.iter().map(MessageQueue::shared_broker).cloned().collect()),
-            wait_for_topic: *wait_for_topic,
-        })
-    }
-
     pub(super) fn check(&self) -> Result<(), BuildError> {
-        let PullSettings { group, topic, queues, filter, poll_time, limits, commit_interval, .. } =
-            &self.settings;
-        let namespace = self.client.routes.namespace();
-        check_group(&namespace.qualify(group))?;
-        validate::existing_topic(&namespace.qualify(topic)).map_err(BuildError::Topic)?;
-        check_polls(filter, *poll_time, *limits)?;
+        self.settings.check(validate::existing_topic)?;
+        let (PullSettings { queues, commit_interval, .. }, topic) = (&self.pull, &self.settings.topic);
         let are_of_topic = |queues: &Vec<MessageQueue>| queues.iter().all(|queue| queue.topic() == &**topic);
         check(
             "queues",
@@ -177,7 +138,6 @@ impl PullConsumerBuilder {
             "must have at least one queue",
         )?;
         check("queues", queues.as_ref().is_none_or(are_of_topic), "must be of the topic of the consumer")?;
-        check("max_body_bytes", self.settings.decode.max_body_bytes > 0, "must be at least 1")?;
         check("commit_interval", !commit_interval.is_zero(), "must be longer than zero")
     }
 }

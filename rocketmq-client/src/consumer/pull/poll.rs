@@ -113,7 +113,7 @@ impl QueuePuller {
         // The route watcher reports a missing route, and ends the task of a queue that was removed.
         let is_reported = match error {
             OffsetError::Route(_) => false,
-            OffsetError::NoSuchQueue => self.shared.settings.queues.is_some() && self.pauses.are_longest(),
+            OffsetError::NoSuchQueue => self.shared.pull.queues.is_some() && self.pauses.are_longest(),
             _ => true,
         };
         let error = ReceiveError::Position { queue: self.queue.queue.clone(), error };
@@ -237,14 +237,11 @@ impl QueuePuller {
 
     /// Adds the messages of a response to the window, without those that the filter rejects. Returns the offset for the next pull.
     fn take_in(&self, series: PullSeries, offset: i64, body: Bytes, response: &PullResponse) -> i64 {
-        let PullShared { client, settings, .. } = &*self.shared;
-        let (mut contents, next_offset) = read(body, &self.queue.queue, offset, response, settings.decode);
+        let (settings, queue) = (&self.shared.settings, &self.queue.queue);
+        let (mut contents, next_offset) =
+            read(settings.messages(body, queue.shared_broker()), queue, offset, response);
         let last = contents.iter().rev().find_map(PulledContent::as_last_message);
-        contents.retain_mut(|content| {
-            let PulledContent::Message(message) = content else { return true };
-            message.header.strip_namespace(client.routes.namespace());
-            settings.filter.accepts(&message.header)
-        });
+        contents.retain(|it| !matches!(it, PulledContent::Message(message) if !settings.accepts(message)));
         if self.queue.add(series, contents.len(), next_offset, last) && !contents.is_empty() {
             self.push(series, contents);
         }
@@ -261,7 +258,7 @@ impl QueuePuller {
         let PullResponse { min_offset: earliest, max_offset: latest, .. } = response;
         let is_in_queue = (earliest..=latest).contains(&offset);
         self.contact = Contact::default();
-        let position = match self.shared.settings.invalid_offset {
+        let position = match self.shared.pull.invalid_offset {
             InvalidOffset::Fail if !is_in_queue => {
                 let queue = self.queue.queue.clone();
                 let error = ReceiveError::InvalidOffset { queue, offset, earliest, latest };

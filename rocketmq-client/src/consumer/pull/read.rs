@@ -1,12 +1,10 @@
 //! Reading the messages of a response to a pull.
 
-use bytes::Bytes;
-
 use super::message::PulledContent;
 use crate::{
     message::{
         queue::MessageQueue,
-        received::{CorruptMessageKind, DecodeLimits, decode_packed},
+        received::{CorruptMessage, CorruptMessageKind, PackedMessage},
     },
     protocol::consume::pull::PullResponse,
 };
@@ -16,15 +14,14 @@ use crate::{
 /// After an entry with an impossible length, the messages behind it cannot be found. So the next pull begins there, or behind it if it is the first
 /// one.
 pub(super) fn read(
-    body: Bytes,
+    messages: impl Iterator<Item = Result<PackedMessage, CorruptMessage>>,
     queue: &MessageQueue,
     offset: i64,
     response: &PullResponse,
-    limits: DecodeLimits,
 ) -> (Vec<PulledContent>, i64) {
     let (mut contents, mut read_to) = (Vec::new(), offset);
-    for message in decode_packed(body, queue.shared_broker(), limits) {
-        match message {
+    for message in messages {
+        match message.and_then(PackedMessage::intact) {
             Ok(mut message) => {
                 if let Some(delta) = response.offset_delta {
                     message.header = message.header.located(queue, delta);
@@ -56,8 +53,13 @@ pub(super) fn read(
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
-    use crate::message::{received::ReceivedMessage, stored::StoredRecord};
+    use crate::message::{
+        received::{DecodeLimits, ReceivedMessage, decode_packed},
+        stored::StoredRecord,
+    };
 
     fn read(
         body: Bytes,
@@ -65,7 +67,12 @@ mod tests {
         offset: i64,
         response: &PullResponse,
     ) -> (Vec<ReceivedMessage>, i64) {
-        let (contents, next_offset) = super::read(body, queue, offset, response, DecodeLimits::default());
+        let (contents, next_offset) = super::read(
+            decode_packed(body, queue.shared_broker(), DecodeLimits::default()),
+            queue,
+            offset,
+            response,
+        );
         let readable = |content| {
             if let PulledContent::Message(message) = content { message.unpack().ok() } else { None }
         };

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{assignment::Assignment, builder::PullSettings, message::Pulled, queue::AssignedQueue};
 use crate::{
-    consumer::{monitor::Monitor, window::Window},
+    consumer::{monitor::Monitor, settings::ConsumerSettings, window::Window},
     core::{ClientCore, subscriptions::Subscription},
     message::received::CorruptMessage,
     observe::ConsumerObserver,
@@ -25,7 +25,8 @@ pub(super) struct PullShared {
     pub(super) subscription: Arc<Subscription>,
     pub(super) monitor: Monitor,
     pub(super) offsets: Offsets,
-    pub(super) settings: PullSettings,
+    pub(super) settings: ConsumerSettings,
+    pub(super) pull: PullSettings,
     pub(super) window: Window<Pulled>,
     pub(super) assignment: Assignment,
     /// Cancelled when the consumer closes.
@@ -63,10 +64,10 @@ impl PullShared {
     }
 
     pub(super) fn report_unreadable(&self, error: &CorruptMessage) {
-        let (PullSettings { group, topic, on_unreadable, .. }, cause) = (&self.settings, error.source());
+        let (ConsumerSettings { group, topic, .. }, cause) = (&self.settings, error.source());
         tracing::warn!(%group, %topic, %error, cause, "a message cannot be read and is skipped");
         self.assignment.count_unreadable();
-        on_unreadable.call(error);
+        self.settings.report_unreadable(error);
     }
 
     async fn send(&self, uncommitted: &[(Arc<AssignedQueue>, i64)]) -> OffsetResults<()> {

@@ -79,7 +79,7 @@ impl GroupStart {
         shared: &PullShared,
         queue: &MessageQueue,
     ) -> Result<(i64, Option<i64>), OffsetError> {
-        let PullShared { client, offsets, settings, .. } = shared;
+        let PullShared { client, offsets, settings, pull, .. } = shared;
         // A replica copies the offsets only once a minute.
         let lacks_master = || client.routes.lacks_master(queue.topic(), queue.broker());
         let lacked_master = lacks_master();
@@ -87,7 +87,7 @@ impl GroupStart {
             return Ok((offset, Some(offset)));
         }
         // The end of a queue is for new groups. Any other group would miss what was sent while it was stopped.
-        let may_have_backlog = settings.start == QueuePosition::Latest
+        let may_have_backlog = pull.start == QueuePosition::Latest
             && match self.history.get_or_init(|| self.history(shared)).await {
                 _ if lacked_master || lacks_master() => true,
                 History::New => false,
@@ -95,7 +95,7 @@ impl GroupStart {
                 // As for Java's consumers, a queue counts as added while it has its first message.
                 History::Unknown => QueuePosition::Earliest.find(offsets, queue).await? == 0,
             };
-        let position = if may_have_backlog { QueuePosition::Earliest } else { settings.start };
+        let position = if may_have_backlog { QueuePosition::Earliest } else { pull.start };
         let offset = self.began.find(shared, queue, position).await?;
         tracing::info!(%queue, group = &*settings.group, ?position, offset, "a queue without a committed offset begins");
         Ok((offset, None))

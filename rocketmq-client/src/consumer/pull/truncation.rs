@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     error::operation::OperationError,
-    message::received::decode_packed,
     protocol::consume::pull::{PullResponse, PullStatus},
 };
 
@@ -44,7 +43,8 @@ pub(super) async fn detect(
     let settings = &target.shared.settings;
     let (status, response) = target.peek(last.offset, &settings.filter).await?;
     let is_lost = match status {
-        PullStatus::Found(body) => !decode_packed(body, target.queue.queue.shared_broker(), settings.decode)
+        PullStatus::Found(body) => !settings
+            .messages(body, target.queue.queue.shared_broker())
             .flatten()
             .any(|message| message.header.stored_at() == last.stored_at),
         PullStatus::NoneMatches => true,

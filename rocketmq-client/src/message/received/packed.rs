@@ -53,6 +53,15 @@ impl PackedMessage {
         }
     }
 
+    /// The reverse of [`corrupt`](Self::corrupt).
+    pub(crate) fn intact(self) -> Result<Self, CorruptMessage> {
+        if self.is_corrupt() {
+            self.unpack().map(|header| Self { header, body: PackedBody::Plain })
+        } else {
+            Ok(self)
+        }
+    }
+
     /// Whether it is known to be corrupt. Its header may lack the tag then.
     pub(crate) const fn is_corrupt(&self) -> bool {
         matches!(self.body, PackedBody::Corrupt(_))

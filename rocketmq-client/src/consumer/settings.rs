@@ -1,0 +1,142 @@
+//! The settings that all consumers have, and how they apply to the messages of a response.
+
+use std::{
+    fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+
+use super::{
+    filter::MessageFilter,
+    monitor::{Monitor, MonitorSettings},
+    window::WindowLimits,
+};
+use crate::{
+    core::{
+        ClientCore,
+        subscriptions::{Sharing, Subscription},
+    },
+    error::build::{BuildError, DEFAULT_CONSUMER_GROUP},
+    message::{
+        MessageError,
+        namespace::Namespace,
+        queue::MessageQueue,
+        received::{CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
+        validate,
+    },
+};
+
+#[derive(Clone)]
+pub(super) struct ConsumerSettings {
+    namespace: Namespace,
+    pub(super) group: Arc<str>,
+    pub(super) topic: Arc<str>,
+    pub(super) filter: MessageFilter,
+    pub(super) wait_for_topic: bool,
+    /// How long a broker holds a request while it has no message.
+    pub(super) poll_time: Duration,
+    pub(super) limits: WindowLimits,
+    pub(super) decode: DecodeLimits,
+    pub(super) on_unreadable: Option<OnUnreadable>,
+}
+
+type OnUnreadable = Arc<dyn Fn(&CorruptMessage) + Send + Sync>;
+
+impl ConsumerSettings {
+    pub(super) fn new(client: &ClientCore, group: Arc<str>, topic: Arc<str>, max_buffered: usize) -> Self {
+        Self {
+            namespace: client.routes.namespace().clone(),
+            group,
+            topic,
+            filter: MessageFilter::All,
+            wait_for_topic: false,
+            poll_time: Duration::from_secs(15),
+            limits: WindowLimits { messages: max_buffered, bytes: 16 << 20 },
+            decode: DecodeLimits::default(),
+            on_unreadable: None,
+        }
+    }
+
+    pub(super) fn check(&self, check_topic: fn(&str) -> Result<(), MessageError>) -> Result<(), BuildError> {
+        match &*self.namespace.qualify(&self.group) {
+            DEFAULT_CONSUMER_GROUP => return Err(BuildError::ConsumerGroupReserved),
+            group if !validate::is_group(group) => return Err(BuildError::ConsumerGroup),
+            _ => {}
+        }
+        check_topic(&self.namespace.qualify(&self.topic)).map_err(BuildError::Topic)?;
+        let filter_rule = "must have tags that are not blank and hold neither * alone nor ||, or an expression \
+                           that is not blank";
+        check("filter", self.filter.is_valid(), filter_rule)?;
+        check("poll_time", self.poll_time <= Duration::from_secs(30), "must be at most 30 s")?;
+        check("max_buffered", self.limits.messages > 0, "must be at least 1")?;
+        check("max_buffered_bytes", self.limits.bytes > 0, "must be at least 1")?;
+        check("max_body_bytes", self.decode.max_body_bytes > 0, "must be at least 1")
+    }
+
+    pub(super) fn subscription(&self, sharing: Sharing) -> Subscription {
+        let (expression_type, expression) = self.filter.expression();
+        Subscription::new(
+            self.group.clone(),
+            self.topic.clone(),
+            (expression_type, expression.into_owned()),
+            sharing,
+        )
+    }
+
+    /// The monitor for these `queues`, or for all of the topic.
+    pub(super) fn monitor(&self, client: &ClientCore, queues: Option<&[MessageQueue]>) -> Monitor {
+        Monitor::new(MonitorSettings {
+            log: client.log.clone(),
+            group: Arc::clone(&self.group),
+            topic: Arc::clone(&self.topic),
+            brokers: queues.map(|queues| queues.iter().map(MessageQueue::shared_broker).cloned().collect()),
+            wait_for_topic: self.wait_for_topic,
+        })
+    }
+
+    /// The messages in a response of `broker`, under the names that the application uses. One of which only the body is corrupt fails when it is
+    /// unpacked.
+    pub(super) fn messages(
+        &self,
+        body: Bytes,
+        broker: &Arc<str>,
+    ) -> impl Iterator<Item = Result<PackedMessage, CorruptMessage>> {
+        decode_packed(body, broker, self.decode).map(|message| {
+            let mut message = message.or_else(PackedMessage::corrupt)?;
+            message.header.strip_namespace(&self.namespace);
+            Ok(message)
+        })
+    }
+
+    /// Whether the application gets `message`, or is told that it cannot be read.
+    pub(super) fn accepts(&self, message: &PackedMessage) -> bool {
+        message.is_corrupt() || self.filter.accepts(&message.header)
+    }
+
+    /// Calls the function of the application. Its panic does not reach the caller, which has other messages to deliver.
+    pub(super) fn report_unreadable(&self, error: &CorruptMessage) {
+        if let Some(hook) = &self.on_unreadable
+            && catch_unwind(AssertUnwindSafe(|| hook(error))).is_err()
+        {
+            tracing::error!(%error, "the function for unreadable messages has panicked");
+        }
+    }
+}
+
+impl fmt::Debug for ConsumerSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConsumerSettings").finish_non_exhaustive()
+    }
+}
+
+/// An error if the value of `setting` is not valid.
+pub(super) const fn check(
+    setting: &'static str,
+    is_valid: bool,
+    reason: &'static str,
+) -> Result<(), BuildError> {
+    if is_valid { Ok(()) } else { Err(BuildError::Setting { setting, reason }) }
+}
