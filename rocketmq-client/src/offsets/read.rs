@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{LateAnswer, Peer, RequestDeadline, RequestFuture};
+use rocketmq_transport::{LateAnswer, Peer, RequestDeadline};
 use tokio::time::timeout;
 
 use super::{
@@ -31,7 +31,7 @@ use crate::{
         },
         operation::{self, Operation},
     },
-    runtime::{tasks::BackgroundTasks, wait::until},
+    runtime::wait::until,
 };
 
 /// The outcome for one queue. `None` if the broker has no offset.
@@ -116,49 +116,22 @@ impl QueueReader {
         operation: &O,
         permit: ReadPermit,
     ) -> Result<Option<i64>, OperationError> {
-        let options = call_options(self.deadline);
-        let call = self.client.transport.call(peer, operation.request(Bytes::new()), options);
-        let mut read = PendingRead { call, permit: Some(permit), peer, tasks: &self.client.tasks };
-        match (&mut read.call).await {
-            Ok(completed) => operation::read::<O>(&completed.response)?
-                .map_err(|error| OperationError::Unreadable { content: "offset", reason: Arc::new(error) }),
-            Err(error) => {
-                read.hold_permit(error.late_answer().cloned());
-                Err(error.into())
-            }
-        }
-    }
-}
-
-/// A request with its permit. If the request ends before its response, the permit is held until the broker has responded, because the
-/// broker is still busy with it.
-struct PendingRead<'a, C: RequestFuture> {
-    call: C,
-    permit: Option<ReadPermit>,
-    peer: &'a Peer,
-    tasks: &'a BackgroundTasks,
-}
-
-impl<C: RequestFuture> PendingRead<'_, C> {
-    /// Holds the permit until the late response, the end of the connection, or [`MAX_HOLD`].
-    fn hold_permit(&mut self, late: Option<LateAnswer>) {
-        if let (Some(late), Some(permit)) = (late, self.permit.take()) {
-            let peer = self.peer.clone();
-            self.tasks.spawn(async move {
+        let (request, options, mut permit) =
+            (operation.request(Bytes::new()), call_options(self.deadline), Some(permit));
+        // The broker is still busy with a request that has ended here. So its permit is held until the response or the end of the connection.
+        let hold_permit = |late: LateAnswer| {
+            let (peer, permit) = (peer.clone(), permit.take());
+            self.client.tasks.spawn(async move {
                 if timeout(MAX_HOLD, late.wait()).await.is_err() {
                     let limit_ms = MAX_HOLD.as_millis();
                     tracing::warn!(%peer, %limit_ms, "a read has had no response; its permit is released");
                 }
                 drop(permit);
             });
-        }
-    }
-}
-
-impl<C: RequestFuture> Drop for PendingRead<'_, C> {
-    fn drop(&mut self) {
-        let late = self.call.abandon();
-        self.hold_permit(late);
+        };
+        let call = operation::call_keeping_late(&self.client.transport, peer, request, options, hold_permit);
+        operation::read::<O>(&call.await?.response)?
+            .map_err(|error| OperationError::Unreadable { content: "offset", reason: Arc::new(error) })
     }
 }
 

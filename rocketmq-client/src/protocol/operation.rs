@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rocketmq_transport::{Code, Command, Excerpt, Header, IntoCallOptions, Peer, Request, Transport};
+use rocketmq_transport::{
+    CallOptions, Code, Command, Completed, Excerpt, Header, IntoCallOptions, LateAnswer, Peer, Request,
+    RequestFuture, Transport, TransportError,
+};
 
 use crate::error::operation::OperationError;
 
@@ -52,6 +55,35 @@ pub(crate) async fn call<O: Operation>(
 ) -> Result<O::Response, OperationError> {
     let completed = transport.call_with_resend(peer, operation.request(body), options).await?;
     Ok(read::<O>(&completed.response)?)
+}
+
+/// Sends `request` once. If the future is dropped or fails while the response may still arrive, `on_late` gets a handle to that.
+pub(crate) async fn call_keeping_late(
+    transport: &Transport,
+    peer: &Peer,
+    request: Request<'_>,
+    options: CallOptions,
+    on_late: impl FnMut(LateAnswer),
+) -> Result<Completed, TransportError> {
+    let mut pending = PendingCall { call: transport.call(peer, request, options), on_late };
+    let result = (&mut pending.call).await;
+    match &result {
+        Ok(done) if done.response.code() == Code::GO_AWAY => transport.leave(peer, done.generation),
+        Ok(_) => {}
+        Err(error) => error.late_answer().cloned().into_iter().for_each(&mut pending.on_late),
+    }
+    result
+}
+
+struct PendingCall<C: RequestFuture, F: FnMut(LateAnswer)> {
+    call: C,
+    on_late: F,
+}
+
+impl<C: RequestFuture, F: FnMut(LateAnswer)> Drop for PendingCall<C, F> {
+    fn drop(&mut self) {
+        self.call.abandon().into_iter().for_each(&mut self.on_late);
+    }
 }
 
 #[cold]

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rocketmq_transport::{Code, Completed, ErrorChain, LateAnswer, Peer, RequestFuture, Stage};
+use rocketmq_transport::{Completed, ErrorChain, LateAnswer, Peer, Stage};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -150,17 +150,10 @@ impl Poller {
             broker: Cow::Borrowed(broker),
         };
         let began = Instant::now();
-        let call = transport.call(peer, request.request(Bytes::new()), options);
-        let mut poll = PendingPoll { call, poller: self, broker, peer };
-        let Completed { response, clock, generation, .. } = (&mut poll.call).await.inspect_err(|error| {
-            batch_size.reduce(error);
-            if let Some(late) = error.late_answer() {
-                self.release_late(late.clone(), broker, peer);
-            }
-        })?;
-        if response.code() == Code::GO_AWAY {
-            transport.leave(peer, generation);
-        }
+        let on_late = |late| self.release_late(late, broker, peer);
+        let call =
+            operation::call_keeping_late(transport, peer, request.request(Bytes::new()), options, on_late);
+        let Completed { response, clock, .. } = call.await.inspect_err(|error| batch_size.reduce(error))?;
         let popped = operation::read::<PopRequest<'_>>(&response)?.map_err(unreadable)?;
         batch_size.adapt(&response.body_bytes());
         // The invisible time begins with the delivery, which is just before the response, and never later than a broker holds a request.
@@ -316,22 +309,6 @@ impl Poller {
                 messages.iter().for_each(|leased| poller.settle(&leased.lease, Outcome::Release));
             }
         });
-    }
-}
-
-/// A request for messages. If it is dropped, the messages of its late response are returned to the broker.
-struct PendingPoll<'a, C: RequestFuture> {
-    call: C,
-    poller: &'a Poller,
-    broker: &'a Arc<str>,
-    peer: &'a Peer,
-}
-
-impl<C: RequestFuture> Drop for PendingPoll<'_, C> {
-    fn drop(&mut self) {
-        if let Some(late) = self.call.abandon() {
-            self.poller.release_late(late, self.broker, self.peer);
-        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, sync::Arc};
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Code, Completed, LateAnswer, Peer, RequestFuture};
+use rocketmq_transport::{CallOptions, LateAnswer, Peer};
 
 use super::{queue::AssignedQueue, shared::PullShared};
 use crate::{
@@ -75,15 +75,11 @@ impl<'a> PullTarget<'a> {
 
     /// A broker tells an operator's reset to one pull only. So it is followed here, even if the future is dropped or has timed out.
     async fn send(self, request: PullRequest<'_>) -> Result<(PullStatus, PullResponse), OperationError> {
-        let transport = &self.shared.client.transport;
-        let call = transport.call(self.peer, request.request(Bytes::new()), self.options);
-        let mut pull = PendingPull { call, target: self };
-        let Completed { response, generation, .. } = (&mut pull.call)
-            .await
-            .inspect_err(|error| self.follow_late_reset(error.late_answer().cloned()))?;
-        if response.code() == Code::GO_AWAY {
-            transport.leave(self.peer, generation);
-        }
+        let (transport, request) = (&self.shared.client.transport, request.request(Bytes::new()));
+        let on_late = |late| self.follow_late_reset(late);
+        let response = operation::call_keeping_late(transport, self.peer, request, self.options, on_late)
+            .await?
+            .response;
         let (status, response) = operation::read::<PullRequest<'_>>(&response)?
             .map_err(|error| OperationError::Unreadable { content: "response", reason: Arc::new(error) })?;
         if status == PullStatus::OffsetReset && self.is_master() {
@@ -92,10 +88,10 @@ impl<'a> PullTarget<'a> {
         Ok((status, response))
     }
 
-    fn follow_late_reset(self, late: Option<LateAnswer>) {
-        let Some(late) = late.filter(|_| self.is_master() && !self.shared.closing.is_cancelled()) else {
+    fn follow_late_reset(self, late: LateAnswer) {
+        if !self.is_master() || self.shared.closing.is_cancelled() {
             return;
-        };
+        }
         let queue = Arc::clone(self.queue);
         self.shared.client.tasks.spawn(async move {
             if let Some(response) = late.wait().await
@@ -105,16 +101,5 @@ impl<'a> PullTarget<'a> {
                 queue.reset(reset.next_offset);
             }
         });
-    }
-}
-
-struct PendingPull<'a, C: RequestFuture> {
-    call: C,
-    target: PullTarget<'a>,
-}
-
-impl<C: RequestFuture> Drop for PendingPull<'_, C> {
-    fn drop(&mut self) {
-        self.target.follow_late_reset(self.call.abandon());
     }
 }
