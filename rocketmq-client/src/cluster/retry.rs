@@ -15,6 +15,7 @@ use crate::{
         operation::{self, Operation},
         status::StatusClass,
     },
+    runtime::backoff::Backoff,
 };
 
 /// The requests of one operation to one broker, with the pauses between them. Follows the broker when it moves.
@@ -26,7 +27,7 @@ pub(crate) struct BrokerRetry<'a> {
     broker: &'a str,
     peer: Peer,
     deadline: RequestDeadline,
-    pause: Duration,
+    pauses: Backoff,
     /// Whether a request may follow one whose outcome is unknown.
     repeats_unknown: bool,
     /// The certainty over all requests so far. One that is in progress counts as unknown.
@@ -48,7 +49,7 @@ impl<'a> BrokerRetry<'a> {
             broker,
             peer,
             deadline,
-            pause: MIN_PAUSE,
+            pauses: RETRY_PAUSES,
             repeats_unknown: true,
             certainty: Certainty::NotSent,
         }
@@ -112,13 +113,12 @@ impl<'a> BrokerRetry<'a> {
         if self.follow() {
             return true;
         }
-        let pause = self.pause.max(min_pause);
+        let pause = self.pauses.next().max(min_pause);
         if self.deadline.is_expired(Instant::now() + pause) {
             return false;
         }
         self.routes.request_refresh(self.topic);
         sleep(pause).await;
-        self.pause = (self.pause * 2).min(MAX_PAUSE);
         self.follow();
         true
     }
@@ -191,9 +191,7 @@ pub(crate) fn retry_after(error: &OperationError) -> Option<Duration> {
     }
 }
 
-/// The first pause between two requests. It doubles up to [`MAX_PAUSE`].
-pub(crate) const MIN_PAUSE: Duration = Duration::from_millis(50);
-/// The longest pause between two requests.
-pub(crate) const MAX_PAUSE: Duration = Duration::from_millis(400);
+/// The pauses between the requests of an operation.
+pub(crate) const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 /// How long a request waits for a dial before the route is checked for a new address of the broker.
 const MAX_DIAL_WAIT: Duration = Duration::from_millis(200);

@@ -9,6 +9,7 @@ use super::{
     monitor::SourceMonitor,
     window::{Buffered, Room, Window},
 };
+use crate::runtime::backoff::Backoff;
 
 /// The options of a request for the messages in `room`. A broker without messages may hold it for [`CallOptions::suspend`], which is
 /// `poll_time`, or less if others wait for the room.
@@ -27,49 +28,16 @@ pub(super) fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The pauses after failed requests. They grow with each failure in a row.
-#[derive(Debug)]
-pub(super) struct PollPauses {
-    next: Duration,
-}
-
-impl PollPauses {
-    pub(super) const fn new() -> Self {
-        Self { next: MIN_PAUSE }
-    }
-
-    /// Starts with the shortest pause again, after a success.
-    pub(super) const fn reset(&mut self) {
-        self.next = MIN_PAUSE;
-    }
-
-    /// The pause after another failure.
-    pub(super) fn next(&mut self) -> Duration {
-        let pause = self.next;
-        self.next = (pause * 2).min(MAX_PAUSE);
-        pause
-    }
-
-    /// Whether requests have failed for so long that the cause will not pass by itself.
-    pub(super) fn are_longest(&self) -> bool {
-        self.next == MAX_PAUSE
-    }
-
-    /// Records a failure of `source`, and makes a receiver fail if it is permanent. Returns the pause before the next request.
-    pub(super) fn after<M: Buffered>(
-        &mut self,
-        error: ReceiveError,
-        source: &SourceMonitor,
-        window: &Window<M>,
-    ) -> Duration {
-        source.failed(error.clone());
-        if error.is_permanent() {
-            window.fail(error);
-        }
-        self.next()
+/// Records a failure of `source`, and makes a receiver fail if it is permanent.
+pub(super) fn report_failure<M: Buffered>(error: ReceiveError, source: &SourceMonitor, window: &Window<M>) {
+    source.failed(error.clone());
+    if error.is_permanent() {
+        window.fail(error);
     }
 }
 
+/// The pauses after failed requests.
+pub(super) const POLL_PAUSES: Backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
 /// How long after the poll time a response counts as lost.
 const POLL_MARGIN: Duration = Duration::from_secs(10);
 /// The poll time, and the limit for a dial, if the window is too small for all requests at the same time.

@@ -7,17 +7,17 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     error::ReceiveError,
-    long_poll::PollPauses,
+    long_poll::POLL_PAUSES,
     monitor::Monitor,
     window::{Buffered, Window},
 };
-use crate::{cluster::routes::Routes, protocol::route::TopicRoute};
+use crate::{cluster::routes::Routes, protocol::route::TopicRoute, runtime::backoff::Backoff};
 
 /// Returns the route every [`ROUTE_INTERVAL`], repeats failed lookups, and tells the monitor about both.
 pub(super) struct RouteWatcher<'a> {
     routes: &'a Routes,
     monitor: &'a Monitor,
-    pauses: PollPauses,
+    pauses: Backoff,
     /// `None` for at once.
     next_check: Option<Instant>,
     has_route: bool,
@@ -26,14 +26,7 @@ pub(super) struct RouteWatcher<'a> {
 
 impl<'a> RouteWatcher<'a> {
     pub(super) const fn new(routes: &'a Routes, monitor: &'a Monitor) -> Self {
-        Self {
-            routes,
-            monitor,
-            pauses: PollPauses::new(),
-            next_check: None,
-            has_route: false,
-            has_failed: false,
-        }
+        Self { routes, monitor, pauses: POLL_PAUSES, next_check: None, has_route: false, has_failed: false }
     }
 
     /// As [`try_next`](Self::try_next), but errors go to the receivers of `window`.

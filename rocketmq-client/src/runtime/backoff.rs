@@ -6,3 +6,32 @@ use std::time::Duration;
 pub(crate) fn exponential(first: Duration, nth: u32) -> Duration {
     first.saturating_mul(2u32.saturating_pow(nth.saturating_sub(1)))
 }
+
+/// The [`exponential`] pauses after failures in a row, up to a limit.
+#[derive(Clone, Debug)]
+pub(crate) struct Backoff {
+    first: Duration,
+    max: Duration,
+    failures: u32,
+}
+
+impl Backoff {
+    pub(crate) const fn new(first: Duration, max: Duration) -> Self {
+        Self { first, max, failures: 0 }
+    }
+
+    /// The pause after another failure.
+    pub(crate) fn next(&mut self) -> Duration {
+        self.failures = self.failures.saturating_add(1);
+        exponential(self.first, self.failures).min(self.max)
+    }
+
+    pub(crate) const fn reset(&mut self) {
+        self.failures = 0;
+    }
+
+    /// Whether the next pause is the longest.
+    pub(crate) fn is_at_max(&self) -> bool {
+        self.clone().next() == self.max
+    }
+}

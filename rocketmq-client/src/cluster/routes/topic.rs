@@ -13,7 +13,10 @@ use super::{
     lookup::{Lookup, LookupOutcome, LookupTask},
     publish::{PublishRoute, TurnCounter},
 };
-use crate::{protocol::route::TopicRoute, runtime::random};
+use crate::{
+    protocol::route::TopicRoute,
+    runtime::{backoff::Backoff, random},
+};
 
 /// A topic in the cache.
 #[derive(Debug)]
@@ -33,8 +36,8 @@ pub(super) struct CachedTopic {
     refresh_at: Instant,
     /// The earliest time for a lookup that a failed send requests.
     next_requested: Instant,
-    /// The current pause between such lookups.
-    request_pause: Duration,
+    /// The pauses between such lookups.
+    request_pauses: Backoff,
     /// The latest lookup.
     lookup: Option<Lookup>,
 }
@@ -51,7 +54,7 @@ impl CachedTopic {
             fresh_until: now,
             refresh_at: now,
             next_requested: now,
-            request_pause: MIN_REQUEST_PAUSE / 2,
+            request_pauses: Backoff::new(MIN_REQUEST_PAUSE, MAX_REQUEST_PAUSE),
             lookup: None,
         }
     }
@@ -64,10 +67,10 @@ impl CachedTopic {
     /// Creates a lookup. None may be in flight. The caller starts the task after it has released the lock.
     pub(super) fn look_up(&mut self, now: Instant) -> (LookupTask, Lookup) {
         // After a quiet time the pauses start at their minimum again.
-        let was_quiet = self.next_requested + MAX_REQUEST_PAUSE <= now;
-        self.request_pause =
-            if was_quiet { MIN_REQUEST_PAUSE } else { (self.request_pause * 2).min(MAX_REQUEST_PAUSE) };
-        self.next_requested = now + self.request_pause;
+        if self.next_requested + MAX_REQUEST_PAUSE <= now {
+            self.request_pauses.reset();
+        }
+        self.next_requested = now + self.request_pauses.next();
         let (task, lookup) = LookupTask::new(now, self.publish.is_some(), self.turns.clone());
         self.lookup = Some(lookup.clone());
         (task, lookup)

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     consumer::{
-        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options, millis},
+        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, millis, report_failure},
         monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
         settings::ConsumerSettings,
         window::{Room, Window},
@@ -65,7 +65,7 @@ impl Poller {
     /// Ordered messages are received one at a time, each after the previous one was acked or its invisible time has ended.
     pub(super) async fn run(self, source: Source, monitor: SourceMonitor) {
         let (broker, max_messages) = (&source.broker, if source.is_ordered() { 1 } else { MAX_BATCH });
-        let (mut pauses, mut last_in_route) = (PollPauses::new(), Instant::now());
+        let (mut pauses, mut last_in_route) = (POLL_PAUSES, Instant::now());
         let mut attempt_id = source.new_attempt_id();
         loop {
             let room = self.closing.run_until_cancelled(self.window.reserve(max_messages)).await;
@@ -104,14 +104,14 @@ impl Poller {
                     drop(room);
                     let is_misdirected = is_misdirected(&error);
                     let error = pop_error(&self.settler, &monitor, &peer, error).await;
-                    let pause = pauses.after(error, &monitor, &self.window);
+                    report_failure(error, &monitor, &self.window);
                     self.settler.routes.request_refresh(&self.settler.topic);
                     if is_misdirected && source.is_ordered() {
                         // The queue may not exist any more. If it does, the next lookup of the route finds it.
                         self.closing.run_until_cancelled(sleep(MAX_PAUSE)).await;
                         return;
                     }
-                    self.closing.run_until_cancelled(sleep(pause)).await;
+                    self.closing.run_until_cancelled(sleep(pauses.next())).await;
                 }
             }
         }

@@ -11,7 +11,7 @@ use super::{
     source::{DeliveryOrder, Source},
 };
 use crate::consumer::{
-    error::ReceiveError, long_poll::PollPauses, monitor::SourceMonitor, route_watcher::RouteWatcher,
+    error::ReceiveError, long_poll::POLL_PAUSES, monitor::SourceMonitor, route_watcher::RouteWatcher,
 };
 
 /// Asks all brokers of the topic until each has a position for the group.
@@ -46,7 +46,7 @@ struct BrokerStart {
 impl BrokerStart {
     /// The monitor waits for the source until it is dropped at the end.
     async fn run(self) {
-        let mut pauses = PollPauses::new();
+        let mut pauses = POLL_PAUSES;
         while let Err(error) = self.attempt().await {
             self.source.failed(error);
             self.poller.settler.routes.request_refresh(&self.poller.settler.topic);

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     consumer::{
         error::ReceiveError,
-        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, PollPauses, call_options},
+        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, report_failure},
         monitor::{MAX_ABSENCE, SourceMonitor},
     },
     error::operation::OperationError,
@@ -29,6 +29,7 @@ use crate::{
         consume::pull::{PullResponse, PullStatus},
         route::BrokerData,
     },
+    runtime::backoff::Backoff,
 };
 
 /// Pulls one queue into the window of its consumer, with one request at a time.
@@ -40,7 +41,7 @@ pub(super) struct QueuePuller {
     since: Moment,
     filter: FilterState,
     contact: Contact,
-    pauses: PollPauses,
+    pauses: Backoff,
     monitor: SourceMonitor,
     /// The id of the broker to read from: the master, or the replica that it has suggested.
     source: i64,
@@ -61,7 +62,7 @@ impl QueuePuller {
             start,
             since: Moment::now(),
             contact: Contact::default(),
-            pauses: PollPauses::new(),
+            pauses: POLL_PAUSES,
             source: BrokerData::MASTER,
             last_in_route: now,
             next_request: now,
@@ -113,16 +114,14 @@ impl QueuePuller {
         // The route watcher reports a missing route, and ends the task of a queue that was removed.
         let is_reported = match error {
             OffsetError::Route(_) => false,
-            OffsetError::NoSuchQueue => self.shared.pull.queues.is_some() && self.pauses.are_longest(),
+            OffsetError::NoSuchQueue => self.shared.pull.queues.is_some() && self.pauses.is_at_max(),
             _ => true,
         };
         let error = ReceiveError::Position { queue: self.queue.queue.clone(), error };
-        let pause = if is_reported {
-            self.pauses.after(error, &self.monitor, &self.shared.window)
-        } else {
-            self.pauses.next()
-        };
-        self.next_request = Instant::now() + pause;
+        if is_reported {
+            report_failure(error, &self.monitor, &self.shared.window);
+        }
+        self.next_request = Instant::now() + self.pauses.next();
     }
 
     async fn pull(&mut self, series: PullSeries, offset: i64) {
@@ -200,9 +199,9 @@ impl QueuePuller {
             self.queue.doubt_commit();
         }
         let error = ReceiveError::at(&self.monitor.broker, error);
-        let pause = self.pauses.after(error, &self.monitor, &self.shared.window);
+        report_failure(error, &self.monitor, &self.shared.window);
         self.shared.client.routes.request_refresh(&self.shared.settings.topic);
-        (self.contact, self.next_request) = (Contact::default(), Instant::now() + pause);
+        (self.contact, self.next_request) = (Contact::default(), Instant::now() + self.pauses.next());
     }
 
     async fn check_filter(&mut self) {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     address::broker::BrokerAddress,
     cluster::{
-        retry::{BrokerRetry, MAX_PAUSE, MIN_PAUSE, call_options},
+        retry::{BrokerRetry, RETRY_PAUSES, call_options},
         routes::Routes,
     },
     error::operation::OperationError,
@@ -56,19 +56,18 @@ impl BrokerQuery {
     /// or until there is no time for another request. If the broker has moved, the next request goes to its new
     /// address.
     async fn find(&self, retry: &mut BrokerRetry<'_>) -> Result<Option<StoredCopy>, OperationError> {
-        let (mut key_kind, mut pause, mut final_at) = (KeyKind::Unique, MIN_PAUSE, None);
+        let (mut key_kind, mut pauses, mut final_at) = (KeyKind::Unique, RETRY_PAUSES, None);
         loop {
             let outcome = retry.run(|peer| async move { self.send(&peer, key_kind).await }).await;
             match outcome.map_err(|failure| failure.error().clone()) {
                 Ok(None) => {
                     let now = Instant::now();
                     let final_at = *final_at.get_or_insert(now + INDEX_DELAY);
-                    let wait = pause.min(final_at.saturating_duration_since(now));
+                    let wait = pauses.next().min(final_at.saturating_duration_since(now));
                     if wait.is_zero() || !is_worth_starting(self.deadline.remaining(now + wait)) {
                         return Ok(None);
                     }
                     sleep(wait).await;
-                    pause = (pause * 2).min(MAX_PAUSE);
                 }
                 Err(error) if key_kind == KeyKind::Unique && is_signature_refused(&error) => {
                     key_kind = KeyKind::Unspecified;
