@@ -200,7 +200,23 @@ pub(crate) const fn is_name_character(character: char) -> bool {
 
 /// Whether `group` is a valid name of a consumer group.
 pub(crate) fn is_group(group: &str) -> bool {
-    (1..=MAX_CONSUMER_GROUP).contains(&group.len()) && group.chars().all(is_name_character)
+    group_defect(group, group, MAX_CONSUMER_GROUP).is_none()
+}
+
+/// Why brokers refuse the name of a producer or consumer group.
+pub(crate) enum GroupDefect {
+    Blank,
+    Length(usize),
+    Character(char),
+}
+
+/// Checks the name of a group, which brokers know as `qualified` and allow `max` characters.
+pub(crate) fn group_defect(group: &str, qualified: &str, max: usize) -> Option<GroupDefect> {
+    match qualified.chars().count() {
+        _ if is_blank(group) => Some(GroupDefect::Blank),
+        length if length > max => Some(GroupDefect::Length(length)),
+        _ => group.chars().find(|character| !is_name_character(*character)).map(GroupDefect::Character),
+    }
 }
 
 /// Whether `text` is empty or consists of white space.

@@ -23,7 +23,12 @@ use crate::{
         transaction_checks::{CheckFunction, TransactionState},
     },
     error::build::{BuildError, DEFAULT_GROUP, MAX_GROUP},
-    message::{UniqueKeys, compression::Compression, received::ReceivedMessage, validate},
+    message::{
+        UniqueKeys,
+        compression::Compression,
+        received::ReceivedMessage,
+        validate::{self, GroupDefect},
+    },
     observe::ProducerMetrics,
 };
 
@@ -386,17 +391,13 @@ impl fmt::Debug for ProducerBuilder {
 
 /// Checks the name of a group, which brokers know as `qualified`.
 fn check_group(group: &str, qualified: &str) -> Result<(), BuildError> {
-    let length = qualified.chars().count();
-    if validate::is_blank(group) {
-        return Err(BuildError::GroupBlank);
+    match validate::group_defect(group, qualified, MAX_GROUP) {
+        Some(GroupDefect::Blank) => Err(BuildError::GroupBlank),
+        Some(GroupDefect::Length(length)) => Err(BuildError::GroupTooLong { length }),
+        Some(GroupDefect::Character(character)) => Err(BuildError::GroupCharacter { character }),
+        None if group == DEFAULT_GROUP => Err(BuildError::GroupReserved),
+        None => Ok(()),
     }
-    if length > MAX_GROUP {
-        return Err(BuildError::GroupTooLong { length });
-    }
-    if let Some(character) = group.chars().find(|character| !validate::is_name_character(*character)) {
-        return Err(BuildError::GroupCharacter { character });
-    }
-    if group == DEFAULT_GROUP { Err(BuildError::GroupReserved) } else { Ok(()) }
 }
 
 /// The default limit of brokers (`maxMessageSize`).
