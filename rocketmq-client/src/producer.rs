@@ -131,7 +131,7 @@ impl Producer {
     /// If the future is dropped, a request that is still queued is withdrawn. A request whose first byte was written is
     /// finished, so the broker may store the message. No further attempt is made.
     pub fn send(&self, message: Message) -> impl Future<Output = Result<SendReceipt, SendError>> + Send {
-        batch::auto::send(&self.0, message, SendOptions::default())
+        send::single::send(&self.0, message, SendOptions::default())
     }
 
     /// Sends `message` as [`send`](Self::send) does, with `options`.
@@ -148,7 +148,7 @@ impl Producer {
         message: Message,
         options: SendOptions,
     ) -> impl Future<Output = Result<SendReceipt, SendError>> + Send {
-        batch::auto::send(&self.0, message, options)
+        send::single::send(&self.0, message, options)
     }
 
     /// Sends `message` without requesting a response.
@@ -169,7 +169,7 @@ impl Producer {
         &self,
         message: Message,
     ) -> impl Future<Output = Result<OnewayReceipt, SendError>> + Send {
-        send::observed::send_oneway(&self.0, message)
+        send::single::send_oneway(&self.0, message)
     }
 
     /// Sends messages of one topic in one request, and waits until a broker has stored them. It stores all of them or
@@ -204,7 +204,7 @@ impl Producer {
         messages: &[Message],
         options: SendOptions,
     ) -> Result<BatchReceipt, SendError> {
-        send::observed::send_batch(&self.0, messages, options).await
+        batch::split::send_batch(&self.0, messages, options).await
     }
 
     /// Stores `message` as the half message of a transaction. Consumers receive it after

@@ -24,7 +24,7 @@ use crate::{
     },
     error::build::{BuildError, DEFAULT_GROUP, MAX_GROUP},
     message::{
-        UniqueKeys,
+        Message, UniqueKeys,
         compression::Compression,
         received::ReceivedMessage,
         validate::{self, GroupDefect},
@@ -302,6 +302,51 @@ impl ProducerBuilder {
     /// [`ClientBuilder::runtime`](crate::ClientBuilder::runtime) does.
     pub fn runtime(self, runtime: Handle) -> Self {
         self.set_client("runtime", |client| client.runtime = Some(runtime))
+    }
+
+    /// Sets a function that changes each message before it is sent, for example to add the context of a distributed trace as a property.
+    /// Default: none. Java has `SendMessageHook` for that.
+    ///
+    /// It is called once for each message, whatever the number of attempts, in the span of the send if somebody listens to spans, else in
+    /// that of the caller. It should not block. A panic is that of the send.
+    ///
+    /// [`ReceivedMessage::property`](crate::ReceivedMessage::property) returns the property to the consumer, and
+    /// [`ConsumerBuilder::before_process`](crate::ConsumerBuilder::before_process) continues the trace there.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # fn current_trace() -> String { "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".into() }
+    /// use rocketmq_client::Producer;
+    ///
+    /// let builder = Producer::builder("shop").before_send(|message| {
+    ///     // The name and the value are valid.
+    ///     let _ = message.set_property("traceparent", current_trace());
+    /// });
+    /// ```
+    pub fn before_send(mut self, change: impl Fn(&mut Message) + Send + Sync + 'static) -> Self {
+        self.before_send = Some(Arc::new(change));
+        self
+    }
+
+    /// Limits the sends in flight, by their number and the bytes of their bodies. Others wait for their turn, first come, first served, within
+    /// their budgets. Default: no limit.
+    ///
+    /// Without it, sends that exceed the limits of the [`TransportConfig`] fail at once, so that a service
+    /// can refuse work. With a lower limit here, the application can begin any number of sends at the same time. A batch counts as one send,
+    /// and a message that is larger than the limit is sent alone.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use rocketmq_client::{Producer, transport::Limit};
+    ///
+    /// let builder = Producer::builder("shop").max_in_flight(Limit { requests: 1_024, bytes: 64 << 20 });
+    /// ```
+    #[doc(alias("backpressure"))]
+    pub const fn max_in_flight(mut self, limit: Limit) -> Self {
+        self.max_in_flight = Some(limit);
+        self
     }
 
     fn set_client(mut self, setting: &'static str, set: impl FnOnce(&mut ClientSettings)) -> Self {

@@ -7,4 +7,5 @@ pub(super) mod observed;
 mod prepare;
 mod reroute;
 mod sharding_key;
+pub(super) mod single;
 pub(super) mod state;

@@ -9,7 +9,7 @@ use super::{
     handle::Producer,
     outcome::{error::SendError, receipt::SendReceipt},
     policy::options::SendOptions,
-    send::observed::send_half,
+    send::single::send_half,
     state::ProducerState,
 };
 use crate::{

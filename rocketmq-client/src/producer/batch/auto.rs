@@ -1,6 +1,6 @@
-//! Sending a message alone, or in a batch with others.
+//! Sending a message in an automatic batch with others.
 
-use std::{pin::Pin, slice, sync::Arc};
+use std::{pin::Pin, sync::Arc};
 
 use rocketmq_transport::{Certainty, RequestDeadline, Stage, StageClock};
 use tokio::{runtime::Handle, time::Instant};
@@ -12,10 +12,7 @@ use crate::{
     producer::{
         outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
         policy::{options::SendOptions, plan},
-        send::{
-            observed::ObservedSend,
-            state::{MessageKind, SendState},
-        },
+        send::state::{MessageKind, SendState},
         state::{
             ProducerState,
             open_batches::{Batch, BatchEnd, GatheredMessage, OpenBatches},
@@ -25,40 +22,8 @@ use crate::{
     runtime::tasks::joined,
 };
 
-/// Sends a message and waits until a broker has stored it.
-pub(crate) async fn send(
-    producer: &Arc<ProducerState>,
-    message: Message,
-    options: SendOptions,
-) -> Result<SendReceipt, SendError> {
-    if producer.batches.is_some() || producer.is_observed() {
-        let sending = Box::pin(send_observed(producer, message, options));
-        return sending.await;
-    }
-    let result = SendState::new(producer, message, options).confirmed().await;
-    producer.measure(1, &result);
-    result
-}
-
-/// Sends a message with a span, and in a batch if the producer has them.
-async fn send_observed(
-    producer: &Arc<ProducerState>,
-    mut message: Message,
-    options: SendOptions,
-) -> Result<SendReceipt, SendError> {
-    let observed = ObservedSend::begin(producer, slice::from_ref(&message));
-    observed.prepare(slice::from_mut(&mut message));
-    let span = observed.span.clone();
-    let result = match &producer.batches {
-        Some(batches) => send_with_others(producer, batches, message, options).instrument(span).await,
-        None => send_alone(SendState::new(producer, message, options)).instrument(span).await,
-    };
-    observed.end(&result);
-    result
-}
-
 /// Sends a message in a batch, if that is possible.
-async fn send_with_others(
+pub(crate) async fn send_with_others(
     producer: &Arc<ProducerState>,
     batches: &OpenBatches,
     message: Message,
@@ -115,7 +80,7 @@ async fn send_with_others(
 }
 
 /// The future is in a box, so that those of messages that share a request are small.
-fn send_alone(
+pub(crate) fn send_alone(
     mut send: SendState<'_>,
 ) -> Pin<Box<dyn Future<Output = Result<SendReceipt, SendError>> + Send + '_>> {
     Box::pin(async move { send.confirmed().await })

@@ -1,6 +1,8 @@
-//! Sending a list of messages in several requests.
+//! Sending a list of messages in one request, or split into several.
 
-use std::ops::Range;
+use std::{borrow::Cow, ops::Range};
+
+use tracing::Instrument;
 
 use crate::{
     message::{Message, MessageError},
@@ -8,10 +10,13 @@ use crate::{
         handle::Producer,
         outcome::{error::SendError, receipt::BatchReceipt},
         policy::options::SendOptions,
-        send::{observed, state::SendState},
+        send::{
+            observed::ObservedSend,
+            state::{MessageKind, SendState},
+        },
         state::ProducerState,
     },
-    protocol::produce::batch,
+    protocol::produce::batch::{self, EncodedBatch},
 };
 
 /// The limits of each request of [`Producer::send_batches`](crate::Producer::send_batches).
@@ -100,7 +105,7 @@ async fn send_batches(
     };
     let mut sent = Vec::with_capacity(requests.len());
     for range in requests {
-        let result = observed::send_batch(producer, &messages[range.clone()], options.clone()).await;
+        let result = send_batch(producer, &messages[range.clone()], options.clone()).await;
         sent.push(SentBatch { messages: range, result });
     }
     Ok(sent)
@@ -130,6 +135,40 @@ fn split(
     }
     requests.push(start..messages.len());
     Ok(requests)
+}
+
+/// Sends messages in one request.
+pub(crate) async fn send_batch(
+    producer: &ProducerState,
+    messages: &[Message],
+    options: SendOptions,
+) -> Result<BatchReceipt, SendError> {
+    let observed = ObservedSend::begin(producer, messages);
+    let mut messages = Cow::Borrowed(messages);
+    if producer.before_send.is_some() {
+        observed.prepare(messages.to_mut());
+    }
+    let sending = deliver_batch(producer, &messages, options);
+    let result = sending.instrument(observed.span.clone()).await;
+    observed.end(&result);
+    result
+}
+
+async fn deliver_batch(
+    producer: &ProducerState,
+    messages: &[Message],
+    options: SendOptions,
+) -> Result<BatchReceipt, SendError> {
+    let batch = EncodedBatch::new(messages, &producer.keys, producer.settings.max_message_size);
+    let EncodedBatch { message, keys } = match batch {
+        Ok(batch) => batch,
+        Err(error) => return Err(SendState::refuse_batch(producer, messages, options, error)),
+    };
+    let mut send = SendState::new(producer, message, options);
+    // Brokers find the batch by the key of one of its messages.
+    send.message_id = keys[0];
+    send.kind = MessageKind::Batch;
+    Ok(BatchReceipt { receipt: send.confirmed().await?, keys })
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ use super::{
 use crate::{
     cluster::routes::{PublishBroker, PublishRoute},
     core::broker_health::{Evidence, Health, SLOW},
-    message::{Message, MessageError, properties},
     observe::span,
     producer::{
         outcome::{
@@ -22,80 +21,24 @@ use crate::{
             error::SendError,
             error_kind::{AttemptFailure, SendErrorKind},
             location::MessageLocation,
-            receipt::{BatchReceipt, OnewayReceipt, SendReceipt},
+            receipt::SendReceipt,
         },
         policy::{
             evidence::{self, ProbeOnDrop},
-            options::SendOptions,
             plan::{self, Alternative, AttemptPlan},
-            retry::{self, Decision, Duplicates, RetryAfter},
+            retry::{self, Decision, RetryAfter},
             select::Pick,
         },
-        state::ProducerState,
     },
     protocol::{
-        produce::{batch::EncodedBatch, send::SendRequest},
+        produce::send::SendRequest,
         route::{DEFAULT_TOPIC, DEFAULT_TOPIC_QUEUES},
     },
 };
 
-/// Sends messages in one request and waits until a broker has stored them.
-pub(super) async fn send_batch(
-    producer: &ProducerState,
-    messages: &[Message],
-    options: SendOptions,
-) -> Result<BatchReceipt, SendError> {
-    let batch = EncodedBatch::new(messages, &producer.keys, producer.settings.max_message_size);
-    let EncodedBatch { message, keys } = match batch {
-        Ok(batch) => batch,
-        Err(error) => return Err(SendState::refuse_batch(producer, messages, options, error)),
-    };
-    let mut send = SendState::new(producer, message, options);
-    // Brokers find the batch by the key of one of its messages.
-    send.message_id = keys[0];
-    send.kind = MessageKind::Batch;
-    Ok(BatchReceipt { receipt: send.confirmed().await?, keys })
-}
-
-/// Sends the half message of a transaction and waits until a broker has stored it.
-pub(super) async fn send_half(
-    producer: &ProducerState,
-    mut message: Message,
-    options: SendOptions,
-) -> Result<SendReceipt, SendError> {
-    let delay = message.delay_property();
-    message.put_property(properties::HALF_MESSAGE.into(), "true".into());
-    let group = producer.client.routes.namespace().qualify(producer.member.group());
-    message.put_property(properties::PRODUCER_GROUP.into(), group.into_owned());
-    let mut send = SendState::new(producer, message, options);
-    send.kind = MessageKind::Half;
-    match delay {
-        None => send.confirmed().await,
-        Some(property) => {
-            Err(send.fail(SendErrorKind::InvalidMessage(MessageError::TransactionDelay { property })))
-        }
-    }
-}
-
-/// Sends a message without requesting a response.
-pub(super) async fn send_oneway(
-    producer: &ProducerState,
-    message: Message,
-) -> Result<OnewayReceipt, SendError> {
-    let options = SendOptions { duplicates: Some(Duplicates::Forbid), ..SendOptions::default() };
-    let mut send = SendState::new(producer, message, options);
-    match send.deliver(SendMode::Oneway).await {
-        Ok(()) => {
-            let (sent, queue) = send.succeed();
-            Ok(OnewayReceipt { sent, queue })
-        }
-        Err(kind) => Err(send.fail(kind)),
-    }
-}
-
 /// When a message counts as sent.
 #[derive(Clone, Copy)]
-enum SendMode {
+pub(super) enum SendMode {
     /// When a broker has confirmed that it has stored the message.
     Confirmed,
     /// When a socket has accepted the last byte.
@@ -118,7 +61,7 @@ impl SendState<'_> {
     }
 
     /// Makes attempts until one succeeds, or no other may follow.
-    async fn deliver(&mut self, mode: SendMode) -> Result<(), SendErrorKind> {
+    pub(super) async fn deliver(&mut self, mode: SendMode) -> Result<(), SendErrorKind> {
         let _permit = match &self.producer.permits {
             Some(permits) => Some(Box::pin(self.wait_for_permit(permits)).await?),
             None => None,

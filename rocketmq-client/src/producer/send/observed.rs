@@ -1,53 +1,24 @@
 //! Sends, as others than their caller observe them: their spans and metrics, and the function that an application has set for all messages.
 
-use std::{borrow::Cow, slice, sync::Arc};
+use std::{slice, sync::Arc};
 
 use rocketmq_transport::Excerpt;
 use tracing::{Instrument, Span};
 
-use super::{attempt_loop, state::SendState};
+use super::state::SendState;
 use crate::{
     core::trace_topic::{MessageTrace, SendTrace},
     message::Message,
     observe::span,
     producer::{
-        builder::ProducerBuilder,
         outcome::{
             attempts::Attempt,
             error::SendError,
-            receipt::{BatchReceipt, OnewayReceipt, Receipt, SendReceipt},
+            receipt::{Receipt, SendReceipt},
         },
-        policy::options::SendOptions,
         state::ProducerState,
     },
 };
-
-impl ProducerBuilder {
-    /// Sets a function that changes each message before it is sent, for example to add the context of a distributed trace as a property.
-    /// Default: none. Java has `SendMessageHook` for that.
-    ///
-    /// It is called once for each message, whatever the number of attempts, in the span of the send if somebody listens to spans, else in
-    /// that of the caller. It should not block. A panic is that of the send.
-    ///
-    /// [`ReceivedMessage::property`](crate::ReceivedMessage::property) returns the property to the consumer, and
-    /// [`ConsumerBuilder::before_process`](crate::ConsumerBuilder::before_process) continues the trace there.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # fn current_trace() -> String { "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".into() }
-    /// use rocketmq_client::Producer;
-    ///
-    /// let builder = Producer::builder("shop").before_send(|message| {
-    ///     // The name and the value are valid.
-    ///     let _ = message.set_property("traceparent", current_trace());
-    /// });
-    /// ```
-    pub fn before_send(mut self, change: impl Fn(&mut Message) + Send + Sync + 'static) -> Self {
-        self.before_send = Some(Arc::new(change));
-        self
-    }
-}
 
 impl ProducerState {
     /// Whether a send needs more than its metrics.
@@ -80,7 +51,7 @@ pub(crate) struct ObservedSend<'p> {
     messages: usize,
     /// The messages, if they are recorded in a trace topic.
     traced: Option<(Arc<MessageTrace>, Vec<Message>)>,
-    is_half: bool,
+    pub(super) is_half: bool,
     pub(crate) span: Span,
 }
 
@@ -160,46 +131,4 @@ impl<'p> ObservedSend<'p> {
             });
         }
     }
-}
-
-/// Sends messages in one request.
-pub(crate) async fn send_batch(
-    producer: &ProducerState,
-    messages: &[Message],
-    options: SendOptions,
-) -> Result<BatchReceipt, SendError> {
-    let observed = ObservedSend::begin(producer, messages);
-    let mut messages = Cow::Borrowed(messages);
-    if producer.before_send.is_some() {
-        observed.prepare(messages.to_mut());
-    }
-    let sending = attempt_loop::send_batch(producer, &messages, options);
-    let result = sending.instrument(observed.span.clone()).await;
-    observed.end(&result);
-    result
-}
-
-/// Sends the half message of a transaction.
-pub(crate) async fn send_half(
-    producer: &ProducerState,
-    mut message: Message,
-    options: SendOptions,
-) -> Result<SendReceipt, SendError> {
-    let mut observed = ObservedSend::prepared(producer, &mut message);
-    observed.is_half = true;
-    let sending = attempt_loop::send_half(producer, message, options);
-    let result = sending.instrument(observed.span.clone()).await;
-    observed.end(&result);
-    result
-}
-
-/// Sends a message without requesting a response.
-pub(crate) async fn send_oneway(
-    producer: &ProducerState,
-    mut message: Message,
-) -> Result<OnewayReceipt, SendError> {
-    let observed = ObservedSend::prepared(producer, &mut message);
-    let result = attempt_loop::send_oneway(producer, message).instrument(observed.span.clone()).await;
-    observed.end(&result);
-    result
 }

@@ -1,13 +1,12 @@
 //! What a send does before its first attempt: it waits for its permit, and compresses its body.
 
-use rocketmq_transport::{Limit, Stage};
+use rocketmq_transport::Stage;
 use tokio::{runtime::Handle, time::Instant};
 
 use super::state::{MessageKind, SendState};
 use crate::{
     message::compression::compress,
     producer::{
-        builder::ProducerBuilder,
         outcome::error_kind::SendErrorKind,
         state::{
             compressor::Compressor,
@@ -16,28 +15,6 @@ use crate::{
     },
     runtime::wait::until,
 };
-
-impl ProducerBuilder {
-    /// Limits the sends in flight, by their number and the bytes of their bodies. Others wait for their turn, first come, first served, within
-    /// their budgets. Default: no limit.
-    ///
-    /// Without it, sends that exceed the limits of the [`TransportConfig`](rocketmq_transport::TransportConfig) fail at once, so that a service
-    /// can refuse work. With a lower limit here, the application can begin any number of sends at the same time. A batch counts as one send,
-    /// and a message that is larger than the limit is sent alone.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use rocketmq_client::{Producer, transport::Limit};
-    ///
-    /// let builder = Producer::builder("shop").max_in_flight(Limit { requests: 1_024, bytes: 64 << 20 });
-    /// ```
-    #[doc(alias("backpressure"))]
-    pub const fn max_in_flight(mut self, limit: Limit) -> Self {
-        self.max_in_flight = Some(limit);
-        self
-    }
-}
 
 impl SendState<'_> {
     /// Waits until the send may begin.

@@ -1,0 +1,112 @@
+//! Where the send of one message begins: plain, as a half message, or one-way.
+
+use std::{slice, sync::Arc};
+
+use tracing::Instrument;
+
+use super::{
+    attempt_loop::SendMode,
+    observed::ObservedSend,
+    state::{MessageKind, SendState},
+};
+use crate::{
+    message::{Message, MessageError, properties},
+    producer::{
+        batch::auto::{send_alone, send_with_others},
+        outcome::{
+            error::SendError,
+            error_kind::SendErrorKind,
+            receipt::{OnewayReceipt, SendReceipt},
+        },
+        policy::{options::SendOptions, retry::Duplicates},
+        state::ProducerState,
+    },
+};
+
+/// Sends a message and waits until a broker has stored it.
+pub(crate) async fn send(
+    producer: &Arc<ProducerState>,
+    message: Message,
+    options: SendOptions,
+) -> Result<SendReceipt, SendError> {
+    if producer.batches.is_some() || producer.is_observed() {
+        let sending = Box::pin(send_observed(producer, message, options));
+        return sending.await;
+    }
+    let result = SendState::new(producer, message, options).confirmed().await;
+    producer.measure(1, &result);
+    result
+}
+
+/// Sends a message with a span, and in a batch if the producer has them.
+async fn send_observed(
+    producer: &Arc<ProducerState>,
+    mut message: Message,
+    options: SendOptions,
+) -> Result<SendReceipt, SendError> {
+    let observed = ObservedSend::begin(producer, slice::from_ref(&message));
+    observed.prepare(slice::from_mut(&mut message));
+    let span = observed.span.clone();
+    let result = match &producer.batches {
+        Some(batches) => send_with_others(producer, batches, message, options).instrument(span).await,
+        None => send_alone(SendState::new(producer, message, options)).instrument(span).await,
+    };
+    observed.end(&result);
+    result
+}
+
+/// Sends the half message of a transaction.
+pub(crate) async fn send_half(
+    producer: &ProducerState,
+    mut message: Message,
+    options: SendOptions,
+) -> Result<SendReceipt, SendError> {
+    let mut observed = ObservedSend::prepared(producer, &mut message);
+    observed.is_half = true;
+    let sending = deliver_half(producer, message, options);
+    let result = sending.instrument(observed.span.clone()).await;
+    observed.end(&result);
+    result
+}
+
+/// Sends a message without requesting a response.
+pub(crate) async fn send_oneway(
+    producer: &ProducerState,
+    mut message: Message,
+) -> Result<OnewayReceipt, SendError> {
+    let observed = ObservedSend::prepared(producer, &mut message);
+    let result = deliver_oneway(producer, message).instrument(observed.span.clone()).await;
+    observed.end(&result);
+    result
+}
+
+async fn deliver_half(
+    producer: &ProducerState,
+    mut message: Message,
+    options: SendOptions,
+) -> Result<SendReceipt, SendError> {
+    let delay = message.delay_property();
+    message.put_property(properties::HALF_MESSAGE.into(), "true".into());
+    let group = producer.client.routes.namespace().qualify(producer.member.group());
+    message.put_property(properties::PRODUCER_GROUP.into(), group.into_owned());
+    let mut send = SendState::new(producer, message, options);
+    send.kind = MessageKind::Half;
+    match delay {
+        None => send.confirmed().await,
+        Some(property) => {
+            Err(send.fail(SendErrorKind::InvalidMessage(MessageError::TransactionDelay { property })))
+        }
+    }
+}
+
+async fn deliver_oneway(producer: &ProducerState, message: Message) -> Result<OnewayReceipt, SendError> {
+    let options = SendOptions { duplicates: Some(Duplicates::Forbid), ..SendOptions::default() };
+    let mut send = SendState::new(producer, message, options);
+    match send.deliver(SendMode::Oneway).await {
+        Ok(()) => {
+            let (sent, queue) = send.succeed();
+            Ok(OnewayReceipt { sent, queue })
+        }
+        Err(kind) => Err(send.fail(kind)),
+    }
+}
