@@ -1,6 +1,7 @@
 //! Reaching the servers: name servers, routes, and repeated requests to a broker.
 
 pub(crate) mod name_server_list;
+pub(crate) mod name_server_queries;
 pub(crate) mod read_limits;
 pub(crate) mod retry;
 pub(crate) mod routes;

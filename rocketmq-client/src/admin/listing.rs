@@ -1,14 +1,14 @@
 //! Collecting the responses of all name servers. One that has restarted knows only the brokers that have registered since.
 
-use std::{collections::HashSet, error::Error, sync::Arc, time::Duration};
+use std::{error::Error, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Peer, RequestDeadline};
-use tokio::{task::JoinSet, time::Instant};
+use tokio::time::Instant;
 
 use crate::{
-    cluster::routes::FailureList,
+    cluster::{name_server_queries::NameServerQueries, routes::FailureList},
     error::operation::{OperationError, PeerFailure},
-    runtime::{tasks::joined, wait::until},
+    runtime::wait::until,
 };
 
 /// What the name servers know together, and which of them could not be asked.
@@ -39,26 +39,22 @@ impl<T: Send + 'static> Listing<T> {
         F: Future<Output = Result<Content<T>, OperationError>> + Send + 'static,
     {
         let (began, mut limit) = (Instant::now(), None);
-        let mut silent: HashSet<_> = requests.iter().map(|(peer, _)| peer.clone()).collect();
-        let mut tasks: JoinSet<_> =
-            requests.into_iter().map(|(peer, response)| async move { (response.await, peer) }).collect();
-        let (mut entries, mut failures, mut response_time) = (Vec::new(), Vec::new(), None);
-        while let Some(Some(ended)) = until(limit, tasks.join_next()).await {
-            let Some((response, peer)) = joined(ended) else { continue };
-            silent.remove(&peer);
-            let unreadable = |reason| OperationError::Unreadable { content, reason };
-            match response.and_then(|found| found.map_err(unreadable)) {
-                Ok(found) => {
-                    let now = Instant::now();
-                    response_time.get_or_insert(now - began);
-                    if has_data(&found) {
-                        limit.get_or_insert(now + GRACE.min(deadline.remaining(now) / 2));
-                    }
-                    entries.push(found);
-                }
-                Err(error) => failures.push(PeerFailure::name_server(peer, error)),
-            }
+        let (mut queries, mut entries, mut response_time) = (NameServerQueries::new(), Vec::new(), None);
+        let unreadable = move |reason| OperationError::Unreadable { content, reason };
+        for (peer, response) in requests {
+            queries.ask(peer, async move { response.await?.map_err(unreadable) });
         }
+        while !queries.is_done()
+            && let Some(ended) = until(limit, queries.next()).await
+        {
+            let (Some((found, _)), now) = (ended, Instant::now()) else { continue };
+            response_time.get_or_insert(now - began);
+            if has_data(&found) {
+                limit.get_or_insert(now + GRACE.min(deadline.remaining(now) / 2));
+            }
+            entries.push(found);
+        }
+        let NameServerQueries { pending: silent, mut failures, .. } = queries;
         let error = OperationError::Silent { elapsed: began.elapsed() };
         failures.extend(silent.into_iter().map(|peer| PeerFailure::name_server(peer, error.clone())));
         Self { entries, failures, response_time: response_time.unwrap_or_default() }

@@ -6,18 +6,21 @@ use bytes::Bytes;
 use rocketmq_transport::{Command, Peer, Transport, TransportErrorKind};
 use tokio::{
     task::JoinSet,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep},
 };
 
 use super::lookup::Progress;
 use crate::{
-    cluster::name_server_list::{NameServerList, NameServerPeers},
+    cluster::{
+        name_server_list::{NameServerList, NameServerPeers},
+        name_server_queries::NameServerQueries,
+    },
     error::operation::{OperationError, PeerFailure},
     protocol::{
         operation::{self, Operation},
         route::{RouteRequest, TopicRoute},
     },
-    runtime::tasks::joined,
+    runtime::wait::until,
 };
 
 /// The name servers of a client. Each of them knows every route.
@@ -61,37 +64,26 @@ impl NameServers {
         let servers = self.list.current();
         let mut rest: VecDeque<_> = servers.in_turn().cloned().map(Source::NameServer).collect();
         rest.extend(self.list.server().map(|server| Source::Url(self.list.clone(), server.clone())));
-        let mut queries = JoinSet::new();
-        let mut failures = Vec::new();
+        let mut queries = NameServerQueries::new();
         loop {
             match rest.pop_front() {
-                Some(source) if source.is_needed(&failures) => {
-                    let peer = source.peer().clone();
-                    let query = self.query(source, topic, progress);
-                    queries.spawn(async move { (query.await, peer) });
+                Some(source) if source.is_needed(&queries.failures) => {
+                    queries.ask(source.peer().clone(), self.query(source, topic, progress));
                 }
-                _ if queries.is_empty() => return Err(failures),
+                _ if queries.is_done() => return Err(queries.failures),
                 _ => {}
             }
-            let next_query = sleep_until(Instant::now() + HEDGE_DELAY);
-            tokio::select! {
-                biased;
-                Some(ended) = queries.join_next() => match joined(ended) {
-                    Some((Ok(Found::Route(route)), peer)) => {
-                        self.list.current().responded(&peer);
-                        return Ok((*route, peer));
-                    }
-                    Some((Ok(Found::NameServers(new)), _)) => {
-                        let new = new.all().iter().filter(|peer| !servers.all().contains(peer));
-                        rest.extend(new.cloned().map(Source::NameServer));
-                    }
-                    Some((Err(error), peer)) => {
-                        progress.fail(&peer, &error);
-                        failures.push(PeerFailure::name_server(peer, error));
-                    }
-                    None => {}
-                },
-                () = next_query, if !rest.is_empty() => {}
+            let next_query = (!rest.is_empty()).then(|| Instant::now() + HEDGE_DELAY);
+            match until(next_query, queries.next()).await.flatten() {
+                Some((Found::Route(route), peer)) => {
+                    self.list.current().responded(&peer);
+                    return Ok((*route, peer));
+                }
+                Some((Found::NameServers(new), _)) => {
+                    let new = new.all().iter().filter(|peer| !servers.all().contains(peer));
+                    rest.extend(new.cloned().map(Source::NameServer));
+                }
+                None => {}
             }
         }
     }
@@ -105,13 +97,15 @@ impl NameServers {
         progress.ask(source.peer(), Instant::now());
         let (transport, topic, progress) = (self.transport.clone(), topic.clone(), progress.clone());
         async move {
-            match source {
+            let found = match &source {
                 Source::NameServer(peer) => {
-                    let query = RouteQuery { transport, peer, topic, progress };
-                    Ok(Found::Route(Box::new(query.run().await?)))
+                    let query =
+                        RouteQuery { transport, peer: peer.clone(), topic, progress: progress.clone() };
+                    query.run().await.map(|route| Found::Route(Box::new(route)))
                 }
-                Source::Url(list, _) => Ok(Found::NameServers(list.fetch().await?)),
-            }
+                Source::Url(list, _) => list.fetch().await.map(Found::NameServers),
+            };
+            found.inspect_err(|error| progress.fail(source.peer(), error))
         }
     }
 }
