@@ -1,6 +1,5 @@
-//! Background tasks, time and randomness.
+//! Background tasks, waits and pauses.
 
 pub(crate) mod backoff;
-pub(crate) mod random;
 pub(crate) mod tasks;
 pub(crate) mod wait;

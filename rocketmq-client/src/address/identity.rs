@@ -2,8 +2,6 @@
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
-use crate::runtime::random;
-
 /// The address of this machine that peers see, as far as it can be determined without sending anything.
 pub(crate) fn local_address() -> IpAddr {
     let routed = || {
@@ -17,7 +15,12 @@ pub(crate) fn local_address() -> IpAddr {
 
 /// A unique client id: `address@process#number@noshare`.
 pub(crate) fn client_id(address: IpAddr) -> String {
-    format!("{address}@{}#{:x}{NO_SHARE}", std::process::id(), random::number())
+    format!("{address}@{}#{:x}{NO_SHARE}", std::process::id(), random_id())
+}
+
+/// A random number for an id. It is the operating system's, because an application can give the generator of `fastrand` a fixed seed.
+pub(crate) fn random_id() -> u64 {
+    getrandom::u64().unwrap_or_else(|_| fastrand::u64(..))
 }
 
 /// Whether the member of a consumer group with this id may divide the queues by the list of members, as those of Java and Go do.

@@ -10,7 +10,7 @@ use std::{
 use tokio::time::Instant;
 
 use super::{calendar::start_of_month, properties};
-use crate::runtime::random;
+use crate::address::identity::random_id;
 
 /// The id of a message, stored as its encoded property.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub(crate) struct UniqueKeys {
 impl UniqueKeys {
     /// Creates a generator at `address`.
     pub(crate) fn at(address: IpAddr) -> Self {
-        let discriminator = u32::try_from(random::number() >> 32).unwrap_or_default();
+        let discriminator = u32::try_from(random_id() >> 32).unwrap_or_default();
         // A clock before 1970 gives ids of 1970, which are unique as well.
         let origin = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self::new(address, discriminator, origin)

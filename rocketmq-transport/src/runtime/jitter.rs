@@ -1,9 +1,6 @@
 //! Random pauses.
 
-use std::{
-    hash::{BuildHasher, RandomState},
-    time::Duration,
-};
+use std::time::Duration;
 
 /// Returns a random duration from half of `longest` to `longest`, so that clients that failed together do not retry together.
 ///
@@ -18,10 +15,8 @@ use std::{
 /// ```
 #[must_use]
 pub fn with_jitter(longest: Duration) -> Duration {
-    // Each state has keys of its own, seeded by the operating system.
-    let random = u32::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or(u32::MAX);
     let half = longest / 2;
-    half.saturating_add(half.mul_f64(f64::from(random) / f64::from(u32::MAX))).min(longest)
+    half.saturating_add(half.mul_f64(fastrand::f64())).min(longest)
 }
 
 #[cfg(test)]

@@ -4,8 +4,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rocketmq_transport::{Peer, PeerError};
 
-use crate::runtime::random;
-
 /// The addresses of name servers, and which of them is asked first.
 #[derive(Debug, Default)]
 pub(crate) struct NameServerPeers {
@@ -17,7 +15,7 @@ impl NameServerPeers {
     /// Begins with any of `peers`, so that many clients with the same list do not all ask the same name server.
     pub(crate) fn new(peers: impl Into<Box<[Peer]>>) -> Self {
         let peers = peers.into();
-        let first = random::number() % peers.len().max(1) as u64;
+        let first = fastrand::u64(..) % peers.len().max(1) as u64;
         Self { peers, first: AtomicUsize::new(usize::try_from(first).unwrap_or(0)) }
     }
 

@@ -13,10 +13,7 @@ use super::{
     lookup::{Lookup, LookupOutcome, LookupTask},
     publish::{PublishRoute, TurnCounter},
 };
-use crate::{
-    protocol::route::TopicRoute,
-    runtime::{backoff::Backoff, random},
-};
+use crate::{protocol::route::TopicRoute, runtime::backoff::Backoff};
 
 /// A topic in the cache.
 #[derive(Debug)]
@@ -49,7 +46,7 @@ impl CachedTopic {
             route: None,
             publish: None,
             failure: None,
-            turns: Arc::new(AtomicU64::new(random::number())),
+            turns: Arc::new(AtomicU64::new(fastrand::u64(..))),
             used: now,
             fresh_until: now,
             refresh_at: now,

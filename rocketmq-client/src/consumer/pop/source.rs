@@ -3,9 +3,9 @@
 use std::{ops::Range, sync::Arc};
 
 use crate::{
+    address::identity::random_id,
     core::subscriptions::Sharing,
     protocol::{consume::pop::PopRequest, route::TopicRoute},
-    runtime::random,
 };
 
 /// The order in which messages are received.
@@ -57,11 +57,7 @@ impl Source {
     /// A new id for a request. A repeated request for ordered messages with the id of the first one gets the same messages if the response to
     /// that was lost. With another id it gets none before their invisible time ends. Empty if messages are not received in order.
     pub(super) fn new_attempt_id(&self) -> String {
-        if self.is_ordered() {
-            format!("{:016x}{:016x}", random::number(), random::number())
-        } else {
-            String::new()
-        }
+        if self.is_ordered() { format!("{:016x}{:016x}", random_id(), random_id()) } else { String::new() }
     }
 }
 

@@ -9,12 +9,12 @@ use std::{
 use rocketmq_transport::Peer;
 
 use crate::{
+    address::identity::random_id,
     message::{Message, properties, received::ReceivedMessage},
     protocol::produce::{
         end_transaction::EndTransaction,
         send::{DEFAULT_REGION, SendStatus},
     },
-    runtime::random,
 };
 
 /// A record, with the id and the keys of its message, by which it is found.
@@ -118,7 +118,7 @@ impl ProcessingTrace {
         if message.property(properties::TRACE_ON) == Some("false") {
             return None;
         }
-        let id = format!("{:016X}{:016X}", random::number(), random::number());
+        let id = format!("{:016X}{:016X}", random_id(), random_id());
         let trace = Self { group: Arc::clone(group), message: message.clone(), id, began: SystemTime::now() };
         let text = encode([
             &"SubBefore",

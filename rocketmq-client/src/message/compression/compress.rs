@@ -10,7 +10,7 @@ use super::{format::CompressionFormat, lz4};
 pub(crate) fn compress(body: &[u8], format: CompressionFormat) -> Option<Vec<u8>> {
     let compressed = match format {
         CompressionFormat::Zlib => zlib(body),
-        CompressionFormat::Lz4 => Some(lz4::compress(body)),
+        CompressionFormat::Lz4 => lz4::compress(body),
         // The body can be sent as it is, whatever the error is.
         #[cfg(feature = "zstd")]
         CompressionFormat::Zstd => zstd::bulk::compress(body, zstd::DEFAULT_COMPRESSION_LEVEL).ok(),

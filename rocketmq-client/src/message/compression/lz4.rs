@@ -3,24 +3,20 @@
 //! The decoder of `lz4_flex` for frames reads an empty body as an empty frame, and takes memory for the largest possible blocks, of 4 MiB, for
 //! each message.
 
-use std::io;
+use std::io::{self, Write};
 
-use bytes::{Buf, BufMut, TryGetError};
-use lz4_flex::block::{self, DecompressError, decompress_into_with_dict};
+use bytes::{Buf, TryGetError};
+use lz4_flex::{
+    block::{DecompressError, decompress_into_with_dict},
+    frame::{BlockMode, FrameEncoder, FrameInfo},
+};
 
 /// Returns a frame with `body`. Its blocks do not refer to each other, because the Java client refuses others.
-pub(super) fn compress(body: &[u8]) -> Vec<u8> {
-    let mut frame = Vec::with_capacity(body.len() / 2);
-    frame.put_slice(&HEADER);
-    for original in body.chunks(MAX_BLOCK) {
-        let compressed = block::compress(original);
-        let (block, flag) =
-            if compressed.len() < original.len() { (&*compressed, 0) } else { (original, UNCOMPRESSED) };
-        frame.put_u32_le(flag | u32::try_from(block.len()).expect("a block has at most 4 MiB"));
-        frame.put_slice(block);
-    }
-    frame.put_u32_le(END_MARK);
-    frame
+pub(super) fn compress(body: &[u8]) -> Option<Vec<u8>> {
+    let info = FrameInfo::new().block_mode(BlockMode::Independent);
+    let mut encoder = FrameEncoder::with_frame_info(info, Vec::with_capacity(body.len() / 2));
+    encoder.write_all(body).ok()?;
+    encoder.finish().ok()
 }
 
 /// Returns the original of a frame. It ends before `max` bytes are exceeded by more than one block.
@@ -109,10 +105,6 @@ fn invalid(reason: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-/// The start of a frame with independent blocks of up to [`MAX_BLOCK`] bytes, without checksums and length: magic, flags, block
-/// size, and the checksum of these two.
-const HEADER: [u8; 7] = [0x04, 0x22, 0x4D, 0x18, 0x60, 0x70, 0x73];
-const MAX_BLOCK: usize = 4 << 20;
 const MAGIC: u32 = 0x184D_2204;
 const VERSION: u8 = 1;
 /// The flags of a frame.
