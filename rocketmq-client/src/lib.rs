@@ -46,8 +46,9 @@
 //! | `zstd` | sending bodies that are compressed with Zstandard: [`CompressionFormat`]`::Zstd` | no |
 //! | `http-discovery` | the name servers from an HTTP server: [`ClientBuilder::namesrv_url`] | no |
 //! | `metrics` | metrics of producers, consumers and requests, through the facade `metrics` | no |
+//! | `serde` | settings from configuration files: `ClientConfig`, `ProducerConfig`, `ConsumerConfig`, `PullConsumerConfig` | no |
 //! | `embedded-broker` | a name server and a broker in memory, for demos and for tests of applications | no |
-//! | `cli` | the command line `rmq`; includes all other features but `metrics` | no |
+//! | `cli` | the command line `rmq`; includes all other features but `metrics` and `serde` | no |
 //!
 //! # Logs
 //!
@@ -59,6 +60,7 @@ mod address;
 mod admin;
 mod client;
 mod cluster;
+mod config;
 mod consumer;
 mod core;
 mod deprecated;
@@ -84,6 +86,8 @@ pub use admin::{
 };
 pub use client::{Client, ClientBuilder};
 pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};
+#[cfg(feature = "serde")]
+pub use config::sections::{ClientConfig, ConsumerConfig, ProducerConfig, PullConsumerConfig};
 pub use consumer::{
     BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, ConsumerStatus,
     Delivery, InvalidOffset, MessageFilter, PullConsumer, PullConsumerBuilder, PullShutdownReport,

@@ -1,13 +1,15 @@
 //! The settings of a transport.
 
 pub(crate) mod options;
+pub(crate) mod parse;
 pub(crate) mod peer_requests;
 pub(crate) mod signer;
 
-use std::time::Duration;
+use std::{str::FromStr, time::Duration};
 
 use crate::{
     codec::{FrameLimits, command::HeaderEncoding},
+    config::parse::ParseSettingError,
     core::budget::{Limit, Limits},
 };
 
@@ -211,6 +213,15 @@ pub enum RetirePolicy {
     OnTimeout,
 }
 
+/// Accepts `on-silence` or `on-timeout`, in upper or lower case.
+impl FromStr for RetirePolicy {
+    type Err = ParseSettingError;
+
+    fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+        ParseSettingError::choose(text, &[("on-silence", Self::OnSilence), ("on-timeout", Self::OnTimeout)])
+    }
+}
+
 /// Whether the transport logs failed requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -219,6 +230,15 @@ pub enum FailureLog {
     On,
     /// None; the layer above logs them.
     Off,
+}
+
+/// Accepts `on` or `off`, in upper or lower case.
+impl FromStr for FailureLog {
+    type Err = ParseSettingError;
+
+    fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+        ParseSettingError::choose(text, &[("on", Self::On), ("off", Self::Off)])
+    }
 }
 
 /// A setting that is out of range.

@@ -81,6 +81,7 @@ pub use codec::{
 pub use config::{
     ConfigError, FailureLog, RetirePolicy, TransportConfig,
     options::{Admission, CallOptions, IntoCallOptions},
+    parse::ParseSettingError,
     peer_requests::{Handling, PeerRequestHandler},
     signer::{AclError, AclSigner, SignError, Signature, Signer, Signing},
 };

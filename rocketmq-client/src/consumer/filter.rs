@@ -26,7 +26,7 @@ impl MessageFilter {
     }
 
     /// Whether brokers read the expression as it is meant. To them, an empty one and `*` stand for all messages.
-    pub(super) fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let is_tag = |tag: &String| !matches!(&**tag, "" | "*") && tag.trim() == tag && !tag.contains("||");
         match self {
             Self::Tags(tags) => !tags.is_empty() && tags.iter().all(is_tag),

@@ -1,10 +1,13 @@
 //! The options of a call.
 
-use std::time::Duration;
+use std::{str::FromStr, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::core::{budget::Class, deadline::RequestDeadline, stage::StageClock};
+use crate::{
+    config::parse::ParseSettingError,
+    core::{budget::Class, deadline::RequestDeadline, stage::StageClock},
+};
 
 /// The options of a call.
 ///
@@ -64,6 +67,15 @@ pub enum Admission {
     /// The call waits in turn, until its deadline: first come, first served within a class at a peer; classes and peers take turns. What
     /// is left of a limit is reserved for the next call in turn, even if a smaller one would fit.
     Wait,
+}
+
+/// Accepts `refuse` or `wait`, in upper or lower case.
+impl FromStr for Admission {
+    type Err = ParseSettingError;
+
+    fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+        ParseSettingError::choose(text, &[("refuse", Self::Refuse), ("wait", Self::Wait)])
+    }
 }
 
 /// The options of a call in one of three forms: a budget, a deadline, or complete [`CallOptions`].

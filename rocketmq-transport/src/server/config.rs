@@ -1,8 +1,8 @@
 //! The settings of a server.
 
-use std::{num::NonZeroUsize, time::Duration};
+use std::{num::NonZeroUsize, str::FromStr, time::Duration};
 
-use crate::codec::FrameLimits;
+use crate::{codec::FrameLimits, config::parse::ParseSettingError};
 
 /// The settings of a server.
 #[derive(Clone, Copy, Debug)]
@@ -47,4 +47,13 @@ pub enum ResponseEncoding {
     Json,
     /// The encoding of the request, as in brokers 4.9.4 to 4.9.8.
     AsRequest,
+}
+
+/// Accepts `json` or `as-request`, in upper or lower case.
+impl FromStr for ResponseEncoding {
+    type Err = ParseSettingError;
+
+    fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+        ParseSettingError::choose(text, &[("json", Self::Json), ("as-request", Self::AsRequest)])
+    }
 }

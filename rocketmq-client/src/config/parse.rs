@@ -1,0 +1,99 @@
+//! The text forms of settings.
+
+use std::str::FromStr;
+
+use rocketmq_transport::ParseSettingError;
+
+#[cfg(feature = "embedded-broker")]
+use crate::embedded::AutoCreateTopics;
+use crate::{
+    admin::{TopicMessageType, TopicPermission},
+    consumer::{InvalidOffset, MessageFilter, QueuePosition},
+    message::compression::CompressionFormat,
+    offsets::TimeBoundary,
+    producer::{Duplicates, WhenUnreachable},
+    protocol::consume::pop::StartPosition,
+};
+
+/// Implements `FromStr` for an enum by the names of its variants.
+macro_rules! names {
+    ($type:ty: $($name:literal => $variant:ident),+) => {
+        /// Accepts, in upper or lower case:
+        $(#[doc = concat!("- `", $name, "`")])+
+        impl FromStr for $type {
+            type Err = ParseSettingError;
+
+            fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+                ParseSettingError::choose(text, &[$(($name, Self::$variant)),+])
+            }
+        }
+    };
+}
+
+names!(Duplicates: "allow" => Allow, "forbid" => Forbid);
+names!(WhenUnreachable: "wait" => Wait, "fail" => Fail);
+names!(StartPosition: "earliest" => Earliest, "latest" => Latest);
+names!(InvalidOffset: "earliest" => Earliest, "latest" => Latest, "fail" => Fail);
+names!(TimeBoundary: "lower" => Lower, "upper" => Upper);
+names!(TopicPermission: "read-write" => ReadWrite, "read" => Read, "write" => Write);
+names!(TopicMessageType: "normal" => Normal, "fifo" => Fifo, "delay" => Delay, "transaction" => Transaction, "mixed" => Mixed);
+#[cfg(feature = "zstd")]
+names!(CompressionFormat: "zlib" => Zlib, "lz4" => Lz4, "zstd" => Zstd);
+#[cfg(not(feature = "zstd"))]
+names!(CompressionFormat: "zlib" => Zlib, "lz4" => Lz4);
+#[cfg(feature = "embedded-broker")]
+names!(AutoCreateTopics: "on" => On, "off" => Off);
+
+/// Accepts `earliest`, `latest`, an offset such as `offset:42`, or a time in UTC such as `2026-05-01T12:00:00Z`.
+impl FromStr for QueuePosition {
+    type Err = ParseSettingError;
+
+    fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+        let position = match after_label(text, "offset") {
+            Some(offset) => offset.parse().ok().filter(|offset| *offset >= 0).map(Self::Offset),
+            None => {
+                ParseSettingError::choose(text, &[("earliest", Self::Earliest), ("latest", Self::Latest)])
+                    .ok()
+                    .or_else(|| humantime::parse_rfc3339(text.trim()).ok().map(Self::Time))
+            }
+        };
+        let expected =
+            "earliest, latest, an offset such as offset:42, or a time in UTC such as 2026-05-01T12:00:00Z";
+        position.ok_or_else(|| ParseSettingError::new(text, expected))
+    }
+}
+
+/// Accepts `*`, tags such as `paid || shipped`, or an expression such as `sql: amount > 5`.
+///
+/// Tags with other characters than letters, digits, `_`, `-` and `.`, and the tag `all`, need a label: `tags: on hold || paid`.
+/// Otherwise a mistake such as `paid, shipped` would be one tag, and the group would skip every message.
+impl FromStr for MessageFilter {
+    type Err = ParseSettingError;
+
+    fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+        let is_plain = |tag: &str| {
+            !tag.eq_ignore_ascii_case("all") && tag.chars().all(|c| c.is_alphanumeric() || "_-.".contains(c))
+        };
+        let filter = if text.trim() == "*" {
+            Some(Self::All)
+        } else if let Some(expression) = after_label(text, "sql") {
+            Some(Self::Sql(expression.to_owned()))
+        } else if let Some(list) = after_label(text, "tags") {
+            Some(Self::tags(tags(list)))
+        } else {
+            tags(text).all(is_plain).then(|| Self::tags(tags(text)))
+        };
+        let expected = "`*`, tags such as `paid || shipped` or `tags: on hold`, or an expression such as `sql: amount > 5`";
+        filter.filter(Self::is_valid).ok_or_else(|| ParseSettingError::new(text, expected))
+    }
+}
+
+fn tags(list: &str) -> impl Iterator<Item = &str> {
+    list.split("||").map(str::trim)
+}
+
+/// The rest of a text that begins with `label` and a colon.
+fn after_label<'a>(text: &'a str, label: &str) -> Option<&'a str> {
+    let (found, rest) = text.split_once(':')?;
+    found.trim().eq_ignore_ascii_case(label).then(|| rest.trim())
+}

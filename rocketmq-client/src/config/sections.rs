@@ -1,0 +1,244 @@
+//! The sections of a configuration file, one for each builder. Each key is applied by the builder's public setter.
+
+use std::{num::NonZeroUsize, sync::Arc, time::Duration};
+
+#[cfg(feature = "tls")]
+use rocketmq_transport::TlsConfig;
+use rocketmq_transport::{AclSigner, HeaderEncoding, Limit, TransportConfig};
+use serde::Deserialize;
+
+use super::values;
+use crate::{
+    client::ClientBuilder,
+    consumer::{ConsumerBuilder, InvalidOffset, MessageFilter, PullConsumerBuilder, QueuePosition},
+    message::compression::Compression,
+    producer::{AutoBatch, Duplicates, ProducerBuilder, WhenUnreachable},
+    protocol::consume::pop::StartPosition,
+};
+
+/// The settings of a [`Client`](crate::Client) in a configuration file, for [`ClientBuilder::config`].
+///
+/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`. `Debug` shows no secrets.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ClientConfig {
+    /// The name servers, such as `10.0.0.1:9876;10.0.0.2:9876`. See [`ClientBuilder::namesrv`].
+    pub namesrv: Option<String>,
+    /// A URL that returns the name servers, used instead of `namesrv`; feature `http-discovery`. See [`ClientBuilder::namesrv_url`].
+    #[cfg(feature = "http-discovery")]
+    pub namesrv_url: Option<String>,
+    /// Where brokers are reached that announce another address. See [`ClientBuilder::address_map`].
+    pub address_map: Option<String>,
+    /// The namespace of topics and groups. See [`ClientBuilder::namespace`].
+    pub namespace: Option<String>,
+    /// The namespace in the header of each request. See [`ClientBuilder::namespace_v2`].
+    pub namespace_v2: Option<String>,
+    /// `json` or `binary`. See [`ClientBuilder::header_encoding`].
+    #[serde(deserialize_with = "values::text")]
+    pub header_encoding: Option<HeaderEncoding>,
+    /// ACL: a table with `access_key`, `secret_key` and optionally `security_token`. See [`ClientBuilder::signer`].
+    #[serde(deserialize_with = "values::credentials")]
+    pub credentials: Option<AclSigner>,
+    /// A table, which may be empty: the PEM files `root_certificates` (default: the system's), `client_certificate` and
+    /// `client_key`; `server_name`; `accept_any_certificate`. See [`ClientBuilder::tls`].
+    #[cfg(feature = "tls")]
+    #[serde(deserialize_with = "values::tls")]
+    pub tls: Option<TlsConfig>,
+    /// The topic for message traces. See [`ClientBuilder::trace_topic`].
+    pub trace_topic: Option<String>,
+    /// Offset reads in flight at each broker. See [`ClientBuilder::max_reads_per_broker`].
+    pub max_reads_per_broker: Option<NonZeroUsize>,
+    /// A table with the limits and timeouts of connections; it replaces the builder's whole `TransportConfig`. See
+    /// [`ClientBuilder::transport`].
+    #[serde(deserialize_with = "values::transport")]
+    pub transport: Option<TransportConfig>,
+}
+
+impl ClientBuilder {
+    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    pub fn config(self, config: &ClientConfig) -> Self {
+        let builder = set(self, config.namesrv.as_deref(), Self::namesrv);
+        #[cfg(feature = "http-discovery")]
+        let builder = set(builder, config.namesrv_url.as_deref(), Self::namesrv_url);
+        let builder = set(builder, config.address_map.as_deref(), Self::address_map);
+        let builder = set(builder, config.namespace.as_deref(), Self::namespace);
+        let builder = set(builder, config.namespace_v2.as_deref(), Self::namespace_v2);
+        let builder = set(builder, config.header_encoding, Self::header_encoding);
+        let builder =
+            set(builder, config.credentials.clone(), |builder, signer| builder.signer(Arc::new(signer)));
+        #[cfg(feature = "tls")]
+        let builder = set(builder, config.tls.clone(), Self::tls);
+        let builder = set(builder, config.trace_topic.as_deref(), Self::trace_topic);
+        let builder = set(builder, config.max_reads_per_broker, Self::max_reads_per_broker);
+        set(builder, config.transport.clone(), Self::transport)
+    }
+}
+
+/// The settings of a [`Producer`](crate::Producer) in a configuration file, for [`ProducerBuilder::config`].
+///
+/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ProducerConfig {
+    /// Topics whose routes `start` looks up. See [`ProducerBuilder::topics`].
+    pub topics: Option<Vec<String>>,
+    /// The timeout of a send, with all retries. See [`ProducerBuilder::timeout`].
+    #[serde(deserialize_with = "values::duration")]
+    pub timeout: Option<Duration>,
+    /// The most requests of a send. See [`ProducerBuilder::attempts`].
+    pub attempts: Option<u32>,
+    /// How long a broker may take before failover to another. See [`ProducerBuilder::attempt_timeout`].
+    #[serde(deserialize_with = "values::duration")]
+    pub attempt_timeout: Option<Duration>,
+    /// `allow` or `forbid` a retry after an unknown outcome. See [`ProducerBuilder::duplicates`].
+    #[serde(deserialize_with = "values::text")]
+    pub duplicates: Option<Duplicates>,
+    /// `wait` or `fail` if no broker accepts connections. See [`ProducerBuilder::when_unreachable`].
+    #[serde(deserialize_with = "values::text")]
+    pub when_unreachable: Option<WhenUnreachable>,
+    /// The largest body. See [`ProducerBuilder::max_message_size`].
+    #[serde(deserialize_with = "values::size")]
+    pub max_message_size: Option<usize>,
+    /// Backpressure: a table with `requests` and `bytes`, beyond which sends wait. See [`ProducerBuilder::max_in_flight`].
+    #[serde(deserialize_with = "values::limit")]
+    pub max_in_flight: Option<Limit>,
+    /// A table with `format` (`zlib` by default, `lz4`, or `zstd` with that feature) and `min_bytes` (`4KiB`). See
+    /// [`ProducerBuilder::compression`].
+    #[serde(deserialize_with = "values::compression")]
+    pub compression: Option<Compression>,
+    /// A table with `max_delay` (`0s`), `max_bytes` (`128KiB`) and `max_messages` (256). See [`ProducerBuilder::auto_batch`].
+    #[serde(deserialize_with = "values::auto_batch")]
+    pub auto_batch: Option<AutoBatch>,
+}
+
+impl ProducerBuilder {
+    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    pub fn config(self, config: &ProducerConfig) -> Self {
+        let builder = set(self, config.topics.clone(), Self::topics);
+        let builder = set(builder, config.timeout, Self::timeout);
+        let builder = set(builder, config.attempts, Self::attempts);
+        let builder = set(builder, config.attempt_timeout, Self::attempt_timeout);
+        let builder = set(builder, config.duplicates, Self::duplicates);
+        let builder = set(builder, config.when_unreachable, Self::when_unreachable);
+        let builder = set(builder, config.max_message_size, Self::max_message_size);
+        let builder = set(builder, config.max_in_flight, Self::max_in_flight);
+        let builder = set(builder, config.compression, Self::compression);
+        set(builder, config.auto_batch, Self::auto_batch)
+    }
+}
+
+/// The settings of a [`Consumer`](crate::Consumer) in a configuration file, for [`ConsumerBuilder::config`].
+///
+/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ConsumerConfig {
+    /// Where a new group begins: `earliest` or `latest`. See [`ConsumerBuilder::start`].
+    #[serde(deserialize_with = "values::text")]
+    pub start: Option<StartPosition>,
+    /// Receive each queue in its order. See [`ConsumerBuilder::ordered`]. `false` leaves the builder as it is.
+    pub ordered: bool,
+    /// How long a delivered message is kept from other consumers; 5 s to 3 days. See [`ConsumerBuilder::invisible_time`].
+    #[serde(deserialize_with = "values::duration")]
+    pub invisible_time: Option<Duration>,
+    /// The timeout of an ack. See [`ConsumerBuilder::ack_timeout`].
+    #[serde(deserialize_with = "values::duration")]
+    pub ack_timeout: Option<Duration>,
+    /// The attempt from which a failure makes a dead letter. See [`ConsumerBuilder::max_attempts`].
+    pub max_attempts: Option<u32>,
+    /// Which messages are received. See [`ConsumerBuilder::filter`].
+    #[serde(deserialize_with = "values::text")]
+    pub filter: Option<MessageFilter>,
+    /// Wait for a missing topic instead of failing. See [`ConsumerBuilder::wait_for_topic`]. `false` leaves the builder as it is.
+    pub wait_for_topic: bool,
+    /// How long a broker without messages holds a request; at most 30 s. See [`ConsumerBuilder::poll_time`].
+    #[serde(deserialize_with = "values::duration")]
+    pub poll_time: Option<Duration>,
+    /// Prefetch, in messages. See [`ConsumerBuilder::max_buffered`].
+    pub max_buffered: Option<usize>,
+    /// Prefetch, in bytes. See [`ConsumerBuilder::max_buffered_bytes`].
+    #[serde(deserialize_with = "values::size")]
+    pub max_buffered_bytes: Option<usize>,
+    /// The largest body after decompression. See [`ConsumerBuilder::max_body_bytes`].
+    #[serde(deserialize_with = "values::size")]
+    pub max_body_bytes: Option<usize>,
+}
+
+impl ConsumerBuilder {
+    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    pub fn config(self, config: &ConsumerConfig) -> Self {
+        let builder = set(self, config.start, Self::start);
+        let builder = if config.ordered { builder.ordered() } else { builder };
+        let builder = set(builder, config.invisible_time, Self::invisible_time);
+        let builder = set(builder, config.ack_timeout, Self::ack_timeout);
+        let builder = set(builder, config.max_attempts, Self::max_attempts);
+        let builder = set(builder, config.filter.clone(), Self::filter);
+        let builder = if config.wait_for_topic { builder.wait_for_topic() } else { builder };
+        let builder = set(builder, config.poll_time, Self::poll_time);
+        let builder = set(builder, config.max_buffered, Self::max_buffered);
+        let builder = set(builder, config.max_buffered_bytes, Self::max_buffered_bytes);
+        set(builder, config.max_body_bytes, Self::max_body_bytes)
+    }
+}
+
+/// The settings of a [`PullConsumer`](crate::PullConsumer) in a configuration file, for [`PullConsumerBuilder::config`].
+///
+/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PullConsumerConfig {
+    /// Where a queue without a committed offset begins: `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`. See
+    /// [`PullConsumerBuilder::start`].
+    #[serde(deserialize_with = "values::text")]
+    pub start: Option<QueuePosition>,
+    /// If a queue lacks the next offset: `earliest`, `latest` or `fail`. See [`PullConsumerBuilder::invalid_offset`].
+    #[serde(deserialize_with = "values::text")]
+    pub invalid_offset: Option<InvalidOffset>,
+    /// How often offsets are committed. See [`PullConsumerBuilder::commit_interval`].
+    #[serde(deserialize_with = "values::duration")]
+    pub commit_interval: Option<Duration>,
+    /// Which messages are received. See [`PullConsumerBuilder::filter`].
+    #[serde(deserialize_with = "values::text")]
+    pub filter: Option<MessageFilter>,
+    /// Wait for a missing topic instead of failing. See [`PullConsumerBuilder::wait_for_topic`]. `false` leaves the builder as it
+    /// is.
+    pub wait_for_topic: bool,
+    /// How long a broker without messages holds a request; at most 30 s. See [`PullConsumerBuilder::poll_time`].
+    #[serde(deserialize_with = "values::duration")]
+    pub poll_time: Option<Duration>,
+    /// Prefetch, in messages. See [`PullConsumerBuilder::max_buffered`].
+    pub max_buffered: Option<usize>,
+    /// Prefetch, in bytes. See [`PullConsumerBuilder::max_buffered_bytes`].
+    #[serde(deserialize_with = "values::size")]
+    pub max_buffered_bytes: Option<usize>,
+    /// The largest body after decompression. See [`PullConsumerBuilder::max_body_bytes`].
+    #[serde(deserialize_with = "values::size")]
+    pub max_body_bytes: Option<usize>,
+}
+
+impl PullConsumerBuilder {
+    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    pub fn config(self, config: &PullConsumerConfig) -> Self {
+        let builder = set(self, config.start, Self::start);
+        let builder = set(builder, config.invalid_offset, Self::invalid_offset);
+        let builder = set(builder, config.commit_interval, Self::commit_interval);
+        let builder = set(builder, config.filter.clone(), Self::filter);
+        let builder = if config.wait_for_topic { builder.wait_for_topic() } else { builder };
+        let builder = set(builder, config.poll_time, Self::poll_time);
+        let builder = set(builder, config.max_buffered, Self::max_buffered);
+        let builder = set(builder, config.max_buffered_bytes, Self::max_buffered_bytes);
+        set(builder, config.max_body_bytes, Self::max_body_bytes)
+    }
+}
+
+/// Calls `setter` if there is a value.
+fn set<B, T>(builder: B, value: Option<T>, setter: impl FnOnce(B, T) -> B) -> B {
+    match value {
+        Some(value) => setter(builder, value),
+        None => builder,
+    }
+}

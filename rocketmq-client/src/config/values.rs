@@ -1,0 +1,219 @@
+//! The forms that values have in configuration files.
+
+#[cfg(feature = "tls")]
+use std::path::PathBuf;
+use std::{fmt, str::FromStr, time::Duration};
+
+#[cfg(feature = "tls")]
+use rocketmq_transport::TlsConfig;
+use rocketmq_transport::{AclSigner, Limit, ParseSettingError, RetirePolicy, TransportConfig};
+use serde::{
+    Deserialize, Deserializer,
+    de::{Error, Unexpected, Visitor},
+};
+
+use crate::{
+    message::compression::{Compression, CompressionFormat},
+    producer::AutoBatch,
+};
+
+/// A value by its `FromStr`.
+pub(super) fn text<'de, D: Deserializer<'de>, T: FromStr<Err: fmt::Display>>(
+    input: D,
+) -> Result<Option<T>, D::Error> {
+    Option::<String>::deserialize(input)?.map(|text| text.parse().map_err(Error::custom)).transpose()
+}
+
+pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
+    Ok(Option::deserialize(input)?.map(|Time(time)| time))
+}
+
+pub(super) fn size<'de, D: Deserializer<'de>>(input: D) -> Result<Option<usize>, D::Error> {
+    Option::deserialize(input)?.map(|Size(bytes)| bytes.try_into().map_err(Error::custom)).transpose()
+}
+
+pub(super) fn limit<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Limit>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields, expecting = "a table with `requests` and `bytes`")]
+    struct Table {
+        requests: u64,
+        bytes: Size,
+    }
+    Ok(Option::deserialize(input)?.map(|Table { requests, bytes: Size(bytes) }| Limit { requests, bytes }))
+}
+
+pub(super) fn credentials<'de, D: Deserializer<'de>>(input: D) -> Result<Option<AclSigner>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Table {
+        access_key: String,
+        secret_key: String,
+        security_token: Option<String>,
+    }
+    // The original error may quote a secret.
+    let expected = "invalid credentials: expected a table with the strings `access_key`, `secret_key` and optionally `security_token`";
+    let table = Option::<Table>::deserialize(input).map_err(|_| Error::custom(expected))?;
+    let Some(table) = table else { return Ok(None) };
+    let mut signer = AclSigner::new(table.access_key, table.secret_key).map_err(Error::custom)?;
+    if let Some(token) = table.security_token {
+        signer = signer.security_token(token).map_err(Error::custom)?;
+    }
+    Ok(Some(signer))
+}
+
+#[cfg(feature = "tls")]
+pub(super) fn tls<'de, D: Deserializer<'de>>(input: D) -> Result<Option<TlsConfig>, D::Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default, deny_unknown_fields, expecting = "a table of TLS settings, which may be empty")]
+    struct Table {
+        root_certificates: Option<PathBuf>,
+        client_certificate: Option<PathBuf>,
+        client_key: Option<PathBuf>,
+        server_name: Option<String>,
+        accept_any_certificate: bool,
+    }
+    let Some(table) = Option::<Table>::deserialize(input)? else { return Ok(None) };
+    let mut tls = match (table.root_certificates, table.accept_any_certificate) {
+        (None, false) => TlsConfig::new(),
+        (None, true) => TlsConfig::new().accept_any_certificate(),
+        (Some(file), false) => TlsConfig::new().root_certificates(file),
+        (Some(_), true) => {
+            return Err(Error::custom("`root_certificates` and `accept_any_certificate` exclude each other"));
+        }
+    };
+    match (table.client_certificate, table.client_key) {
+        (Some(certificate), Some(key)) => tls = tls.client_certificate(certificate, key),
+        (None, None) => {}
+        _ => return Err(Error::custom("`client_certificate` and `client_key` need each other")),
+    }
+    if let Some(name) = table.server_name {
+        tls = tls.server_name(name);
+    }
+    Ok(Some(tls))
+}
+
+/// Defines a function that reads a table into the fields of a type. Missing keys keep the type's defaults.
+macro_rules! table {
+    ($function:ident -> $type:ty { $($field:ident: $value:ty $(= $read:literal)?,)+ }) => {
+        pub(super) fn $function<'de, D: Deserializer<'de>>(input: D) -> Result<Option<$type>, D::Error> {
+            #[derive(Default, Deserialize)]
+            #[serde(default, deny_unknown_fields, expecting = "a table of settings, which may be empty")]
+            struct Table {
+                $($(#[serde(deserialize_with = $read)])? $field: Option<$value>,)+
+            }
+            Ok(Option::<Table>::deserialize(input)?.map(|table| {
+                let mut settings = <$type>::default();
+                $(settings.$field = table.$field.unwrap_or(settings.$field);)+
+                settings
+            }))
+        }
+    };
+}
+
+table!(compression -> Compression {
+    format: CompressionFormat = "text",
+    min_bytes: usize = "size",
+});
+
+table!(auto_batch -> AutoBatch {
+    max_delay: Duration = "duration",
+    max_bytes: usize = "size",
+    max_messages: usize,
+});
+
+table!(transport -> TransportConfig {
+    client_limit: Limit = "limit",
+    peer_limit: Limit = "limit",
+    data_limit: Limit = "limit",
+    long_poll_limit: Limit = "limit",
+    control_limit: Limit = "limit",
+    peer_request_limit: Limit = "limit",
+    peer_request_timeout: Duration = "duration",
+    max_frame_bytes: usize = "size",
+    max_header_bytes: usize = "size",
+    max_frame_read: Duration = "duration",
+    max_frame_write: Duration = "duration",
+    max_write_stall: Duration = "duration",
+    connect_timeout: Duration = "duration",
+    min_backoff: Duration = "duration",
+    max_backoff: Duration = "duration",
+    retire: RetirePolicy = "text",
+    min_silence: Duration = "duration",
+    late_window: Duration = "duration",
+    max_tombstones: usize,
+    max_drain: Duration = "duration",
+    max_idle: Duration = "duration",
+    max_peer_idle: Duration = "duration",
+});
+
+struct Time(Duration);
+
+impl<'de> Deserialize<'de> for Time {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        input.deserialize_str(TimeVisitor)
+    }
+}
+
+struct TimeVisitor;
+
+impl Visitor<'_> for TimeVisitor {
+    type Value = Time;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(A_DURATION)
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Time, E> {
+        humantime::parse_duration(text)
+            .map(Time)
+            .map_err(|_| E::custom(ParseSettingError::new(text, A_DURATION)))
+    }
+}
+
+struct Size(u64);
+
+impl<'de> Deserialize<'de> for Size {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        input.deserialize_any(SizeVisitor)
+    }
+}
+
+struct SizeVisitor;
+
+impl Visitor<'_> for SizeVisitor {
+    type Value = Size;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(A_SIZE)
+    }
+
+    fn visit_u64<E: Error>(self, bytes: u64) -> Result<Size, E> {
+        Ok(Size(bytes))
+    }
+
+    fn visit_i64<E: Error>(self, bytes: i64) -> Result<Size, E> {
+        bytes.try_into().map(Size).map_err(|_| E::invalid_value(Unexpected::Signed(bytes), &self))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Size, E> {
+        parse_size(text.trim()).map(Size).ok_or_else(|| E::custom(ParseSettingError::new(text, A_SIZE)))
+    }
+}
+
+fn parse_size(text: &str) -> Option<u64> {
+    let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let factor = match &*unit.trim_start().to_ascii_lowercase() {
+        "" | "b" => 1,
+        "kb" => 1_000,
+        "mb" => 1_000_000,
+        "gb" => 1_000_000_000,
+        "kib" => 1 << 10,
+        "mib" => 1 << 20,
+        "gib" => 1 << 30,
+        _ => return None,
+    };
+    number.parse::<u64>().ok()?.checked_mul(factor)
+}
+
+const A_DURATION: &str = "a duration with a unit, such as \"250ms\", \"3s\" or \"1h 30m\"";
+const A_SIZE: &str = "a size such as 4096 or \"16MiB\": a whole number of B, kB, MB, GB, KiB, MiB or GiB";

@@ -1,0 +1,40 @@
+//! Settings from text.
+
+use std::str::FromStr;
+
+use crate::{codec::command::HeaderEncoding, error::excerpt::Excerpt};
+
+/// A text is no value of a setting. The message says what is accepted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid value \"{text}\": expected {expected}")]
+pub struct ParseSettingError {
+    text: String,
+    expected: String,
+}
+
+impl ParseSettingError {
+    /// The error for `text`, of which an excerpt is kept. `expected` describes the accepted values.
+    pub fn new(text: &str, expected: impl Into<String>) -> Self {
+        Self { text: Excerpt::name(text).to_string(), expected: expected.into() }
+    }
+
+    /// The value that `text` names. Case, `-`, `_` and surrounding space do not matter. Shared with `rocketmq-client`.
+    #[doc(hidden)]
+    pub fn choose<T: Copy>(text: &str, values: &[(&str, T)]) -> Result<T, Self> {
+        let letters = |name: &str| name.trim().replace(['-', '_'], "").to_ascii_lowercase();
+        let wanted = letters(text);
+        values.iter().find(|(name, _)| letters(name) == wanted).map(|(_, value)| *value).ok_or_else(|| {
+            let names: Vec<_> = values.iter().map(|(name, _)| *name).collect();
+            Self::new(text, format!("one of {}", names.join(", ")))
+        })
+    }
+}
+
+/// Accepts `json` or `binary`, in upper or lower case.
+impl FromStr for HeaderEncoding {
+    type Err = ParseSettingError;
+
+    fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+        ParseSettingError::choose(text, &[("json", Self::Json), ("binary", Self::Binary)])
+    }
+}
