@@ -14,7 +14,10 @@ mod window;
 pub use self::{
     error::{ReceiveError, SettleError},
     filter::MessageFilter,
-    pop::{Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, Delivery},
+    pop::{
+        Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, Delivery, FailureAction,
+        HandlerError,
+    },
     pull::{
         InvalidOffset, PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, QueuePosition,
         UnackedMessage,

@@ -90,8 +90,8 @@ pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBrok
 pub use config::sections::{ClientConfig, ConsumerConfig, ProducerConfig, PullConsumerConfig};
 pub use consumer::{
     BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, ConsumerStatus,
-    Delivery, InvalidOffset, MessageFilter, PullConsumer, PullConsumerBuilder, PullShutdownReport,
-    PulledMessage, QueuePosition, ReceiveError, SettleError, UnackedMessage,
+    Delivery, FailureAction, HandlerError, InvalidOffset, MessageFilter, PullConsumer, PullConsumerBuilder,
+    PullShutdownReport, PulledMessage, QueuePosition, ReceiveError, SettleError, UnackedMessage,
 };
 pub use deprecated::*;
 #[cfg(feature = "embedded-broker")]
@@ -107,7 +107,7 @@ pub use message::{
     Delay, Message, MessageError, MessageId, MessageIdError, OffsetMessageId,
     compression::{Compression, CompressionFormat},
     queue::MessageQueue,
-    received::{CorruptMessage, CorruptMessageKind, ReceivedMessage},
+    received::{CorruptMessage, CorruptMessageKind, ReceivedMessage, ReceivedMessageBuilder},
 };
 pub use offsets::{OffsetError, OffsetResults, OffsetStage, Offsets, OffsetsError, TimeBoundary};
 pub use producer::{

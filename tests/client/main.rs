@@ -2,6 +2,7 @@
 
 mod addresses;
 mod admin;
+mod application_tests;
 mod attempts;
 mod auto_batch;
 mod back_pressure;
@@ -10,6 +11,7 @@ mod clients;
 mod compression;
 mod consumer;
 mod consumer_acks;
+mod consumer_batches;
 mod consumer_memory;
 mod consumer_network;
 mod consumer_order;
@@ -40,6 +42,7 @@ mod network;
 mod offsets;
 mod offsets_guarantees;
 mod own_code;
+mod pop_choices;
 mod pop_handlers;
 mod pop_outcomes;
 mod pop_scenarios;

@@ -94,7 +94,7 @@ async fn a_delivery_that_is_dropped_in_its_last_attempt_becomes_a_dead_letter() 
 
 #[tokio::test]
 async fn a_broker_that_is_missing_at_the_start_of_a_group_skips_no_later_message() {
-    let broker = EmbeddedBroker::builder().brokers(2).start().await.unwrap();
+    let broker = EmbeddedBroker::builder().brokers(2).old_topics().start().await.unwrap();
     let late = topic_at(&broker, 1);
     late.send(0, [100]).await;
     broker.stop(FaultSite::Broker(1)).await.unwrap();

@@ -149,6 +149,9 @@ pub struct ConsumerConfig {
     pub ack_timeout: Option<Duration>,
     /// The attempt from which a failure makes a dead letter. See [`ConsumerBuilder::max_attempts`].
     pub max_attempts: Option<u32>,
+    /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`ConsumerBuilder::retry_delays`].
+    #[serde(deserialize_with = "values::durations")]
+    pub retry_delays: Option<Vec<Duration>>,
     /// Which messages are received. See [`ConsumerBuilder::filter`].
     #[serde(deserialize_with = "values::text")]
     pub filter: Option<MessageFilter>,
@@ -175,6 +178,7 @@ impl ConsumerBuilder {
         let builder = set(builder, config.invisible_time, Self::invisible_time);
         let builder = set(builder, config.ack_timeout, Self::ack_timeout);
         let builder = set(builder, config.max_attempts, Self::max_attempts);
+        let builder = set(builder, config.retry_delays.clone(), Self::retry_delays);
         let builder = set(builder, config.filter.clone(), Self::filter);
         let builder = if config.wait_for_topic { builder.wait_for_topic() } else { builder };
         let builder = set(builder, config.poll_time, Self::poll_time);

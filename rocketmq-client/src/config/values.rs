@@ -28,6 +28,10 @@ pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Dur
     Ok(Option::deserialize(input)?.map(|Time(time)| time))
 }
 
+pub(super) fn durations<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<Duration>>, D::Error> {
+    Ok(Option::<Vec<_>>::deserialize(input)?.map(|times| times.into_iter().map(|Time(time)| time).collect()))
+}
+
 pub(super) fn size<'de, D: Deserializer<'de>>(input: D) -> Result<Option<usize>, D::Error> {
     Option::deserialize(input)?.map(|Size(bytes)| bytes.try_into().map_err(Error::custom)).transpose()
 }

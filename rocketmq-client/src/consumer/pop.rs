@@ -7,6 +7,7 @@ mod dead_letters;
 mod delivery;
 mod group_start;
 mod handler;
+mod handler_error;
 mod lease;
 mod message_log;
 mod message_stream;
@@ -33,7 +34,10 @@ use std::{
 
 use futures_core::Stream;
 use rocketmq_transport::Excerpt;
-use tokio::{task::JoinSet, time::timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
@@ -54,6 +58,7 @@ use self::{
 pub use self::{
     builder::ConsumerBuilder,
     delivery::Delivery,
+    handler_error::{FailureAction, HandlerError},
     report::{ConsumerReport, ConsumerShutdownReport},
 };
 use super::{error::ReceiveError, status::ConsumerStatus, window::Window};
@@ -134,7 +139,7 @@ impl ConsumerBuilder {
             }),
         };
         let observer = ProcessObserver::new(&poller.settler, self.before_process, client.trace.clone());
-        let handlers = Handlers::new(poller.clone(), observer, self.on_expired);
+        let handlers = Handlers::new(poller.clone(), observer, self.on_expired, self.retry_delays);
         let state = Arc::new(ConsumerState {
             client,
             subscription,
@@ -217,6 +222,31 @@ impl Consumer {
         received
     }
 
+    /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
+    ///
+    /// A batch ends once its bodies have [`ConsumerBuilder::max_buffered_bytes`] after their decompression, so it exceeds that by less than one
+    /// body. For large batches, raise [`ConsumerBuilder::max_buffered`].
+    ///
+    /// Each delivery is settled by itself. Acks that are awaited together share requests.
+    ///
+    /// # Errors
+    ///
+    /// As for [`receive`](Self::receive). An error after the first message is left for the next call.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no message is lost if the future is dropped.
+    pub async fn receive_batch(&self, max: NonZeroUsize) -> Result<Vec<Delivery>, ReceiveError> {
+        let first = self.receive().await?;
+        let ConsumerState { client, poller, .. } = &*self.0;
+        let hand_out = |leased| {
+            let mut delivery = poller.hand_out(leased)?;
+            delivery.trace(client.trace.as_ref());
+            Some(delivery)
+        };
+        Ok(poller.window.batch(first, max, |next| next.lease.record.is_valid(Instant::now()), hand_out))
+    }
+
     async fn next(&self) -> Result<Delivery, ReceiveError> {
         let ConsumerState { client, poller, polling, order, stop, .. } = &*self.0;
         if poller.closing.is_cancelled() {
@@ -277,11 +307,12 @@ impl Consumer {
 
     /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
     ///
-    /// A message is acked when its future returns `Ok`. After an error it is delivered again: after 10 s for the first time, and
-    /// later each time, as with the Java client. After a panic it is delivered again when its invisible time ends. That is extended while a
+    /// A message is acked when its future returns `Ok`. After an error it is delivered again after the [`ConsumerBuilder::retry_delays`],
+    /// unless a [`HandlerError`] chooses another delay or a dead letter.
+    /// After a panic it is delivered again when its invisible time ends. That is extended while a
     /// message is processed, however long that takes. [`ConsumerBuilder::on_expired`] says if that has failed.
     ///
-    /// Each failure is logged as a warning, and many share a line. The line has the causes of a `Box<dyn Error + Send + Sync>` or an
+    /// Each failure is logged as a warning, and many share a line. The line has the causes of a [`HandlerError`], a `Box<dyn Error + Send + Sync>` or an
     /// `io::Error`. Other types are formatted with `{:#}`, which has the causes for `anyhow` and `eyre`. So box an error of your own to
     /// see its sources.
     ///

@@ -15,14 +15,14 @@ mod start;
 mod truncation;
 mod unacked;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, num::NonZeroUsize, sync::Arc, time::Duration};
 
 use rocketmq_transport::Excerpt;
 use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 use tracing::Instrument;
 
-use self::{assignment::Assignment, background::run, shared::PullShared};
+use self::{assignment::Assignment, background::run, message::Pulled, shared::PullShared};
 pub use self::{
     assignment::PullShutdownReport,
     builder::PullConsumerBuilder,
@@ -162,6 +162,32 @@ impl PullConsumer {
         }
         receiving.end(&received);
         received
+    }
+
+    /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
+    ///
+    /// A batch ends once its bodies have [`PullConsumerBuilder::max_buffered_bytes`] after their decompression, so it exceeds that by less than one
+    /// body. For large batches, raise [`PullConsumerBuilder::max_buffered`].
+    ///
+    /// The messages can be of several queues, and those of each queue are in order. Each one is acked by itself.
+    ///
+    /// # Errors
+    ///
+    /// As for [`receive`](Self::receive). An error after the first message is left for the next call.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no message is lost if the future is dropped.
+    pub async fn receive_batch(&self, max: NonZeroUsize) -> Result<Vec<PulledMessage>, ReceiveError> {
+        let first = self.receive().await?;
+        let shared = &self.0.shared;
+        let hand_out = |pulled: Pulled| {
+            let mut message = pulled.hand_out(|error| shared.report_unreadable(error))?.ok()?;
+            shared.observer.consumed();
+            message.trace(shared.client.trace.as_ref(), &shared.settings.group);
+            Some(message)
+        };
+        Ok(shared.window.batch(first, max, |next| !next.is_failure(), hand_out))
     }
 
     fn ensure_running(&self) -> Result<&Arc<PullShared>, ReceiveError> {

@@ -2,12 +2,15 @@
 
 use std::{
     collections::VecDeque,
+    num::NonZeroUsize,
+    ops::Deref,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use tokio::sync::{Notify, futures::Notified};
 
 use super::error::ReceiveError;
+use crate::message::received::ReceivedMessage;
 
 /// The buffer of a consumer, with a limit by messages and by bytes.
 ///
@@ -143,10 +146,36 @@ impl<M: Buffered> Window<M> {
         self.arrived.notified()
     }
 
+    /// Adds buffered messages to `first` while they are `ready`, up to `max` messages and the limit by bytes. That counts the bodies as
+    /// they are handed out, since they expand then. `ready` runs under the lock.
+    pub(super) fn batch<T: Deref<Target = ReceivedMessage>>(
+        &self,
+        first: T,
+        max: NonZeroUsize,
+        ready: impl Fn(&M) -> bool,
+        hand_out: impl Fn(M) -> Option<T>,
+    ) -> Vec<T> {
+        let (mut bytes, mut batch) = (first.body().len(), vec![first]);
+        while batch.len() < max.get()
+            && bytes < self.limits.bytes
+            && let Some(next) = self.pop_if(&ready)
+        {
+            if let Some(message) = hand_out(next) {
+                bytes += message.body().len();
+                batch.push(message);
+            }
+        }
+        batch
+    }
+
     /// Takes the next message.
     pub(super) fn pop(&self) -> Option<M> {
+        self.pop_if(|_| true)
+    }
+
+    fn pop_if(&self, ready: impl Fn(&M) -> bool) -> Option<M> {
         let mut state = self.state();
-        let message = state.messages.pop_front()?;
+        let message = state.messages.pop_front_if(|next| ready(next))?;
         state.bytes -= message.body_len();
         let (has_more, has_room) = (!state.messages.is_empty(), state.has_room(self.limits));
         drop(state);

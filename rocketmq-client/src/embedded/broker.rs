@@ -1,6 +1,6 @@
 //! A running embedded broker.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use rocketmq_transport::{
     Peer,
@@ -150,6 +150,30 @@ impl EmbeddedBroker {
     pub fn stored(&self, topic: &str) -> Vec<StoredMessage> {
         let shared = Arc::from(topic);
         self.state.store.messages(topic).iter().map(|message| self.stored_message(&shared, message)).collect()
+    }
+
+    /// Waits until `topic` has at least `count` messages, and returns all that are [`stored`](Self::stored). The topic need not exist yet.
+    ///
+    /// # Errors
+    ///
+    /// [`EmbeddedBrokerError::NotStored`] if it has fewer after `timeout`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn wait_for_stored(
+        &self,
+        topic: &str,
+        count: usize,
+        timeout: Duration,
+    ) -> Result<Vec<StoredMessage>, EmbeddedBrokerError> {
+        let _ = tokio::time::timeout(timeout, self.state.store.wait_for(topic, count)).await;
+        match self.stored_count(topic) {
+            stored if stored < count => {
+                Err(EmbeddedBrokerError::NotStored { topic: topic.into(), expected: count, stored, timeout })
+            }
+            _ => Ok(self.stored(topic)),
+        }
     }
 
     /// The number of messages of `topic` in all queues of all brokers.

@@ -62,6 +62,7 @@ impl EmbeddedBroker {
             replicas: 0,
             topics: Vec::new(),
             auto_create: AutoCreateTopics::On,
+            has_old_topics: false,
             max_message_bytes: 4 << 20,
             limits: StoreLimits { messages: 1_000_000, bytes: 1 << 30, topics: 10_000 },
             access: None,
@@ -96,6 +97,7 @@ pub struct EmbeddedBrokerBuilder {
     replicas: usize,
     topics: Vec<(String, u32)>,
     auto_create: AutoCreateTopics,
+    has_old_topics: bool,
     max_message_bytes: usize,
     limits: StoreLimits,
     access: Option<Result<AccessControl, AclError>>,
@@ -131,6 +133,13 @@ impl EmbeddedBrokerBuilder {
     /// Whether a send to an unknown topic creates it. Default [`AutoCreateTopics::On`].
     pub const fn auto_create_topics(mut self, auto_create: AutoCreateTopics) -> Self {
         self.auto_create = auto_create;
+        self
+    }
+
+    /// Begins a new group with [`StartPosition::Latest`](crate::StartPosition::Latest) at the last message of each queue, as real brokers do
+    /// once the first one is deleted or no longer in memory. By default it begins at the first message, as in a new topic of a real broker.
+    pub const fn old_topics(mut self) -> Self {
+        self.has_old_topics = true;
         self
     }
 
@@ -282,6 +291,7 @@ impl EmbeddedBrokerBuilder {
             queue_locks: QueueLocks::default(),
             stopped: StoppedServers::default(),
             auto_create: self.auto_create,
+            has_old_topics: self.has_old_topics,
             max_message_bytes: self.max_message_bytes,
             access: self.access.clone().transpose()?,
             closing: CancellationToken::new(),

@@ -1,12 +1,12 @@
 //! Errors of the embedded broker's own API.
 
-use std::{io, net::SocketAddr};
+use std::{io, net::SocketAddr, time::Duration};
 
 use rocketmq_transport::{AclError, Excerpt};
 
 use crate::embedded::refusal::RequestRefusal;
 
-/// An embedded broker that could not be started.
+/// An embedded broker that could not be started, or could not do what a test has asked for.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EmbeddedBrokerError {
@@ -54,6 +54,18 @@ pub enum EmbeddedBrokerError {
         address: SocketAddr,
         /// The error of the operating system.
         source: io::Error,
+    },
+    /// The messages that a test waits for have not arrived.
+    #[error("topic {:?} has {stored} of {expected} messages after {timeout:?}", Excerpt::name(topic))]
+    NotStored {
+        /// The name of the topic.
+        topic: String,
+        /// The number of messages that was waited for.
+        expected: usize,
+        /// The number of messages that the topic has.
+        stored: usize,
+        /// How long the wait was.
+        timeout: Duration,
     },
 }
 

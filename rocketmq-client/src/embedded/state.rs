@@ -43,6 +43,8 @@ pub(crate) struct ClusterState {
     pub(crate) queue_locks: QueueLocks,
     pub(crate) stopped: StoppedServers,
     pub(crate) auto_create: AutoCreateTopics,
+    /// Whether new groups begin as if the first message of each queue were no longer in memory.
+    pub(crate) has_old_topics: bool,
     pub(crate) max_message_bytes: usize,
     /// Checks every request to a broker. Without it, every request is allowed.
     pub(crate) access: Option<AccessControl>,

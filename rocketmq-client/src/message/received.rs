@@ -1,11 +1,13 @@
 //! Messages that a consumer has received.
 
+mod builder;
 mod corrupt;
 pub(crate) mod decode;
 mod message;
 mod packed;
 
 pub use self::{
+    builder::ReceivedMessageBuilder,
     corrupt::{CorruptMessage, CorruptMessageKind},
     message::ReceivedMessage,
 };

@@ -32,6 +32,7 @@ pub struct ConsumerBuilder {
     pub(super) invisible_time: Duration,
     pub(super) ack_timeout: Duration,
     pub(super) max_attempts: u32,
+    pub(super) retry_delays: Arc<[Duration]>,
     pub(super) before_process: Option<BeforeProcess>,
     pub(super) on_expired: Option<OnExpired>,
 }
@@ -51,6 +52,7 @@ impl ConsumerBuilder {
             invisible_time: Duration::from_secs(60),
             ack_timeout: Duration::from_secs(3),
             max_attempts: 16,
+            retry_delays: RETRY_DELAYS.map(Duration::from_secs).into(),
             before_process: None,
             on_expired: None,
         }
@@ -121,6 +123,17 @@ impl ConsumerBuilder {
     #[doc(alias("retry", "DLQ"))]
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = attempts;
+        self
+    }
+
+    /// Sets when [`Consumer::run`](crate::Consumer::run) has a message delivered again after an error in its first attempt, its second one, and
+    /// so on. The last delay repeats. 1 to 1,024 delays of at most 3 days each.
+    ///
+    /// Default, as in the Java client: 10 s, 30 s, 1 to 10 min in steps of one, 20 min, 30 min, 1 h, 2 h. Brokers can be some seconds late.
+    #[doc(alias = "backoff")]
+    pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
+        // An endless iterator becomes an error of `build`.
+        self.retry_delays = delays.into_iter().take(MAX_RETRY_DELAYS + 1).collect();
         self
     }
 
@@ -225,6 +238,9 @@ impl ConsumerBuilder {
         check("topic", !is_retry, "must be no retry topic, which only a pull consumer can receive")?;
         let invisible_times = Duration::from_secs(5)..=MAX_INVISIBLE_TIME;
         check("invisible_time", invisible_times.contains(&self.invisible_time), "must be 5 s to 3 days")?;
+        let are_valid = (1..=MAX_RETRY_DELAYS).contains(&self.retry_delays.len())
+            && self.retry_delays.iter().all(|delay| *delay <= MAX_INVISIBLE_TIME);
+        check("retry_delays", are_valid, "must be 1 to 1,024 delays of at most 3 days each")?;
         check("max_attempts", self.max_attempts > 0, "must be at least 1")?;
         check("ack_timeout", !self.ack_timeout.is_zero(), "must be longer than zero")
     }
@@ -237,3 +253,8 @@ impl fmt::Debug for ConsumerBuilder {
             .finish_non_exhaustive()
     }
 }
+
+/// In seconds (`ConsumeMessagePopConcurrentlyService`).
+const RETRY_DELAYS: [u64; 16] =
+    [10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200];
+const MAX_RETRY_DELAYS: usize = 1_024;

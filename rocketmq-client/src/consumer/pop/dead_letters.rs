@@ -11,7 +11,7 @@ use std::{
 
 use crate::message::{properties::UNIQ_KEY, received::ReceivedMessage};
 
-/// A message that has failed in its last attempt.
+/// A message that has failed in its last attempt, or that the application has given up.
 #[derive(Debug)]
 pub(super) struct DeadLetter {
     pub(super) message: ReceivedMessage,

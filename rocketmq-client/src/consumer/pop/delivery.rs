@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use rocketmq_transport::Excerpt;
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -107,7 +108,25 @@ impl Delivery {
     /// As for [`ack`](Self::ack).
     #[doc(alias("nack", "backoff"))]
     pub async fn retry_after(self, delay: Duration) -> Result<(), SettleError> {
-        self.fail(delay, "the application has asked for another attempt").await
+        self.fail(Some(delay), "the application has asked for another attempt").await
+    }
+
+    /// Copies the message to the topic `%DLQ%<group>` and acks it, whatever its attempt. `reason` is for the log; the copy does not have it.
+    ///
+    /// A batch that is stored as one record is moved as a whole when its last message is settled, unless one of them was returned. After its
+    /// invisible time a message is delivered again all the same, and one in its last attempt is moved only then.
+    ///
+    /// # Errors
+    ///
+    /// The broker has not confirmed the copy or the ack. The message may then be delivered again after its invisible time.
+    /// [`SettleError::certainty`] says whether the broker may have the copy.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the message may be a dead letter, be delivered again, or both. It is not lost.
+    pub async fn dead_letter(self, reason: &str) -> Result<(), SettleError> {
+        let reason = Excerpt::message(reason).to_string();
+        self.fail(None, &reason).await
     }
 
     /// Returns a message that was not processed, so that a consumer of the group receives it at once.
@@ -126,8 +145,13 @@ impl Delivery {
         self.settle(ConsumerOperation::RetryAfter, Outcome::Release).await
     }
 
-    pub(super) async fn fail(&self, delay: Duration, reason: &str) -> Result<(), SettleError> {
-        self.settle(ConsumerOperation::RetryAfter, self.settler.failure(&self.message, delay, reason)).await
+    /// Asks for another delivery after `delay`. Without one, the message is a dead letter.
+    pub(super) async fn fail(&self, delay: Option<Duration>, reason: &str) -> Result<(), SettleError> {
+        let outcome = match delay {
+            Some(delay) => self.settler.failure(&self.message, delay, reason),
+            None => Outcome::dead_letter(&self.message, reason),
+        };
+        self.settle(ConsumerOperation::RetryAfter, outcome).await
     }
 
     async fn settle(&self, operation: ConsumerOperation, outcome: Outcome) -> Result<(), SettleError> {

@@ -1,6 +1,7 @@
 //! Processing a message with a function of the application.
 
 use std::{
+    any::Any,
     fmt,
     future::{Future, poll_fn},
     panic::{AssertUnwindSafe, catch_unwind},
@@ -19,6 +20,7 @@ use tokio_util::{
 use super::{
     builder::OnExpired,
     delivery::Delivery,
+    handler_error::{FailureAction, HandlerError},
     lease::Outcome,
     message_log::describe_error,
     observed_process::ProcessObserver,
@@ -32,15 +34,21 @@ pub(super) struct Handlers {
     poller: Arc<Poller>,
     observer: ProcessObserver,
     on_expired: Option<OnExpired>,
+    retry_delays: Arc<[Duration]>,
     pub(super) running: TaskTracker,
     /// Cancelled when no more time is left.
     stop: CancellationToken,
 }
 
 impl Handlers {
-    pub(super) fn new(poller: Poller, observer: ProcessObserver, on_expired: Option<OnExpired>) -> Self {
+    pub(super) fn new(
+        poller: Poller,
+        observer: ProcessObserver,
+        on_expired: Option<OnExpired>,
+        retry_delays: Arc<[Duration]>,
+    ) -> Self {
         let (running, stop) = (TaskTracker::new(), CancellationToken::new());
-        Self { poller: Arc::new(poller), observer, on_expired, running, stop }
+        Self { poller: Arc::new(poller), observer, on_expired, retry_delays, running, stop }
     }
 
     /// Returns a token that a shutdown waits for. Releases the message instead if the shutdown has begun, and may not see the token.
@@ -64,18 +72,18 @@ impl Handlers {
     ) -> impl Future<Output = ()> + use<E, F> {
         let (poller, stop) = (Arc::clone(&self.poller), self.stop.clone());
         let on_expired = self.on_expired.clone();
+        let delay = self.retry_delay(&delivery);
         let process = self.observer.clone().observe(delivery.message().clone(), process);
         self.running.track_future(async move {
             let mut in_progress = in_progress;
-            let process =
-                stop.run_until_cancelled(async { process.await.map_err(|error| describe_error(&error)) });
+            let process = stop.run_until_cancelled(async {
+                process.await.map_err(|error| HandlerFailure::new(&error, delay))
+            });
             let processed = {
                 let mut processing = pin!(keep_invisible(&mut delivery, &poller, on_expired, &stop, process));
                 // This also catches the panics of the hooks.
                 poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| processing.as_mut().poll(cx))) {
-                    Ok(polled) => {
-                        polled.map(|ended| ended.map(|result| result.map_err(HandlerFailure::Error)))
-                    }
+                    Ok(polled) => polled,
                     Err(_) => Poll::Ready(Some(Err(HandlerFailure::Panic))),
                 })
                 .await
@@ -88,6 +96,12 @@ impl Handlers {
                 () = stop.cancelled() => {}
             }
         })
+    }
+
+    /// The delay after a failure in this attempt. The last one repeats.
+    fn retry_delay(&self, message: &ReceivedMessage) -> Duration {
+        let index = usize::try_from(message.attempt().saturating_sub(1)).unwrap_or(usize::MAX);
+        self.retry_delays[index.min(self.retry_delays.len() - 1)]
     }
 
     /// Waits until no message is processed.
@@ -104,10 +118,21 @@ impl Handlers {
 }
 
 enum HandlerFailure {
-    /// The text of the error, with its causes.
-    Error(String),
+    /// The text of the error with its causes, and the delay of the next delivery. Without one, the message is a dead letter.
+    Error(String, Option<Duration>),
     /// Its text may contain a message of a user, so only the panic hook has it.
     Panic,
+}
+
+impl HandlerFailure {
+    fn new<E: fmt::Display + 'static>(error: &E, default_delay: Duration) -> Self {
+        let delay = match (error as &dyn Any).downcast_ref().map(HandlerError::action) {
+            None | Some(FailureAction::Retry) => Some(default_delay),
+            Some(FailureAction::RetryAfter(delay)) => Some(delay),
+            Some(FailureAction::DeadLetter) => None,
+        };
+        Self::Error(describe_error(error), delay)
+    }
 }
 
 /// Runs `process`, which returns `None` if it was stopped.
@@ -151,9 +176,9 @@ async fn settle(
     let (log, record) = (&poller.log, &delivery.lease().record);
     let settled = match &result {
         Ok(()) => delivery.ack().await,
-        Err(HandlerFailure::Error(error)) => {
+        Err(HandlerFailure::Error(error, delay)) => {
             log.warn("the handler has failed", Some(delivery), error);
-            delivery.fail(retry_delay(delivery), error).await
+            delivery.fail(*delay, error).await
         }
         Err(HandlerFailure::Panic) => {
             log.warn("the handler has failed", Some(delivery), PANICKED);
@@ -161,7 +186,7 @@ async fn settle(
                 // It is delivered again when its invisible time ends.
                 return;
             }
-            delivery.fail(Duration::ZERO, PANICKED).await
+            delivery.fail(None, PANICKED).await
         }
     };
     match settled {
@@ -193,15 +218,6 @@ async fn extend(delivery: &mut Delivery, duration: Duration, on_expired: &mut Op
     }
 }
 
-/// The time after which a message is delivered again. It grows with each attempt, as in the Java client.
-fn retry_delay(message: &ReceivedMessage) -> Duration {
-    let index = usize::try_from(message.attempt().saturating_sub(1)).unwrap_or(usize::MAX);
-    Duration::from_secs(RETRY_DELAYS[index.min(RETRY_DELAYS.len() - 1)])
-}
-
 const PANICKED: &str = "the handler has panicked";
 /// A task needs one poll to end. One that blocks its thread cannot be stopped.
 const STOP_LIMIT: Duration = Duration::from_millis(100);
-/// In seconds (`ConsumeMessagePopConcurrentlyService`).
-const RETRY_DELAYS: [u64; 16] =
-    [10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200];

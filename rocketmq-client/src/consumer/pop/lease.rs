@@ -19,7 +19,7 @@ use crate::{
         error::ReceiveError,
         window::{Buffered, Window},
     },
-    message::received::PackedMessage,
+    message::received::{PackedMessage, ReceivedMessage},
     protocol::consume::receipt_handle::ReceiptHandle,
 };
 
@@ -73,6 +73,10 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
+    pub(super) fn dead_letter(message: &ReceivedMessage, reason: &str) -> Self {
+        Self::DeadLetter(Arc::new(DeadLetter { message: message.clone(), reason: reason.into() }))
+    }
+
     /// The outcome of a record with two such messages. It is no dead letter while one of them is to be delivered again.
     fn and(&self, other: Self) -> Self {
         match (self, other) {

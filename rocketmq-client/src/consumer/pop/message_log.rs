@@ -5,6 +5,7 @@ use std::{any::Any, error::Error, fmt, io, sync::Arc};
 use rocketmq_transport::{ErrorChain, Excerpt, LogDecision, LogThrottle, Suppressed};
 use tokio::time::{Instant, sleep_until};
 
+use super::handler_error::HandlerError;
 use crate::{message::received::ReceivedMessage, runtime::tasks::BackgroundTasks};
 
 /// Logs the failed messages of a consumer. After the first few, those with the same text share a line that counts them.
@@ -78,7 +79,9 @@ pub(super) fn describe_error<E: fmt::Display + 'static>(error: &E) -> String {
 }
 
 fn as_error(error: &dyn Any) -> Option<&dyn Error> {
-    if let Some(boxed) = error.downcast_ref::<Box<dyn Error + Send + Sync>>() {
+    if let Some(error) = error.downcast_ref::<HandlerError>() {
+        Some(error.cause())
+    } else if let Some(boxed) = error.downcast_ref::<Box<dyn Error + Send + Sync>>() {
         Some(&**boxed)
     } else if let Some(boxed) = error.downcast_ref::<Box<dyn Error + Send>>() {
         Some(&**boxed)

@@ -56,7 +56,7 @@ impl Settler {
     /// The outcome of a message that has failed: another delivery after `delay`, or a dead letter.
     pub(super) fn failure(&self, message: &ReceivedMessage, delay: Duration, reason: &str) -> Outcome {
         if self.state.attempts.is_last(message) {
-            Outcome::DeadLetter(Arc::new(DeadLetter { message: message.clone(), reason: reason.into() }))
+            Outcome::dead_letter(message, reason)
         } else {
             Outcome::Retry(delay)
         }
@@ -95,9 +95,9 @@ impl Settler {
         handle: &ReceiptHandle,
         DeadLetter { message, reason }: &DeadLetter,
     ) -> Result<(), SettleError> {
-        // If the message is delivered again all the same, it is moved then.
+        // If the message is delivered again after its last attempt, it is moved then.
         self.state.attempts.remember_failure(message);
-        if !record.is_valid(Instant::now()) {
+        if self.state.attempts.is_last(message) && !record.is_valid(Instant::now()) {
             return Ok(());
         }
         let request = SendBack {

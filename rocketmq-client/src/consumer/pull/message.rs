@@ -113,8 +113,15 @@ impl Buffered for Pulled {
 }
 
 impl Pulled {
+    pub(super) const fn is_failure(&self) -> bool {
+        matches!(self.content, PulledContent::Failure(_))
+    }
+
     /// The message, or the error, unless the queue has moved since. A message that cannot be read is acked after its `report`.
-    fn hand_out(self, report: impl Fn(&CorruptMessage)) -> Option<Result<PulledMessage, ReceiveError>> {
+    pub(super) fn hand_out(
+        self,
+        report: impl Fn(&CorruptMessage),
+    ) -> Option<Result<PulledMessage, ReceiveError>> {
         let Self { queue, series, content } = self;
         match content {
             PulledContent::Message(packed) => {

@@ -92,8 +92,11 @@ impl<'a> GroupPop<'a> {
         let offsets = &broker.state.committed_offsets;
         for queue in queues.iter().filter(|queue| offsets.get(&queue.group, queue.key()).is_none()) {
             let start = match request.start {
-                StartPosition::Earliest => 0,
-                StartPosition::Latest => broker.state.store.queue_len(queue.key()),
+                StartPosition::Latest if broker.state.has_old_topics => {
+                    (broker.state.store.queue_len(queue.key()) - 1).max(0)
+                }
+                // Real brokers ignore `Latest` while the first message of a queue is in memory (`PopMessageProcessor.getInitOffset`).
+                StartPosition::Earliest | StartPosition::Latest => 0,
             };
             offsets.set(&queue.group, queue.key(), start)?;
         }

@@ -28,6 +28,8 @@ use crate::embedded::{
 pub(crate) struct Store {
     limits: StoreLimits,
     contents: Mutex<StoreContents>,
+    /// Notified of each message of any topic.
+    appended: Notify,
 }
 
 /// The limits of a store, over all brokers.
@@ -77,7 +79,7 @@ pub(crate) struct LastMessage {
 
 impl Store {
     pub(crate) fn new(limits: StoreLimits) -> Self {
-        Self { limits, contents: Mutex::default() }
+        Self { limits, contents: Mutex::default(), appended: Notify::new() }
     }
 
     /// Creates `topic` at `broker`, or changes its settings there. Its messages stay.
@@ -114,6 +116,7 @@ impl Store {
         contents.bytes += retained_bytes;
         drop(contents);
         arrivals.iter().flatten().for_each(|arrivals| arrivals.notify_waiters());
+        self.appended.notify_waiters();
         Ok(position)
     }
 
@@ -213,6 +216,17 @@ impl Store {
     /// The number of messages of `topic` at all brokers.
     pub(crate) fn message_count(&self, topic: &str) -> usize {
         self.lock().topics.get(topic).map_or(0, |topic| topic.messages.len())
+    }
+
+    /// Waits until `topic`, which need not exist yet, has `count` messages.
+    pub(crate) async fn wait_for(&self, topic: &str, count: usize) {
+        loop {
+            let appended = self.appended.notified();
+            if self.message_count(topic) >= count {
+                return;
+            }
+            appended.await;
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, StoreContents> {

@@ -219,11 +219,11 @@ async fn the_consumers_of_a_group_share_its_messages_and_each_group_receives_all
 }
 
 #[tokio::test]
-async fn a_new_group_starts_where_it_wants_and_reads_the_queue_it_names() {
+async fn a_new_group_starts_at_the_first_message_of_a_new_topic_and_reads_the_queue_it_names() {
     let (_broker, _, mut client) = one_broker(EmbeddedBroker::builder().topic("t", 4)).await;
     send_each(&mut client, &["a", "b"]).await;
     let last = PopRequest { start: StartPosition::Latest, ..pop("g") };
-    assert!(receive(&mut client, &last).await.is_empty());
+    assert_eq!(bodies(&mut client, &last).await, ["a", "b"]);
     send_each(&mut client, &["c", "d"]).await;
     assert_eq!(bodies(&mut client, &PopRequest { queue_id: 1, ..last.clone() }).await, ["d"]);
     assert_eq!(bodies(&mut client, &last).await, ["c"]);
