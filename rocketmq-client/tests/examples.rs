@@ -1,13 +1,21 @@
-//! Runs every example. Each has to end by itself, with success.
+//! Runs every example. Each has to end by itself, with success. The service has tests of its own.
 
-use std::{env, fs, path::Path, process::Stdio, time::Duration};
+#[cfg(all(unix, feature = "serde"))]
+#[path = "../examples/service/tests.rs"]
+mod service;
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use tokio::{process::Command, time::timeout};
 
-/// Runs the program of the example whose source is at `source`.
-async fn run(source: &Path) {
-    let name = source.file_stem().expect("the name of an example").to_string_lossy();
+/// The program of an example, which must be newer than its `source`.
+fn program(name: &str, source: &Path) -> PathBuf {
     // `target/debug/deps/examples-…` is this test, and `target/debug/examples` has the examples.
     let test = env::current_exe().expect("the path of this test");
     let profile = test.parent().and_then(Path::parent).expect("the folder of the profile");
@@ -17,7 +25,13 @@ async fn run(source: &Path) {
         modified(&program) >= modified(source),
         "the example {name} was not built. `cargo test` without `--test` builds it, and so does `cargo build --examples`"
     );
-    let mut command = Command::new(program);
+    program
+}
+
+/// Runs the program of the example whose source is at `source`.
+async fn run(source: &Path) {
+    let name = source.file_stem().expect("the name of an example").to_string_lossy();
+    let mut command = Command::new(program(&name, source));
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
     let output = timeout(LIMIT, output).await.unwrap_or_else(|_| panic!("{name} still runs after {LIMIT:?}"));
     let output = output.expect("the program starts");

@@ -39,6 +39,7 @@ documents! {
     TransportFigures = "docs/performance/transport.md",
     Producer = "docs/producer.md",
     Protocol = "docs/protocol.md",
+    Service = "docs/service.md",
     Settings = "docs/settings.md",
     Testing = "docs/testing.md",
     Benchmark = "tests/bench/README.md",

@@ -1,0 +1,115 @@
+//! A whole service: it receives orders and sends an invoice for each, until SIGTERM or Ctrl-C.
+//!
+//! Its argument is the path of a configuration file such as `service.json` in this folder. `tests.rs` has its tests.
+
+mod billing;
+
+use std::{
+    collections::HashMap,
+    convert::Infallible,
+    env, fs, io,
+    num::NonZeroUsize,
+    path::{Path, PathBuf},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use rocketmq_client::{Client, ClientConfig, Consumer, ConsumerConfig, ProducerConfig};
+use serde::Deserialize;
+
+use self::billing::Billing;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Config {
+    concurrency: NonZeroUsize,
+    /// Exists while the service is ready.
+    ready_file: PathBuf,
+    prices: HashMap<String, u32>,
+    client: ClientConfig,
+    producer: ProducerConfig,
+    consumer: ConsumerConfig,
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    tracing_subscriber::fmt().with_writer(io::stderr).init();
+    let terminated = termination().context("cannot listen for signals")?;
+    let path = env::args().nth(1).context("usage: service <configuration file>")?;
+    let config = read_config(&path).with_context(|| format!("cannot read {path}"))?;
+    // A process that was killed has left its file.
+    set_ready(&config.ready_file, false)?;
+
+    let client = Client::builder().config(&config.client).build()?;
+    let producer = client.producer("billing").config(&config.producer).build()?;
+    let consumer = client.consumer("billing", "orders").config(&config.consumer).build()?;
+    let billing = Arc::new(Billing::new(config.prices, producer));
+
+    // Dropping this future would stop the handlers, so it lives until the shutdown has ended.
+    let mut running = pin!(consumer.run(config.concurrency, |order| Arc::clone(&billing).handle(order)));
+    let ended = tokio::select! {
+        () = terminated => Ok(()),
+        ran = &mut running => ran.map(drop).context("cannot receive orders"),
+        Err(error) = report_readiness(&consumer, &config.ready_file) => Err(error),
+    };
+
+    let unready = set_ready(&config.ready_file, false);
+    // Handlers finish, and can still send. Buffered orders go back to the brokers.
+    let report = client.shutdown(GRACE_PERIOD).await;
+    tracing::info!(invoices = billing.invoices(), "stopped");
+    ended.and(unready)?;
+    ensure!(report.unfinished == 0, "the shutdown has left work unfinished: {report:?}");
+    Ok(())
+}
+
+fn read_config(path: &str) -> Result<Config> {
+    Ok(serde_json::from_str(&fs::read_to_string(path)?)?)
+}
+
+/// Keeps `file` in existence while the consumer has started and can ask all its brokers.
+async fn report_readiness(consumer: &Consumer, file: &Path) -> Result<Infallible> {
+    while let Err(error) = consumer.start().await {
+        if error.is_permanent() {
+            return Err(error).context("cannot receive orders");
+        }
+        tracing::warn!(%error, "not ready");
+    }
+    loop {
+        set_ready(file, consumer.status().errors().next().is_none())?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+fn set_ready(file: &Path, is_ready: bool) -> Result<()> {
+    let changed = match (is_ready, file.exists()) {
+        (true, false) => fs::write(file, ""),
+        (false, true) => fs::remove_file(file),
+        _ => Ok(()),
+    };
+    changed.with_context(|| format!("cannot update {}", file.display()))
+}
+
+/// Listens from the call on, so that a signal during the start is not missed.
+#[cfg(unix)]
+fn termination() -> io::Result<impl Future<Output = ()>> {
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}
+
+#[cfg(windows)]
+fn termination() -> io::Result<impl Future<Output = ()>> {
+    let mut interrupt = tokio::signal::windows::ctrl_c()?;
+    Ok(async move { interrupt.recv().await.unwrap_or_default() })
+}
+
+/// Less than the 30 s after which Kubernetes kills a process.
+const GRACE_PERIOD: Duration = Duration::from_secs(20);
