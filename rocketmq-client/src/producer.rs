@@ -15,7 +15,7 @@ mod transaction;
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_transport::{Excerpt, InFlight, RequestDeadline, Usage};
+use rocketmq_transport::{Certainty, Excerpt, InFlight, RequestDeadline, Stage, Usage};
 
 use self::state::ProducerState;
 pub use self::{
@@ -65,6 +65,30 @@ pub enum StartError {
     /// The producer was shut down.
     #[error("the producer was shut down")]
     Closed,
+}
+
+impl StartError {
+    /// Always [`Stage::Route`]. Each request to a name server has a stage of its own.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        Stage::Route
+    }
+
+    /// Always [`Certainty::NotSent`]: without a route, nothing is sent to a broker.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        Certainty::NotSent
+    }
+
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        match self {
+            Self::Route(error) => error.code_id(),
+            Self::DeadlineExpired { .. } => "RMQ-C02",
+            Self::Closed => "RMQ-C10",
+        }
+    }
 }
 
 impl ProducerBuilder {

@@ -249,6 +249,14 @@ pub struct ConfigError {
     reason: &'static str,
 }
 
+impl ConfigError {
+    /// The stable identifier of the failure: `RMQ-T11`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T11"
+    }
+}
+
 /// The limit of brokers (`com.rocketmq.remoting.frameMaxLength`), including the length word.
 const MAX_FRAME_BYTES: usize = 16 << 20;
 /// The header's length has 24 bits.

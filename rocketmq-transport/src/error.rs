@@ -210,9 +210,14 @@ impl fmt::Display for TransportError {
     }
 }
 
+/// One line, as `unwrap` prints it. `{:#?}` shows every field.
 impl fmt::Debug for TransportError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.0, f)
+        if f.alternate() {
+            fmt::Debug::fmt(&self.0, f)
+        } else {
+            write!(f, "TransportError({})", ErrorChain::new(self))
+        }
     }
 }
 

@@ -116,7 +116,7 @@ async fn assert_refused(
     let [attempt] = error.attempts() else { panic!("{error}") };
     assert_eq!((error.certainty(), attempt.certainty()), (Certainty::Refused, Some(Certainty::Refused)));
     let (_, secret) = who.unwrap_or(("", "no secret"));
-    assert!(!format!("{error} {error:?}").contains(secret));
+    assert!(!format!("{error} {error:?} {error:#?}").contains(secret));
     wait_until_idle(&producer);
 }
 

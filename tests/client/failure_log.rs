@@ -46,7 +46,7 @@ async fn a_failed_send_writes_one_line_with_all_its_facts() {
     let producer = network.producer().timeout(900 * MS).attempts(2).signer(signer).build().unwrap();
     let lines = lines_of(async {
         let error = producer.send(with_secrets()).await.unwrap_err();
-        assert!(!format!("{error} {error:?}").contains("secret"), "{error:?}");
+        assert!(!format!("{error} {error:?} {error:#?}").contains("secret"), "{error:?}");
     })
     .await;
     let [line] = &lines[..] else { panic!("one line, not {lines:?}") };
@@ -214,7 +214,7 @@ async fn a_failed_query_for_a_message_writes_one_line() {
     let error = producer.send(with_secrets()).await.unwrap_err();
     let lines = lines_of(async {
         let error = producer.resolve_unknown(&error, 1_000 * MS).await.unwrap_err();
-        assert!(!format!("{error} {error:?}").contains("secret"), "{error:?}");
+        assert!(!format!("{error} {error:?} {error:#?}").contains("secret"), "{error:?}");
     })
     .await;
     let [line] = &lines[..] else { panic!("one line, not {lines:?}") };

@@ -11,7 +11,7 @@ pub(crate) struct CodeText {
 }
 
 /// All codes in order.
-pub(crate) const CODES: [CodeText; 24] = [
+pub(crate) const CODES: [CodeText; 35] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",
@@ -30,15 +30,16 @@ pub(crate) const CODES: [CodeText; 24] = [
                   another broker could take another attempt.",
         developer: "Nothing: the producer continues with another broker. If you call the transport directly with \
                     `start_by`, you can use another peer without the risk of a duplicate.",
-        operator: "The same as for RMQ-T01 in the same stage. This broker costs every send half of its budget.",
+        operator: "The same as for RMQ-T01 in the same stage. This broker costs every send half of its timeout.",
     },
     CodeText {
         code: "RMQ-T03",
         meaning: "A limit of this client for requests or bytes in flight was reached. `admission` has the level \
                   (class, peer, client), the dimension, the limit and the usage.",
-        developer: "Send more slowly, wait for admission (`Admission::Wait` in the transport), or raise the limit in \
+        developer: "Send more slowly, wait for admission (`max_in_flight` of a producer, \
+                    `Admission::Wait` in the transport), or raise the limit in \
                     `admission`.",
-        operator: "Find out why so many requests are in flight. Requests to a slow or silent peer use the budget \
+        operator: "Find out why so many requests are in flight. Requests to a slow or silent peer count against the limit \
                    until their deadlines. Other lines with the same `peer` have the details.",
     },
     CodeText {
@@ -102,6 +103,25 @@ pub(crate) const CODES: [CodeText; 24] = [
         operator: "Nothing, if the program was being stopped. Otherwise check the program.",
     },
     CodeText {
+        code: "RMQ-T11",
+        meaning: "A setting cannot be parsed or used: a choice, a limit, an address, credentials, a TLS file or a \
+                  proxy.",
+        developer: "Correct the value that the text names. No request was sent.",
+        operator: "Check the configuration, and that its files can be read.",
+    },
+    CodeText {
+        code: "RMQ-T12",
+        meaning: "A frame, its JSON or a field of its header is malformed.",
+        developer: "You see this code as the cause of another failure, or if you decode frames yourself.",
+        operator: "Check that the port is one of RocketMQ, and whether it requires TLS.",
+    },
+    CodeText {
+        code: "RMQ-T13",
+        meaning: "Code of the application has panicked: a connector, resolver, signer, header or request handler.",
+        developer: "Correct that code. The text says which it was.",
+        operator: "Look for the panic in the program's output.",
+    },
+    CodeText {
         code: "RMQ-C01",
         meaning: "The message is not valid: its topic, its size or its properties. The text has the details.",
         developer: "Correct the message. No broker accepts it.",
@@ -109,8 +129,9 @@ pub(crate) const CODES: [CodeText; 24] = [
     },
     CodeText {
         code: "RMQ-C02",
-        meaning: "The budget was used up before the first attempt, usually by the route lookup. The text then has \
-                  the name servers, and how long each did not respond.",
+        meaning: "The timeout was used up before the first attempt, usually by the route lookup. The text then has \
+                  the name servers, and how long each did not respond. In the stage Admission, a send waited for \
+                  `max_in_flight`.",
         developer: "Give the producer its topics and call `start()`, so that the routes are cached before the first \
                     send.",
         operator: "Check the name servers. If `route_ms` is near `budget_ms`, they respond too slowly or not at all.",
@@ -125,7 +146,7 @@ pub(crate) const CODES: [CodeText; 24] = [
     CodeText {
         code: "RMQ-C04",
         meaning: "The topic has a route, but no broker in it has both a master and a writable queue. The text has \
-                  the reason for each broker.",
+                  the reason for each broker. In other calls than sends: the broker has no master, or is closed for reading.",
         developer: "Nothing in the program.",
         operator: "Check the reasons in the text: a master that is not running, a missing write permission (`perm`), \
                    or the address that a broker registers (`brokerIP1`).",
@@ -138,7 +159,7 @@ pub(crate) const CODES: [CodeText; 24] = [
     },
     CodeText {
         code: "RMQ-C06",
-        meaning: "The send named a queue that does not exist in the topic or is not writable.",
+        meaning: "The call named a queue that does not exist in the topic or is not writable.",
         developer: "Take queues from a current route, or let the producer select the queue.",
         operator: "Check whether the topic now has fewer queues, or its broker lost its write permission.",
     },
@@ -158,14 +179,15 @@ pub(crate) const CODES: [CodeText; 24] = [
     },
     CodeText {
         code: "RMQ-C09",
-        meaning: "The broker responded that the message is stored, but the response has no valid queue or offset.",
+        meaning: "The broker responded that the message is stored, but the response has no valid queue or offset. In \
+                  other calls than sends: the response cannot be read.",
         developer: "Treat the message as stored. Sending it again stores it twice.",
         operator: "Check what is between client and broker, and the broker's version. RocketMQ does not send such \
                    responses.",
     },
     CodeText {
         code: "RMQ-C10",
-        meaning: "The producer was shut down before the message was sent, or between two attempts.",
+        meaning: "The producer or consumer was shut down. A send ends so before its first attempt, or between two.",
         developer: "Do not send after a shutdown.",
         operator: "Nothing, if the program was being stopped. Otherwise check the program.",
     },
@@ -195,5 +217,57 @@ pub(crate) const CODES: [CodeText; 24] = [
         meaning: "The reply to a `request` cannot be read. The source of the error says why.",
         developer: "The consumer has processed the request. Check how it compresses its replies.",
         operator: "Check the version of the client that has replied.",
+    },
+    CodeText {
+        code: "RMQ-C15",
+        meaning: "A client, producer or consumer cannot be built with these settings.",
+        developer: "Correct the setting that the text names: see [settings.md](settings.md).",
+        operator: "Check the configuration. No request was sent.",
+    },
+    CodeText {
+        code: "RMQ-C16",
+        meaning: "An argument is invalid: a group, an offset, a message id or a recall handle.",
+        developer: "Correct the argument.",
+        operator: "Nothing. No request was sent.",
+    },
+    CodeText {
+        code: "RMQ-C17",
+        meaning: "A queue does not have the offset at which a pull consumer would continue, and `invalid_offset` is \
+                  `Fail`.",
+        developer: "Decide where to continue. The error has the offsets that the queue has.",
+        operator: "Check whether the group was behind for longer than the broker keeps messages, or the topic was \
+                   created again.",
+    },
+    CodeText {
+        code: "RMQ-C18",
+        meaning: "A received message cannot be read. The source of the error says why.",
+        developer: "Record it in `on_unreadable`. Raise `max_body_bytes` if the body is too large.",
+        operator: "Check how its producer compresses, and the broker's store.",
+    },
+    CodeText {
+        code: "RMQ-C19",
+        meaning: "Not all brokers have confirmed that they created the topic.",
+        developer: "Repeat the call. The error lists the brokers that have the topic, and the failures of the others.",
+        operator: "Check the listed brokers and the permissions of the access key.",
+    },
+    CodeText {
+        code: "RMQ-C20",
+        meaning: "An operation on offsets has failed for some or all queues.",
+        developer: "Iterate over the `OffsetResults` for the code of each queue, and repeat the call for those that have \
+                    failed.",
+        operator: "Many queues not started: the timeout is too short for their number. Otherwise check the listed \
+                   brokers.",
+    },
+    CodeText {
+        code: "RMQ-C21",
+        meaning: "Commits of transactions are unconfirmed, so their messages may never be delivered.",
+        developer: "Keep a producer of the group with a `transaction_checker` running.",
+        operator: "Check that the brokers are reachable, and look for the listed messages.",
+    },
+    CodeText {
+        code: "RMQ-C22",
+        meaning: "The embedded broker cannot be started or changed as asked, or awaited messages have not arrived.",
+        developer: "Check the setting, topic or port that the text names.",
+        operator: "Nothing: it serves tests and demos.",
     },
 ];

@@ -45,7 +45,7 @@ pub(crate) const EXAMPLES: [Example; 10] = [
     Example {
         stage: Stage::Signing,
         fault: Fault::Deadline,
-        explanation: "There was a connection (`connect_ms` is present), but the signer used up the whole budget \
+        explanation: "There was a connection (`connect_ms` is present), but the signer used up the whole timeout \
                       (`signing_ms`). Nothing was sent, so the cause is not the broker: the message is **not \
                       stored**.",
     },

@@ -13,6 +13,8 @@ mod retries;
 mod row;
 #[cfg(test)]
 mod sends;
+#[cfg(test)]
+mod sources;
 mod table;
 #[cfg(test)]
 mod wire;

@@ -1,7 +1,7 @@
 //! Makes `docs/errors.md` from the tables, and checks that it is complete.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     fmt::{Result, Write},
     path::Path,
 };
@@ -14,6 +14,7 @@ use crate::{
     examples::{self, EXAMPLES, Example},
     responses::{RESPONSES, ResponseRow},
     row::{Expect, Fault, Row},
+    sources,
     table::rows,
 };
 
@@ -38,11 +39,15 @@ fn every_code_has_a_text_and_a_row() {
     let (transport, send, route) =
         (TransportErrorKind::CODE_IDS, SendErrorKind::CODE_IDS, RouteErrorKind::CODE_IDS);
     let of_failures = [&transport[..], &send, &route].concat();
-    let mut known = [&of_failures[..], &ResolveErrorKind::CODE_IDS, &RequestError::CODE_IDS].concat();
-    known.sort_unstable();
-    let mut explained: Vec<_> = CODES.iter().map(|text| text.code).collect();
-    explained.sort_unstable();
-    assert_eq!(explained, known);
+    let explained: BTreeSet<_> = CODES.iter().map(|text| text.code.to_owned()).collect();
+    assert_eq!(explained.len(), CODES.len());
+    assert_eq!(explained, sources::codes());
+    assert!(
+        [ResolveErrorKind::CODE_IDS, RequestError::CODE_IDS]
+            .concat()
+            .iter()
+            .all(|code| explained.contains(*code))
+    );
     let rows = rows();
     let happens: HashSet<_> = rows.iter().filter_map(Row::failure).map(|failure| failure.code).collect();
     assert_eq!(happens, of_failures.into_iter().collect());

@@ -29,7 +29,7 @@ fn route() -> Vec<Row> {
     let ends = |code, ms| fails(code, NotSent, ms, Stop(NO_BROKER));
     let refused = |code| fails(code, Refused, 0, Stop("the same applies to every broker"));
     vec![
-        names(Deadline, "the lookup takes longer than the budget", NameServer::Silent, ends("RMQ-C02", 500)),
+        names(Deadline, "the lookup takes longer than the timeout", NameServer::Silent, ends("RMQ-C02", 500)),
         names(Dropped, "dropped during the lookup", NameServer::Silent, Abandoned { frames: 0 }),
         names(Lost, "the name server closes the connection", NameServer::Cut, ends("RMQ-C05", 0)),
         names(
@@ -48,7 +48,7 @@ fn route() -> Vec<Row> {
         ),
         row(
             Saturation,
-            "the client's budget is full, so the lookup is refused",
+            "the client's limit is reached, so the lookup is refused",
             Script::ClientFull,
             ends("RMQ-C05", 0),
         ),
@@ -60,7 +60,9 @@ fn route() -> Vec<Row> {
 
 fn admission() -> Vec<Row> {
     let row = |fault, details, tested, expect| Row::new(Stage::Admission, fault, details, tested, expect);
-    let waits = |code, ms| fails(code, NotSent, ms, Never("producers do not wait for admission"));
+    let waits = |code, ms| {
+        fails(code, NotSent, ms, Never("a send waits for `max_in_flight` instead (RMQ-C02, RMQ-C10)"))
+    };
     vec![
         row(Deadline, "waits for admission until its deadline", Call, waits("RMQ-T01", 500)),
         row(StartBy, "waits for admission until its start-by time", Call, waits("RMQ-T02", 500)),
@@ -69,7 +71,7 @@ fn admission() -> Vec<Row> {
         impossible(
             Stage::Admission,
             Silent,
-            "admission needs no peer; a budget that is full because of a silent peer is a saturation",
+            "admission needs no peer; a limit that is reached because of a silent peer is a saturation",
         ),
         impossible(Stage::Admission, Refuses, "admission needs no peer"),
         row(
@@ -109,10 +111,14 @@ fn admission() -> Vec<Row> {
 fn connect() -> Vec<Row> {
     let row = |fault, details, expect| Row::new(Stage::Connect, fault, details, Call, expect);
     vec![
-        row(Deadline, "the dial takes longer than the budget", fails("RMQ-T01", NotSent, 500, Stop(NO_TIME))),
+        row(
+            Deadline,
+            "the dial takes longer than the timeout",
+            fails("RMQ-T01", NotSent, 500, Stop(NO_TIME)),
+        ),
         row(
             StartBy,
-            "the dial takes longer than half of the budget",
+            "the dial takes longer than half of the timeout",
             fails("RMQ-T02", NotSent, 500, Another),
         ),
         row(Dropped, "dropped during the dial, which continues for other requests", Abandoned { frames: 0 }),
@@ -133,12 +139,12 @@ fn signing() -> Vec<Row> {
     vec![
         row(
             Deadline,
-            "the signer takes longer than the budget",
+            "the signer takes longer than the timeout",
             fails("RMQ-T01", NotSent, 500, Stop(NO_TIME)),
         ),
         row(
             StartBy,
-            "the signer takes longer than half of the budget",
+            "the signer takes longer than half of the timeout",
             fails("RMQ-T02", NotSent, 500, Another),
         ),
         row(Dropped, "dropped while it is signed", Abandoned { frames: 0 }),
@@ -162,7 +168,7 @@ fn before_write() -> Vec<Row> {
         row(Deadline, "queued behind a blocked write", fails("RMQ-T01", NotSent, 500, Stop(NO_TIME))),
         row(
             StartBy,
-            "queued behind a blocked write for half of the budget",
+            "queued behind a blocked write for half of the timeout",
             fails("RMQ-T02", NotSent, 500, Another),
         ),
         row(Dropped, "dropped and withdrawn from the queue", Abandoned { frames: 0 }),

@@ -32,6 +32,14 @@ pub struct AddressMapError {
     reason: Reason,
 }
 
+impl AddressMapError {
+    /// The stable identifier of the failure: `RMQ-C15`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C15"
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum Reason {
     #[error("is not announced=reachable, such as 172.17.0.3:10911=localhost:10911")]

@@ -2,9 +2,10 @@
 
 use std::{fmt, sync::Arc};
 
-use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
+use rocketmq_transport::{Certainty, Code, Excerpt, Peer, Stage};
 
 use crate::{
+    cluster::retry::combined,
     cluster::routes::{FailureList, RouteErrorKind},
     error::operation::{OperationError, PeerFailure},
     message::MessageError,
@@ -66,6 +67,50 @@ impl AdminError {
             first == code::TOPIC_NOT_EXIST && responses.all(|code| code == code::TOPIC_NOT_EXIST)
         });
         if is_unknown { Self::TopicNotFound(topic.to_owned()) } else { Self::NameServers(failures) }
+    }
+
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        match self {
+            Self::InvalidTopic(error) => error.code_id(),
+            Self::TopicNotFound(_) => "RMQ-C03",
+            Self::NoMaster(_) => "RMQ-C04",
+            Self::NameServers(_) => "RMQ-C05",
+            Self::NotNameServer { .. } => "RMQ-C08",
+            Self::Incomplete { .. } => "RMQ-C19",
+        }
+    }
+
+    /// The furthest stage of the failed requests to brokers. [`Stage::Route`] if the call ended before them.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        match self {
+            Self::Incomplete { failures, .. } => {
+                failures.iter().map(PeerFailure::stage).max().unwrap_or(Stage::Route)
+            }
+            Self::InvalidTopic(_)
+            | Self::TopicNotFound(_)
+            | Self::NameServers(_)
+            | Self::NoMaster(_)
+            | Self::NotNameServer { .. } => Stage::Route,
+        }
+    }
+
+    /// Whether a broker may have made the change. [`Certainty::Unknown`] also if only some have made it.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        match self {
+            Self::Incomplete { created, .. } if !created.is_empty() => Certainty::Unknown,
+            Self::Incomplete { failures, .. } => {
+                failures.iter().map(PeerFailure::certainty).fold(Certainty::NotSent, combined)
+            }
+            Self::InvalidTopic(_)
+            | Self::TopicNotFound(_)
+            | Self::NameServers(_)
+            | Self::NoMaster(_)
+            | Self::NotNameServer { .. } => Certainty::NotSent,
+        }
     }
 }
 

@@ -132,6 +132,14 @@ impl<'a> BrokerRetry<'a> {
     }
 }
 
+impl OperationError {
+    /// Whether the peer may have carried out this request. Earlier requests of the same call are not covered.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        certainty(self)
+    }
+}
+
 impl PeerFailure {
     /// Whether the peer may have carried out the operation all the same. This covers every request of the operation, while
     /// [`error`](Self::error) is about the last one.

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
+use rocketmq_transport::{Certainty, Code, Excerpt, Peer, Stage};
 
 use crate::{
     cluster::routes::RouteError,
@@ -109,18 +109,53 @@ impl ReceiveError {
             Self::Position { error, .. } => error.is_permanent(),
         }
     }
+
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        match self {
+            Self::Refused(error) | Self::Unavailable { error, .. } => error.code_id(),
+            Self::Route(error) => error.code_id(),
+            Self::Position { error, .. } => error.code_id(),
+            Self::InvalidOffset { .. } => "RMQ-C17",
+            Self::Closed => "RMQ-C10",
+            Self::NotReadable { .. } | Self::NoMaster { .. } => "RMQ-C04",
+            Self::Proxy { .. } => "RMQ-C08",
+        }
+    }
+
+    /// The stage in which the last request ended. [`Stage::Route`] if no broker was asked.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        match self {
+            Self::Refused(error) | Self::Unavailable { error, .. } => error.stage(),
+            Self::Position { error, .. } => error.stage(),
+            Self::InvalidOffset { .. } | Self::Proxy { .. } => Stage::AwaitingResponse,
+            Self::Route(_) | Self::Closed | Self::NotReadable { .. } | Self::NoMaster { .. } => Stage::Route,
+        }
+    }
+
+    /// Whether the broker may have carried out the failed request. Messages that it has handed out in vain are delivered again.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        match self {
+            Self::Refused(error) | Self::Unavailable { error, .. } => error.certainty(),
+            Self::Position { error, .. } => error.certainty(),
+            Self::InvalidOffset { .. } | Self::Proxy { .. } => Certainty::Refused,
+            Self::Route(_) | Self::Closed | Self::NotReadable { .. } | Self::NoMaster { .. } => {
+                Certainty::NotSent
+            }
+        }
+    }
 }
 
 impl ErrorType for ReceiveError {
     fn error_type(&self) -> Option<&'static str> {
         match self {
-            Self::Refused(error) | Self::Unavailable { error, .. } => Some(error.code_id()),
-            Self::Proxy { .. } => Some("RMQ-C08"),
-            Self::NotReadable { .. } | Self::NoMaster { .. } => Some("RMQ-C04"),
-            Self::Route(error) => Some(error.code_id()),
             Self::Position { .. } => Some("position"),
             Self::InvalidOffset { .. } => Some("invalid_offset"),
             Self::Closed => None,
+            _ => Some(self.code_id()),
         }
     }
 }
@@ -166,6 +201,18 @@ impl SettleError {
     #[must_use]
     pub const fn certainty(&self) -> Certainty {
         self.certainty
+    }
+
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        self.error.code_id()
+    }
+
+    /// The stage in which the last request ended.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        self.error.stage()
     }
 }
 

@@ -69,10 +69,26 @@ pub enum EmbeddedBrokerError {
     },
 }
 
+impl EmbeddedBrokerError {
+    /// The stable identifier of the failure: `RMQ-C22`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C22"
+    }
+}
+
 /// A topic that cannot be created; the text names the rule it breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct TopicError(String);
+
+impl TopicError {
+    /// The stable identifier of the failure: `RMQ-C22`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C22"
+    }
+}
 
 impl From<RequestRefusal> for TopicError {
     fn from(refusal: RequestRefusal) -> Self {

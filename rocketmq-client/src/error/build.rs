@@ -82,6 +82,14 @@ pub enum BuildError {
     },
 }
 
+impl BuildError {
+    /// The stable identifier of the failure: `RMQ-C15`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C15"
+    }
+}
+
 /// The maximum length of a group (`Validators`).
 pub(crate) const MAX_GROUP: usize = 120;
 /// The groups that stand for none (`MixAll`).

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
-use rocketmq_transport::{Certainty, Code, ErrorChain, Excerpt, Peer, TransportError};
+use rocketmq_transport::{Certainty, Code, ErrorChain, Excerpt, Peer, Stage, TransportError};
 
 use crate::address::{AddressTranslation, AnnouncedAddress};
 
@@ -48,6 +48,28 @@ impl OperationError {
     pub(crate) fn is_permanent(&self) -> bool {
         matches!(self, Self::Transport(error) if error.kind().is_permanent())
     }
+
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        match self {
+            Self::Transport(error) => error.code_id(),
+            Self::Answer { .. } => "RMQ-C08",
+            Self::Unreadable { .. } => "RMQ-C09",
+            Self::NoNameServerList { .. } => "RMQ-C05",
+            Self::Silent { .. } => "RMQ-T01",
+        }
+    }
+
+    /// The stage in which the request ended. For [`Silent`](Self::Silent), the last one that it may have reached.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        match self {
+            Self::Transport(error) => error.stage(),
+            Self::Answer { .. } | Self::Unreadable { .. } | Self::Silent { .. } => Stage::AwaitingResponse,
+            Self::NoNameServerList { .. } => Stage::Route,
+        }
+    }
 }
 
 impl From<TransportError> for OperationError {
@@ -64,7 +86,7 @@ impl fmt::Debug for OperationError {
 }
 
 /// A peer at which an operation failed.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct PeerFailure {
     broker: Option<Arc<str>>,
     peer: Peer,
@@ -73,6 +95,12 @@ pub struct PeerFailure {
     announced: Option<AnnouncedAddress>,
     /// The certainty over the requests before the last one.
     pub(crate) earlier: Certainty,
+}
+
+impl fmt::Debug for PeerFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PeerFailure({self})")
+    }
 }
 
 impl PeerFailure {
@@ -120,6 +148,18 @@ impl PeerFailure {
     #[must_use]
     pub const fn error(&self) -> &OperationError {
         &self.error
+    }
+
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        self.error.code_id()
+    }
+
+    /// The stage in which the last request ended.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        self.error.stage()
     }
 }
 

@@ -156,6 +156,12 @@ impl MessageIdError {
     fn new(text: &str, reason: Reason) -> Self {
         Self { text: Excerpt::name(text).to_string(), reason }
     }
+
+    /// The stable identifier of the failure: `RMQ-C16`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C16"
+    }
 }
 
 /// Reads the address and the 12 bytes behind it.

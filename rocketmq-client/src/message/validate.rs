@@ -119,6 +119,14 @@ pub enum MessageError {
     },
 }
 
+impl MessageError {
+    /// The stable identifier of the failure: `RMQ-C01`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C01"
+    }
+}
+
 /// Checks the length of a body, of which `limit` bytes are allowed.
 pub(super) const fn body(length: usize, limit: usize) -> Result<(), MessageError> {
     match length {

@@ -72,6 +72,39 @@ impl OffsetError {
             Self::NoSuchQueue | Self::InvalidTopic(_) | Self::InvalidGroup | Self::NegativeOffset(_) => true,
         }
     }
+
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        match self {
+            Self::DeadlineExpired(OffsetStage::NotStarted) => "RMQ-C02",
+            Self::DeadlineExpired(_) => "RMQ-T01",
+            Self::Operation(error) => error.code_id(),
+            Self::Route(error) => error.code_id(),
+            Self::NoSuchQueue => "RMQ-C06",
+            Self::NoSuchBroker => "RMQ-C04",
+            Self::InvalidTopic(error) => error.code_id(),
+            Self::InvalidGroup | Self::NegativeOffset(_) => "RMQ-C16",
+        }
+    }
+
+    /// The stage in which the last request ended. [`Stage::Route`] if no broker was asked.
+    /// For an expired deadline, the last of the stages that its [`OffsetStage`] covers.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        match self {
+            Self::Operation(error) => error.stage(),
+            Self::DeadlineExpired(OffsetStage::Queued) => Stage::BeforeWrite,
+            Self::DeadlineExpired(OffsetStage::Reading) => Stage::AwaitingResponse,
+            Self::DeadlineExpired(OffsetStage::NotStarted)
+            | Self::Route(_)
+            | Self::NoSuchQueue
+            | Self::NoSuchBroker
+            | Self::InvalidTopic(_)
+            | Self::InvalidGroup
+            | Self::NegativeOffset(_) => Stage::Route,
+        }
+    }
 }
 
 /// How far the operation on a queue was when the deadline of the call passed.

@@ -2,11 +2,13 @@
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
+use rocketmq_transport::{Certainty, Stage};
+
 use super::{
     error::{OffsetError, OffsetStage},
     fan_out::Outcomes,
 };
-use crate::{address::AnnouncedAddress, message::queue::MessageQueue};
+use crate::{address::AnnouncedAddress, cluster::retry::combined, message::queue::MessageQueue};
 
 /// The results of one call: one per queue, in the order in which the queues were passed in.
 ///
@@ -91,6 +93,8 @@ struct Summary {
     reading: usize,
     /// Failures other than expired deadlines.
     failed: usize,
+    stage: Stage,
+    certainty: Certainty,
     sample: Vec<(MessageQueue, OffsetError)>,
     route: Duration,
     elapsed: Duration,
@@ -117,6 +121,8 @@ impl OffsetsError {
             queued,
             reading,
             failed: failures().count() - not_started - queued - reading,
+            stage: failures().map(|(_, error)| error.stage()).max()?,
+            certainty: failures().map(|(_, error)| error.certainty()).reduce(combined)?,
             sample: failures().take(SAMPLE).map(|(queue, error)| (queue.clone(), error.clone())).collect(),
             route: outcomes.route,
             elapsed: outcomes.elapsed,
@@ -157,6 +163,24 @@ impl OffsetsError {
             route_ms = ms(route),
             "offsets failed: {self}"
         );
+    }
+
+    /// The stable identifier of the failure: `RMQ-C20`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C20"
+    }
+
+    /// The furthest stage of the failed queues.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        self.0.stage
+    }
+
+    /// Whether a broker may have carried out the operation for a failed queue. Other queues may have succeeded.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        self.0.certainty
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
-use rocketmq_transport::{Certainty, Code, Excerpt, RequestDeadline};
+use rocketmq_transport::{Certainty, Code, Excerpt, RequestDeadline, Stage};
 
 use super::{handle::Producer, state::ProducerState};
 use crate::{
@@ -58,6 +58,34 @@ impl RecallError {
             | Self::DeadlineExpired
             | Self::NoSuchBroker(_)
             | Self::Closed => Certainty::NotSent,
+        }
+    }
+
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        match self {
+            Self::InvalidHandle => "RMQ-C16",
+            Self::Route(error) => error.code_id(),
+            Self::DeadlineExpired => "RMQ-C02",
+            Self::NoSuchBroker(_) => "RMQ-C04",
+            Self::Broker(failure) => failure.code_id(),
+            Self::Closed | Self::Interrupted => "RMQ-C10",
+        }
+    }
+
+    /// The stage in which the last request ended. [`Stage::Route`] if no broker was asked.
+    /// For [`Interrupted`](Self::Interrupted), the last one that it may have reached.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        match self {
+            Self::Broker(failure) => failure.stage(),
+            Self::Interrupted => Stage::AwaitingResponse,
+            Self::InvalidHandle
+            | Self::Route(_)
+            | Self::DeadlineExpired
+            | Self::NoSuchBroker(_)
+            | Self::Closed => Stage::Route,
         }
     }
 }

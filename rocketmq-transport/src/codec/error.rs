@@ -33,6 +33,14 @@ pub enum EncodeError {
     },
 }
 
+impl EncodeError {
+    /// The stable identifier of the failure: `RMQ-T05`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T05"
+    }
+}
+
 /// Bytes that are not a valid frame. Cheap to clone: it holds nothing on the heap.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -118,6 +126,14 @@ pub enum FrameError {
         /// The number of these bytes.
         left: usize,
     },
+}
+
+impl FrameError {
+    /// The stable identifier of the failure: `RMQ-T12`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T12"
+    }
 }
 
 impl From<JsonError> for FrameError {

@@ -28,6 +28,12 @@ impl ParseSettingError {
             Self::new(text, format!("one of {}", names.join(", ")))
         })
     }
+
+    /// The stable identifier of the failure: `RMQ-T11`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T11"
+    }
 }
 
 /// Accepts `json` or `binary`, in upper or lower case.

@@ -93,6 +93,14 @@ pub enum AclError {
     EmptySecurityToken,
 }
 
+impl AclError {
+    /// The stable identifier of the failure: `RMQ-T11`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T11"
+    }
+}
+
 impl AclSigner {
     /// A signer for the account `access_key`.
     ///

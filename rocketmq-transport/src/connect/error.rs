@@ -60,6 +60,12 @@ impl ConnectError {
             }
         }
     }
+
+    /// The stable identifier of the failure: `RMQ-T06`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T06"
+    }
 }
 
 impl From<ConnectError> for io::Error {

@@ -194,6 +194,12 @@ impl CloseCause {
             Self::Panicked | Self::Aborted | Self::Retired(_) | Self::Closed => io::ErrorKind::Other,
         }
     }
+
+    /// The stable identifier of the failure: `RMQ-T09`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T09"
+    }
 }
 
 impl fmt::Debug for CloseCause {
@@ -227,4 +233,12 @@ pub enum RetireReason {
     /// Its socket failed or its owner closed it.
     #[error("closed")]
     Closed,
+}
+
+impl RetireReason {
+    /// The stable identifier of the failure: `RMQ-T09`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T09"
+    }
 }

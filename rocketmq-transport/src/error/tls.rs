@@ -76,6 +76,12 @@ impl TlsErrorKind {
             Self::Closed | Self::TimedOut | Self::Failed => false,
         }
     }
+
+    /// The stable identifier of the failure: `RMQ-T06`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T06"
+    }
 }
 
 impl TlsError {
@@ -111,6 +117,12 @@ impl TlsError {
     /// The TLS error in the error of a dial.
     pub(crate) fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
+    }
+
+    /// The stable identifier of the failure: `RMQ-T06`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T06"
     }
 }
 

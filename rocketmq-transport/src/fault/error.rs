@@ -56,3 +56,11 @@ pub enum FaultError {
         fault: &'static str,
     },
 }
+
+impl FaultError {
+    /// The stable identifier of the failure: `RMQ-T11`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T11"
+    }
+}

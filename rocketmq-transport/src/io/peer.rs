@@ -186,6 +186,12 @@ impl PeerError {
     pub(crate) const fn reason(&self) -> &'static str {
         self.reason
     }
+
+    /// The stable identifier of the failure: `RMQ-T11`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T11"
+    }
 }
 
 const BARE_IPV6: &str = "an IPv6 address needs brackets and a port, as in [::1]:9876";

@@ -71,6 +71,12 @@ impl Panicked {
     pub fn message(&self) -> Option<&str> {
         self.message.as_deref()
     }
+
+    /// The stable identifier of the failure: `RMQ-T13`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T13"
+    }
 }
 
 impl fmt::Display for Panicked {

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, sync::Arc};
 
-use rocketmq_transport::{ErrorChain, TransportErrorKind};
+use rocketmq_transport::{Certainty, ErrorChain, Stage, TransportErrorKind};
 
 use super::unusable::UnusableBroker;
 use crate::{
@@ -121,6 +121,18 @@ impl RouteError {
     /// The failures and the brokers as text.
     pub(crate) fn causes(&self) -> FailureList<'_> {
         FailureList { name_servers: &self.0.failures, brokers: &self.0.brokers }
+    }
+
+    /// Always [`Stage::Route`]. Each request to a name server has a stage of its own.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        Stage::Route
+    }
+
+    /// Always [`Certainty::NotSent`]: without a route, nothing is sent to a broker.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        Certainty::NotSent
     }
 }
 

@@ -78,4 +78,10 @@ impl BrokerDefect {
             }
         }
     }
+
+    /// The stable identifier of the failure: `RMQ-C04`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C04"
+    }
 }

@@ -6,17 +6,45 @@ use std::{
     sync::Arc,
 };
 
+use rocketmq_transport::{Certainty, Stage};
+
 use crate::protocol::produce::end_transaction::EndTransaction;
 
 /// Commits that may not have taken effect, returned by [`Producer::confirm_commits`](crate::Producer::confirm_commits). Their messages
 /// are delivered only if a producer of the group answers the broker's check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnconfirmedCommits {
     /// Their number, including all that the producer has forgotten at its limit of 65,536.
     pub count: usize,
     /// The ids of the messages that it remembers, oldest first.
     pub message_ids: Vec<String>,
+}
+
+impl fmt::Debug for UnconfirmedCommits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "UnconfirmedCommits({self})")
+    }
+}
+
+impl UnconfirmedCommits {
+    /// The stable identifier of the failure: `RMQ-C21`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C21"
+    }
+
+    /// Always [`Stage::AwaitingResponse`], the last stage that the commits may have reached.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        Stage::AwaitingResponse
+    }
+
+    /// Always [`Certainty::Unknown`]: the commits may have taken effect.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        Certainty::Unknown
+    }
 }
 
 impl fmt::Display for UnconfirmedCommits {

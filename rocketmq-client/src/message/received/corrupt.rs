@@ -1,8 +1,8 @@
 //! Messages that cannot be read.
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{ErrorChain, Excerpt};
 
 use super::message::ReceivedMessage;
 use crate::message::{
@@ -13,7 +13,7 @@ use crate::message::{
 /// A message that cannot be read. Its source says why.
 ///
 /// The other messages of the response are not affected, see [`CorruptMessageKind::Length`] for the exception. Cheap to clone.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[error("a message of {}{} cannot be read", Excerpt::name(.broker), place(.position))]
 pub struct CorruptMessage {
     broker: Arc<str>,
@@ -22,6 +22,12 @@ pub struct CorruptMessage {
     pub(super) header: Option<ReceivedMessage>,
     #[source]
     pub(super) cause: Arc<Corruption>,
+}
+
+impl fmt::Debug for CorruptMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "CorruptMessage({})", ErrorChain::new(self))
+    }
 }
 
 /// What is wrong with a message.
@@ -117,6 +123,12 @@ impl CorruptMessage {
                 CorruptMessageKind::Compression
             }
         }
+    }
+
+    /// The stable identifier of the failure: `RMQ-C18`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C18"
     }
 }
 

@@ -195,9 +195,14 @@ impl fmt::Display for SendError {
     }
 }
 
+/// One line, as `unwrap` prints it. `{:#?}` shows every field.
 impl fmt::Debug for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.0, f)
+        if f.alternate() {
+            fmt::Debug::fmt(&self.0, f)
+        } else {
+            write!(f, "SendError({self}; message id {})", self.message_id())
+        }
     }
 }
 

@@ -52,11 +52,26 @@ impl RequestError {
             Self::NoReply(_) | Self::CorruptReply(_) => Certainty::Unknown,
         }
     }
+
+    /// The stage in which the send ended, or [`Stage::AwaitingResponse`] if the request is stored.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        match self {
+            Self::Send(error) => error.stage(),
+            Self::NoReply(_) | Self::CorruptReply(_) => Stage::AwaitingResponse,
+        }
+    }
 }
 
 /// A request that a broker has stored, and that had no reply in time.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct MissingReply(Arc<SendReceipt>);
+
+impl fmt::Debug for MissingReply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "MissingReply({self})")
+    }
+}
 
 impl MissingReply {
     /// For the receipt of the request, whose wait ends now.

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Certainty, Excerpt, Stage};
 
 use crate::{
     cluster::routes::{FailureList, RouteError},
@@ -70,6 +70,19 @@ impl ResolveError {
     pub fn budget(&self) -> Duration {
         self.0.budget
     }
+
+    /// The furthest stage of the failed requests to brokers. [`Stage::Route`] if the call ended before them.
+    #[must_use]
+    pub fn stage(&self) -> Stage {
+        let ResolveErrorKind::Unanswered { failures, .. } = self.kind() else { return Stage::Route };
+        failures.iter().map(PeerFailure::stage).max().unwrap_or(Stage::Route)
+    }
+
+    /// Always [`Certainty::Unknown`]: a failed query says nothing about whether the message is stored.
+    #[must_use]
+    pub fn certainty(&self) -> Certainty {
+        Certainty::Unknown
+    }
 }
 
 impl fmt::Display for ResolveError {
@@ -101,9 +114,10 @@ impl fmt::Display for ResolveError {
     }
 }
 
+/// One line, as `unwrap` prints it. `{:#?}` shows every field.
 impl fmt::Debug for ResolveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.0, f)
+        if f.alternate() { fmt::Debug::fmt(&self.0, f) } else { write!(f, "ResolveError({self})") }
     }
 }
 

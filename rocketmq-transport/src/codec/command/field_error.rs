@@ -37,6 +37,12 @@ impl FieldError {
     pub fn expected(&self) -> &'static str {
         self.expected
     }
+
+    /// The stable identifier of the failure: `RMQ-T12`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T12"
+    }
 }
 
 impl fmt::Display for FieldError {

@@ -32,6 +32,12 @@ impl JsonError {
     pub const fn found(&self) -> Option<u8> {
         self.found
     }
+
+    /// The stable identifier of the failure: `RMQ-T12`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T12"
+    }
 }
 
 impl fmt::Display for JsonError {

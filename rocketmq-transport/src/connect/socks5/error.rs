@@ -27,6 +27,14 @@ pub enum Socks5ConfigError {
     Credentials,
 }
 
+impl Socks5ConfigError {
+    /// The stable identifier of the failure: `RMQ-T11`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T11"
+    }
+}
+
 /// Why a SOCKS5 proxy has not connected to a peer.
 #[derive(Debug, thiserror::Error)]
 #[error("the SOCKS5 proxy {proxy} {kind}{detail}")]
@@ -91,6 +99,14 @@ pub enum Socks5ErrorKind {
     Failed,
 }
 
+impl Socks5ErrorKind {
+    /// The stable identifier of the failure: `RMQ-T06`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T06"
+    }
+}
+
 impl Socks5Error {
     pub(super) fn unreachable(proxy: &Peer, error: &io::Error) -> Self {
         Self::with_detail(proxy, Socks5ErrorKind::Unreachable, format!(": {}", ErrorChain::new(error)))
@@ -123,6 +139,12 @@ impl Socks5Error {
     #[must_use]
     pub const fn proxy(&self) -> &Peer {
         &self.proxy
+    }
+
+    /// The stable identifier of the failure: `RMQ-T06`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T06"
     }
 }
 

@@ -79,6 +79,14 @@ pub enum TlsConfigError {
     },
 }
 
+impl TlsConfigError {
+    /// The stable identifier of the failure: `RMQ-T11`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-T11"
+    }
+}
+
 /// The failure of a handshake with the server at `remote`.
 pub(super) fn failed_handshake(error: &io::Error, remote: Option<SocketAddr>) -> TlsError {
     let kind = match (error.get_ref().and_then(|inner| inner.downcast_ref()), error.kind()) {

@@ -81,6 +81,14 @@ pub struct Refusal {
     pub asked: u64,
 }
 
+impl Refusal {
+    /// The stable identifier of the failure, which `docs/errors.md` explains.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        if self.asked > self.limit { "RMQ-T04" } else { "RMQ-T03" }
+    }
+}
+
 /// Why a request was not admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AdmissionError {

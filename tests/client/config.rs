@@ -1,0 +1,160 @@
+//! Settings from text and from configuration files.
+
+use std::{
+    fmt::Debug,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use rocketmq_client::{
+    Client, ClientConfig, ConsumerConfig, Duplicates, EmbeddedBroker, Message, MessageFilter, ProducerConfig,
+    PullConsumerConfig, QueuePosition, TopicPermission,
+};
+use rocketmq_transport::{HeaderEncoding, Limit, RetirePolicy, TransportConfig};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, from_value, json};
+use tokio::time::timeout;
+
+use crate::{consumer::receive, network::Network};
+
+fn read<T: DeserializeOwned>(value: Value) -> T {
+    from_value(value).expect("valid settings")
+}
+
+#[track_caller]
+fn rejects<T: DeserializeOwned + Debug>(value: Value, reason: &str) -> String {
+    let error = from_value::<T>(value).expect_err("invalid settings").to_string();
+    assert!(error.contains(reason), "{error}");
+    error
+}
+
+#[test]
+fn choices_parse_and_errors_name_the_accepted_values() {
+    assert_eq!(" FORBID ".parse(), Ok(Duplicates::Forbid));
+    assert_eq!("ReadWrite".parse(), Ok(TopicPermission::ReadWrite));
+    assert_eq!("on_timeout".parse(), Ok(RetirePolicy::OnTimeout));
+    assert_eq!("binary".parse(), Ok(HeaderEncoding::Binary));
+    assert_eq!("offset:42".parse(), Ok(QueuePosition::Offset(42)));
+    assert_eq!("1970-01-01T00:01:00Z".parse(), Ok(QueuePosition::Time(UNIX_EPOCH + Duration::from_secs(60))));
+    for text in ["42", "offset:-1", ""] {
+        assert!(text.parse::<QueuePosition>().is_err(), "{text}");
+    }
+    let error = "never".parse::<Duplicates>().unwrap_err();
+    assert_eq!(error.to_string(), "invalid value \"never\": expected one of allow, forbid");
+}
+
+#[test]
+fn a_mistaken_filter_is_not_taken_for_a_tag() {
+    assert_eq!("*".parse(), Ok(MessageFilter::All));
+    assert_eq!("a||b ".parse(), Ok(MessageFilter::tags(["a", "b"])));
+    assert_eq!("tags: on hold || all".parse(), Ok(MessageFilter::tags(["on hold", "all"])));
+    assert_eq!("SQL: a > 5".parse(), Ok(MessageFilter::Sql("a > 5".into())));
+    for text in ["", "all", "a,b", "a|b", "a > 5", "a ||", "a || *", "sql:", "tags:"] {
+        assert!(text.parse::<MessageFilter>().is_err(), "{text}");
+    }
+}
+
+#[test]
+fn sizes_and_durations_have_units() {
+    for (size, bytes) in [
+        (json!(7), Some(7)),
+        (json!("7"), Some(7)),
+        (json!("2 kB"), Some(2_000)),
+        (json!("16MiB"), Some(16 << 20)),
+        (Value::Null, None),
+    ] {
+        assert_eq!(read::<ProducerConfig>(json!({"max_message_size": size})).max_message_size, bytes);
+    }
+    for size in [json!(-1), json!("1.5MiB"), json!("16M"), json!("99999999999999GiB"), json!("")] {
+        rejects::<ProducerConfig>(json!({"max_message_size": size}), "expected a size");
+    }
+    for time in [json!(3), json!("3"), json!("-1s")] {
+        rejects::<ProducerConfig>(json!({"timeout": time}), "expected a duration");
+    }
+}
+
+#[test]
+fn tables_keep_the_defaults_of_missing_keys_and_reject_unknown_ones() {
+    let config: ClientConfig = read(json!({"transport": {"peer_limit": {"requests": 5, "bytes": "1KiB"}}}));
+    let transport = config.transport.unwrap();
+    assert_eq!(transport.peer_limit, Limit { requests: 5, bytes: 1_024 });
+    assert_eq!(transport.max_idle, TransportConfig::default().max_idle);
+    rejects::<ProducerConfig>(json!({"auto_batch": {"delay": "1s"}}), "unknown field `delay`");
+    rejects::<ClientConfig>(json!({"tls": {"ca": "a"}}), "unknown field `ca`");
+    rejects::<ClientConfig>(json!({"tls": {"client_key": "a"}}), "need each other");
+    rejects::<ClientConfig>(
+        json!({"tls": {"root_certificates": "a", "accept_any_certificate": true}}),
+        "exclude",
+    );
+}
+
+#[test]
+fn the_page_of_settings_has_every_key() {
+    let (unknown, list) = (|| json!({"typo": 1}), "unknown field `typo`, expected one of");
+    for (heading, error) in [
+        ("ClientConfig", rejects::<ClientConfig>(unknown(), list)),
+        ("ProducerConfig", rejects::<ProducerConfig>(unknown(), list)),
+        ("ConsumerConfig", rejects::<ConsumerConfig>(unknown(), list)),
+        ("PullConsumerConfig", rejects::<PullConsumerConfig>(unknown(), list)),
+        ("Transport", rejects::<ClientConfig>(json!({"transport": unknown()}), list)),
+    ] {
+        let section =
+            include_str!("../../docs/settings.md").split("\n## ").find(|text| text.starts_with(heading));
+        for key in error.split('`').skip(3).step_by(2) {
+            assert!(section.unwrap().contains(&format!("| `{key}` |")), "{heading}: {key}");
+        }
+    }
+}
+
+#[test]
+fn secrets_are_neither_in_debug_nor_in_errors() {
+    let config: ClientConfig = read(
+        json!({"credentials": {"access_key": "a", "secret_key": "7654321", "security_token": "7654321"}}),
+    );
+    assert!(!format!("{config:?}").contains("7654321"));
+    for credentials in [json!("a:7654321"), json!({"access_key": "a", "secret_key": 7_654_321})] {
+        assert!(
+            !rejects::<ClientConfig>(json!({"credentials": credentials}), "secret_key").contains("7654321")
+        );
+    }
+}
+
+#[tokio::test]
+async fn build_checks_the_values_of_a_file() {
+    let config = read(json!({"namesrv": "ns:1", "tls": {"root_certificates": "missing.pem"}}));
+    let error = Client::builder().config(&config).build().unwrap_err();
+    assert!(error.to_string().contains("missing.pem"), "{error}");
+    let client = Network::default().client();
+    for (key, value) in [("invisible_time", json!("1s")), ("max_attempts", json!(0))] {
+        let error =
+            client.consumer("group", "orders").config(&read(json!({key: value}))).build().unwrap_err();
+        assert!(error.to_string().contains(key), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn configured_roles_send_and_receive() {
+    let broker =
+        EmbeddedBroker::builder().topic("shop%orders", 1).credentials("a", "s").start().await.unwrap();
+    let credentials = json!({"access_key": "a", "secret_key": "s"});
+    let config = read(json!({"namesrv": broker.namesrv().as_str(), "credentials": credentials}));
+    let client = Client::builder().namespace("shop").config(&config).build().unwrap();
+    let config = read(json!({"timeout": "1m 1s", "max_message_size": "1KiB"}));
+    let producer = client.producer("writers").config(&config).build().unwrap();
+    for tag in ["open", "paid"] {
+        let receipt = producer.send(Message::new("orders", "body").with_tag(tag)).await.unwrap();
+        assert_eq!(receipt.budget(), Duration::from_secs(61));
+    }
+    assert_eq!(broker.stored_count("shop%orders"), 2);
+    assert_eq!(
+        producer.send(Message::new("orders", vec![0_u8; 1_025])).await.unwrap_err().code_id(),
+        "RMQ-C01"
+    );
+
+    let config = read(json!({"start": "earliest", "filter": "paid"}));
+    let pop = client.consumer("pop", "orders").config(&config).build().unwrap();
+    assert_eq!(receive(&pop).await.message().tag(), Some("paid"));
+    let pull =
+        client.pull_consumer("pull", "orders").config(&read(json!({"start": "offset:1"}))).build().unwrap();
+    let pulled = timeout(Duration::from_secs(60), pull.receive()).await.unwrap().unwrap();
+    assert_eq!(pulled.message().tag(), Some("paid"));
+}
