@@ -42,6 +42,8 @@ documents! {
     Service = "docs/service.md",
     Settings = "docs/settings.md",
     Testing = "docs/testing.md",
+    ClientReadme = "rocketmq-client/README.md",
+    TransportReadme = "rocketmq-transport/README.md",
     Benchmark = "tests/bench/README.md",
     Golden = "tests/golden/README.md",
 }
