@@ -140,7 +140,7 @@ impl TransportConfig {
         }
     }
 
-    /// The limits for requests of peers. Each connection has a budget of its own.
+    /// The limits for requests of peers. Each connection has limits of its own.
     pub(crate) const fn peer_request_limits(&self) -> Limits {
         let (limit, none) = (self.peer_request_limit, Limit { requests: u64::MAX, bytes: u64::MAX });
         Limits { client: none, peer: none, control: limit, data: limit, long_poll: limit }

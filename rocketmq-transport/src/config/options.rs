@@ -34,7 +34,7 @@ pub struct CallOptions {
     /// How long the call may wait for one dial. It then fails with [`NotStarted`](crate::TransportErrorKind::NotStarted), while the dial
     /// continues for other calls. Default [`Duration::MAX`], which means no such limit.
     pub connect_within: Duration,
-    /// The class, which selects the budget and the lane. Default data.
+    /// The class, which selects the limit and the lane. Default data.
     pub class: Class,
     /// What happens if an admission limit is reached. Default refuse.
     pub admission: Admission,

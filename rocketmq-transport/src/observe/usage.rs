@@ -5,7 +5,7 @@ use crate::{
     io::peer::Peer,
 };
 
-/// Requests and bytes in use per level of the budget, and counts per peer.
+/// Requests and bytes in use per level of the limits, and counts per peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Usage {

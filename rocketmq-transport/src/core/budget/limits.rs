@@ -28,7 +28,7 @@ impl Used {
     }
 }
 
-/// The class of a request. Each class has its own budget.
+/// The class of a request. Each class has its own limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Class {
     /// Heartbeats, unregistering, ends of transactions: written before data.
