@@ -17,6 +17,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rocketmq_transport::Excerpt;
 
+use self::received::{ReceivedMessage, ReceivedMessageBuilder};
 pub(crate) use self::unique_key::{UniqueKey, UniqueKeys};
 pub use self::{
     delay::Delay,
@@ -305,6 +306,27 @@ impl fmt::Debug for Message {
             .field("flag", &self.flag)
             .field("properties", &self.properties.len())
             .finish_non_exhaustive()
+    }
+}
+
+impl ReceivedMessage {
+    /// Builds what a consumer would receive for `message`, to test a handler without a broker or a runtime.
+    ///
+    /// The message is not [checked](Message::check), so its body can be empty.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use rocketmq_client::{Message, ReceivedMessage};
+    ///
+    /// let order = Message::new("orders", "two apples").with_tag("fruit");
+    /// let received = ReceivedMessage::builder(order).attempt(3).build();
+    /// assert_eq!((received.tag(), received.attempt()), (Some("fruit"), 3));
+    /// ```
+    pub fn builder(message: Message) -> ReceivedMessageBuilder {
+        ReceivedMessageBuilder::new(Arc::clone(&message.topic), message.body.clone(), message.flag, |key| {
+            message.encode_properties(key)
+        })
     }
 }
 

@@ -71,8 +71,8 @@ async fn a_built_message_reads_like_a_received_one() {
 
 #[test]
 fn built_messages_need_no_runtime_and_have_ids_of_their_own() {
-    let builder = ReceivedMessage::builder(order()).attempt(3).queue_offset(9);
-    let (one, other) = (builder.clone().build(), builder.build());
+    let builder = || ReceivedMessage::builder(order()).attempt(3).queue_offset(9);
+    let (one, other) = (builder().build(), builder().build());
     assert_ne!(one.message_id(), other.message_id());
     assert_eq!((one.attempt(), one.queue_offset(), one.topic()), (3, 9, "orders"));
 }
