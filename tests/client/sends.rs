@@ -108,6 +108,26 @@ async fn a_send_to_one_queue_uses_its_broker_only() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_queue_is_not_called_missing_because_the_name_server_is_slow_or_fails() {
+    for (reply, is_stored) in
+        [(Reply::Body(800 * MS, TWO_BROKERS), true), (Reply::Silence, false), (Reply::Cut, false)]
+    {
+        let network = Network::default();
+        let (_names, routes) = network.changing_name_server(Reply::Body(Duration::ZERO, ONE_BROKER));
+        network.brokers([STORED]);
+        let producer = network.producer().build().unwrap();
+        producer.send(message()).await.unwrap();
+        tokio::time::sleep(2_000 * MS).await;
+        routes.set(reply);
+        let mut options = SendOptions::default();
+        options.queue = Some(MessageQueue::new("orders", "b", 0));
+        let sent = producer.send_with(message(), options).await;
+        let failure = sent.as_ref().err().map(|error| (error.stage(), error.certainty()));
+        assert_eq!(failure, (!is_stored).then_some((Stage::Route, Certainty::NotSent)), "{sent:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn queues_are_used_in_turn() {
     let network = Network::default();
     network.name_server(ONE_BROKER);

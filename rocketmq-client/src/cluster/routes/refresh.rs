@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     cache::{Routes, StaleRoute},
+    error::LookupError,
     find::MAX_STALE_WAIT,
     publish::PublishRoute,
     topic::{CachedTopic, MIN_REFRESH},
@@ -64,6 +65,27 @@ impl Routes {
     pub(crate) async fn settled(&self, stale: StaleRoute<'_>) -> Option<Arc<PublishRoute>> {
         self.lookup_settled(stale.topic, RequestDeadline::never()).await;
         self.replacement(&stale)
+    }
+
+    /// Looks the topic up until `deadline`, and returns the replacement for a route. Without one, it fails unless a name server has confirmed
+    /// the route.
+    pub(crate) async fn confirmed(
+        &self,
+        stale: StaleRoute<'_>,
+        deadline: RequestDeadline,
+    ) -> Result<Option<Arc<PublishRoute>>, LookupError> {
+        self.request_refresh(stale.topic);
+        let lookup = self.topics().get(stale.topic).and_then(|cached| cached.in_flight().cloned());
+        if let Some(lookup) = lookup {
+            lookup.extend(deadline, Instant::now());
+            if until(deadline.at(), lookup.clone().ended()).await.is_none() {
+                return Err(LookupError::DeadlineExpired(lookup.unanswered(Instant::now())));
+            }
+        }
+        match (self.replacement(&stale), self.lookup_failure(stale.topic)) {
+            (None, Some(error)) => Err(LookupError::Failed(error)),
+            (replacement, _) => Ok(replacement),
+        }
     }
 
     /// Waits for the lookup in progress, up to [`MAX_STALE_WAIT`] and until `deadline`.

@@ -31,13 +31,18 @@ impl SendState<'_> {
             () = self.producer.member.stopped() => return Err(SendErrorKind::Closed),
         };
         self.now = Instant::now();
-        route.map_err(|error| match error {
+        route.map_err(|error| self.lookup_failed(error))
+    }
+
+    #[cold]
+    fn lookup_failed(&mut self, error: LookupError) -> SendErrorKind {
+        match error {
             LookupError::Failed(error) => SendErrorKind::Route(error),
             LookupError::DeadlineExpired(name_servers) => {
                 self.name_servers = Some(name_servers.into());
                 SendErrorKind::DeadlineExpired
             }
-        })
+        }
     }
 
     /// Looks up a route with the requested queue, which `route` does not have. The queue may be newer than the route.
@@ -46,9 +51,15 @@ impl SendState<'_> {
         &mut self,
         route: &Arc<PublishRoute>,
     ) -> Result<Arc<PublishRoute>, SendErrorKind> {
-        self.producer.client.routes.request_refresh(self.message.shared_topic());
-        let settled = self.settled_route(route).await?;
-        settled.ok_or_else(|| {
+        self.clock.enter(Stage::Route, self.now);
+        let confirmed = Box::pin(self.producer.client.routes.confirmed(self.stale(route), self.deadline));
+        let confirmed = tokio::select! {
+            biased;
+            () = self.producer.member.stopped() => return Err(SendErrorKind::Closed),
+            confirmed = confirmed => confirmed,
+        };
+        self.now = Instant::now();
+        confirmed.map_err(|error| self.lookup_failed(error))?.ok_or_else(|| {
             let queue = self.queue.clone().expect("the send has a requested queue");
             SendErrorKind::NoSuchQueue(queue)
         })
