@@ -35,7 +35,7 @@ use crate::{
         operation::{self, Operation},
         route::{DEFAULT_TOPIC, RouteRequest},
     },
-    runtime::{tasks::joined, wait::until},
+    runtime::{tasks::joined, time::until},
 };
 
 /// Lists and creates topics, each call under one deadline. A handle is cheap to clone.

@@ -47,7 +47,7 @@ use crate::{
     observe::log::FailureLogger,
     runtime::{
         tasks::{BackgroundTasks, RestartableTask},
-        wait::until,
+        time::until,
     },
 };
 

@@ -1,7 +1,6 @@
 //! What operators see of the operations of producers and consumers: spans, and metrics.
 
 mod consumer_observer;
-mod error_type;
 pub(crate) mod log;
 #[cfg(feature = "metrics")]
 mod metrics;
@@ -15,5 +14,6 @@ pub(crate) use self::metrics::ProducerMetrics;
 #[cfg(not(feature = "metrics"))]
 pub(crate) use self::no_metrics::ProducerMetrics;
 pub(crate) use self::{
-    consumer_observer::ConsumerObserver, error_type::ErrorType, operation::ConsumerOperation,
+    consumer_observer::ConsumerObserver,
+    operation::{ConsumerOperation, ErrorType},
 };

@@ -5,14 +5,12 @@
 pub(crate) mod admin;
 pub(crate) mod code;
 pub(crate) mod consume;
-pub(crate) mod header;
 pub(crate) mod heartbeat;
 pub(crate) mod java_hash;
 pub(crate) mod json;
 pub(crate) mod offsets;
 pub(crate) mod operation;
 pub(crate) mod produce;
-pub(crate) mod queue_name;
 pub(crate) mod route;
 #[cfg(any(test, feature = "embedded-broker"))]
 pub(crate) mod served;

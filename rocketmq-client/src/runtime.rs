@@ -1,5 +1,4 @@
 //! Background tasks, waits and pauses.
 
-pub(crate) mod backoff;
 pub(crate) mod tasks;
-pub(crate) mod wait;
+pub(crate) mod time;

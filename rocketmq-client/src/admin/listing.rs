@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::{
     cluster::{name_server_queries::NameServerQueries, routes::FailureList},
     error::operation::{OperationError, PeerFailure},
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 /// What the name servers know together, and which of them could not be asked.

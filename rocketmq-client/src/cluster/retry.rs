@@ -15,7 +15,7 @@ use crate::{
         operation::{self, Operation},
         status::StatusClass,
     },
-    runtime::backoff::Backoff,
+    runtime::time::Backoff,
 };
 
 /// The requests of one operation to one broker, with the pauses between them. Follows the broker when it moves.

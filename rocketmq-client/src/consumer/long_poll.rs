@@ -9,7 +9,7 @@ use super::{
     monitor::SourceMonitor,
     window::{Buffered, Room, Window},
 };
-use crate::runtime::backoff::Backoff;
+use crate::runtime::time::Backoff;
 
 /// The options of a request for the messages in `room`. A broker without messages may hold it for [`CallOptions::suspend`], which is
 /// `poll_time`, or less if others wait for the room.

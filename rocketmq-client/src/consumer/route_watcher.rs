@@ -11,7 +11,7 @@ use super::{
     monitor::Monitor,
     window::{Buffered, Window},
 };
-use crate::{cluster::routes::Routes, protocol::route::TopicRoute, runtime::backoff::Backoff};
+use crate::{cluster::routes::Routes, protocol::route::TopicRoute, runtime::time::Backoff};
 
 /// Returns the route every [`ROUTE_INTERVAL`], repeats failed lookups, and tells the monitor about both.
 pub(super) struct RouteWatcher<'a> {

@@ -10,8 +10,8 @@ use super::{
 use crate::{
     message::namespace::Namespace,
     protocol::{
-        code, consume::consumer_list::ConsumerGroup, header::DecodeHeader,
-        offsets::reset_offset::ResetOffsets,
+        code, consume::consumer_list::ConsumerGroup, offsets::reset_offset::ResetOffsets,
+        operation::DecodeHeader,
     },
 };
 

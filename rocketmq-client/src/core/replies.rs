@@ -18,7 +18,7 @@ use crate::{
         received::{CorruptMessage, DecodeLimits, ReceivedMessage, decode_single},
         stored::StoredRecord,
     },
-    protocol::{header::DecodeHeader, produce::push_reply::PushReply},
+    protocol::{operation::DecodeHeader, produce::push_reply::PushReply},
 };
 
 /// The requests of a client that wait for their replies. Cheap to clone.

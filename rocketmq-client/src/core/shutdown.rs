@@ -11,7 +11,7 @@ use tokio::{sync::OnceCell, task::JoinSet};
 use tokio_util::task::TaskTracker;
 
 use super::members::ClientMember;
-use crate::runtime::wait::until;
+use crate::runtime::time::until;
 
 /// The result of a shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

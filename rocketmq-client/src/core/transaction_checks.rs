@@ -32,8 +32,7 @@ use crate::{
     },
     observe::log::FailureLogger,
     protocol::{
-        header::DecodeHeader,
-        operation::{self, Operation},
+        operation::{self, DecodeHeader, Operation},
         produce::{
             check_transaction::CheckTransaction,
             end_transaction::{AcceptedBy, EndTransaction},

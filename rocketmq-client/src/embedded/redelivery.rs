@@ -14,7 +14,7 @@ use super::{
     },
     unix_time::now_ms,
 };
-use crate::runtime::wait::until;
+use crate::runtime::time::until;
 
 /// Moves each message whose delivery expires. Runs until it is aborted.
 pub(super) async fn run(state: Arc<ClusterState>) {

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     message::properties::{self, DELAY, DELAYS, TIMER_DELAY_MS, TIMER_DELIVER_MS},
     protocol::{code, produce::send::SendRequest},
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 /// How long the message with these `properties` is delayed. `None` if it is not.

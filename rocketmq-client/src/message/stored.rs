@@ -3,20 +3,14 @@
 mod batch;
 mod error;
 mod fields;
-mod position;
 mod slices;
 
 use std::{fmt, net::SocketAddr};
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 
-pub(crate) use self::{
-    batch::BatchEntry, error::RecordError, position::RecordPosition, slices::RecordSlices,
-};
-use self::{
-    fields::{counted, encoded_properties, host, put_host, text, value},
-    position::{MAGIC_V1, MAGIC_V2},
-};
+use self::fields::{MAGIC_V1, MAGIC_V2, counted, encoded_properties, host, put_host, text, value};
+pub(crate) use self::{batch::BatchEntry, error::RecordError, fields::RecordPosition, slices::RecordSlices};
 use super::{id::OffsetMessageId, properties};
 
 /// One record in the body of the response to a query or a pull.

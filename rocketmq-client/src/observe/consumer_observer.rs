@@ -8,7 +8,10 @@ use tracing::Span;
 use super::metrics::{ConsumerMetrics, Stopwatch};
 #[cfg(not(feature = "metrics"))]
 use super::no_metrics::{ConsumerMetrics, Stopwatch};
-use super::{error_type::ErrorType, operation::ConsumerOperation, span};
+use super::{
+    operation::{ConsumerOperation, ErrorType},
+    span,
+};
 use crate::message::received::ReceivedMessage;
 
 /// Shows the operations of a consumer to operators. Cheap to clone.

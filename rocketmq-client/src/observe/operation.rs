@@ -1,4 +1,4 @@
-//! The operations of a consumer.
+//! The operations of a consumer and the kinds of errors, as labels and spans name them.
 
 /// An operation of a consumer, which has spans and metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,4 +25,10 @@ impl ConsumerOperation {
             Self::Extend => "extend",
         }
     }
+}
+
+/// An error with a kind.
+pub(crate) trait ErrorType {
+    /// The kind, out of a small fixed set. `None` if the error only says that the consumer was closed.
+    fn error_type(&self) -> Option<&'static str>;
 }

@@ -31,7 +31,7 @@ use crate::{
         },
         operation::{self, Operation},
     },
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 /// The outcome for one queue. `None` if the broker has no offset.

@@ -19,7 +19,7 @@ use crate::{
     core::broker_health::Health,
     message::{Message, properties, received::ReceivedMessage},
     protocol::produce::push_reply::reply_topic,
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 impl Producer {

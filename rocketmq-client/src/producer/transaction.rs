@@ -16,7 +16,7 @@ use crate::{
     core::{trace_topic::TransactionTrace, transaction_checks::UnconfirmedCommits},
     message::{Message, OffsetMessageId},
     protocol::produce::end_transaction::EndTransaction,
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 /// A transaction whose half message a broker has stored, returned by

@@ -7,10 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     code,
-    header::DecodeHeader,
     java_hash::java_hash,
     json::{JsonBody, null_as_default},
-    operation::Operation,
+    operation::{DecodeHeader, Operation},
 };
 
 /// The groups of a client (`HeartbeatData`), sent as a body. The header of a heartbeat has no fields.

@@ -32,3 +32,12 @@ where
 {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
+
+/// One queue of a topic at one broker (`MessageQueue`).
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct QueueName {
+    pub(crate) broker_name: String,
+    pub(crate) queue_id: i32,
+    pub(crate) topic: String,
+}

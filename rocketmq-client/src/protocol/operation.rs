@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rocketmq_transport::{
-    CallOptions, Code, Command, Completed, Excerpt, Header, IntoCallOptions, LateAnswer, Peer, Request,
-    RequestFuture, Transport, TransportError,
+    CallOptions, Code, Command, Completed, Excerpt, FieldError, Header, IntoCallOptions, LateAnswer, Peer,
+    Request, RequestFuture, Transport, TransportError,
 };
 
 use crate::error::operation::OperationError;
@@ -91,4 +91,14 @@ fn error_status(response: &Command) -> ErrorStatus {
     let code = response.code();
     let remark: Arc<str> = Excerpt::text(&*response.remark().unwrap_or_default()).into_cow().into();
     ErrorStatus { code, remark }
+}
+
+/// A header that can be read from a received command.
+pub(crate) trait DecodeHeader: Sized {
+    /// Reads the header of `command`.
+    ///
+    /// # Errors
+    ///
+    /// A required field is missing, or a number cannot be parsed.
+    fn decode(command: &Command) -> Result<Self, FieldError>;
 }

@@ -7,9 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     code,
-    header::DecodeHeader,
     json::{JsonBody, null_as_default},
-    operation::Operation,
+    operation::{DecodeHeader, Operation},
     static_topic::QueueMappings,
 };
 

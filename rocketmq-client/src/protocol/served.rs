@@ -1,8 +1,6 @@
 //! Operations that this client does not send yet. The embedded broker serves them to other clients.
 
 pub(crate) mod code;
-pub(crate) mod earliest_time;
 pub(crate) mod index_state;
 pub(crate) mod lock_queues;
-pub(crate) mod topic_config;
-pub(crate) mod topic_stats;
+pub(crate) mod topics;

@@ -14,8 +14,8 @@ use super::{
         query::{KeyKind, QueryMessage},
     },
     code,
-    header::DecodeHeader,
     heartbeat::Unregister,
+    operation::DecodeHeader,
     produce::{
         check_transaction::CheckTransaction,
         end_transaction::EndTransaction,

@@ -20,7 +20,7 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-use super::wait::until;
+use super::time::until;
 
 /// Starts tasks in the runtime of the transport and stops them together. Cheap to clone.
 ///

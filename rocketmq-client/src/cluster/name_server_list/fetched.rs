@@ -13,7 +13,7 @@ use rocketmq_transport::{Connector, Peer, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
 use super::{http, peers::NameServerPeers, url::ListUrl};
-use crate::{error::operation::OperationError, runtime::wait::until};
+use crate::{error::operation::OperationError, runtime::time::until};
 
 /// The name servers that a URL returns. The last list is kept until there is another one.
 pub(crate) struct FetchedList {

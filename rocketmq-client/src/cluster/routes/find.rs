@@ -18,7 +18,7 @@ use crate::{
         code,
         route::{DEFAULT_TOPIC, TopicRoute},
     },
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 /// What a caller gets from the cache.

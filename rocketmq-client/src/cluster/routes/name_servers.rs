@@ -20,7 +20,7 @@ use crate::{
         operation::{self, Operation},
         route::{RouteRequest, TopicRoute},
     },
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 /// The name servers of a client. Each of them knows every route.

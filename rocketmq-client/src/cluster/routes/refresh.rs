@@ -12,7 +12,7 @@ use super::{
     publish::PublishRoute,
     topic::{CachedTopic, MIN_REFRESH},
 };
-use crate::runtime::wait::until;
+use crate::runtime::time::until;
 
 impl Routes {
     /// Looks up the route of `topic`, because a send has failed in a way that suggests an outdated route. Many such

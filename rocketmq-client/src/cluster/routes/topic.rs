@@ -13,7 +13,7 @@ use super::{
     lookup::{Lookup, LookupOutcome, LookupTask},
     publish::{PublishRoute, TurnCounter},
 };
-use crate::{protocol::route::TopicRoute, runtime::backoff::Backoff};
+use crate::{protocol::route::TopicRoute, runtime::time::Backoff};
 
 /// A topic in the cache.
 #[derive(Debug)]

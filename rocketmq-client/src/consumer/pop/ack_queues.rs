@@ -28,7 +28,7 @@ use crate::{
         json::JsonBody,
         operation,
     },
-    runtime::{tasks::BackgroundTasks, wait::until},
+    runtime::{tasks::BackgroundTasks, time::until},
 };
 
 /// Sends the acks of a consumer. Those for one broker share a request if they are ready together.

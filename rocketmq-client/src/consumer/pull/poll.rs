@@ -29,7 +29,7 @@ use crate::{
         consume::pull::{PullResponse, PullStatus},
         route::BrokerData,
     },
-    runtime::backoff::Backoff,
+    runtime::time::Backoff,
 };
 
 /// Pulls one queue into the window of its consumer, with one request at a time.

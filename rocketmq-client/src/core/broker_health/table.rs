@@ -9,7 +9,7 @@ use rocketmq_transport::Peer;
 use tokio::time::Instant;
 
 use super::evidence::Evidence;
-use crate::{address::broker::BrokerAddress, runtime::backoff::exponential};
+use crate::{address::broker::BrokerAddress, runtime::time::exponential};
 
 /// The health of a broker, from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

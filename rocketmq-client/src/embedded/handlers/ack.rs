@@ -19,8 +19,8 @@ use crate::{
             invisible_time::{ChangeInvisibleTime, ChangedTime},
             receipt_handle::{ReceiptHandle, RetryFlag},
         },
-        header::DecodeHeader,
         json::JsonBody,
+        operation::DecodeHeader,
     },
 };
 

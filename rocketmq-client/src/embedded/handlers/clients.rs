@@ -13,9 +13,9 @@ use crate::{
     },
     protocol::{
         consume::consumer_list::{ConsumerGroup, ConsumerList, NO_MEMBERS},
-        header::DecodeHeader,
         heartbeat::{Heartbeat, Unregister},
         json::JsonBody,
+        operation::DecodeHeader,
         served::code,
     },
 };

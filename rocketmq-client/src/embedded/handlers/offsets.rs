@@ -7,13 +7,13 @@ use crate::{
     embedded::{refusal::RequestRefusal, state::topic::QueueKey},
     protocol::{
         code,
-        header::DecodeHeader,
         offsets::{
             commit_offset::CommitOffset,
             committed_offset::{CommittedOffset, Uncommitted},
             offset::{MaxOffset, MinOffset, OffsetResponse, SearchOffset},
         },
-        served::earliest_time::EarliestTime,
+        operation::DecodeHeader,
+        served::topics::EarliestTime,
     },
 };
 

@@ -24,7 +24,7 @@ use crate::{
             pop::{OrderCounts, PopRequest, PopResponse, PoppedQueue, StartPosition},
             receipt_handle::{ReceiptHandle, RetryFlag},
         },
-        header::DecodeHeader,
+        operation::DecodeHeader,
     },
 };
 

@@ -12,7 +12,7 @@ use crate::{
     protocol::{
         admin::query::{KeyKind, QueryMessage},
         code,
-        header::DecodeHeader,
+        operation::DecodeHeader,
         served::index_state::IndexState,
     },
 };

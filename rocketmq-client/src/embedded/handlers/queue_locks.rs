@@ -7,8 +7,7 @@ use super::{context::BrokerContext, response::success};
 use crate::{
     embedded::{refusal::RequestRefusal, state::queue_locks::LockOwner},
     protocol::{
-        json::JsonBody,
-        queue_name::QueueName,
+        json::{JsonBody, QueueName},
         served::lock_queues::{LockQueues, LockedQueues},
     },
 };

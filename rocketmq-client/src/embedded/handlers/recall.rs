@@ -8,7 +8,7 @@ use crate::{
     message::properties::UNIQ_KEY,
     protocol::{
         code,
-        header::DecodeHeader,
+        operation::DecodeHeader,
         produce::recall::{RecallHandle, RecallMessage},
     },
 };

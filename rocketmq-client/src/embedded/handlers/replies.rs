@@ -11,7 +11,7 @@ use crate::{
     message::properties::{self, REPLY_TO_CLIENT},
     protocol::{
         code,
-        header::DecodeHeader,
+        operation::DecodeHeader,
         produce::{push_reply::PushReply, send::SendRequest},
     },
 };

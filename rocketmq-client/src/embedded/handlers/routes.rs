@@ -17,8 +17,8 @@ use crate::{
     protocol::{
         admin::{cluster_info::ClusterInfo, topic_list::TopicList},
         code,
-        header::DecodeHeader,
         json::JsonBody,
+        operation::DecodeHeader,
         route::{BrokerData, QueueData, RouteRequest, TopicRoute},
     },
 };

@@ -25,7 +25,7 @@ use crate::{
     },
     protocol::{
         code,
-        header::DecodeHeader,
+        operation::DecodeHeader,
         produce::{
             recall::RecallHandle,
             send::{DEFAULT_REGION, ExtraFields, SendRequest, SendResponse},

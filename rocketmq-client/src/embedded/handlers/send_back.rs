@@ -13,7 +13,7 @@ use crate::{
         unix_time::now_ms,
     },
     message::{properties, queue::RETRY_PREFIX},
-    protocol::{consume::send_back::SendBack, header::DecodeHeader},
+    protocol::{consume::send_back::SendBack, operation::DecodeHeader},
 };
 
 /// Copies a message to the retry topic of its group, or to the dead letters if the request says so or it was the last attempt.

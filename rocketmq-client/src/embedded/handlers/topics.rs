@@ -10,13 +10,9 @@ use crate::{
     },
     protocol::{
         admin::create_topic::CreateTopic,
-        header::DecodeHeader,
-        json::JsonBody,
-        queue_name::QueueName,
-        served::{
-            topic_config::TopicSettings,
-            topic_stats::{QueueOffsets, TopicStats},
-        },
+        json::{JsonBody, QueueName},
+        operation::DecodeHeader,
+        served::topics::{QueueOffsets, TopicSettings, TopicStats},
     },
 };
 

@@ -18,10 +18,10 @@ use crate::{
     message::properties,
     protocol::{
         code,
-        header::DecodeHeader,
+        operation::DecodeHeader,
         produce::{check_transaction::CheckTransaction, end_transaction::EndTransaction},
     },
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 /// Commits or rolls back a half message.

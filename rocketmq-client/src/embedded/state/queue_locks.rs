@@ -8,7 +8,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::protocol::queue_name::QueueName;
+use crate::protocol::json::QueueName;
 
 /// The locked queues of all groups at all brokers.
 #[derive(Debug, Default)]

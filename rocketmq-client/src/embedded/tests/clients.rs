@@ -3,9 +3,8 @@
 use super::*;
 use crate::protocol::{
     consume::consumer_list::{ConsumerGroup, ConsumerList},
-    header::DecodeHeader,
-    json::JsonBody,
-    queue_name::QueueName,
+    json::{JsonBody, QueueName},
+    operation::DecodeHeader,
     served::lock_queues::{LockQueues, LockedQueues},
 };
 

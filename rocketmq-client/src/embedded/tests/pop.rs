@@ -12,7 +12,7 @@ use crate::{
             receipt_handle::ReceiptHandle,
             send_back::SendBack,
         },
-        header::DecodeHeader,
+        operation::DecodeHeader,
     },
 };
 

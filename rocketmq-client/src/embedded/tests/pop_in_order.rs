@@ -10,7 +10,7 @@ use crate::protocol::{
         pop::{PopRequest, PopResponse},
         receipt_handle::ReceiptHandle,
     },
-    header::DecodeHeader,
+    operation::DecodeHeader,
 };
 
 /// A request for ordered messages.

@@ -3,7 +3,7 @@
 use super::*;
 use crate::protocol::{
     admin::query::{KeyKind, QueryMessage},
-    header::DecodeHeader,
+    operation::DecodeHeader,
 };
 
 #[tokio::test]

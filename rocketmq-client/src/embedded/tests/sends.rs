@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     message::queue::MessageQueue,
-    protocol::{header::DecodeHeader, json::JsonBody},
+    protocol::{json::JsonBody, operation::DecodeHeader},
 };
 
 #[tokio::test]

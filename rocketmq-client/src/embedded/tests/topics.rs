@@ -1,9 +1,7 @@
 //! Topics: creation, settings, statistics.
 
 use super::*;
-use crate::protocol::{
-    admin::create_topic::CreateTopic, json::JsonBody, served::topic_config::TopicSettings,
-};
+use crate::protocol::{admin::create_topic::CreateTopic, json::JsonBody, served::topics::TopicSettings};
 
 /// The header of a request about a topic.
 struct TopicHeader(&'static str);

@@ -13,11 +13,10 @@ use rocketmq_transport::{Certainty, Code, Excerpt, LateAnswer, RequestDeadline};
 use super::{
     attempts::Attempt,
     error::SendError,
-    error_kind,
-    error_kind::{AttemptFailure, SendErrorKind},
+    error_kind::{self, AttemptFailure, SendErrorKind},
     location::MessageLocation,
 };
-use crate::{message::queue::MessageQueue, protocol::produce::send::SendStatus, runtime::wait::until};
+use crate::{message::queue::MessageQueue, protocol::produce::send::SendStatus, runtime::time::until};
 
 /// The outcome of a send that had ended as [`Certainty::Unknown`], according to late responses.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use rocketmq_transport::{
 use crate::{
     producer::outcome::error_kind::{AttemptFailure, SendErrorKind},
     protocol::status::StatusClass,
-    runtime::backoff::exponential,
+    runtime::time::exponential,
 };
 
 /// Whether a send may be repeated if its outcome is unknown. If the first attempt was stored after all, the message is

@@ -13,7 +13,7 @@ use crate::{
             permits::{SendPermit, SendPermits},
         },
     },
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 impl SendState<'_> {

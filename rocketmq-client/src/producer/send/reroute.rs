@@ -18,7 +18,7 @@ use crate::{
             retry::{WhenUnreachable, is_misdirected, suggests_outdated_route},
         },
     },
-    runtime::wait::until,
+    runtime::time::until,
 };
 
 impl SendState<'_> {

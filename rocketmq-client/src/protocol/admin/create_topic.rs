@@ -4,7 +4,10 @@ use std::borrow::Cow;
 
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of the request (`CreateTopicRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

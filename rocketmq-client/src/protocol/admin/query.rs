@@ -6,7 +6,10 @@ use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 use crate::{
     message::stored::{StoredRecord, StoredRecords},
-    protocol::{code, header::DecodeHeader, operation::Operation},
+    protocol::{
+        code,
+        operation::{DecodeHeader, Operation},
+    },
 };
 
 /// The header of a query by unique key (`QueryMessageRequestHeader`).

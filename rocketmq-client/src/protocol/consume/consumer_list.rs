@@ -5,7 +5,11 @@ use std::borrow::Cow;
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::{code, header::DecodeHeader, json::JsonBody, operation::Operation};
+use crate::protocol::{
+    code,
+    json::JsonBody,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of the request (`GetConsumerListByGroupRequestHeader`) and of the notification
 /// (`NotifyConsumerIdsChangedRequestHeader`).

@@ -3,7 +3,10 @@
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 use super::{ack::AckMessage, receipt_handle::ReceiptHandle};
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of the request (`ChangeInvisibleTimeRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,7 +11,10 @@ use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 pub(crate) use self::queue_info::{OrderCounts, PoppedQueue, QueueInfo};
 use super::receipt_handle::{ReceiptHandle, RetryFlag};
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of the request (`PopMessageRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

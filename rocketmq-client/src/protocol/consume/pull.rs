@@ -5,7 +5,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of a pull (`PullMessageRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,7 +5,10 @@ use std::borrow::Cow;
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 use super::offset::OffsetResult;
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of a commit (`UpdateConsumerOffsetRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,7 +5,10 @@ use std::borrow::Cow;
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 use super::offset::{OffsetResponse, OffsetResult};
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of the request (`QueryConsumerOffsetRequestHeader`). The response is an [`OffsetResponse`].
 #[derive(Debug, Clone, PartialEq, Eq)]

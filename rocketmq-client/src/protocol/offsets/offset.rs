@@ -4,7 +4,10 @@ use std::borrow::Cow;
 
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of four requests with the code `CODE`: the largest offset, the smallest offset, the offset at a time
 /// (`GetMaxOffsetRequestHeader`, `GetMinOffsetRequestHeader`, `SearchOffsetRequestHeader`), and the time of the first

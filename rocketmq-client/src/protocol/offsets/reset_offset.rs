@@ -3,7 +3,7 @@
 use rocketmq_transport::Command;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::protocol::queue_name::QueueName;
+use crate::protocol::json::QueueName;
 
 /// The request of a broker that leaves a reset to the consumers (`ResetOffsetRequestHeader`, `ResetOffsetBody`).
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use rocketmq_transport::{Command, FieldError, Fields, Header};
 
-use crate::protocol::header::DecodeHeader;
+use crate::protocol::operation::DecodeHeader;
 
 /// The header of the request (`CheckTransactionStateRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

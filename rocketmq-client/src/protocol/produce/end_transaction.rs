@@ -6,7 +6,10 @@ use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 use crate::{
     message::properties::TRACE_ON,
-    protocol::{code, header::DecodeHeader, operation::Operation},
+    protocol::{
+        code,
+        operation::{DecodeHeader, Operation},
+    },
 };
 
 /// The header of the request (`EndTransactionRequestHeader`).

@@ -8,7 +8,7 @@ use std::{
 use rocketmq_transport::{Command, FieldError, Fields, Header};
 
 use super::send::{SendRequest, V1};
-use crate::protocol::header::DecodeHeader;
+use crate::protocol::operation::DecodeHeader;
 
 /// The header of the request (`ReplyMessageRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,10 @@ use base64::{
 };
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of the request (`RecallMessageRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,10 @@ use std::{borrow::Cow, fmt, sync::Arc};
 
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::protocol::{code, header::DecodeHeader, operation::Operation};
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
+};
 
 /// The header of a send (`SendMessageRequestHeader`, `SendMessageRequestHeaderV2`). The body is that of the message.
 ///

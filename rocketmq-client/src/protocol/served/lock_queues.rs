@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::json::{JsonBody, null_as_default};
-use crate::protocol::queue_name::QueueName;
+use crate::protocol::json::{JsonBody, QueueName, null_as_default};
 
 /// The body of both requests (`LockBatchRequestBody`, `UnlockBatchRequestBody`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

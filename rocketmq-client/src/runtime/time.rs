@@ -1,6 +1,8 @@
-//! Pauses that grow with each failure.
+//! Pauses that grow with each failure, and waits with an optional limit.
 
 use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
 
 /// The pause after failure `nth` (from 1): `first`, doubled with each further failure.
 pub(crate) fn exponential(first: Duration, nth: u32) -> Duration {
@@ -33,5 +35,13 @@ impl Backoff {
     /// Whether the next pause is the longest.
     pub(crate) fn is_at_max(&self) -> bool {
         self.clone().next() == self.max
+    }
+}
+
+/// Waits for `future`, at most until `limit`. Returns `None` if the limit came first.
+pub(crate) async fn until<F: Future>(limit: Option<Instant>, future: F) -> Option<F::Output> {
+    match limit {
+        Some(limit) => timeout_at(limit, future).await.ok(),
+        None => Some(future.await),
     }
 }
