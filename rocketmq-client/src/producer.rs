@@ -271,7 +271,7 @@ impl Producer {
     }
 
     /// Asks the brokers whether they have stored a message, after a send that ended as
-    /// [`Certainty::Unknown`](rocketmq_transport::Certainty::Unknown).
+    /// [`Certainty::Unknown`].
     ///
     /// For a [`SendError`], the brokers of its unknown attempts are asked. For a topic and a message id
     /// ([`UnknownMessage::new`]), the masters of all brokers in the route of the topic are asked. All are queried by
