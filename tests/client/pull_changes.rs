@@ -335,3 +335,15 @@ async fn no_offset_passes_an_unreadable_message_before_it_is_reported() {
     );
     assert_eq!((consumer.shutdown(SECOND).await.unreadable, committed()), (2, Some(4)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_acks_nothing_does_not_set_other_members_back() {
+    let (network, store) = (network(ONE_BROKER), Store::with(9, &[(0, 2)]));
+    serve(&network, "a:1", &store);
+    let consumer = builder(&network.client()).build().unwrap();
+    let _unacked = receive(&consumer).await;
+    lock(&store).committed.insert(0, 9);
+    sleep(60 * SECOND).await;
+    consumer.shutdown(SECOND).await;
+    assert_eq!(lock(&store).committed[&0], 9);
+}

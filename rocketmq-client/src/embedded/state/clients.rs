@@ -258,6 +258,28 @@ mod tests {
     }
 
     #[test]
+    fn a_heartbeat_removes_other_topics_and_only_a_newer_filter_replaces_one_and_outlives_its_member() {
+        let clients = Clients::default();
+        let subscribe = |port: u16, topics: &[&str], filter, sub_version| {
+            let data = |topic: &&str| SubscriptionData {
+                sub_version,
+                ..SubscriptionData::new((*topic).into(), "TAG", filter)
+            };
+            let consumers = [("g".into(), topics.iter().map(data).collect())].into();
+            clients
+                .register(key(0, port), port.to_string(), ClientGroups { consumers, ..producers(&[]) })
+                .unwrap();
+        };
+        let filter = |topic| clients.subscription(0, "g", topic).map(|known| known.sub_string);
+        subscribe(1, &["t", "u"], "a", 5);
+        subscribe(2, &["t"], "b", 5);
+        assert_eq!((filter("t"), filter("u")), (Some("a".into()), None));
+        subscribe(2, &["t"], "b", 6);
+        let _ = clients.disconnect(key(0, 2));
+        assert_eq!(filter("t"), Some("b".into()));
+    }
+
+    #[test]
     fn the_end_of_a_connection_removes_its_clients_and_no_others() {
         let clients = Clients::default();
         clients.register(key(0, 1), "c".into(), producers(&["a"])).unwrap();
