@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rocketmq_client::Producer;
+use rocketmq_client::{Client, EmbeddedBroker, Producer, QueuePosition};
 use rocketmq_transport::test_support::LogSink;
 use tokio::{
     runtime::{Builder, Handle, Runtime},
@@ -102,4 +102,22 @@ fn a_shutdown_keeps_its_bound_in_any_runtime() {
         assert!(begun.elapsed() <= 600 * MS, "{:?}", begun.elapsed());
     });
     assert_eq!(broker.count(SEND), 2);
+}
+
+/// Without optimisation, a future is copied to the stack of each function that passes it on. Threads have 2 MiB by default.
+#[test]
+fn the_first_use_of_each_role_fits_into_a_quarter_of_a_stack() {
+    async fn use_all() {
+        let broker = Box::pin(EmbeddedBroker::start()).await.unwrap();
+        let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
+        Box::pin(client.producer("shop").build().unwrap().send(message())).await.unwrap();
+        let consumer = client.consumer("billing", "orders").build().unwrap();
+        Box::pin(consumer.start()).await.unwrap();
+        Box::pin(consumer.receive().await.unwrap().ack()).await.unwrap();
+        let pull = client.pull_consumer("audit", "orders").start(QueuePosition::Earliest).build().unwrap();
+        pull.receive().await.unwrap().ack();
+        Box::pin(client.shutdown(Duration::from_secs(10))).await;
+    }
+    let run = || Builder::new_current_thread().enable_all().build().unwrap().block_on(use_all());
+    std::thread::Builder::new().stack_size(512 << 10).spawn(run).unwrap().join().unwrap();
 }

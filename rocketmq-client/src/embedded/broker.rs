@@ -33,7 +33,7 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// | sending | one message or a batch (10, 310, 320), recall of a delayed one (370) | each broker |
 /// | requests | reply (324, 325); the broker passes it on to the requester (326) | each broker |
 /// | transactions | end (37); the broker asks about undecided ones (39) | each broker |
-/// | reading | pull (11, 361), by key (12), by the broker's id (33) | each broker, from its own messages |
+/// | reading | pull (11, 361), check of a filter (46), by key (12), by the broker's id (33) | each broker, from its own messages |
 /// | receiving | POP (200050), ack (200051, 200151), invisible time (200053), send back (36) | each broker, from its own messages |
 /// | offsets | by time (29), last (30), first (31), time of the first (32), committed (14), to commit (15) | each broker |
 /// | topics | create (17), settings (351), offsets of all queues (202) | each broker |

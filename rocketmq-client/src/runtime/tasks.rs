@@ -55,7 +55,8 @@ impl BackgroundTasks {
     /// The runtime may end before the first poll. What a task must do in any case belongs into the drop of a value that
     /// it holds.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.stop.clone();
+        // Boxed, because each wrapper doubles a future, and unoptimised code copies it to the stack of each call.
+        let (stop, task) = (self.stop.clone(), Box::pin(task));
         let task = async move {
             stop.run_until_cancelled(task).await;
         };
@@ -64,7 +65,7 @@ impl BackgroundTasks {
 
     /// Runs `task` to its end, also while the client shuts down or after its drop. The task needs a time limit of its own.
     pub(crate) fn spawn_to_end(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.transport.spawn(self.finishing.track_future(task));
+        self.transport.spawn(self.finishing.track_future(Box::pin(task)));
     }
 
     /// Returns a token that is cancelled when the client begins to shut down, or is dropped.
@@ -106,7 +107,7 @@ impl BackgroundTasks {
             return;
         }
         let running = Running(Arc::clone(&background.is_running));
-        let task = start();
+        let task = Box::pin(start());
         self.spawn(async move {
             let _running = running;
             task.await;
