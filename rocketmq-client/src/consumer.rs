@@ -1,8 +1,11 @@
 //! Receiving messages: one folder for each kind of consumer, and beside them what they share.
 
 mod error;
+mod fetch;
 mod filter;
+mod handler;
 mod long_poll;
+mod message_stream;
 mod monitor;
 mod pop;
 mod pull;
@@ -13,14 +16,16 @@ mod window;
 
 pub use self::{
     error::{ReceiveError, SettleError},
+    fetch::{
+        position::{InvalidOffset, QueuePosition},
+        queue::UnackedMessage,
+    },
     filter::MessageFilter,
-    pop::{
-        Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, Delivery, FailureAction,
-        HandlerError,
+    handler::{
+        error::{FailureAction, HandlerError},
+        report::{ConsumerReport, ConsumerShutdownReport},
     },
-    pull::{
-        InvalidOffset, PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, QueuePosition,
-        UnackedMessage,
-    },
+    pop::{Consumer, ConsumerBuilder, Delivery},
+    pull::{PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage},
     status::{BrokerStatus, ConsumerStatus},
 };

@@ -29,7 +29,7 @@ use crate::{
 
 /// Records the outcome of the lookups and requests of one consumer. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(super) struct Monitor {
+pub(crate) struct Monitor {
     pub(super) settings: Arc<MonitorSettings>,
     state: watch::Sender<MonitorState>,
     /// Whether the consumer has waited for its topic to be created. It synchronises no other memory.

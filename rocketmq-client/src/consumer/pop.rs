@@ -7,15 +7,10 @@ mod dead_letters;
 mod delivery;
 mod group_start;
 mod handler;
-mod handler_error;
 mod lease;
-mod message_log;
-mod message_stream;
-mod observed_process;
 mod poll;
 mod proxy;
 mod receive_all;
-mod report;
 mod settle;
 mod source;
 mod start;
@@ -23,7 +18,6 @@ mod start;
 use std::{
     fmt,
     num::NonZeroUsize,
-    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     pin::Pin,
     sync::{
         Arc,
@@ -34,11 +28,11 @@ use std::{
 
 use futures_core::Stream;
 use rocketmq_transport::Excerpt;
-use tokio::{
-    task::JoinSet,
-    time::{Instant, timeout},
+use tokio::time::{Instant, timeout};
+use tokio_util::{
+    sync::CancellationToken,
+    task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::Instrument;
 
 use self::{
@@ -46,22 +40,24 @@ use self::{
     dead_letters::AttemptLimit,
     group_start::GroupStart,
     handler::Handlers,
-    message_log::MessageLog,
-    message_stream::MessageStream,
-    observed_process::ProcessObserver,
     poll::{PollSettings, Poller},
     receive_all::{follow_resets, receive_from_all},
-    report::Counters,
     settle::{Settler, SettlerState},
     source::DeliveryOrder,
 };
-pub use self::{
-    builder::ConsumerBuilder,
-    delivery::Delivery,
-    handler_error::{FailureAction, HandlerError},
-    report::{ConsumerReport, ConsumerShutdownReport},
+pub use self::{builder::ConsumerBuilder, delivery::Delivery};
+use super::{
+    error::ReceiveError,
+    handler::{
+        message_log::MessageLog,
+        observed_process::ProcessObserver,
+        report::{ConsumerReport, ConsumerShutdownReport, Counters, InProgress},
+        run::{DeliverySource, run},
+    },
+    message_stream::MessageStream,
+    status::ConsumerStatus,
+    window::Window,
 };
-use super::{error::ReceiveError, status::ConsumerStatus, window::Window};
 use crate::{
     core::{ClientCore, DrainedConsumer, ShutdownReport, subscriptions::Subscription},
     error::build::BuildError,
@@ -138,7 +134,8 @@ impl ConsumerBuilder {
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
             }),
         };
-        let observer = ProcessObserver::new(&poller.settler, self.before_process, client.trace.clone());
+        let Settler { observer, group, .. } = poller.settler.clone();
+        let observer = ProcessObserver::new(observer, group, self.before_process, client.trace.clone());
         let handlers = Handlers::new(poller.clone(), observer, self.on_expired, self.retry_delays);
         let state = Arc::new(ConsumerState {
             client,
@@ -247,31 +244,6 @@ impl Consumer {
         Ok(poller.window.batch(first, max, |next| next.lease.record.is_valid(Instant::now()), hand_out))
     }
 
-    async fn next(&self) -> Result<Delivery, ReceiveError> {
-        let ConsumerState { client, poller, polling, order, stop, .. } = &*self.0;
-        if poller.closing.is_cancelled() {
-            return Err(ReceiveError::Closed);
-        }
-        client.ensure_running();
-        let receive = || {
-            poller.settings.group_start.begin();
-            let resets = follow_resets(Arc::clone(&self.0.subscription), Offsets::new(Arc::clone(client)));
-            let received = receive_from_all(poller.clone(), *order, stop.clone(), resets);
-            poller.running.track_future(received)
-        };
-        client.tasks.ensure_running(polling, receive);
-        loop {
-            let next = tokio::select! {
-                biased;
-                next = poller.window.next() => next?,
-                () = poller.closing.cancelled() => return Err(ReceiveError::Closed),
-            };
-            if let Some(delivery) = poller.hand_out(next) {
-                return Ok(delivery);
-            }
-        }
-    }
-
     /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
     ///
     /// Several streams and calls of [`receive`](Self::receive) share the messages.
@@ -308,11 +280,11 @@ impl Consumer {
     /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
     ///
     /// A message is acked when its future returns `Ok`. After an error it is delivered again after the [`ConsumerBuilder::retry_delays`],
-    /// unless a [`HandlerError`] chooses another delay or a dead letter.
+    /// unless a [`HandlerError`](crate::HandlerError) chooses another delay or a dead letter.
     /// After a panic it is delivered again when its invisible time ends. That is extended while a
     /// message is processed, however long that takes. [`ConsumerBuilder::on_expired`] says if that has failed.
     ///
-    /// Each failure is logged as a warning, and many share a line. The line has the causes of a [`HandlerError`], a `Box<dyn Error + Send + Sync>` or an
+    /// Each failure is logged as a warning, and many share a line. The line has the causes of a [`HandlerError`](crate::HandlerError), a `Box<dyn Error + Send + Sync>` or an
     /// `io::Error`. Other types are formatted with `{:#}`, which has the causes for `anyhow` and `eyre`. So box an error of your own to
     /// see its sources.
     ///
@@ -353,26 +325,7 @@ impl Consumer {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display + Send + 'static,
     {
-        let handlers = &self.0.handlers;
-        let (counters, mut in_progress) = (self.0.poller.settler.state.counters.of_run(), JoinSet::new());
-        let result = loop {
-            tokio::select! {
-                Some(_) = in_progress.join_next() => {}
-                received = self.next(), if in_progress.len() < concurrency.get() => match received {
-                    Ok(delivery) => {
-                        let Some(_admitted) = handlers.admit(&delivery) else { continue };
-                        let counted = counters.begin_processing();
-                        let processed = catch_unwind(AssertUnwindSafe(|| process(delivery.message().clone())));
-                        // A panic of the function counts as one of its future.
-                        let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
-                        in_progress.spawn(handlers.handle(delivery, processed, counted));
-                    }
-                    Err(error) => break error,
-                },
-            }
-        };
-        while in_progress.join_next().await.is_some() {}
-        if matches!(result, ReceiveError::Closed) { Ok(counters.ended()) } else { Err(result) }
+        run(self, &self.0.poller.settler.state.counters, concurrency, process).await
     }
 
     /// Ends all requests for messages, and returns buffered messages to the brokers. Calls of [`receive`](Self::receive) then fail as closed.
@@ -408,6 +361,48 @@ impl Consumer {
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ConsumerShutdownReport {
         self.0.shut_down(bound).await
+    }
+}
+
+impl DeliverySource for Consumer {
+    type Delivery = Delivery;
+
+    async fn next(&self) -> Result<Delivery, ReceiveError> {
+        let ConsumerState { client, poller, polling, order, stop, .. } = &*self.0;
+        if poller.closing.is_cancelled() {
+            return Err(ReceiveError::Closed);
+        }
+        client.ensure_running();
+        let receive = || {
+            poller.settings.group_start.begin();
+            let resets = follow_resets(Arc::clone(&self.0.subscription), Offsets::new(Arc::clone(client)));
+            let received = receive_from_all(poller.clone(), *order, stop.clone(), resets);
+            poller.running.track_future(received)
+        };
+        client.tasks.ensure_running(polling, receive);
+        loop {
+            let next = tokio::select! {
+                biased;
+                next = poller.window.next() => next?,
+                () = poller.closing.cancelled() => return Err(ReceiveError::Closed),
+            };
+            if let Some(delivery) = poller.hand_out(next) {
+                return Ok(delivery);
+            }
+        }
+    }
+
+    fn admit(&self, delivery: &mut Delivery) -> Option<TaskTrackerToken> {
+        self.0.handlers.admit(delivery)
+    }
+
+    fn handle<E: fmt::Display + Send + 'static>(
+        &self,
+        delivery: Delivery,
+        process: impl Future<Output = Result<(), E>> + Send + 'static,
+        in_progress: InProgress,
+    ) -> impl Future<Output = ()> + Send + 'static {
+        self.0.handlers.handle(delivery, process, in_progress)
     }
 }
 
@@ -449,15 +444,9 @@ impl DrainedConsumer for ConsumerState {
         let before = self.poller.settler.state.counters.ended();
         Box::pin(async move {
             let ConsumerShutdownReport { processed: after, unreturned, .. } = self.shut_down(bound).await;
-            let growth = |count: fn(ConsumerReport) -> u64| {
-                usize::try_from(count(after).saturating_sub(count(before))).unwrap_or(usize::MAX)
-            };
-            let unfinished = growth(|it| it.stopped) + growth(|it| it.unconfirmed);
             ShutdownReport {
-                finished: growth(|it| it.acked + it.failed + it.unconfirmed + it.stopped) - unfinished,
-                unfinished,
                 unreturned: usize::try_from(unreturned).unwrap_or(usize::MAX),
-                ..ShutdownReport::default()
+                ..after.since(before)
             }
         })
     }

@@ -3,17 +3,10 @@
 mod assignment;
 mod background;
 mod builder;
-mod filter_check;
 mod message;
-mod poll;
-mod position;
-mod queue;
-mod read;
-mod request;
 mod shared;
+mod sink;
 mod start;
-mod truncation;
-mod unacked;
 
 use std::{fmt, num::NonZeroUsize, sync::Arc, time::Duration};
 
@@ -22,22 +15,17 @@ use tokio::time::timeout;
 use tokio_util::sync::DropGuard;
 use tracing::Instrument;
 
-use self::{assignment::Assignment, background::run, message::Pulled, shared::PullShared};
-pub use self::{
-    assignment::PullShutdownReport,
-    builder::PullConsumerBuilder,
-    message::PulledMessage,
-    position::{InvalidOffset, QueuePosition},
-    queue::UnackedMessage,
+use self::{assignment::Assignment, background::run, shared::PullShared};
+pub use self::{assignment::PullShutdownReport, builder::PullConsumerBuilder, message::PulledMessage};
+use super::{
+    error::ReceiveError,
+    fetch::{fetcher::Fetcher, position::QueuePosition, pulled::Pulled, queue::UnackedMessage},
+    status::ConsumerStatus,
+    window::Window,
 };
-use super::{error::ReceiveError, status::ConsumerStatus, window::Window};
 use crate::{
-    core::subscriptions::Sharing,
-    error::build::BuildError,
-    message::queue::MessageQueue,
-    observe::{ConsumerObserver, ConsumerOperation},
-    offsets::{OffsetResults, Offsets},
-    runtime::tasks::RestartableTask,
+    core::subscriptions::Sharing, error::build::BuildError, message::queue::MessageQueue,
+    observe::ConsumerOperation, offsets::OffsetResults, runtime::tasks::RestartableTask,
 };
 
 /// Receives the messages of queues in the order of their offsets, from brokers of version 4.9 or later. A handle is cheap to clone.
@@ -92,19 +80,15 @@ impl PullConsumerBuilder {
         let Self { client, settings, pull } = self;
         let closing = client.tasks.shutdown_token();
         let subscription = client.subscribe(settings.subscription(Sharing::None))?;
+        let window = Arc::new(Window::new(settings.limits));
+        let fetcher = Fetcher::new(client, settings, pull.queues.as_deref(), window, closing.clone());
         let shared = PullShared {
-            observer: ConsumerObserver::new(&settings.topic, &settings.group),
+            fetcher: Arc::new(Fetcher { invalid_offset: pull.invalid_offset, ..fetcher }),
             subscription,
-            monitor: settings.monitor(&client, pull.queues.as_deref()),
-            offsets: Offsets::repeated(Arc::clone(&client)).with_replicas(),
-            window: Window::new(settings.limits),
-            settings,
             pull,
             assignment: Assignment::default(),
-            closing: closing.clone(),
             started: tokio::sync::Notify::new(),
             commits: tokio::sync::Mutex::default(),
-            client,
         };
         Ok(PullConsumer(Arc::new(PullConsumerState {
             shared: Arc::new(shared),
@@ -130,14 +114,14 @@ impl PullConsumer {
     /// Cancel safe.
     pub async fn start(&self) -> Result<(), ReceiveError> {
         let shared = self.ensure_running()?;
-        let ready = shared.closing.run_until_cancelled(shared.monitor.ready()).await;
-        ready.filter(|_| !shared.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed))
+        let ready = shared.fetcher.closing.run_until_cancelled(shared.fetcher.monitor.ready()).await;
+        ready.filter(|_| !shared.fetcher.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed))
     }
 
     /// Returns which name servers and brokers cannot be asked for messages at the moment, and why.
     #[must_use]
     pub fn status(&self) -> ConsumerStatus {
-        self.0.shared.monitor.status()
+        self.0.shared.fetcher.monitor.status()
     }
 
     /// Waits for the next message.
@@ -145,17 +129,17 @@ impl PullConsumer {
     /// # Errors
     ///
     /// The topic or a queue does not exist, a broker refuses to deliver messages, or a queue does not have the offset and the consumer has
-    /// [`InvalidOffset::Fail`]. The consumer continues with the other queues: a later call can succeed. Failures that are not
+    /// [`InvalidOffset::Fail`](crate::InvalidOffset::Fail). The consumer continues with the other queues: a later call can succeed. Failures that are not
     /// [permanent](ReceiveError::is_permanent) are no errors of this call. They are logged, and [`status`](Self::status) has them.
     ///
     /// # Cancel safety
     ///
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive(&self) -> Result<PulledMessage, ReceiveError> {
-        let receiving = self.0.shared.observer.begin(ConsumerOperation::Receive, None);
+        let receiving = self.0.shared.fetcher.observer.begin(ConsumerOperation::Receive, None);
         let mut received = self.next().instrument(receiving.span.clone()).await;
         if let Ok(message) = &mut received {
-            let PullShared { observer, client, settings, .. } = &*self.0.shared;
+            let Fetcher { observer, client, settings, .. } = &*self.0.shared.fetcher;
             observer.consumed();
             receiving.add_message(message);
             message.trace(client.trace.as_ref(), &settings.group);
@@ -182,21 +166,21 @@ impl PullConsumer {
         let first = self.receive().await?;
         let shared = &self.0.shared;
         let hand_out = |pulled: Pulled| {
-            let mut message = pulled.hand_out(|error| shared.report_unreadable(error))?.ok()?;
-            shared.observer.consumed();
-            message.trace(shared.client.trace.as_ref(), &shared.settings.group);
+            let mut message = pulled.hand_out(|error| shared.fetcher.report_unreadable(error))?.ok()?;
+            shared.fetcher.observer.consumed();
+            message.trace(shared.fetcher.client.trace.as_ref(), &shared.fetcher.settings.group);
             Some(message)
         };
-        Ok(shared.window.batch(first, max, |next| !next.is_failure(), hand_out))
+        Ok(shared.fetcher.window.batch(first, max, |next| !next.is_failure(), hand_out))
     }
 
     fn ensure_running(&self) -> Result<&Arc<PullShared>, ReceiveError> {
         let PullConsumerState { shared, pulling, .. } = &*self.0;
-        if shared.closing.is_cancelled() {
+        if shared.fetcher.closing.is_cancelled() {
             return Err(ReceiveError::Closed);
         }
-        shared.client.ensure_running();
-        shared.client.tasks.ensure_running(pulling, || run(Arc::clone(shared)));
+        shared.fetcher.client.ensure_running();
+        shared.fetcher.client.tasks.ensure_running(pulling, || run(Arc::clone(shared)));
         Ok(shared)
     }
 
@@ -204,8 +188,8 @@ impl PullConsumer {
         let shared = self.ensure_running()?;
         tokio::select! {
             biased;
-            next = shared.window.next(|error| shared.report_unreadable(error)) => next,
-            () = shared.closing.cancelled() => Err(ReceiveError::Closed),
+            next = shared.fetcher.window.next(|error| shared.fetcher.report_unreadable(error)) => next,
+            () = shared.fetcher.closing.cancelled() => Err(ReceiveError::Closed),
         }
     }
 
@@ -262,7 +246,7 @@ impl PullConsumer {
     /// Ends all requests for messages, and commits the offsets in the background. Calls of [`receive`](Self::receive) then fail as closed. Messages
     /// that are acked later are only committed by [`commit`](Self::commit).
     pub fn close(&self) {
-        self.0.shared.closing.cancel();
+        self.0.shared.fetcher.closing.cancel();
     }
 
     /// Closes the consumer, and waits up to `bound` until its offsets are committed.
@@ -274,13 +258,13 @@ impl PullConsumer {
     pub async fn shutdown(&self, bound: Duration) -> PullShutdownReport {
         self.close();
         let _ = timeout(bound, self.0.shared.commit_all()).await;
-        self.0.shared.assignment.report()
+        self.0.shared.assignment.report(&self.0.shared.fetcher)
     }
 }
 
 impl fmt::Debug for PullConsumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let settings = &self.0.shared.settings;
+        let settings = &self.0.shared.fetcher.settings;
         f.debug_struct("PullConsumer")
             .field("group", &Excerpt::name(&settings.group))
             .field("topic", &Excerpt::name(&settings.topic))

@@ -30,7 +30,7 @@ use crate::{
 };
 
 #[derive(Clone)]
-pub(super) struct ConsumerSettings {
+pub(crate) struct ConsumerSettings {
     namespace: Namespace,
     pub(super) group: Arc<str>,
     pub(super) topic: Arc<str>,

@@ -17,7 +17,7 @@ use crate::message::received::ReceivedMessage;
 /// Requests ask for no more messages than there is room for. Everything that arrives is stored, also beyond the limits, so that no
 /// response has to wait for the application.
 #[derive(Debug)]
-pub(super) struct Window<M> {
+pub(crate) struct Window<M> {
     limits: WindowLimits,
     state: Mutex<WindowState<M>>,
     /// Notified when a message arrives, or a request fails.
@@ -45,6 +45,8 @@ struct WindowState<M> {
     max_messages: usize,
     /// The number of messages that requests in flight ask for.
     requested: usize,
+    /// The part of them that brokers may hold for the poll time.
+    held: usize,
     /// The number of requesters that share the room.
     requesters: usize,
     /// The minimum room for the next request.
@@ -54,18 +56,20 @@ struct WindowState<M> {
 }
 
 /// A message in a window.
-pub(super) trait Buffered {
+pub(crate) trait Buffered {
     /// The bytes that it takes while it is buffered.
     fn body_len(&self) -> usize;
 }
 
 /// Room for the messages that one request asks for. Its drop gives it back.
 #[derive(Debug)]
-pub(super) struct Room<'a, M> {
+pub(crate) struct Room<'a, M> {
     window: &'a Window<M>,
     pub(super) messages: usize,
     /// Whether the window is too small for requests of all requesters at the same time.
     pub(super) is_contended: bool,
+    /// Its part of [`WindowState::held`].
+    held: usize,
 }
 
 impl<M: Buffered> Window<M> {
@@ -77,6 +81,7 @@ impl<M: Buffered> Window<M> {
                 bytes: 0,
                 max_messages: limits.messages,
                 requested: 0,
+                held: 0,
                 requesters: 1,
                 wanted: 0,
                 is_closed: false,
@@ -98,27 +103,42 @@ impl<M: Buffered> Window<M> {
     /// Waits for room for half of the requester's share or of `max`, and takes up to all of it. There is none once the window is closed. Cancel
     /// safe.
     pub(super) async fn reserve(&self, max: usize) -> Room<'_, M> {
+        self.wait_for_room(max, true).await
+    }
+
+    /// The same for a request that is not held, because the queue has messages. It may exceed its share, so that many queues do not mean
+    /// small requests.
+    pub(super) async fn reserve_briefly(&self, max: usize) -> Room<'_, M> {
+        self.wait_for_room(max, false).await
+    }
+
+    async fn wait_for_room(&self, max: usize, may_be_held: bool) -> Room<'_, M> {
         let _turn = self.turn.lock().await;
         loop {
             let freed = self.freed.notified();
-            if let Some(room) = self.try_reserve(max) {
+            if let Some(room) = self.try_reserve(max, may_be_held) {
                 return room;
             }
             freed.await;
         }
     }
 
-    fn try_reserve(&self, max: usize) -> Option<Room<'_, M>> {
+    fn try_reserve(&self, max: usize, may_be_held: bool) -> Option<Room<'_, M>> {
         let mut state = self.state();
-        let share = (state.max_messages(self.limits) / state.requesters).min(max).max(1);
+        let limit = state.max_messages(self.limits);
+        let burst =
+            if may_be_held { 0 } else { (limit / MIN_BRIEF_REQUESTS).min(limit.saturating_sub(state.held)) };
+        let share = (limit / state.requesters).max(burst).min(max).max(1);
         state.wanted = share.div_ceil(2);
         if !state.has_room(self.limits) {
             return None;
         }
         let messages = state.free(self.limits).min(share);
+        let held = if may_be_held { messages } else { 0 };
         state.requested += messages;
+        state.held += held;
         let is_contended = state.requesters > self.limits.messages;
-        Some(Room { window: self, messages, is_contended })
+        Some(Room { window: self, messages, is_contended, held })
     }
 
     /// Stores the messages of a response. Returns them if the window is closed.
@@ -237,7 +257,13 @@ impl<M> WindowState<M> {
 
 impl<M> Drop for Room<'_, M> {
     fn drop(&mut self) {
-        self.window.state().requested -= self.messages;
+        let mut state = self.window.state();
+        state.requested -= self.messages;
+        state.held -= self.held;
+        drop(state);
         self.window.freed.notify_one();
     }
 }
+
+/// This many requests that exceed their share fit into a window.
+const MIN_BRIEF_REQUESTS: usize = 32;

@@ -5,6 +5,7 @@ pub(crate) mod batch_ack;
 pub(crate) mod check_filter;
 pub(crate) mod consumer_list;
 pub(crate) mod invisible_time;
+pub(crate) mod lock_queues;
 pub(crate) mod pop;
 pub(crate) mod pull;
 pub(crate) mod receipt_handle;

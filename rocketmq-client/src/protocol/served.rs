@@ -2,5 +2,4 @@
 
 pub(crate) mod code;
 pub(crate) mod index_state;
-pub(crate) mod lock_queues;
 pub(crate) mod topics;

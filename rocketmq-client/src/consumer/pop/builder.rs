@@ -9,6 +9,7 @@ use super::{settle::MAX_INVISIBLE_TIME, source::DeliveryOrder};
 use crate::{
     consumer::{
         filter::MessageFilter,
+        handler::observed_process::BeforeProcess,
         settings::{ConsumerSettings, check},
     },
     core::ClientCore,
@@ -37,8 +38,6 @@ pub struct ConsumerBuilder {
     pub(super) on_expired: Option<OnExpired>,
 }
 
-/// A function of the application that completes the span in which a message is processed.
-pub(super) type BeforeProcess = Arc<dyn Fn(&ReceivedMessage, &Span) + Send + Sync>;
 /// A function of the application for messages whose invisible time has ended too early.
 pub(super) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
 

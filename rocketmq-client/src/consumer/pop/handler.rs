@@ -1,15 +1,6 @@
 //! Processing a message with a function of the application.
 
-use std::{
-    any::Any,
-    fmt,
-    future::{Future, poll_fn},
-    panic::{AssertUnwindSafe, catch_unwind},
-    pin::pin,
-    sync::Arc,
-    task::Poll,
-    time::Duration,
-};
+use std::{fmt, future::Future, pin::pin, sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
 use tokio_util::{
@@ -17,17 +8,15 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-use super::{
-    builder::OnExpired,
-    delivery::Delivery,
-    handler_error::{FailureAction, HandlerError},
-    lease::Outcome,
-    message_log::describe_error,
-    observed_process::ProcessObserver,
-    poll::Poller,
-    report::{Handled, InProgress},
+use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poll::Poller};
+use crate::{
+    consumer::handler::{
+        observed_process::ProcessObserver,
+        report::{Handled, InProgress},
+        run::{HandlerFailure, PANICKED, catch_panic},
+    },
+    message::received::ReceivedMessage,
 };
-use crate::message::received::ReceivedMessage;
 
 /// Processes messages, over all calls of [`Consumer::run`](crate::Consumer::run).
 pub(super) struct Handlers {
@@ -76,23 +65,14 @@ impl Handlers {
         let process = self.observer.clone().observe(delivery.message().clone(), process);
         self.running.track_future(async move {
             let mut in_progress = in_progress;
-            let process = stop.run_until_cancelled(async {
-                process.await.map_err(|error| HandlerFailure::new(&error, delay))
-            });
-            let processed = {
-                let mut processing = pin!(keep_invisible(&mut delivery, &poller, on_expired, &stop, process));
-                // This also catches the panics of the hooks.
-                poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| processing.as_mut().poll(cx))) {
-                    Ok(polled) => polled,
-                    Err(_) => Poll::Ready(Some(Err(HandlerFailure::Panic))),
-                })
-                .await
-            };
+            let process = stop.run_until_cancelled(async { process.await.map_err(HandlerFailure::new) });
+            let processed =
+                catch_panic(keep_invisible(&mut delivery, &poller, on_expired, &stop, process)).await;
             let Some(result) = processed else { return poller.settle(delivery.lease(), Outcome::Release) };
             in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
             tokio::select! {
                 biased;
-                () = settle(&delivery, &poller, result, in_progress) => {}
+                () = settle(&delivery, &poller, result, delay, in_progress) => {}
                 () = stop.cancelled() => {}
             }
         })
@@ -114,24 +94,6 @@ impl Handlers {
     pub(super) async fn stop(&self) {
         self.stop.cancel();
         let _ = timeout(STOP_LIMIT, self.finished()).await;
-    }
-}
-
-enum HandlerFailure {
-    /// The text of the error with its causes, and the delay of the next delivery. Without one, the message is a dead letter.
-    Error(String, Option<Duration>),
-    /// Its text may contain a message of a user, so only the panic hook has it.
-    Panic,
-}
-
-impl HandlerFailure {
-    fn new<E: fmt::Display + 'static>(error: &E, default_delay: Duration) -> Self {
-        let delay = match (error as &dyn Any).downcast_ref().map(HandlerError::action) {
-            None | Some(FailureAction::Retry) => Some(default_delay),
-            Some(FailureAction::RetryAfter(delay)) => Some(delay),
-            Some(FailureAction::DeadLetter) => None,
-        };
-        Self::Error(describe_error(error), delay)
     }
 }
 
@@ -171,14 +133,15 @@ async fn settle(
     delivery: &Delivery,
     poller: &Poller,
     result: Result<(), HandlerFailure>,
+    retry_delay: Duration,
     mut in_progress: InProgress,
 ) {
     let (log, record) = (&poller.log, &delivery.lease().record);
     let settled = match &result {
         Ok(()) => delivery.ack().await,
-        Err(HandlerFailure::Error(error, delay)) => {
+        Err(HandlerFailure::Error(error, action)) => {
             log.warn("the handler has failed", Some(delivery), error);
-            delivery.fail(*delay, error).await
+            delivery.fail(action.delay(retry_delay), error).await
         }
         Err(HandlerFailure::Panic) => {
             log.warn("the handler has failed", Some(delivery), PANICKED);
@@ -218,6 +181,5 @@ async fn extend(delivery: &mut Delivery, duration: Duration, on_expired: &mut Op
     }
 }
 
-const PANICKED: &str = "the handler has panicked";
 /// A task needs one poll to end. One that blocks its thread cannot be stopped.
 const STOP_LIMIT: Duration = Duration::from_millis(100);

@@ -13,10 +13,11 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{dead_letters::DeadLetter, report::Counters};
+use super::dead_letters::DeadLetter;
 use crate::{
     consumer::{
         error::ReceiveError,
+        handler::report::Counters,
         window::{Buffered, Window},
     },
     message::received::{PackedMessage, ReceivedMessage},

@@ -12,13 +12,13 @@ use super::{
     delivery::Delivery,
     group_start::{GroupAtBroker, GroupStart},
     lease::{Lease, Leased, LeasedRecord, Outcome},
-    message_log::MessageLog,
     proxy::pop_error,
     settle::Settler,
     source::Source,
 };
 use crate::{
     consumer::{
+        handler::message_log::MessageLog,
         long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, millis, report_failure},
         monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
         settings::ConsumerSettings,

@@ -16,12 +16,11 @@ use super::{
     ack_queues::AckQueues,
     dead_letters::{AttemptLimit, DeadLetter},
     lease::{Lease, LeasedRecord, Outcome},
-    report::Counters,
 };
 use crate::{
     address::broker::BrokerAddress,
     cluster::{retry::BrokerRetry, routes::Routes},
-    consumer::error::SettleError,
+    consumer::{error::SettleError, handler::report::Counters},
     error::operation::{OperationError, PeerFailure},
     message::received::ReceivedMessage,
     observe::ConsumerObserver,

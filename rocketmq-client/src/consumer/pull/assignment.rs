@@ -2,23 +2,21 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
 };
 
-use super::queue::{AssignedQueue, UnackedMessage};
-use crate::message::queue::MessageQueue;
+use crate::{
+    consumer::fetch::{
+        fetcher::Fetcher,
+        queue::{AssignedQueue, UnackedMessage},
+    },
+    message::queue::MessageQueue,
+};
 
 /// The queues of a consumer, with their progress.
 #[derive(Debug, Default)]
 pub(super) struct Assignment {
     queues: Mutex<BTreeMap<MessageQueue, Arc<AssignedQueue>>>,
-    // Counters of the report, which synchronise nothing.
-    unreadable: AtomicU64,
-    skipped: AtomicU64,
-    truncated: AtomicU64,
 }
 
 /// The result of [`PullConsumer::shutdown`](crate::PullConsumer::shutdown).
@@ -70,24 +68,12 @@ impl Assignment {
         self.queues().values().filter_map(|queue| queue.first_unacked()).collect()
     }
 
-    pub(super) fn count_unreadable(&self) {
-        self.unreadable.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn count_truncated(&self) {
-        self.truncated.fetch_add(1, Relaxed);
-    }
-
-    pub(super) fn count_skipped(&self, messages: u64) {
-        self.skipped.fetch_add(messages, Relaxed);
-    }
-
-    pub(super) fn report(&self) -> PullShutdownReport {
-        let (unreadable, skipped) = (self.unreadable.load(Relaxed), self.skipped.load(Relaxed));
+    pub(super) fn report(&self, fetcher: &Fetcher) -> PullShutdownReport {
+        let (unreadable, skipped) = (fetcher.unreadable.load(Relaxed), fetcher.skipped.load(Relaxed));
         let mut report = PullShutdownReport {
             unreadable,
             skipped,
-            truncated: self.truncated.load(Relaxed),
+            truncated: fetcher.truncated.load(Relaxed),
             ..PullShutdownReport::default()
         };
         for queue in self.queues().values() {

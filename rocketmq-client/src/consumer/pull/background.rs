@@ -11,21 +11,21 @@ use tokio::{
     time::sleep,
 };
 
-use super::{
-    poll::QueuePuller,
-    queue::UnackedMessage,
-    shared::PullShared,
-    start::{GroupStart, Moment},
-};
+use super::{shared::PullShared, sink::WindowSink, start::GroupStart};
 use crate::{
-    consumer::route_watcher::RouteWatcher, message::queue::MessageQueue, offsets::readable_queues,
+    consumer::{
+        fetch::{moment::Moment, poll::QueuePuller, queue::UnackedMessage},
+        route_watcher::RouteWatcher,
+    },
+    message::queue::MessageQueue,
+    offsets::readable_queues,
     runtime::tasks::joined,
 };
 
 /// Pulls and commits until the consumer closes, and then commits once more.
 pub(super) async fn run(shared: Arc<PullShared>) {
     // The shutdown of the client waits until the offsets are committed.
-    let _finishing = shared.client.tasks.finishing_token();
+    let _finishing = shared.fetcher.client.tasks.finishing_token();
     let mut pulls = JoinSet::new();
     let pull = async {
         tokio::join!(
@@ -36,9 +36,9 @@ pub(super) async fn run(shared: Arc<PullShared>) {
             warn_of_dropped(&shared)
         )
     };
-    shared.closing.run_until_cancelled(pull).await;
+    shared.fetcher.closing.run_until_cancelled(pull).await;
     pulls.shutdown().await;
-    drop(shared.window.close());
+    drop(shared.fetcher.window.close());
     shared.commit_all().await;
 }
 
@@ -69,7 +69,7 @@ async fn warn_of_dropped(shared: &PullShared) {
         if let Some((UnackedMessage { queue, offset, age }, _)) =
             dropped.max_by_key(|(message, _)| message.age)
         {
-            let (group, age_ms) = (&*shared.settings.group, age.as_millis());
+            let (group, age_ms) = (&*shared.fetcher.settings.group, age.as_millis());
             tracing::warn!(group, %queue, offset, age_ms, queues, "a message was dropped without an ack and holds the offset of its queue");
             sleep(DROP_WARNING).await;
         }
@@ -92,22 +92,27 @@ async fn follow_resets(shared: &PullShared) {
 async fn pull_all(shared: &Arc<PullShared>, pulls: &mut JoinSet<()>) {
     let (mut running, mut start) = (HashMap::new(), None);
     let began = Moment::now();
-    let mut watcher = RouteWatcher::new(&shared.client.routes, &shared.monitor);
+    let mut watcher = RouteWatcher::new(&shared.fetcher.client.routes, &shared.fetcher.monitor);
     loop {
-        let route = watcher.next(&shared.window).await;
+        let route = watcher.next(&shared.fetcher.window).await;
         while let Some(ended) = pulls.try_join_next() {
             joined(ended);
         }
-        let all = || readable_queues(&shared.settings.topic, &route);
+        let all = || readable_queues(&shared.fetcher.settings.topic, &route);
         let queues = shared.pull.queues.clone().unwrap_or_else(all);
         let began = if watcher.has_failed() { began.passed() } else { began };
         let start = start.get_or_insert_with(|| GroupStart::new(began, queues.clone()));
         end_removed(shared, &queues, &mut running);
-        shared.window.set_requesters(queues.len());
+        shared.fetcher.window.set_requesters(queues.len());
         for queue in queues {
             running.entry(queue).or_insert_with_key(|queue| {
                 let queue = shared.assignment.queue(queue.clone());
-                pulls.spawn(QueuePuller::new(Arc::clone(shared), queue, Arc::clone(start)).run())
+                let sink = WindowSink {
+                    shared: Arc::clone(shared),
+                    queue: Arc::clone(&queue),
+                    start: Arc::clone(start),
+                };
+                pulls.spawn(QueuePuller::new(Arc::clone(&shared.fetcher), queue, sink).run())
             });
         }
     }

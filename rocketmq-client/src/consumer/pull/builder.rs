@@ -4,9 +4,9 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use rocketmq_transport::Excerpt;
 
-use super::position::{InvalidOffset, QueuePosition};
 use crate::{
     consumer::{
+        fetch::position::{InvalidOffset, QueuePosition},
         filter::MessageFilter,
         settings::{ConsumerSettings, check},
     },

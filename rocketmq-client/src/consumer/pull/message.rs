@@ -9,14 +9,17 @@ use std::{
     },
 };
 
-use super::queue::{AssignedQueue, LastMessage, PullSeries};
 use crate::{
     consumer::{
         error::ReceiveError,
-        window::{Buffered, Window},
+        fetch::{
+            pulled::{Pulled, PulledContent},
+            queue::{AssignedQueue, PullSeries},
+        },
+        window::Window,
     },
     core::trace_topic::{MessageTrace, TracedProcessing},
-    message::received::{CorruptMessage, PackedMessage, ReceivedMessage},
+    message::received::{CorruptMessage, ReceivedMessage},
 };
 
 /// A message that [`PullConsumer::receive`](crate::PullConsumer::receive) has returned.
@@ -31,29 +34,6 @@ pub struct PulledMessage {
     is_acked: AtomicBool,
     /// If its processing is recorded in a trace topic.
     traced: Option<Box<TracedProcessing>>,
-}
-
-/// What a pull has put into the buffer: a message, or why there are no more.
-#[derive(Debug)]
-pub(super) struct Pulled {
-    pub(super) queue: Arc<AssignedQueue>,
-    pub(super) series: PullSeries,
-    pub(super) content: PulledContent,
-}
-
-#[derive(Debug)]
-pub(super) enum PulledContent {
-    Message(PackedMessage),
-    /// With the lowest offset that it can have. It waits in the buffer, so that no commit passes it before it is reported.
-    Unreadable(i64, Box<CorruptMessage>),
-    Failure(Box<ReceiveError>),
-}
-
-impl PulledContent {
-    pub(super) fn as_last_message(&self) -> Option<LastMessage> {
-        let Self::Message(PackedMessage { header, .. }) = self else { return None };
-        Some(LastMessage { offset: header.queue_offset(), stored_at: header.stored_at() })
-    }
 }
 
 impl PulledMessage {
@@ -100,15 +80,6 @@ impl Deref for PulledMessage {
 impl fmt::Debug for PulledMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("PulledMessage").field(&self.message).finish()
-    }
-}
-
-impl Buffered for Pulled {
-    fn body_len(&self) -> usize {
-        match &self.content {
-            PulledContent::Message(message) => message.stored_len(),
-            PulledContent::Unreadable(..) | PulledContent::Failure(_) => 0,
-        }
     }
 }
 

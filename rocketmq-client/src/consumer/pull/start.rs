@@ -1,53 +1,19 @@
 //! Where the pulls of a queue begin.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
+use std::sync::Arc;
+
+use tokio::sync::OnceCell;
+
+use super::shared::PullShared;
+use crate::{
+    consumer::fetch::{
+        fetcher::Fetcher,
+        moment::Moment,
+        position::{QueuePosition, single},
+    },
+    message::queue::MessageQueue,
+    offsets::OffsetError,
 };
-
-use tokio::{sync::OnceCell, time::Instant};
-
-use super::{
-    position::{QueuePosition, single},
-    shared::PullShared,
-};
-use crate::{message::queue::MessageQueue, offsets::OffsetError};
-
-/// The start of a consumer or a seek: the moment that [`QueuePosition::Latest`] refers to.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
-    /// Until then the end of a queue counts as that at the moment. Later it is searched by time, which depends on the clocks of both machines.
-    recent_until: Instant,
-    pub(super) time: SystemTime,
-}
-
-impl Moment {
-    pub(super) fn now() -> Self {
-        Self { recent_until: Instant::now() + MAX_DELAY, time: SystemTime::now() }
-    }
-
-    /// The same moment after a failure, however short that was.
-    pub(super) fn passed(self) -> Self {
-        Self { recent_until: Instant::now(), ..self }
-    }
-
-    /// The offset that `position` had at this moment.
-    pub(super) async fn find(
-        self,
-        shared: &PullShared,
-        queue: &MessageQueue,
-        position: QueuePosition,
-    ) -> Result<i64, OffsetError> {
-        let is_late = || position == QueuePosition::Latest && Instant::now() >= self.recent_until;
-        if !is_late() {
-            let offset = position.find(&shared.offsets, queue).await?;
-            if !is_late() {
-                return Ok(offset);
-            }
-        }
-        QueuePosition::Time(self.time).find(&shared.offsets, queue).await
-    }
-}
 
 /// The start of a consumer, which all its queues share.
 #[derive(Debug)]
@@ -79,7 +45,7 @@ impl GroupStart {
         shared: &PullShared,
         queue: &MessageQueue,
     ) -> Result<(i64, Option<i64>), OffsetError> {
-        let PullShared { client, offsets, settings, pull, .. } = shared;
+        let (Fetcher { client, offsets, settings, .. }, pull) = (&*shared.fetcher, &shared.pull);
         // A replica copies the offsets only once a minute.
         let lacks_master = || client.routes.lacks_master(queue.topic(), queue.broker());
         let lacked_master = lacks_master();
@@ -88,7 +54,7 @@ impl GroupStart {
         }
         // The end of a queue is for new groups. Any other group would miss what was sent while it was stopped.
         let may_have_backlog = pull.start == QueuePosition::Latest
-            && match self.history.get_or_init(|| self.history(shared)).await {
+            && match self.history.get_or_init(|| self.history(&shared.fetcher)).await {
                 _ if lacked_master || lacks_master() => true,
                 History::New => false,
                 History::Consumed => true,
@@ -96,14 +62,14 @@ impl GroupStart {
                 History::Unknown => QueuePosition::Earliest.find(offsets, queue).await? == 0,
             };
         let position = if may_have_backlog { QueuePosition::Earliest } else { pull.start };
-        let offset = self.began.find(shared, queue, position).await?;
+        let offset = self.began.find(offsets, queue, position).await?;
         tracing::info!(%queue, group = &*settings.group, ?position, offset, "a queue without a committed offset begins");
         Ok((offset, None))
     }
 
-    async fn history(&self, shared: &PullShared) -> History {
+    async fn history(&self, fetcher: &Fetcher) -> History {
         let mut history = if self.queues.is_empty() { History::Unknown } else { History::New };
-        for (_, offset) in shared.offsets.committed(&shared.settings.group, self.queues.clone()).await {
+        for (_, offset) in fetcher.offsets.committed(&fetcher.settings.group, self.queues.clone()).await {
             match offset {
                 Ok(None) | Err(OffsetError::NoSuchQueue) => {}
                 Ok(Some(1..)) => return History::Consumed,
@@ -113,6 +79,3 @@ impl GroupStart {
         history
     }
 }
-
-/// Longer than it takes to reach a healthy broker.
-const MAX_DELAY: Duration = Duration::from_secs(1);

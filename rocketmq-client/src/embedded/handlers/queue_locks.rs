@@ -7,8 +7,8 @@ use super::{context::BrokerContext, response::success};
 use crate::{
     embedded::{refusal::RequestRefusal, state::queue_locks::LockOwner},
     protocol::{
+        consume::lock_queues::{LockQueues, LockedQueues},
         json::{JsonBody, QueueName},
-        served::lock_queues::{LockQueues, LockedQueues},
     },
 };
 

@@ -2,10 +2,12 @@
 
 use super::*;
 use crate::protocol::{
-    consume::consumer_list::{ConsumerGroup, ConsumerList},
+    consume::{
+        consumer_list::{ConsumerGroup, ConsumerList},
+        lock_queues::{LockQueues, LockedQueues},
+    },
     json::{JsonBody, QueueName},
     operation::DecodeHeader,
-    served::lock_queues::{LockQueues, LockedQueues},
 };
 
 const GROUP: ConsumerGroup<'static> = ConsumerGroup { group: Cow::Borrowed("g") };

@@ -1,27 +1,29 @@
 //! Pulling the messages of one queue.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
 use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
+    fetcher::Fetcher,
     filter_check::{self, FilterState},
-    message::{Pulled, PulledContent},
+    moment::Moment,
     position::{InvalidOffset, QueuePosition},
+    pulled::{Pulled, PulledContent},
     queue::{AssignedQueue, PullSeries, PullStart},
     read::read,
     request::PullTarget,
-    shared::PullShared,
-    start::{GroupStart, Moment},
+    sink::Sink,
     truncation::{self, Contact},
 };
 use crate::{
     consumer::{
         error::ReceiveError,
-        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, report_failure},
+        long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, report_failure},
         monitor::{MAX_ABSENCE, SourceMonitor},
+        window::{Room, Window},
     },
     error::operation::OperationError,
     offsets::OffsetError,
@@ -32,11 +34,11 @@ use crate::{
     runtime::time::Backoff,
 };
 
-/// Pulls one queue into the window of its consumer, with one request at a time.
-pub(super) struct QueuePuller {
-    shared: Arc<PullShared>,
+/// Pulls one queue into a sink, with one request at a time.
+pub(crate) struct QueuePuller<S> {
+    fetcher: Arc<Fetcher>,
     queue: Arc<AssignedQueue>,
-    start: Arc<GroupStart>,
+    sink: S,
     /// When the current series of pulls began.
     since: Moment,
     filter: FilterState,
@@ -45,32 +47,35 @@ pub(super) struct QueuePuller {
     monitor: SourceMonitor,
     /// The id of the broker to read from: the master, or the replica that it has suggested.
     source: i64,
+    /// The end of the queue, if the last request had a response.
+    end: Option<i64>,
     /// When the broker was last in the route.
     last_in_route: Instant,
     /// The earliest time for the next request.
     next_request: Instant,
 }
 
-impl QueuePuller {
-    pub(super) fn new(shared: Arc<PullShared>, queue: Arc<AssignedQueue>, start: Arc<GroupStart>) -> Self {
+impl<S: Sink> QueuePuller<S> {
+    pub(crate) fn new(fetcher: Arc<Fetcher>, queue: Arc<AssignedQueue>, sink: S) -> Self {
         let now = Instant::now();
         Self {
-            monitor: shared.monitor.source(queue.queue.shared_broker()),
-            filter: FilterState::new(&shared.settings.filter),
-            shared,
+            monitor: fetcher.monitor.source(queue.queue.shared_broker()),
+            filter: FilterState::new(&fetcher.settings.filter),
+            fetcher,
             queue,
-            start,
+            sink,
             since: Moment::now(),
             contact: Contact::default(),
             pauses: POLL_PAUSES,
             source: BrokerData::MASTER,
+            end: None,
             last_in_route: now,
             next_request: now,
         }
     }
 
     /// Never ends by itself.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let (queue, mut current) = (Arc::clone(&self.queue), None);
         loop {
             let (series, start) = self.monitor.paused_until(queue.next_pull()).await;
@@ -90,20 +95,20 @@ impl QueuePuller {
         if Instant::now() < self.next_request {
             sleep_until(self.next_request).await;
         }
-        let (shared, queue) = (&self.shared, &self.queue.queue);
+        let (fetcher, queue) = (&self.fetcher, &self.queue.queue);
         let found = match start {
             PullStart::At(QueuePosition::Offset(offset)) => return self.pull(series, offset).await,
             PullStart::At(position) => {
-                self.since.find(shared, queue, position).await.map(|offset| (offset, None))
+                self.since.find(&fetcher.offsets, queue, position).await.map(|offset| (offset, None))
             }
-            PullStart::Committed => self.start.find(shared, queue).await,
+            PullStart::Committed => self.sink.find_start().await,
         };
         match found {
             Ok((offset, committed)) => {
                 self.pauses.reset();
                 self.queue.begin(series, offset, committed);
                 if start == PullStart::Committed && committed.is_none() {
-                    self.shared.started.notify_one();
+                    self.sink.commit_soon();
                 }
             }
             Err(error) => self.position_failed(error),
@@ -114,29 +119,31 @@ impl QueuePuller {
         // The route watcher reports a missing route, and ends the task of a queue that was removed.
         let is_reported = match error {
             OffsetError::Route(_) => false,
-            OffsetError::NoSuchQueue => self.shared.pull.queues.is_some() && self.pauses.is_at_max(),
+            OffsetError::NoSuchQueue => {
+                self.fetcher.monitor.settings.brokers.is_some() && self.pauses.is_at_max()
+            }
             _ => true,
         };
         let error = ReceiveError::Position { queue: self.queue.queue.clone(), error };
         if is_reported {
-            report_failure(error, &self.monitor, &self.shared.window);
+            report_failure(error, &self.monitor, &self.fetcher.window);
         }
         self.next_request = Instant::now() + self.pauses.next();
     }
 
     async fn pull(&mut self, series: PullSeries, offset: i64) {
-        let (shared, queue) = (Arc::clone(&self.shared), Arc::clone(&self.queue));
-        let (routes, topic, broker) = (&shared.client.routes, &shared.settings.topic, queue.queue.broker());
+        let (fetcher, queue) = (Arc::clone(&self.fetcher), Arc::clone(&self.queue));
+        let (routes, topic, broker) = (&fetcher.client.routes, &fetcher.settings.topic, queue.queue.broker());
         if self.filter == FilterState::Unchecked {
             return Box::pin(self.check_filter()).await;
         }
         self.monitor.positioned();
-        let room = shared.window.reserve(MAX_BATCH).await;
+        let room = self.reserve(&fetcher.window, offset).await;
         let Some((id, peer)) = self.server() else { return };
         // A broker may respond at once that it has no message.
         self.next_request = self.last_in_route + MIN_PAUSE;
-        let options = call_options(self.monitor.poll_time(shared.settings.poll_time), &room);
-        let target = PullTarget { shared: &shared, queue: &queue, id, peer: &peer, options };
+        let options = call_options(self.monitor.poll_time(fetcher.settings.poll_time), &room);
+        let target = PullTarget { fetcher: &fetcher, queue: &queue, id, peer: &peer, options };
         match self.request(target, series, offset, room.messages).await {
             // A replica may lack the last messages.
             Ok((PullStatus::OffsetReset | PullStatus::OffsetInvalid, _)) if !target.is_master() => {
@@ -147,7 +154,7 @@ impl QueuePuller {
             }
             Ok((status, response)) => {
                 self.monitor.responded();
-                self.source = response.suggested_broker;
+                (self.source, self.end) = (response.suggested_broker, Some(response.max_offset));
                 let next_offset = match status {
                     PullStatus::Found(body) => self.take_in(series, offset, body, &response),
                     PullStatus::NotFound | PullStatus::NoneMatches => {
@@ -175,10 +182,19 @@ impl QueuePuller {
         }
     }
 
+    async fn reserve<'w>(&mut self, window: &'w Window<Pulled>, offset: i64) -> Room<'w, Pulled> {
+        let max = self.sink.demand(offset).await;
+        if self.end.take().is_some_and(|end| offset < end) {
+            window.reserve_briefly(max).await
+        } else {
+            window.reserve(max).await
+        }
+    }
+
     /// The id and the address of the server to ask.
     fn server(&mut self) -> Option<(i64, Peer)> {
         let queue = &self.queue.queue;
-        let server = self.shared.client.routes.reader(queue.topic(), queue.broker(), self.source);
+        let server = self.fetcher.client.routes.reader(queue.topic(), queue.broker(), self.source);
         match server {
             Some(_) => self.last_in_route = Instant::now(),
             None => self.absent(),
@@ -189,7 +205,7 @@ impl QueuePuller {
     fn absent(&mut self) {
         self.monitor.absent(self.last_in_route.elapsed());
         if self.last_in_route.elapsed() < MAX_ABSENCE {
-            self.shared.client.routes.request_refresh(&self.shared.settings.topic);
+            self.fetcher.client.routes.request_refresh(&self.fetcher.settings.topic);
         }
         (self.contact, self.next_request) = (Contact::default(), Instant::now() + MAX_PAUSE);
     }
@@ -199,14 +215,14 @@ impl QueuePuller {
             self.queue.doubt_commit();
         }
         let error = ReceiveError::at(&self.monitor.broker, error);
-        report_failure(error, &self.monitor, &self.shared.window);
-        self.shared.client.routes.request_refresh(&self.shared.settings.topic);
+        report_failure(error, &self.monitor, &self.fetcher.window);
+        self.fetcher.client.routes.request_refresh(&self.fetcher.settings.topic);
         (self.contact, self.next_request) = (Contact::default(), Instant::now() + self.pauses.next());
     }
 
     async fn check_filter(&mut self) {
         let Some((_, peer)) = self.server() else { return };
-        match filter_check::check(&self.shared, &peer).await {
+        match filter_check::check(&self.fetcher, &peer).await {
             Ok(state) => self.filter = state,
             Err(error) => self.request_failed(error),
         }
@@ -234,22 +250,17 @@ impl QueuePuller {
         Ok((status, response))
     }
 
-    /// Adds the messages of a response to the window, without those that the filter rejects. Returns the offset for the next pull.
+    /// Passes the messages of a response to the sink, without those that the filter rejects. Returns the offset for the next pull.
     fn take_in(&self, series: PullSeries, offset: i64, body: Bytes, response: &PullResponse) -> i64 {
-        let (settings, queue) = (&self.shared.settings, &self.queue.queue);
+        let (settings, queue) = (&self.fetcher.settings, &self.queue.queue);
         let (mut contents, next_offset) =
             read(settings.messages(body, queue.shared_broker()), queue, offset, response);
         let last = contents.iter().rev().find_map(PulledContent::as_last_message);
         contents.retain(|it| !matches!(it, PulledContent::Message(message) if !settings.accepts(message)));
         if self.queue.add(series, contents.len(), next_offset, last) && !contents.is_empty() {
-            self.push(series, contents);
+            self.sink.push(series, contents);
         }
         next_offset
-    }
-
-    fn push(&self, series: PullSeries, contents: Vec<PulledContent>) {
-        let pulled = |content| Pulled { queue: Arc::clone(&self.queue), series, content };
-        drop(self.shared.window.push(contents.into_iter().map(pulled).collect()));
     }
 
     /// Applies the rule for an offset that the queue does not have.
@@ -257,31 +268,31 @@ impl QueuePuller {
         let PullResponse { min_offset: earliest, max_offset: latest, .. } = response;
         let is_in_queue = (earliest..=latest).contains(&offset);
         self.contact = Contact::default();
-        let position = match self.shared.pull.invalid_offset {
+        let position = match self.fetcher.invalid_offset {
             InvalidOffset::Fail if !is_in_queue => {
                 let queue = self.queue.queue.clone();
                 let error = ReceiveError::InvalidOffset { queue, offset, earliest, latest };
                 tracing::warn!(%error, "a consumer receives no more messages of a queue");
                 self.queue.fail(series);
-                return self.push(series, vec![PulledContent::Failure(Box::new(error))]);
+                return self.sink.push(series, vec![PulledContent::Failure(Box::new(error))]);
             }
             InvalidOffset::Latest if !is_in_queue => QueuePosition::Offset(latest),
             _ if offset < earliest => QueuePosition::Offset(earliest),
             _ => truncation::first_new(self.queue.last_message(), offset, self.since.time, response),
         };
-        let next_offset = match position.find(&self.shared.offsets, &self.queue.queue).await {
+        let next_offset = match position.find(&self.fetcher.offsets, &self.queue.queue).await {
             Ok(found) => found.min(latest),
             Err(error) => return self.position_failed(error),
         };
         // The buffer may have the only copies of its messages.
-        while self.queue.has_buffered() {
+        while self.sink.has_buffered() {
             sleep(MIN_PAUSE).await;
         }
         if offset >= earliest {
             self.queue.rewind(series, next_offset);
-            self.shared.assignment.count_truncated();
+            self.fetcher.truncated.fetch_add(1, Relaxed);
         } else if self.queue.skip(series, next_offset) {
-            self.shared.assignment.count_skipped(next_offset.abs_diff(offset.max(0)));
+            self.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
         }
         // The broker may reject the next offset as well.
         self.next_request = Instant::now() + self.pauses.next();

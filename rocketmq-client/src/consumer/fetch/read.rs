@@ -1,6 +1,6 @@
 //! Reading the messages of a response to a pull.
 
-use super::message::PulledContent;
+use super::pulled::PulledContent;
 use crate::{
     message::{
         queue::MessageQueue,

@@ -8,20 +8,19 @@ use std::{
 use futures_core::Stream;
 use tokio_util::sync::ReusableBoxFuture;
 
-use super::delivery::Delivery;
-use crate::consumer::error::ReceiveError;
+use super::error::ReceiveError;
 
 /// Receives each item with a new future of `receive`. Ends when the consumer is closed.
-pub(super) struct MessageStream<F> {
+pub(super) struct MessageStream<F, D> {
     receive: F,
     /// It holds no message: one that has arrived is in the buffer of the consumer until it is returned.
-    next: ReusableBoxFuture<'static, Result<Delivery, ReceiveError>>,
+    next: ReusableBoxFuture<'static, Result<D, ReceiveError>>,
 }
 
-impl<F, R> MessageStream<F>
+impl<F, R, D> MessageStream<F, D>
 where
     F: Fn() -> R,
-    R: Future<Output = Result<Delivery, ReceiveError>> + Send + 'static,
+    R: Future<Output = Result<D, ReceiveError>> + Send + 'static,
 {
     pub(super) fn new(receive: F) -> Self {
         let next = ReusableBoxFuture::new(receive());
@@ -29,12 +28,12 @@ where
     }
 }
 
-impl<F, R> Stream for MessageStream<F>
+impl<F, R, D> Stream for MessageStream<F, D>
 where
     F: Fn() -> R + Unpin,
-    R: Future<Output = Result<Delivery, ReceiveError>> + Send + 'static,
+    R: Future<Output = Result<D, ReceiveError>> + Send + 'static,
 {
-    type Item = Result<Delivery, ReceiveError>;
+    type Item = Result<D, ReceiveError>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let stream = self.get_mut();

@@ -2,18 +2,20 @@
 
 use std::{future::Future, sync::Arc};
 
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
-use super::{builder::BeforeProcess, settle::Settler};
 use crate::{
     core::trace_topic::{MessageTrace, TracedProcessing},
     message::received::ReceivedMessage,
     observe::{ConsumerObserver, ConsumerOperation, ErrorType},
 };
 
+/// A function of the application that completes the span in which a message is processed.
+pub(crate) type BeforeProcess = Arc<dyn Fn(&ReceivedMessage, &Span) + Send + Sync>;
+
 /// Shows the processing of messages to operators, and the messages to the function that the application has set.
 #[derive(Clone)]
-pub(super) struct ProcessObserver {
+pub(crate) struct ProcessObserver {
     observer: ConsumerObserver,
     before_process: Option<BeforeProcess>,
     trace: Option<Arc<MessageTrace>>,
@@ -21,17 +23,17 @@ pub(super) struct ProcessObserver {
 }
 
 impl ProcessObserver {
-    pub(super) fn new(
-        settler: &Settler,
+    pub(crate) fn new(
+        observer: ConsumerObserver,
+        group: Arc<str>,
         before_process: Option<BeforeProcess>,
         trace: Option<Arc<MessageTrace>>,
     ) -> Self {
-        let (observer, group) = (settler.observer.clone(), Arc::clone(&settler.group));
         Self { observer, before_process, trace, group }
     }
 
     /// Runs `process` for `message` in a span.
-    pub(super) async fn observe<E>(
+    pub(crate) async fn observe<E>(
         self,
         message: ReceivedMessage,
         process: impl Future<Output = Result<(), E>>,

@@ -48,6 +48,17 @@ pub enum FailureAction {
     DeadLetter,
 }
 
+impl FailureAction {
+    /// The delay of the next delivery. `None` for a dead letter.
+    pub(crate) const fn delay(self, default: Duration) -> Option<Duration> {
+        match self {
+            Self::Retry => Some(default),
+            Self::RetryAfter(delay) => Some(delay),
+            Self::DeadLetter => None,
+        }
+    }
+}
+
 impl HandlerError {
     /// Asks for another delivery after `delay`: [`FailureAction::RetryAfter`].
     pub fn retry_after(delay: Duration, cause: impl Into<Cause>) -> Self {

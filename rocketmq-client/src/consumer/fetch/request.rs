@@ -5,7 +5,7 @@ use std::{borrow::Cow, sync::Arc};
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, LateAnswer, Peer};
 
-use super::{queue::AssignedQueue, shared::PullShared};
+use super::{fetcher::Fetcher, queue::AssignedQueue};
 use crate::{
     consumer::{filter::MessageFilter, long_poll::millis},
     error::operation::OperationError,
@@ -19,7 +19,7 @@ use crate::{
 /// A queue at one server.
 #[derive(Clone, Copy)]
 pub(super) struct PullTarget<'a> {
-    pub(super) shared: &'a PullShared,
+    pub(super) fetcher: &'a Fetcher,
     pub(super) queue: &'a Arc<AssignedQueue>,
     /// The broker id of the server.
     pub(super) id: i64,
@@ -38,7 +38,7 @@ impl<'a> PullTarget<'a> {
         offset: i64,
         messages: usize,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
-        let mut request = self.request(offset, &self.shared.settings.filter);
+        let mut request = self.request(offset, &self.fetcher.settings.filter);
         request.max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
         request.sys_flag |= PullRequest::SUSPEND;
         request.suspend_ms = millis(self.options.suspend);
@@ -55,7 +55,7 @@ impl<'a> PullTarget<'a> {
     }
 
     fn request(self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {
-        let PullShared { client, settings, .. } = self.shared;
+        let Fetcher { client, settings, .. } = self.fetcher;
         let (expression_type, subscription) = filter.expression();
         PullRequest {
             group: client.routes.namespace().qualify(&settings.group),
@@ -75,7 +75,7 @@ impl<'a> PullTarget<'a> {
 
     /// A broker tells an operator's reset to one pull only. So it is followed here, even if the future is dropped or has timed out.
     async fn send(self, request: PullRequest<'_>) -> Result<(PullStatus, PullResponse), OperationError> {
-        let (transport, request) = (&self.shared.client.transport, request.request(Bytes::new()));
+        let (transport, request) = (&self.fetcher.client.transport, request.request(Bytes::new()));
         let on_late = |late| self.follow_late_reset(late);
         let response = operation::call_keeping_late(transport, self.peer, request, self.options, on_late)
             .await?
@@ -89,11 +89,11 @@ impl<'a> PullTarget<'a> {
     }
 
     fn follow_late_reset(self, late: LateAnswer) {
-        if !self.is_master() || self.shared.closing.is_cancelled() {
+        if !self.is_master() || self.fetcher.closing.is_cancelled() {
             return;
         }
         let queue = Arc::clone(self.queue);
-        self.shared.client.tasks.spawn(async move {
+        self.fetcher.client.tasks.spawn(async move {
             if let Some(response) = late.wait().await
                 && let Ok(Ok((PullStatus::OffsetReset, reset))) =
                     operation::read::<PullRequest<'_>>(&response)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rocketmq_transport::{Code, Peer, RequestDeadline};
 
-use super::{request::PullTarget, shared::PullShared};
+use super::{fetcher::Fetcher, request::PullTarget};
 use crate::{
     consumer::filter::MessageFilter,
     error::operation::OperationError,
@@ -38,8 +38,8 @@ impl FilterState {
 }
 
 /// Asks the peer to check the filter.
-pub(super) async fn check(shared: &PullShared, peer: &Peer) -> Result<FilterState, OperationError> {
-    let (PullShared { client, settings, .. }, options) = (shared, RequestDeadline::after(TIMEOUT));
+pub(super) async fn check(fetcher: &Fetcher, peer: &Peer) -> Result<FilterState, OperationError> {
+    let (Fetcher { client, settings, .. }, options) = (fetcher, RequestDeadline::after(TIMEOUT));
     let (namespace, (expression_type, expression)) =
         (client.routes.namespace(), settings.filter.expression());
     let topic = namespace.qualify(&settings.topic);
@@ -66,7 +66,7 @@ pub(super) async fn check(shared: &PullShared, peer: &Peer) -> Result<FilterStat
 pub(super) async fn prove(target: PullTarget<'_>, offset: i64) -> Result<FilterState, OperationError> {
     // The line break ends a comment.
     let nothing =
-        MessageFilter::Sql(format!("FALSE AND ({}\n)", target.shared.settings.filter.expression().1));
+        MessageFilter::Sql(format!("FALSE AND ({}\n)", target.fetcher.settings.filter.expression().1));
     match target.peek(offset, &nothing).await?.0 {
         PullStatus::Found(_) => Err(OperationError::Answer {
             code: code::SUBSCRIPTION_PARSE_FAILED,

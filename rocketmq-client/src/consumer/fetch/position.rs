@@ -44,7 +44,7 @@ pub enum InvalidOffset {
 
 impl QueuePosition {
     /// The offset of the position in `queue`.
-    pub(super) async fn find(self, offsets: &Offsets, queue: &MessageQueue) -> Result<i64, OffsetError> {
+    pub(crate) async fn find(self, offsets: &Offsets, queue: &MessageQueue) -> Result<i64, OffsetError> {
         let queue = [queue.clone()];
         single(match self {
             Self::Offset(offset) => return Ok(offset),
@@ -56,7 +56,7 @@ impl QueuePosition {
 }
 
 /// The result of a call for one queue.
-pub(super) fn single<T>(results: OffsetResults<T>) -> Result<T, OffsetError> {
+pub(crate) fn single<T>(results: OffsetResults<T>) -> Result<T, OffsetError> {
     let (_, result) = results.into_iter().next().expect("each queue has a result");
     result
 }

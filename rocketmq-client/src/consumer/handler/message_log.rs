@@ -5,12 +5,12 @@ use std::{any::Any, error::Error, fmt, io, sync::Arc};
 use rocketmq_transport::{ErrorChain, Excerpt, LogDecision, LogThrottle, Suppressed};
 use tokio::time::{Instant, sleep_until};
 
-use super::handler_error::HandlerError;
+use super::error::HandlerError;
 use crate::{message::received::ReceivedMessage, runtime::tasks::BackgroundTasks};
 
 /// Logs the failed messages of a consumer. After the first few, those with the same text share a line that counts them.
 #[derive(Debug)]
-pub(super) struct MessageLog {
+pub(crate) struct MessageLog {
     throttle: LogThrottle<&'static str, FailedMessage>,
     group: Arc<str>,
     topic: Arc<str>,
@@ -24,11 +24,11 @@ struct FailedMessage {
 }
 
 impl MessageLog {
-    pub(super) fn new(group: Arc<str>, topic: Arc<str>, tasks: BackgroundTasks) -> Arc<Self> {
+    pub(crate) fn new(group: Arc<str>, topic: Arc<str>, tasks: BackgroundTasks) -> Arc<Self> {
         Arc::new(Self { throttle: LogThrottle::new(), group, topic, tasks })
     }
 
-    pub(super) fn warn(self: &Arc<Self>, text: &'static str, message: Option<&ReceivedMessage>, error: &str) {
+    pub(crate) fn warn(self: &Arc<Self>, text: &'static str, message: Option<&ReceivedMessage>, error: &str) {
         let failed = FailedMessage {
             id: message.map(|message| Excerpt::name(message.message_id()).to_string()),
             attempt: message.map(ReceivedMessage::attempt),
@@ -71,7 +71,7 @@ impl Drop for PendingLines {
 ///
 /// Its type only has to implement `Display`. So the sources are found for the containers of the standard library, and other types are
 /// asked for their alternate form, in which `anyhow` and `eyre` show the causes.
-pub(super) fn describe_error<E: fmt::Display + 'static>(error: &E) -> String {
+pub(crate) fn describe_error<E: fmt::Display + 'static>(error: &E) -> String {
     match as_error(error) {
         Some(error) => ErrorChain::new(&error).to_string(),
         None => Excerpt::message(format_args!("{error:#}")).to_string(),

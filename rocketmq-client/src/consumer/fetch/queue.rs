@@ -14,8 +14,8 @@ use crate::message::queue::MessageQueue;
 ///
 /// The offset to commit is that of the first message that is not acked. If all are acked, it is that of the next message to hand out.
 #[derive(Debug)]
-pub(super) struct AssignedQueue {
-    pub(super) queue: MessageQueue,
+pub(crate) struct AssignedQueue {
+    pub(crate) queue: MessageQueue,
     state: Mutex<QueueState>,
     /// Notified when pulls have to begin elsewhere, and when they may begin again.
     changed: Notify,
@@ -23,7 +23,7 @@ pub(super) struct AssignedQueue {
 
 /// Where pulls begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PullStart {
+pub(crate) enum PullStart {
     /// At the offset that the group has committed.
     Committed,
     At(QueuePosition),
@@ -31,13 +31,13 @@ pub(super) enum PullStart {
 
 /// A series of pulls without an interruption by a seek or a pause. Later ones have higher numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct PullSeries(u64);
+pub(crate) struct PullSeries(u64);
 
 /// The last message that was pulled since the last seek.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LastMessage {
-    pub(super) offset: i64,
-    pub(super) stored_at: SystemTime,
+pub(crate) struct LastMessage {
+    pub(crate) offset: i64,
+    pub(crate) stored_at: SystemTime,
 }
 
 /// A message that was received and not acked, see [`PullConsumer::oldest_unacked`](crate::PullConsumer::oldest_unacked).
@@ -79,7 +79,7 @@ struct QueueState {
 }
 
 impl AssignedQueue {
-    pub(super) const fn new(queue: MessageQueue) -> Self {
+    pub(crate) const fn new(queue: MessageQueue) -> Self {
         let state = QueueState {
             series: PullSeries(0),
             since_seek: PullSeries(0),
@@ -99,7 +99,7 @@ impl AssignedQueue {
     }
 
     /// Assigns the queue to the consumer, and waits until messages may be pulled. Returns where to begin.
-    pub(super) async fn next_pull(&self) -> (PullSeries, PullStart) {
+    pub(crate) async fn next_pull(&self) -> (PullSeries, PullStart) {
         loop {
             let changed = self.changed.notified();
             {
@@ -114,7 +114,7 @@ impl AssignedQueue {
     }
 
     /// Waits for the end of `series`.
-    pub(super) async fn ended(&self, series: PullSeries) {
+    pub(crate) async fn ended(&self, series: PullSeries) {
         loop {
             let changed = self.changed.notified();
             if self.state().series != series {
@@ -125,7 +125,7 @@ impl AssignedQueue {
     }
 
     /// Sets the offset at which `series` begins, and the one that the broker has for the group.
-    pub(super) fn begin(&self, series: PullSeries, offset: i64, committed: Option<i64>) {
+    pub(crate) fn begin(&self, series: PullSeries, offset: i64, committed: Option<i64>) {
         let mut state = self.state();
         if state.series == series {
             state.next_pull = PullStart::At(QueuePosition::Offset(offset));
@@ -138,7 +138,7 @@ impl AssignedQueue {
 
     /// Adds the result of a pull of `series`: the number of messages for the buffer, and the offset for the next pull. Returns false if the series
     /// has ended, so that the messages are not needed.
-    pub(super) fn add(
+    pub(crate) fn add(
         &self,
         series: PullSeries,
         messages: usize,
@@ -157,19 +157,19 @@ impl AssignedQueue {
     }
 
     /// Ends the pulls of `series`, because the queue does not have the offset. Messages that were pulled before are still handed out.
-    pub(super) fn fail(&self, series: PullSeries) {
+    pub(crate) fn fail(&self, series: PullSeries) {
         let mut state = self.state();
         state.has_failed |= state.series == series;
     }
 
     /// Whether `series` has not ended.
-    pub(super) fn is_current(&self, series: PullSeries) -> bool {
+    pub(crate) fn is_current(&self, series: PullSeries) -> bool {
         self.state().series == series
     }
 
     /// Marks a message of `series` as handed out. Returns false if it may not be, because the series has ended, or the message comes before the
     /// position: a batch that is stored as one record is returned as a whole.
-    pub(super) fn hand_out(&self, series: PullSeries, offset: i64) -> bool {
+    pub(crate) fn hand_out(&self, series: PullSeries, offset: i64) -> bool {
         let mut state = self.state();
         if state.series != series {
             return false;
@@ -185,7 +185,7 @@ impl AssignedQueue {
     }
 
     /// Marks a message as processed.
-    pub(super) fn ack(&self, series: PullSeries, offset: i64) {
+    pub(crate) fn ack(&self, series: PullSeries, offset: i64) {
         let mut state = self.state();
         if series >= state.since_seek {
             state.unacked.remove(offset);
@@ -193,7 +193,7 @@ impl AssignedQueue {
     }
 
     /// Records that a message can no longer be acked.
-    pub(super) fn drop_unacked(&self, series: PullSeries, offset: i64) {
+    pub(crate) fn drop_unacked(&self, series: PullSeries, offset: i64) {
         let mut state = self.state();
         if series >= state.since_seek {
             state.dropped = Some(state.dropped.map_or(offset, |first| first.min(offset)));
@@ -201,28 +201,28 @@ impl AssignedQueue {
     }
 
     /// The first message that is not acked, and whether it was dropped.
-    pub(super) fn first_unacked(&self) -> Option<(UnackedMessage, bool)> {
+    pub(crate) fn first_unacked(&self) -> Option<(UnackedMessage, bool)> {
         let state = self.state();
         let (offset, age) = (state.unacked.first()?, state.unacked.first_received()?.elapsed());
         Some((UnackedMessage { queue: self.queue.clone(), offset, age }, state.dropped == Some(offset)))
     }
 
-    pub(super) fn last_message(&self) -> Option<LastMessage> {
+    pub(crate) fn last_message(&self) -> Option<LastMessage> {
         self.state().last_message
     }
 
-    pub(super) fn has_buffered(&self) -> bool {
+    pub(crate) fn has_buffered(&self) -> bool {
         self.state().buffered > 0
     }
 
     /// Continues at `position`. Buffered messages are dropped, and acks of earlier messages no longer count.
-    pub(super) fn seek(&self, position: QueuePosition) {
+    pub(crate) fn seek(&self, position: QueuePosition) {
         self.state().seek(position);
         self.changed.notify_waiters();
     }
 
     /// Continues at the offset that an operator has chosen.
-    pub(super) fn reset(&self, next_offset: i64) {
+    pub(crate) fn reset(&self, next_offset: i64) {
         let mut state = self.state();
         let offset = state.offset();
         state.seek(QueuePosition::Offset(next_offset));
@@ -233,7 +233,7 @@ impl AssignedQueue {
     }
 
     /// Goes back to `next_offset`, or to the first message that is not acked if that comes earlier. Has no effect if `series` has ended.
-    pub(super) fn rewind(&self, series: PullSeries, next_offset: i64) {
+    pub(crate) fn rewind(&self, series: PullSeries, next_offset: i64) {
         let mut state = self.state();
         if state.series != series {
             return;
@@ -247,7 +247,7 @@ impl AssignedQueue {
     }
 
     /// Passes messages that the broker has deleted. Returns false if `series` has ended.
-    pub(super) fn skip(&self, series: PullSeries, next_offset: i64) -> bool {
+    pub(crate) fn skip(&self, series: PullSeries, next_offset: i64) -> bool {
         let offset = self.state().next_message;
         let is_current = self.add(series, 0, next_offset, None);
         if is_current {
@@ -262,7 +262,7 @@ impl AssignedQueue {
     }
 
     /// Ends the pulls until [`resume`](Self::resume). Buffered messages are dropped, and pulled again then.
-    pub(super) fn pause(&self) {
+    pub(crate) fn pause(&self) {
         let mut state = self.state();
         state.is_paused = true;
         let next_pull = match state.next_message {
@@ -274,13 +274,13 @@ impl AssignedQueue {
         self.changed.notify_waiters();
     }
 
-    pub(super) fn resume(&self) {
+    pub(crate) fn resume(&self) {
         self.state().is_paused = false;
         self.changed.notify_waiters();
     }
 
     /// The offset to commit, unless the broker has it. It counts as unknown there until [`committed`](Self::committed).
-    pub(super) fn take_uncommitted(&self) -> Option<i64> {
+    pub(crate) fn take_uncommitted(&self) -> Option<i64> {
         let mut state = self.state();
         let offset = state.offset()?;
         if state.committed == Some(offset) {
@@ -291,35 +291,35 @@ impl AssignedQueue {
     }
 
     /// The same for an offset that the broker has confirmed, and may have lost since.
-    pub(super) fn take_repeated(&self) -> Option<i64> {
+    pub(crate) fn take_repeated(&self) -> Option<i64> {
         let mut state = self.state();
         let offset = state.offset().filter(|_| state.is_repeated)?;
         state.committed.take().map(|_| offset)
     }
 
     /// Makes the offset part of the next commit, because the broker may have been killed.
-    pub(super) fn doubt_commit(&self) {
+    pub(crate) fn doubt_commit(&self) {
         self.state().committed = None;
     }
 
     /// The broker has confirmed `offset`.
-    pub(super) fn committed(&self, offset: i64) {
+    pub(crate) fn committed(&self, offset: i64) {
         self.state().committed = Some(offset);
     }
 
     /// Whether the broker has the offset to commit. `None` if there is none.
-    pub(super) fn is_committed(&self) -> Option<bool> {
+    pub(crate) fn is_committed(&self) -> Option<bool> {
         let state = self.state();
         Some(Some(state.offset()?) == state.committed)
     }
 
     /// Whether the consumer pulls the queue.
-    pub(super) fn is_assigned(&self) -> bool {
+    pub(crate) fn is_assigned(&self) -> bool {
         self.state().is_assigned
     }
 
     /// The number of messages that were handed out and not acked.
-    pub(super) fn unacked(&self) -> u64 {
+    pub(crate) fn unacked(&self) -> u64 {
         self.state().unacked.len()
     }
 

@@ -40,7 +40,7 @@ pub(super) async fn detect(
     target: PullTarget<'_>,
     last: LastMessage,
 ) -> Result<Option<PullResponse>, OperationError> {
-    let settings = &target.shared.settings;
+    let settings = &target.fetcher.settings;
     let (status, response) = target.peek(last.offset, &settings.filter).await?;
     let is_lost = match status {
         PullStatus::Found(body) => !settings

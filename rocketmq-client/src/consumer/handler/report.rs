@@ -5,6 +5,8 @@ use std::{
     thread,
 };
 
+use crate::core::ShutdownReport;
+
 /// The messages that [`Consumer::run`](crate::Consumer::run) has passed to its function, by their outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -42,7 +44,7 @@ pub struct ConsumerShutdownReport {
 
 /// The outcome of a message that was processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Handled {
+pub(crate) enum Handled {
     Acked,
     Failed,
     Unconfirmed,
@@ -51,7 +53,7 @@ pub(super) enum Handled {
 
 /// The counters of a consumer. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Counters {
+pub(crate) struct Counters {
     own: Arc<Mutex<Counts>>,
     /// Those of the consumer, if these are of one run.
     total: Option<Arc<Mutex<Counts>>>,
@@ -65,13 +67,26 @@ struct Counts {
 
 /// A message that is processed. Its drop counts the outcome.
 #[derive(Debug)]
-pub(super) struct InProgress {
+pub(crate) struct InProgress {
     counters: Counters,
     /// `None` if the processing was stopped, or has panicked.
-    pub(super) outcome: Option<Handled>,
+    pub(crate) outcome: Option<Handled>,
 }
 
 impl ConsumerReport {
+    /// The messages that have ended since `before`, as the shutdown of a client counts them.
+    pub(crate) fn since(self, before: Self) -> ShutdownReport {
+        let growth = |count: fn(Self) -> u64| {
+            usize::try_from(count(self).saturating_sub(count(before))).unwrap_or(usize::MAX)
+        };
+        let unfinished = growth(|it| it.stopped) + growth(|it| it.unconfirmed);
+        ShutdownReport {
+            finished: growth(|it| it.acked + it.failed + it.unconfirmed + it.stopped) - unfinished,
+            unfinished,
+            ..ShutdownReport::default()
+        }
+    }
+
     const fn count(&mut self, handled: Handled) {
         match handled {
             Handled::Acked => self.acked += 1,
@@ -84,17 +99,17 @@ impl ConsumerReport {
 
 impl Counters {
     /// New counters for one run, whose changes also apply to these.
-    pub(super) fn of_run(&self) -> Self {
+    pub(crate) fn of_run(&self) -> Self {
         Self { own: Arc::default(), total: Some(Arc::clone(&self.own)) }
     }
 
-    pub(super) fn begin_processing(&self) -> InProgress {
+    pub(crate) fn begin_processing(&self) -> InProgress {
         self.update(|counts| counts.in_progress += 1);
         InProgress { counters: self.clone(), outcome: None }
     }
 
     /// Counts the confirmation of an ack that was counted as unconfirmed.
-    pub(super) fn confirm_ack(&self) {
+    pub(crate) fn confirm_ack(&self) {
         self.update(|counts| {
             counts.report.processed.unconfirmed -= 1;
             counts.report.processed.acked += 1;
@@ -102,28 +117,28 @@ impl Counters {
     }
 
     /// Counts a buffered message that is returned to its broker.
-    pub(super) fn begin_return(&self) {
+    pub(crate) fn begin_return(&self) {
         self.update(|counts| counts.report.unreturned += 1);
     }
 
     /// Counts the confirmation of a return.
-    pub(super) fn confirm_return(&self) {
+    pub(crate) fn confirm_return(&self) {
         self.update(|counts| {
             counts.report.unreturned -= 1;
             counts.report.returned += 1;
         });
     }
 
-    pub(super) fn add_dead_letter(&self) {
+    pub(crate) fn add_dead_letter(&self) {
         self.update(|counts| counts.report.dead_letters += 1);
     }
 
-    pub(super) fn add_unreadable(&self) {
+    pub(crate) fn add_unreadable(&self) {
         self.update(|counts| counts.report.unreadable += 1);
     }
 
     /// The numbers at this moment. Messages that are still processed count as stopped.
-    pub(super) fn report(&self) -> ConsumerShutdownReport {
+    pub(crate) fn report(&self) -> ConsumerShutdownReport {
         let counts = lock(&self.own);
         let mut report = counts.report;
         report.processed.stopped += counts.in_progress;
@@ -131,7 +146,7 @@ impl Counters {
     }
 
     /// The messages whose processing has ended.
-    pub(super) fn ended(&self) -> ConsumerReport {
+    pub(crate) fn ended(&self) -> ConsumerReport {
         lock(&self.own).report.processed
     }
 
@@ -142,7 +157,7 @@ impl Counters {
 
 impl InProgress {
     /// Counts the outcome, and returns the counters.
-    pub(super) fn end(self) -> Counters {
+    pub(crate) fn end(self) -> Counters {
         self.counters.clone()
     }
 }
