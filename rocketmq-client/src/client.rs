@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use crate::{
     address::AddressTranslation,
     admin::Admin,
-    consumer::{ConsumerBuilder, PullConsumerBuilder},
+    consumer::{ConsumerBuilder, GroupConsumerBuilder, PullConsumerBuilder},
     core::{ClientCore, ClientSettings, ShutdownReport},
     error::build::BuildError,
     offsets::Offsets,
@@ -67,6 +67,14 @@ impl Client {
     /// A group names all consumers that share the messages. It has 1 to 255 characters: ASCII letters, digits, `%`, `|`, `_` and `-`.
     pub fn consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> ConsumerBuilder {
         ConsumerBuilder::new(Arc::clone(&self.0), group.into(), topic.into())
+    }
+
+    /// Returns the settings of a member of `group` that divides the queues of its topics with the other members, and uses this client.
+    ///
+    /// It works beside Java's `DefaultMQPushConsumer`, with brokers of version 4, and behind the proxy. The group has the same form as for
+    /// [`consumer`](Self::consumer).
+    pub fn group_consumer(&self, group: impl Into<Arc<str>>) -> GroupConsumerBuilder {
+        GroupConsumerBuilder::new(Arc::clone(&self.0), group.into())
     }
 
     /// Returns the settings of a consumer of `group` that reads the queues of `topic` from an offset on, and uses this client.

@@ -3,6 +3,7 @@
 mod error;
 mod fetch;
 mod filter;
+mod group;
 mod handler;
 mod long_poll;
 mod message_stream;
@@ -21,6 +22,10 @@ pub use self::{
         queue::UnackedMessage,
     },
     filter::MessageFilter,
+    group::{
+        Allocation, AllocationStrategy, GroupConsumer, GroupConsumerBuilder, GroupDelivery,
+        GroupShutdownReport,
+    },
     handler::{
         error::{FailureAction, HandlerError},
         report::{ConsumerReport, ConsumerShutdownReport},

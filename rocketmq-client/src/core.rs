@@ -2,6 +2,7 @@
 
 pub(crate) mod broker_health;
 mod broker_requests;
+pub(crate) mod group_members;
 mod heartbeat;
 pub(crate) mod members;
 mod namespace_fields;
@@ -23,6 +24,7 @@ pub use self::shutdown::ShutdownReport;
 use self::{
     broker_health::HealthMonitor,
     broker_requests::BrokerRequests,
+    group_members::GroupMembers,
     heartbeat::send_heartbeats,
     members::{ClientMember, ClientMembers},
     registration::{ClientGroup, Registration, ReplyConnections},
@@ -33,6 +35,7 @@ use self::{
     transaction_checks::{CheckFunction, Decisions, TransactionChecker, TransactionCheckers},
 };
 pub(crate) use self::{
+    registration::control,
     settings::ClientSettings,
     shutdown::{DrainedConsumer, Shutdown},
 };
@@ -65,6 +68,7 @@ pub(crate) struct ClientCore {
     pub(crate) address: IpAddr,
     members: ClientMembers,
     pub(crate) consumers: ClientConsumers,
+    pub(crate) group_members: GroupMembers,
     transaction_checkers: TransactionCheckers,
     pub(crate) replies: PendingReplies,
     pub(crate) registration: Registration,
@@ -87,8 +91,9 @@ impl ClientCore {
         let reads = ReadLimits::new(settings.max_reads_per_broker);
         let trace_topic = settings.checked_trace_topic()?;
         let requests = BrokerRequests { namespace: namespace.clone(), ..BrokerRequests::default() };
-        let BrokerRequests { transaction_checkers, replies, subscriptions, other_members, .. } =
-            requests.clone();
+        let BrokerRequests {
+            transaction_checkers, replies, subscriptions, other_members, group_members, ..
+        } = requests.clone();
         let transport = settings.build_transport(requests)?;
         let tasks = BackgroundTasks::new(transport.clone());
         let log = FailureLogger::new(transport.clone(), addresses.clone(), tasks.clone());
@@ -120,6 +125,7 @@ impl ClientCore {
             address,
             members,
             consumers: ClientConsumers::default(),
+            group_members,
             transaction_checkers,
             replies,
             registration,
@@ -162,7 +168,7 @@ impl ClientCore {
 
     /// Adds the subscription of a consumer. Heartbeats register it from now on.
     pub(crate) fn subscribe(&self, subscription: Subscription) -> Result<Arc<Subscription>, BuildError> {
-        self.registration.subscriptions.add(subscription)
+        self.group_members.add_other(subscription, &self.registration.subscriptions)
     }
 
     /// Removes the subscription of a consumer, and unregisters its group in the background.

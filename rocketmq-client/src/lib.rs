@@ -89,9 +89,11 @@ pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBrok
 #[cfg(feature = "serde")]
 pub use config::sections::{ClientConfig, ConsumerConfig, ProducerConfig, PullConsumerConfig};
 pub use consumer::{
-    BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport, ConsumerShutdownReport, ConsumerStatus,
-    Delivery, FailureAction, HandlerError, InvalidOffset, MessageFilter, PullConsumer, PullConsumerBuilder,
-    PullShutdownReport, PulledMessage, QueuePosition, ReceiveError, SettleError, UnackedMessage,
+    Allocation, AllocationStrategy, BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport,
+    ConsumerShutdownReport, ConsumerStatus, Delivery, FailureAction, GroupConsumer, GroupConsumerBuilder,
+    GroupDelivery, GroupShutdownReport, HandlerError, InvalidOffset, MessageFilter, PullConsumer,
+    PullConsumerBuilder, PullShutdownReport, PulledMessage, QueuePosition, ReceiveError, SettleError,
+    UnackedMessage,
 };
 pub use deprecated::*;
 #[cfg(feature = "embedded-broker")]

@@ -32,6 +32,7 @@ use crate::{
     core::ClientCore,
     message::{queue::MessageQueue, validate},
     protocol::{
+        offsets::committed_offset::Uncommitted,
         route::{QueueData, TopicRoute},
         static_topic::static_queues,
     },
@@ -182,7 +183,16 @@ impl Offsets {
         group: &str,
         queues: impl IntoIterator<Item = MessageQueue>,
     ) -> OffsetResults<Option<i64>> {
-        self.run(OffsetOperation::Committed { group: group.into() }, queues, |offset| offset).await
+        self.committed_or(Uncommitted::NotFound, group, queues).await
+    }
+
+    pub(crate) async fn committed_or(
+        &self,
+        otherwise: Uncommitted,
+        group: &str,
+        queues: impl IntoIterator<Item = MessageQueue>,
+    ) -> OffsetResults<Option<i64>> {
+        self.run(OffsetOperation::Committed { group: group.into(), otherwise }, queues, |offset| offset).await
     }
 
     /// Commits the next offset that the consumer `group` will read, for each queue. If a queue is passed in more than once, the last offset

@@ -18,6 +18,16 @@ pub(crate) fn client_id(address: IpAddr) -> String {
     format!("{address}@{}#{:x}{NO_SHARE}", std::process::id(), random_id())
 }
 
+/// A unique id for a member that takes a share: `address@process#number@handover`.
+pub(crate) fn member_id(address: IpAddr) -> String {
+    format!("{address}@{}#{:x}{HANDOVER}", std::process::id(), random_id())
+}
+
+/// Whether the member with this id releases a queue only after its last commit.
+pub(crate) fn hands_over(client_id: &str) -> bool {
+    client_id.ends_with(HANDOVER)
+}
+
 /// A random number for an id. It is the operating system's, because an application can give the generator of `fastrand` a fixed seed.
 pub(crate) fn random_id() -> u64 {
     getrandom::u64().unwrap_or_else(|_| fastrand::u64(..))
@@ -30,3 +40,5 @@ pub(crate) fn takes_a_share(client_id: &str) -> bool {
 
 /// Lets the clients of this crate recognise each other in a list of members. Other versions rely on it.
 const NO_SHARE: &str = "@noshare";
+/// The same for group consumers.
+const HANDOVER: &str = "@handover";

@@ -84,6 +84,18 @@ pub enum ReceiveError {
         /// The address of the proxy.
         peer: Peer,
     },
+    /// A broker confirms the heartbeat of a [`GroupConsumer`](crate::GroupConsumer) and does not list it, because it does not have the group.
+    #[error(
+        "broker {}: the consumer group {group} does not exist, and is not created automatically",
+        Excerpt::name(broker)
+    )]
+    #[non_exhaustive]
+    NoSuchGroup {
+        /// The name of the broker.
+        broker: Arc<str>,
+        /// The name of the group.
+        group: Arc<str>,
+    },
 }
 
 impl ReceiveError {
@@ -103,7 +115,11 @@ impl ReceiveError {
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         match self {
-            Self::Refused(_) | Self::InvalidOffset { .. } | Self::Closed | Self::Proxy { .. } => true,
+            Self::Refused(_)
+            | Self::InvalidOffset { .. }
+            | Self::Closed
+            | Self::Proxy { .. }
+            | Self::NoSuchGroup { .. } => true,
             Self::Unavailable { .. } | Self::NotReadable { .. } | Self::NoMaster { .. } => false,
             Self::Route(error) => error.is_permanent(),
             Self::Position { error, .. } => error.is_permanent(),
@@ -120,7 +136,7 @@ impl ReceiveError {
             Self::InvalidOffset { .. } => "RMQ-C17",
             Self::Closed => "RMQ-C10",
             Self::NotReadable { .. } | Self::NoMaster { .. } => "RMQ-C04",
-            Self::Proxy { .. } => "RMQ-C08",
+            Self::Proxy { .. } | Self::NoSuchGroup { .. } => "RMQ-C08",
         }
     }
 
@@ -130,7 +146,9 @@ impl ReceiveError {
         match self {
             Self::Refused(error) | Self::Unavailable { error, .. } => error.stage(),
             Self::Position { error, .. } => error.stage(),
-            Self::InvalidOffset { .. } | Self::Proxy { .. } => Stage::AwaitingResponse,
+            Self::InvalidOffset { .. } | Self::Proxy { .. } | Self::NoSuchGroup { .. } => {
+                Stage::AwaitingResponse
+            }
             Self::Route(_) | Self::Closed | Self::NotReadable { .. } | Self::NoMaster { .. } => Stage::Route,
         }
     }
@@ -141,7 +159,7 @@ impl ReceiveError {
         match self {
             Self::Refused(error) | Self::Unavailable { error, .. } => error.certainty(),
             Self::Position { error, .. } => error.certainty(),
-            Self::InvalidOffset { .. } | Self::Proxy { .. } => Certainty::Refused,
+            Self::InvalidOffset { .. } | Self::Proxy { .. } | Self::NoSuchGroup { .. } => Certainty::Refused,
             Self::Route(_) | Self::Closed | Self::NotReadable { .. } | Self::NoMaster { .. } => {
                 Certainty::NotSent
             }

@@ -17,6 +17,9 @@ pub enum MessageFilter {
     /// which are compared with numbers as numbers. An expression that brokers cannot read makes
     /// [`Consumer::receive`](crate::Consumer::receive) fail.
     Sql(String),
+    /// Tags as Java's `subscribe` takes them: `TagA||TagB`. Brokers get this exact text, by which `mqadmin consumerStatus` compares the members
+    /// of a group. For `*`, use [`All`](Self::All).
+    TagExpression(String),
 }
 
 impl MessageFilter {
@@ -30,6 +33,7 @@ impl MessageFilter {
         let is_tag = |tag: &String| !matches!(&**tag, "" | "*") && tag.trim() == tag && !tag.contains("||");
         match self {
             Self::Tags(tags) => !tags.is_empty() && tags.iter().all(is_tag),
+            Self::TagExpression(tags) => Self::tags(tags.split("||").map(str::trim)).is_valid(),
             Self::Sql(expression) => !expression.trim().is_empty(),
             Self::All => true,
         }
@@ -40,6 +44,7 @@ impl MessageFilter {
         match self {
             Self::All => ("TAG", Cow::Borrowed("*")),
             Self::Tags(tags) => ("TAG", Cow::Owned(tags.join(" || "))),
+            Self::TagExpression(tags) => ("TAG", Cow::Borrowed(tags)),
             Self::Sql(expression) => ("SQL92", Cow::Borrowed(expression)),
         }
     }
@@ -48,6 +53,9 @@ impl MessageFilter {
     pub(super) fn accepts(&self, message: &ReceivedMessage) -> bool {
         match self {
             Self::Tags(tags) => message.tag().is_some_and(|tag| tags.iter().any(|known| known == tag)),
+            Self::TagExpression(tags) => {
+                message.tag().is_some_and(|tag| tags.split("||").any(|known| known.trim() == tag))
+            }
             Self::All | Self::Sql(_) => true,
         }
     }

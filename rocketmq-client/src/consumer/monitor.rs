@@ -159,8 +159,7 @@ impl Monitor {
         for source in state.active() {
             let since = source.responded.map(|responded| responded.elapsed());
             let broker = brokers.entry(&source.broker).or_insert_with(|| new(&source.broker, since));
-            broker.since_response = broker.since_response.zip(since).map(|(one, other)| one.max(other));
-            broker.error = broker.error.take().or_else(|| source.error.clone());
+            broker.merge(since, source.error.as_ref());
         }
         for (name, error) in unreadable(&state.listed) {
             brokers.entry(name).or_insert_with(|| new(name, None)).error = Some(error);
@@ -306,4 +305,4 @@ impl Drop for SourceMonitor {
 /// How long a broker that is not in the route any more is looked for. After that, it is found with the next regular lookup.
 pub(super) const MAX_ABSENCE: Duration = Duration::from_secs(60);
 /// How long the start of a consumer waits for failures to pass.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(10);

@@ -451,7 +451,7 @@ impl DrainedConsumer for ConsumerState {
         })
     }
 
-    fn handlers(&self) -> &TaskTracker {
+    fn processing(&self) -> &TaskTracker {
         &self.handlers.running
     }
 }

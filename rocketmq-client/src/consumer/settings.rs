@@ -76,6 +76,11 @@ impl ConsumerSettings {
         check("max_body_bytes", self.decode.max_body_bytes > 0, "must be at least 1")
     }
 
+    /// The same settings for another topic.
+    pub(super) fn for_topic(&self, topic: Arc<str>, filter: MessageFilter) -> Self {
+        Self { topic, filter, ..self.clone() }
+    }
+
     pub(super) fn subscription(&self, sharing: Sharing) -> Subscription {
         let (expression_type, expression) = self.filter.expression();
         Subscription::new(

@@ -44,7 +44,28 @@ pub struct BrokerStatus {
     pub error: Option<ReceiveError>,
 }
 
+impl BrokerStatus {
+    /// Adds the state of other queues at the same broker.
+    pub(super) fn merge(&mut self, since_response: Option<Duration>, error: Option<&ReceiveError>) {
+        self.since_response = self.since_response.zip(since_response).map(|(one, other)| one.max(other));
+        self.error = self.error.take().or_else(|| error.cloned());
+    }
+}
+
 impl ConsumerStatus {
+    /// Adds the status of another topic.
+    pub(super) fn merge(mut self, other: Self) -> Self {
+        self.has_route &= other.has_route;
+        self.route_error = self.route_error.or(other.route_error);
+        for broker in other.brokers {
+            match self.brokers.binary_search_by(|known| known.name.cmp(&broker.name)) {
+                Ok(index) => self.brokers[index].merge(broker.since_response, broker.error.as_ref()),
+                Err(index) => self.brokers.insert(index, broker),
+            }
+        }
+        self
+    }
+
     /// The errors of the route and of the brokers.
     pub fn errors(&self) -> impl Iterator<Item = ReceiveError> {
         let route = self.route_error.clone().map(ReceiveError::Route);

@@ -39,6 +39,8 @@ pub(super) struct WindowLimits {
 #[derive(Debug)]
 struct WindowState<M> {
     messages: VecDeque<M>,
+    /// The number of buffered messages that are not in `messages`. They count in `bytes` as well.
+    external: usize,
     bytes: usize,
     /// The current limit by messages, which is lower than that of the settings if messages have waited for too long. Each requester may ask
     /// for one in any case.
@@ -78,6 +80,7 @@ impl<M: Buffered> Window<M> {
             limits,
             state: Mutex::new(WindowState {
                 messages: VecDeque::new(),
+                external: 0,
                 bytes: 0,
                 max_messages: limits.messages,
                 requested: 0,
@@ -153,6 +156,24 @@ impl<M: Buffered> Window<M> {
         drop(state);
         self.arrived.notify_one();
         Vec::new()
+    }
+
+    /// Counts messages that the caller keeps itself, because they are not handed out in the order of their arrival. Their number and bytes
+    /// have changed from `before` to `after`.
+    pub(super) fn recount(&self, before: (usize, usize), after: (usize, usize)) {
+        let mut state = self.state();
+        (state.external, state.bytes) =
+            (state.external + after.0 - before.0, state.bytes + after.1 - before.1);
+        let has_room = state.has_room(self.limits);
+        drop(state);
+        if has_room {
+            self.freed.notify_one();
+        }
+    }
+
+    /// Wakes a receiver for such a message.
+    pub(super) fn wake(&self) {
+        self.arrived.notify_one();
     }
 
     /// Makes one receiver fail, unless a message arrives first.
@@ -246,7 +267,7 @@ impl<M> WindowState<M> {
 
     /// The number of messages that may be requested.
     fn free(&self, limits: WindowLimits) -> usize {
-        self.max_messages(limits).saturating_sub(self.messages.len() + self.requested)
+        self.max_messages(limits).saturating_sub(self.messages.len() + self.external + self.requested)
     }
 
     /// Whether the next request may be made.

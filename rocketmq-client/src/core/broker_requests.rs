@@ -4,8 +4,8 @@ use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Response};
 
 use super::{
-    registration::OtherMembers, replies::PendingReplies, subscriptions::Subscriptions,
-    transaction_checks::TransactionCheckers,
+    group_members::GroupMembers, registration::OtherMembers, replies::PendingReplies,
+    subscriptions::Subscriptions, transaction_checks::TransactionCheckers,
 };
 use crate::{
     message::namespace::Namespace,
@@ -22,6 +22,7 @@ pub(super) struct BrokerRequests {
     pub(super) replies: PendingReplies,
     pub(super) subscriptions: Subscriptions,
     pub(super) other_members: OtherMembers,
+    pub(super) group_members: GroupMembers,
     pub(super) namespace: Namespace,
 }
 
@@ -38,6 +39,9 @@ impl BrokerRequests {
 impl PeerRequestHandler for BrokerRequests {
     fn handle<'a>(&'a self, broker: &'a Peer, request: Command) -> Handling<'a> {
         Box::pin(async move {
+            if let Some(member) = self.group_members.addressee(&request, &self.namespace) {
+                return member.handle(broker, request).await;
+            }
             match request.code() {
                 // The response is a request of its own.
                 code::CHECK_TRANSACTION_STATE => {

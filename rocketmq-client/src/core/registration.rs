@@ -243,7 +243,8 @@ impl Registration {
     }
 }
 
-fn control(deadline: RequestDeadline) -> CallOptions {
+/// The options of a request that does not wait behind messages.
+pub(crate) fn control(deadline: RequestDeadline) -> CallOptions {
     let mut options = CallOptions::from(deadline);
     options.class = Class::Control;
     options

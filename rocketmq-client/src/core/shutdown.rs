@@ -54,8 +54,8 @@ pub(crate) trait DrainedConsumer: Send + Sync {
     /// Starts no more handlers. The future shuts the consumer down within `bound`.
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>>;
 
-    /// The handlers in progress.
-    fn handlers(&self) -> &TaskTracker;
+    /// Empty once no handler runs or will begin.
+    fn processing(&self) -> &TaskTracker;
 }
 
 /// The consumers that the shutdown of their client drains.
@@ -78,7 +78,7 @@ impl ClientConsumers {
         // Handlers are stopped early enough to return their messages.
         let bound = bound - MAX_RETURN_TIME.min(bound / 10);
         let reports = all.iter().map(|consumer| Arc::clone(consumer).drain(bound)).collect();
-        let handlers: Vec<_> = all.iter().map(|consumer| consumer.handlers().clone()).collect();
+        let handlers: Vec<_> = all.iter().map(|consumer| consumer.processing().clone()).collect();
         (reports, async {
             for handlers in handlers {
                 handlers.close();

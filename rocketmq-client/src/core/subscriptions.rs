@@ -16,7 +16,7 @@ use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
     protocol::{
         heartbeat::{ConsumerData, SubscriptionData},
-        offsets::reset_offset::{QueueOffset, ResetOffsets},
+        offsets::reset_offset::ResetOffsets,
     },
 };
 
@@ -137,12 +137,7 @@ impl Subscriptions {
     pub(crate) fn reset(&self, reset: &ResetOffsets, namespace: &Namespace) {
         let list = self.0.borrow().clone();
         for subscription in list.iter().filter(|it| namespace.qualify(&it.group) == reset.group) {
-            let topic = namespace.qualify(&subscription.topic);
-            let offsets = reset.offsets.iter().filter_map(|QueueOffset { queue, offset }| {
-                let id = u32::try_from(queue.queue_id).ok().filter(|_| queue.topic == topic)?;
-                Some((MessageQueue::new(subscription.topic.clone(), &*queue.broker_name, id), *offset))
-            });
-            subscription.resets().extend(offsets);
+            subscription.resets().extend(reset.of_topic(&subscription.topic, namespace));
             subscription.was_reset.notify_one();
         }
     }

@@ -1,5 +1,7 @@
 //! Why a client or a producer cannot be built.
 
+use std::path::PathBuf;
+
 #[cfg(feature = "tls")]
 use rocketmq_transport::TlsConfigError;
 use rocketmq_transport::{ConfigError, PeerError};
@@ -79,6 +81,18 @@ pub enum BuildError {
     ClientSetting {
         /// The name of the setting.
         setting: &'static str,
+    },
+    /// The client has a [`GroupConsumer`](crate::GroupConsumer) and another consumer of the same group. Brokers know one member per connection.
+    #[error("a GroupConsumer must be the only consumer of its group in a client: use another client")]
+    GroupMemberExists,
+    /// The file with the offsets of a broadcasting consumer cannot be used. It was not changed.
+    #[error("the offsets file {} cannot be used: {reason}", path.display())]
+    #[non_exhaustive]
+    OffsetFile {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: Box<str>,
     },
 }
 

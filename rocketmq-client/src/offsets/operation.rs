@@ -7,7 +7,10 @@ use std::{
 };
 
 use super::error::OffsetError;
-use crate::message::{queue::MessageQueue, validate};
+use crate::{
+    message::{queue::MessageQueue, validate},
+    protocol::offsets::committed_offset::Uncommitted,
+};
 
 /// Which of several messages is meant by a time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -30,7 +33,7 @@ pub(super) enum OffsetOperation {
     Earliest,
     Latest,
     AtTime { timestamp_ms: i64, boundary: TimeBoundary },
-    Committed { group: Arc<str> },
+    Committed { group: Arc<str>, otherwise: Uncommitted },
     Commit { group: Arc<str>, offsets: HashMap<MessageQueue, i64> },
 }
 
@@ -72,7 +75,7 @@ impl OffsetOperation {
     /// Checks what does not depend on the broker.
     pub(super) fn check(&self, queue: &MessageQueue) -> Result<(), OffsetError> {
         match self {
-            Self::Committed { group } | Self::Commit { group, .. } if !validate::is_group(group) => {
+            Self::Committed { group, .. } | Self::Commit { group, .. } if !validate::is_group(group) => {
                 Err(OffsetError::InvalidGroup)
             }
             Self::Commit { offsets, .. } if offsets[queue] < 0 => {

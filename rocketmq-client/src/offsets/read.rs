@@ -26,7 +26,7 @@ use crate::{
     protocol::{
         offsets::{
             commit_offset::CommitOffset,
-            committed_offset::{CommittedOffset, Uncommitted},
+            committed_offset::CommittedOffset,
             offset::{MaxOffset, MinOffset, OffsetResult, SearchOffset},
         },
         operation::{self, Operation},
@@ -98,8 +98,8 @@ impl QueueReader {
                     SearchOffset { topic, queue_id, timestamp: Some(*timestamp_ms), boundary, broker };
                 self.call(peer, &request, permit).await
             }
-            OffsetOperation::Committed { group } => {
-                let (group, otherwise) = (namespace.qualify(group), Uncommitted::NotFound);
+            OffsetOperation::Committed { group, otherwise } => {
+                let (group, otherwise) = (namespace.qualify(group), *otherwise);
                 let request = CommittedOffset { group, topic, queue_id, otherwise, broker };
                 self.call(peer, &request, permit).await
             }

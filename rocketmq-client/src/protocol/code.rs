@@ -36,6 +36,10 @@ pub(crate) const GET_CONSUMER_LIST_BY_GROUP: Code = Code(38);
 pub(crate) const CHECK_TRANSACTION_STATE: Code = Code(39);
 /// Notifies a client that the clients of a consumer group have changed. Brokers send it.
 pub(crate) const NOTIFY_CONSUMER_IDS_CHANGED: Code = Code(40);
+/// Locks queues for one client of a consumer group.
+pub(crate) const LOCK_BATCH_MQ: Code = Code(41);
+/// Releases such locks.
+pub(crate) const UNLOCK_BATCH_MQ: Code = Code(42);
 /// Checks whether the broker can read a filter.
 pub(crate) const CHECK_CLIENT_CONFIG: Code = Code(46);
 /// Tells the clients of a consumer group the offsets that an operator has chosen. Brokers send it.

@@ -37,11 +37,11 @@ pub(crate) struct ProducerData {
 pub(crate) struct ConsumerData {
     pub(crate) group_name: String,
     #[serde(default, deserialize_with = "null_as_default")]
-    consume_type: String,
+    pub(crate) consume_type: String,
     #[serde(default, deserialize_with = "null_as_default")]
-    message_model: String,
+    pub(crate) message_model: String,
     #[serde(default, deserialize_with = "null_as_default")]
-    consume_from_where: String,
+    pub(crate) consume_from_where: String,
     #[serde(default, deserialize_with = "null_as_default")]
     pub(crate) subscription_data_set: Vec<SubscriptionData>,
 }

@@ -32,7 +32,7 @@ impl FilterState {
     pub(super) const fn new(filter: &MessageFilter) -> Self {
         match filter {
             MessageFilter::Sql(_) => Self::Unchecked,
-            MessageFilter::All | MessageFilter::Tags(_) => Self::Valid,
+            MessageFilter::All | MessageFilter::Tags(_) | MessageFilter::TagExpression(_) => Self::Valid,
         }
     }
 }

@@ -162,6 +162,12 @@ impl AssignedQueue {
         state.has_failed |= state.series == series;
     }
 
+    /// The series that began with the last seek, and the offset to commit.
+    pub(crate) fn position(&self) -> (PullSeries, Option<i64>) {
+        let state = self.state();
+        (state.since_seek, state.offset())
+    }
+
     /// Whether `series` has not ended.
     pub(crate) fn is_current(&self, series: PullSeries) -> bool {
         self.state().series == series
@@ -263,7 +269,18 @@ impl AssignedQueue {
 
     /// Ends the pulls until [`resume`](Self::resume). Buffered messages are dropped, and pulled again then.
     pub(crate) fn pause(&self) {
+        self.pause_before(None);
+    }
+
+    /// The same, and takes back the messages that were handed out from this one on.
+    pub(crate) fn pause_before(&self, message: Option<(PullSeries, i64)>) {
         let mut state = self.state();
+        if let Some((series, offset)) = message
+            && series >= state.since_seek
+        {
+            state.unacked.truncate(offset);
+            state.next_message = Some(offset);
+        }
         state.is_paused = true;
         let next_pull = match state.next_message {
             Some(offset) => PullStart::At(QueuePosition::Offset(offset)),

@@ -40,6 +40,12 @@ impl UnackedOffsets {
         }
     }
 
+    /// Removes `offset` and all higher ones.
+    pub(super) fn truncate(&mut self, offset: i64) {
+        self.remove(offset);
+        drop(self.ranges.split_off(&offset));
+    }
+
     /// The lowest offset.
     pub(super) fn first(&self) -> Option<i64> {
         self.ranges.first_key_value().map(|(first, _)| *first)

@@ -103,6 +103,7 @@ impl Settler {
             group: Cow::Borrowed(&self.acks.group),
             log_offset: message.log_offset(),
             delay_level: SendBack::DEAD_LETTER,
+            max_retries: None,
             message_id: message.message_id().into(),
             topic: Cow::Borrowed(&self.acks.topic),
             broker: message.queue().broker().into(),

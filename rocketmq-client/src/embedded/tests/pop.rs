@@ -140,6 +140,7 @@ async fn a_message_that_is_never_acked_comes_again_until_it_is_sent_back_as_a_de
         log_offset = record.log_offset;
     }
     let dead = SendBack {
+        max_retries: None,
         group: "g".into(),
         log_offset,
         delay_level: SendBack::DEAD_LETTER,

@@ -16,12 +16,14 @@ use crate::message::compression::{DecompressError, decompress};
 
 /// A message whose body is still compressed, if it is stored so. A body can be a thousand times as long after its decompression, so
 /// buffers hold this form, and [`unpack`](Self::unpack) a message when they hand it out.
+#[derive(Clone)]
 pub(crate) struct PackedMessage {
     /// The message, with an empty body if that is compressed. Not for the application.
     pub(crate) header: ReceivedMessage,
     pub(super) body: PackedBody,
 }
 
+#[derive(Clone)]
 pub(super) enum PackedBody {
     /// The body is in the header.
     Plain,
@@ -31,6 +33,7 @@ pub(super) enum PackedBody {
     Corrupt(Arc<Corruption>),
 }
 
+#[derive(Clone)]
 pub(super) struct CompressedBody {
     pub(super) stored: Bytes,
     pub(super) sys_flag: i32,
@@ -55,11 +58,7 @@ impl PackedMessage {
 
     /// The reverse of [`corrupt`](Self::corrupt).
     pub(crate) fn intact(self) -> Result<Self, CorruptMessage> {
-        if self.is_corrupt() {
-            self.unpack().map(|header| Self { header, body: PackedBody::Plain })
-        } else {
-            Ok(self)
-        }
+        if self.is_corrupt() { self.unpack().map(Self::from) } else { Ok(self) }
     }
 
     /// Whether it is known to be corrupt. Its header may lack the tag then.
@@ -91,6 +90,12 @@ impl PackedMessage {
             Ok(body) => Ok(self.header.with_body(body)),
             Err(error) => Err(CorruptMessage::of(self.header, error.into())),
         }
+    }
+}
+
+impl From<ReceivedMessage> for PackedMessage {
+    fn from(header: ReceivedMessage) -> Self {
+        Self { header, body: PackedBody::Plain }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Returning a message to the broker that has it, which copies the message to a topic of the consumer group.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, time::Duration};
 
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
@@ -17,6 +17,8 @@ pub(crate) struct SendBack<'a> {
     pub(crate) log_offset: i64,
     /// The level of the delay before the next delivery, or [`DEAD_LETTER`](SendBack::DEAD_LETTER).
     pub(crate) delay_level: i32,
+    /// A message with this many retries becomes a dead letter. `None` for the setting of the group.
+    pub(crate) max_retries: Option<i32>,
     /// The id and the topic of the message, which appear in the broker's log.
     pub(crate) message_id: Cow<'a, str>,
     pub(crate) topic: Cow<'a, str>,
@@ -27,16 +29,26 @@ pub(crate) struct SendBack<'a> {
 impl SendBack<'static> {
     /// The level of a message that is not delivered again: the broker copies it to the dead letters of the group.
     pub(crate) const DEAD_LETTER: i32 = -1;
+    /// The level that lets the broker choose a delay that grows with each retry.
+    pub(crate) const GROWING_DELAY: i32 = 0;
+
+    /// The first of the default levels that is at least `delay`, or else the last one.
+    pub(crate) fn level_of(delay: Duration) -> i32 {
+        let seconds = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600];
+        seconds.into_iter().fold(1, |level, seconds| level + i32::from(Duration::from_secs(seconds) < delay))
+    }
 }
 
 impl DecodeHeader for SendBack<'static> {
     fn decode(command: &Command) -> Result<Self, FieldError> {
-        let [group, log_offset, delay_level] = command.select(["group", "offset", "delayLevel"]);
+        let [group, log_offset, delay_level, max_retries] =
+            command.select(["group", "offset", "delayLevel", "maxReconsumeTimes"]);
         let [message_id, topic, broker] = command.select(["originMsgId", "originTopic", "bname"]);
         Ok(Self {
             group: Cow::Owned(group.require()?),
             log_offset: log_offset.require()?,
             delay_level: delay_level.require()?,
+            max_retries: max_retries.value().and_then(|value| value.parse().ok()),
             message_id: Cow::Owned(message_id.into_value().unwrap_or_default().into_owned()),
             topic: Cow::Owned(topic.into_value().unwrap_or_default().into_owned()),
             broker: Cow::Owned(broker.into_value().unwrap_or_default().into_owned()),
@@ -49,6 +61,9 @@ impl Header for SendBack<'_> {
         fields.str("group", &self.group);
         fields.int("offset", self.log_offset);
         fields.int("delayLevel", self.delay_level.into());
+        if let Some(max) = self.max_retries {
+            fields.int("maxReconsumeTimes", max.into());
+        }
         fields.str("originMsgId", &self.message_id);
         fields.str("originTopic", &self.topic);
         fields.bool("unitMode", false);

@@ -1,9 +1,14 @@
 //! The offsets to which an operator has reset a consumer group.
 
+use std::sync::Arc;
+
 use rocketmq_transport::Command;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::protocol::json::QueueName;
+use crate::{
+    message::{namespace::Namespace, queue::MessageQueue},
+    protocol::json::QueueName,
+};
 
 /// The request of a broker that leaves a reset to the consumers (`ResetOffsetRequestHeader`, `ResetOffsetBody`).
 #[derive(Debug)]
@@ -25,6 +30,19 @@ impl ResetOffsets {
     pub(crate) fn decode(request: &Command) -> Option<Self> {
         let offsets = offset_table(str::from_utf8(request.body()).ok()?)?;
         Some(Self { group: request.require("group").ok()?, offsets })
+    }
+
+    /// The new offsets of the queues of `topic`.
+    pub(crate) fn of_topic(
+        &self,
+        topic: &Arc<str>,
+        namespace: &Namespace,
+    ) -> impl Iterator<Item = (MessageQueue, i64)> {
+        self.offsets.iter().filter_map(|QueueOffset { queue, offset }| {
+            let id =
+                u32::try_from(queue.queue_id).ok().filter(|_| queue.topic == namespace.qualify(topic))?;
+            Some((MessageQueue::new(Arc::clone(topic), &*queue.broker_name, id), *offset))
+        })
     }
 }
 

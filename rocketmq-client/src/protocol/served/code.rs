@@ -10,10 +10,6 @@ pub(crate) const SEND_BATCH_MESSAGE: Code = Code(320);
 pub(crate) const GET_EARLIEST_MSG_STORETIME: Code = Code(32);
 /// Returns a message by its position in the broker's log.
 pub(crate) const VIEW_MESSAGE_BY_ID: Code = Code(33);
-/// Locks queues for one client of a consumer group.
-pub(crate) const LOCK_BATCH_MQ: Code = Code(41);
-/// Releases such locks.
-pub(crate) const UNLOCK_BATCH_MQ: Code = Code(42);
 /// Changes the settings of a consumer group.
 pub(crate) const UPDATE_AND_CREATE_SUBSCRIPTIONGROUP: Code = Code(200);
 /// Returns the offsets of all queues of a topic.

@@ -1,0 +1,248 @@
+//! Building a group consumer.
+
+use std::{collections::BTreeSet, fmt, hash::Hash, path::PathBuf, sync::Arc, time::Duration};
+
+use rocketmq_transport::Excerpt;
+use tracing::Span;
+
+use super::{
+    allocation::AllocationStrategy,
+    settings::{GroupSettings, Order, key_hash},
+};
+use crate::{
+    consumer::{
+        fetch::position::QueuePosition,
+        filter::MessageFilter,
+        settings::{ConsumerSettings, check},
+    },
+    core::ClientCore,
+    error::build::BuildError,
+    message::{
+        queue::{MessageQueue, RETRY_PREFIX},
+        received::{CorruptMessage, ReceivedMessage},
+        validate,
+    },
+};
+
+/// The settings of a [`GroupConsumer`](crate::GroupConsumer), returned by [`Client::group_consumer`](crate::Client::group_consumer).
+///
+/// All members of a group need the same topics, filters and strategy. Either all or none are ordered, and all or none broadcast.
+#[derive(Clone)]
+#[must_use]
+pub struct GroupConsumerBuilder {
+    pub(super) client: Arc<ClientCore>,
+    /// With the retry topic.
+    pub(super) common: ConsumerSettings,
+    pub(super) settings: GroupSettings,
+    subscriptions: Vec<(Arc<str>, MessageFilter)>,
+}
+
+impl GroupConsumerBuilder {
+    pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>) -> Self {
+        let retry_topic = format!("{RETRY_PREFIX}{group}").into();
+        let common = ConsumerSettings::new(&client, group, retry_topic, 2_048);
+        Self { client, common, settings: GroupSettings::default(), subscriptions: Vec::new() }
+    }
+
+    /// Adds a topic. At least one is needed, and none may be added twice. Messages that do not pass `filter` count as processed.
+    pub fn subscribe(mut self, topic: impl Into<Arc<str>>, filter: MessageFilter) -> Self {
+        self.subscriptions.push((topic.into(), filter));
+        self
+    }
+
+    /// Sets where a queue begins for which the group has no offset. Default [`QueuePosition::Latest`].
+    ///
+    /// As in Java, `Latest` begins a young queue at offset 0: one whose broker still has its first message in memory. A queue that appears
+    /// later begins at its first message. Brokers before 5.0 name offset 0 for a young queue whatever is set here.
+    pub const fn start(mut self, position: QueuePosition) -> Self {
+        self.settings.start = position;
+        self
+    }
+
+    /// Sets how the members divide the queues. Default [`Allocation::Average`](crate::Allocation::Average).
+    pub fn strategy(mut self, strategy: impl AllocationStrategy) -> Self {
+        self.settings.strategy = Arc::new(strategy);
+        self
+    }
+
+    /// Delivers the messages of each queue one after the other, as Java's `MessageListenerOrderly` does. Default: no order.
+    ///
+    /// The member locks its queues at the brokers, and no message begins once a lock may have expired. The queues of a member that has crashed wait
+    /// up to 60 s. A failed message is repeated in place, and those behind it wait.
+    pub fn ordered(mut self) -> Self {
+        self.settings.order = Order::Queue;
+        self
+    }
+
+    /// As [`ordered`](Self::ordered), but only messages with the same sharding key wait for each other.
+    ///
+    /// The messages of a queue that have no such key, as those of Java's `MessageQueueSelector`, keep their order among themselves.
+    pub fn ordered_by_key(mut self) -> Self {
+        self.settings.order = Order::ShardingKey;
+        self
+    }
+
+    /// As [`ordered_by_key`](Self::ordered_by_key), with the key that `key` returns. Producers must send each key to one queue.
+    ///
+    /// The function should not block. Messages for which it panics keep their order among themselves. Compressed bodies are decompressed twice.
+    pub fn ordered_by<K: Hash>(
+        mut self,
+        key: impl Fn(&ReceivedMessage) -> K + Send + Sync + 'static,
+    ) -> Self {
+        self.settings.order = Order::Key(Arc::new(move |message| key_hash(key(message))));
+        self
+    }
+
+    /// Receives all queues, whatever other members there are, and keeps the offsets in `file`. Default: the members divide the queues.
+    ///
+    /// Each member needs a file of its own that outlives it. A missing one is created. `<file>.lock` and `<file>.tmp` lie beside it. There are no
+    /// retry topic and no dead letters: a failed message is repeated in place, and one that is given up is logged and passed.
+    pub fn broadcast(mut self, file: impl Into<PathBuf>) -> Self {
+        self.settings.broadcast = Some(file.into());
+        self
+    }
+
+    /// Sets the attempt whose failure moves a message to the topic `%DLQ%<group>`. At least 1. It is Java's `maxReconsumeTimes` plus one.
+    ///
+    /// Default 17, or no limit if the consumer is ordered or broadcasts. Attempts in place are counted in memory only.
+    pub const fn max_attempts(mut self, attempts: u32) -> Self {
+        self.settings.max_attempts = Some(attempts);
+        self
+    }
+
+    /// Sets the pause before a message is repeated in place. Default 1 s, from 1 ms to 2 hours.
+    ///
+    /// The delays of the retry topic are those of the broker, by default from 10 s to 2 hours.
+    pub const fn retry_delay(mut self, delay: Duration) -> Self {
+        self.settings.retry_delay = delay;
+        self
+    }
+
+    /// Sets after which time [`run`](crate::GroupConsumer::run) stops a handler, and counts its message as failed. Default 15 minutes.
+    /// [`Duration::MAX`] means never.
+    pub const fn process_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.process_timeout = timeout;
+        self
+    }
+
+    /// Sets how long messages in progress may take once their queue goes to another member. Default 10 s, from 1 ms to 30 s.
+    ///
+    /// Then their handlers are stopped, and the next owner receives them again. An unordered member waits for the previous owner for this time,
+    /// the [`rebalance_interval`](Self::rebalance_interval) and 2 s, so all members should have the same.
+    pub const fn handover_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.handover_timeout = timeout;
+        self
+    }
+
+    /// Sets how often each broker is asked for the members, since notices can be lost and the proxy sends none. Default 2 s, from 1 ms to 20 s.
+    pub const fn rebalance_interval(mut self, interval: Duration) -> Self {
+        self.settings.rebalance_interval = interval;
+        self
+    }
+
+    /// Sets how often the offsets are committed. A crash repeats the messages since then. Default 5 s, from 1 ms to 1 hour.
+    pub const fn commit_interval(mut self, interval: Duration) -> Self {
+        self.settings.commit_interval = interval;
+        self
+    }
+
+    /// Sets how many offsets a queue is read beyond its first unfinished message, which limits the duplicates behind a slow one. Default 2,000,
+    /// at least 1. The offsets of filtered messages count, too.
+    pub const fn max_span(mut self, offsets: u32) -> Self {
+        self.settings.max_span = offsets;
+        self
+    }
+
+    /// Sets how many messages are requested before the application receives them, over all topics. Default 2,048.
+    ///
+    /// Use at least twice as many as the member has queues. With fewer than queues, one after the other is asked, for up to a second each.
+    pub const fn max_buffered(mut self, messages: usize) -> Self {
+        self.common.limits.messages = messages;
+        self
+    }
+
+    /// Sets the number of bytes in the buffer from which no more messages are requested. Default 16 MiB. The requests in flight can exceed it.
+    pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
+        self.common.limits.bytes = bytes;
+        self
+    }
+
+    /// Sets the maximum length of a compressed body after its decompression. Default 32 MiB, at least 1. A message with a longer one is
+    /// [unreadable](Self::on_unreadable).
+    pub const fn max_body_bytes(mut self, bytes: usize) -> Self {
+        self.common.decode.max_body_bytes = bytes;
+        self
+    }
+
+    /// Sets how long a broker without messages holds a request. Default 15 s, at most 30 s.
+    pub const fn poll_time(mut self, time: Duration) -> Self {
+        self.common.poll_time = time;
+        self
+    }
+
+    /// Waits for topics that do not exist yet, with a warning a minute. By default, a missing topic is an error of `receive`.
+    pub const fn wait_for_topic(mut self) -> Self {
+        self.common.wait_for_topic = true;
+        self
+    }
+
+    /// Sets a function that is called for each message that cannot be read, before the offset passes it. Default: none. In any case the message
+    /// is logged and counted. The function should not block. Its panic is caught.
+    pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
+        self.common.on_unreadable = Some(Arc::new(report));
+        self
+    }
+
+    /// As [`ConsumerBuilder::before_process`](crate::ConsumerBuilder::before_process). Default: none.
+    pub fn before_process(
+        mut self,
+        complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,
+    ) -> Self {
+        self.settings.before_process = Some(Arc::new(complete));
+        self
+    }
+
+    /// Sets a function that is called with queues that the member has taken, before their first message. Default: none.
+    ///
+    /// Each call has queues of one broker, also those of the retry topic. The function should not block. Its panic is caught.
+    pub fn on_assigned(mut self, assigned: impl Fn(&[MessageQueue]) + Send + Sync + 'static) -> Self {
+        self.settings.on_assigned = Some(Arc::new(assigned));
+        self
+    }
+
+    /// The same for queues that it gives up: after their last message, and before they are released to the next owner. Default: none.
+    ///
+    /// If the member has lost a lock, for example because its process was stopped, another one may have the queue already.
+    pub fn on_revoked(mut self, revoked: impl Fn(&[MessageQueue]) + Send + Sync + 'static) -> Self {
+        self.settings.on_revoked = Some(Arc::new(revoked));
+        self
+    }
+
+    /// The settings of each topic. The retry topic is the last one.
+    pub(super) fn checked_topics(&self) -> Result<Vec<ConsumerSettings>, BuildError> {
+        self.settings.check()?;
+        let names: BTreeSet<_> = self.subscriptions.iter().map(|(topic, _)| topic).collect();
+        check("subscribe", !names.is_empty(), "must name at least one topic")?;
+        check("subscribe", names.len() == self.subscriptions.len(), "must name each topic once")?;
+        let has_retries = names.iter().any(|topic| topic.starts_with(RETRY_PREFIX));
+        check(
+            "subscribe",
+            !has_retries,
+            "must name no retry topic: that of the group is received in any case",
+        )?;
+        let subscribed =
+            self.subscriptions.iter().cloned().map(|(topic, filter)| self.common.for_topic(topic, filter));
+        let topics: Vec<_> =
+            subscribed.chain(self.settings.broadcast.is_none().then(|| self.common.clone())).collect();
+        topics.iter().try_for_each(|topic| topic.check(validate::existing_topic))?;
+        Ok(topics)
+    }
+}
+
+impl fmt::Debug for GroupConsumerBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupConsumerBuilder")
+            .field("group", &Excerpt::name(&self.common.group))
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,207 @@
+//! Being a member at one server.
+//!
+//! A server lists an id once for each connection that has sent a heartbeat, and the share of a second entry has no owner. An old connection
+//! cannot always be told to leave: it may be silent. So a new one registers only when the id is no longer listed.
+
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Code, Peer, PendingRequestOwner, RequestDeadline};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::member::Member;
+use crate::{
+    consumer::{
+        fetch::position::QueuePosition,
+        long_poll::{POLL_PAUSES, millis},
+    },
+    core::control,
+    error::operation::OperationError,
+    protocol::{
+        consume::consumer_list::ConsumerGroup,
+        heartbeat::{ConsumerData, Heartbeat, SubscriptionData, Unregister},
+        json::JsonBody,
+        operation::{self, Operation},
+    },
+};
+
+/// What a server has said about the members.
+#[derive(Debug)]
+pub(super) enum Listing {
+    /// They include this one.
+    Members(Vec<String>),
+    /// The server had forgotten this member, and the others may not be back yet.
+    Incomplete,
+    NoSuchGroup,
+    Failed(OperationError),
+}
+
+/// The registration of a member at one master, replica or proxy.
+pub(super) struct Membership {
+    member: Arc<Member>,
+    peer: Peer,
+    /// The connection of the last heartbeat.
+    connection: Option<PendingRequestOwner>,
+    next_heartbeat: Instant,
+    was_listed: bool,
+    complete_at: Instant,
+}
+
+impl Membership {
+    pub(super) fn new(member: Arc<Member>, peer: Peer) -> Self {
+        let now = Instant::now();
+        Self { member, peer, connection: None, next_heartbeat: now, was_listed: false, complete_at: now }
+    }
+
+    /// Stays registered and reports the members until `leave`. Returns whether the server has confirmed the end.
+    pub(super) async fn run(
+        mut self,
+        notice: Arc<Notify>,
+        leave: CancellationToken,
+        report: impl Fn(Listing),
+    ) -> bool {
+        let mut pauses = POLL_PAUSES;
+        // No request is abandoned, or a heartbeat could overtake the end.
+        while !leave.is_cancelled() {
+            let listing = self.refresh().await.unwrap_or_else(Listing::Failed);
+            let pause = match listing {
+                Listing::Failed(_) | Listing::NoSuchGroup => pauses.next(),
+                Listing::Members(_) if self.is_current() => {
+                    pauses.reset();
+                    self.member.settings.rebalance_interval
+                }
+                Listing::Members(_) | Listing::Incomplete => CONNECTION_CHECK,
+            };
+            report(listing);
+            tokio::select! {
+                () = self.pause(pause) => {}
+                () = notice.notified() => {}
+                () = leave.cancelled() => {}
+            }
+        }
+        let is_current = self.is_current();
+        self.connection.is_none() || (self.unregister().await.is_ok() && is_current)
+    }
+
+    /// Ends early if the connection does.
+    async fn pause(&self, time: Duration) {
+        let (until, was_current) = (Instant::now() + time, self.is_current());
+        while Instant::now() < until && self.is_current() == was_current {
+            sleep_until(until.min(Instant::now() + CONNECTION_CHECK)).await;
+        }
+    }
+
+    fn is_current(&self) -> bool {
+        self.connection.is_some() && self.connection == self.member.client.transport.generation(&self.peer)
+    }
+
+    async fn refresh(&mut self) -> Result<Listing, OperationError> {
+        let mut members = match self.list().await {
+            // The proxy fails to list an empty group.
+            Err(OperationError::Answer { code: Code::SYSTEM_ERROR, .. }) => Vec::new(),
+            members => members?,
+        };
+        match members.iter().filter(|id| **id == self.member.id).count() {
+            0 => {
+                self.send_heartbeat().await?;
+                if self.was_listed {
+                    self.complete_at = Instant::now() + RETURN_OF_MEMBERS;
+                }
+                members = self.list().await?;
+            }
+            1 if self.is_current() && Instant::now() >= self.next_heartbeat => self.send_heartbeat().await?,
+            // A server that was frozen has read a heartbeat of the old connection late.
+            2.. if self.is_current() => {
+                self.unregister().await?;
+                self.connection = None;
+                members = self.list().await?;
+            }
+            _ => {}
+        }
+        let is_listed = members.contains(&self.member.id);
+        self.was_listed |= is_listed;
+        Ok(match is_listed {
+            true if Instant::now() >= self.complete_at => Listing::Members(members),
+            false if self.is_current() => Listing::NoSuchGroup,
+            _ => Listing::Incomplete,
+        })
+    }
+
+    async fn list(&self) -> Result<Vec<String>, OperationError> {
+        let request = ConsumerGroup { group: self.member.qualified_group().into() };
+        operation::call(&self.member.client.transport, &self.peer, &request, Bytes::new(), control_options())
+            .await
+    }
+
+    /// It is not sent again on another connection.
+    async fn send_heartbeat(&mut self) -> Result<(), OperationError> {
+        let (transport, heartbeat) = (&self.member.client.transport, self.member.heartbeat());
+        self.connection = transport.generation(&self.peer);
+        let completed =
+            transport.call(&self.peer, heartbeat.request(heartbeat.to_json()), control_options()).await?;
+        self.connection = Some(completed.generation);
+        operation::read::<Heartbeat>(&completed.response)?;
+        self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
+        Ok(())
+    }
+
+    async fn unregister(&self) -> Result<(), OperationError> {
+        let Member { client, id, .. } = &*self.member;
+        let request = Unregister {
+            client_id: id.into(),
+            producer_group: "".into(),
+            consumer_group: self.member.qualified_group().into(),
+        };
+        operation::call(&client.transport, &self.peer, &request, Bytes::new(), control_options()).await
+    }
+}
+
+impl Member {
+    fn heartbeat(&self) -> Heartbeat {
+        Heartbeat {
+            client_id: self.id.clone(),
+            producer_data_set: Vec::new(),
+            consumer_data_set: vec![self.consumer_data()],
+        }
+    }
+
+    /// The member as brokers know it.
+    pub(super) fn consumer_data(&self) -> ConsumerData {
+        let sub_version = millis(self.began().0.time.duration_since(UNIX_EPOCH).unwrap_or_default());
+        let subscriptions = self.topics.iter().map(|topic| {
+            let (expression_type, expression) = topic.fetcher.settings.filter.expression();
+            let topic = self.client.routes.namespace().qualify(&topic.name).into_owned();
+            SubscriptionData { sub_version, ..SubscriptionData::new(topic, expression_type, &expression) }
+        });
+        let start = match self.settings.start {
+            QueuePosition::Latest => "CONSUME_FROM_LAST_OFFSET",
+            QueuePosition::Earliest | QueuePosition::Offset(_) => "CONSUME_FROM_FIRST_OFFSET",
+            QueuePosition::Time(_) => "CONSUME_FROM_TIMESTAMP",
+        };
+        ConsumerData {
+            group_name: self.qualified_group(),
+            consume_type: "CONSUME_PASSIVELY".into(),
+            message_model: if self.file.is_some() { "BROADCASTING" } else { "CLUSTERING" }.into(),
+            consume_from_where: start.into(),
+            subscription_data_set: subscriptions.collect(),
+        }
+    }
+}
+
+/// The options of a request about members or locks.
+pub(super) fn control_options() -> CallOptions {
+    control(RequestDeadline::after(Duration::from_secs(3)))
+}
+
+/// Brokers remove a member after 120 s without a heartbeat.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+const CONNECTION_CHECK: Duration = Duration::from_millis(250);
+/// The longest pause of our members between two attempts to reach a server, and some time for the attempt.
+const RETURN_OF_MEMBERS: Duration = Duration::from_secs(4);

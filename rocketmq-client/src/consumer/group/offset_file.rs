@@ -1,0 +1,193 @@
+//! The offsets of a broadcasting member. docs/groups.md describes the format.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    fs::{self, File, TryLockError},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use rocketmq_transport::Excerpt;
+use serde::{Deserialize, Serialize};
+
+use crate::{error::build::BuildError, message::queue::MessageQueue};
+
+/// A file that is only ever replaced as a whole, and that one member uses at a time.
+#[derive(Debug)]
+pub(super) struct OffsetFile {
+    pub(super) path: PathBuf,
+    group: String,
+    /// The topics that it had when it was opened.
+    known_topics: BTreeSet<String>,
+    offsets: Mutex<BTreeMap<MessageQueue, i64>>,
+    /// The locked file beside it, until the close. Held during a write.
+    lock: Mutex<Option<File>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Content {
+    version: u64,
+    group: String,
+    offsets: Vec<Entry>,
+    /// Of `offsets` as compact JSON. An operator who edits them removes it.
+    crc32: Option<u32>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    topic: String,
+    broker: String,
+    queue: u32,
+    offset: i64,
+}
+
+impl OffsetFile {
+    /// Reads the file of `group`, and writes it to see that this is possible. Blocks.
+    pub(super) fn open(path: &Path, group: String) -> Result<Self, BuildError> {
+        Self::try_open(path, group).map_err(|error| BuildError::OffsetFile {
+            path: path.into(),
+            reason: Excerpt::message(error).to_string().into(),
+        })
+    }
+
+    fn try_open(path: &Path, group: String) -> Result<Self, Box<dyn Error>> {
+        // A link stays a link, and the working directory may change.
+        let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let lock = File::create(path.with_added_extension("lock"))?;
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) => return Err("another consumer uses it".into()),
+            locked => locked?,
+        }
+        let offsets = match File::open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
+            file => decode(file?, &group)?,
+        };
+        let known_topics = offsets.keys().map(|queue| queue.topic().to_owned()).collect();
+        let file =
+            Self { path, group, known_topics, offsets: Mutex::new(offsets), lock: Mutex::new(Some(lock)) };
+        file.write()?;
+        Ok(file)
+    }
+
+    pub(super) fn offset(&self, queue: &MessageQueue) -> Option<i64> {
+        locked(&self.offsets).get(queue).copied()
+    }
+
+    /// Whether an earlier process has received `topic`.
+    pub(super) fn had_topic(&self, topic: &str) -> bool {
+        self.known_topics.contains(topic)
+    }
+
+    /// Returns when the offsets are on the disk.
+    pub(super) async fn store(self: Arc<Self>, offsets: Vec<(MessageQueue, i64)>) -> io::Result<()> {
+        locked(&self.offsets).extend(offsets);
+        tokio::task::spawn_blocking(move || self.write()).await?
+    }
+
+    /// Leaves the file to another member.
+    pub(super) fn close(&self) {
+        if let Some(lock) = locked(&self.lock).take() {
+            // A child process that is being started shares the descriptor.
+            drop(lock.unlock());
+        }
+    }
+
+    fn write(&self) -> io::Result<()> {
+        let lock = locked(&self.lock);
+        lock.as_ref().ok_or_else(|| io::Error::other("the consumer has ended"))?;
+        let (temporary, content) =
+            (self.path.with_added_extension("tmp"), encode(&locked(&self.offsets), &self.group)?);
+        let mut file = File::create(&temporary)?;
+        file.write_all(&content)?;
+        file.sync_all()?;
+        fs::rename(temporary, &self.path)?;
+        match self.path.parent() {
+            Some(folder) if cfg!(unix) => File::open(folder)?.sync_all(),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn encode(offsets: &BTreeMap<MessageQueue, i64>, group: &str) -> serde_json::Result<Vec<u8>> {
+    let entry = |(queue, offset): (&MessageQueue, &i64)| Entry {
+        topic: queue.topic().into(),
+        broker: queue.broker().into(),
+        queue: queue.id(),
+        offset: *offset,
+    };
+    let offsets: Vec<_> = offsets.iter().map(entry).collect();
+    let mut text = serde_json::to_vec_pretty(&Content {
+        version: VERSION,
+        group: group.into(),
+        crc32: Some(checksum(&offsets)?),
+        offsets,
+    })?;
+    text.push(b'\n');
+    Ok(text)
+}
+
+fn decode(file: impl Read, group: &str) -> Result<BTreeMap<MessageQueue, i64>, Box<dyn Error>> {
+    #[derive(Deserialize)]
+    struct Head {
+        version: u64,
+    }
+    let mut text = Vec::new();
+    if file.take(MAX_BYTES + 1).read_to_end(&mut text)? as u64 > MAX_BYTES {
+        return Err("it is larger than 64 MiB".into());
+    }
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+    let damaged = |error: serde_json::Error| format!("it is damaged: {error}");
+    let Head { version } = serde_json::from_slice(text).map_err(damaged)?;
+    if version != VERSION {
+        return Err(format!("it has version {version}, and this client reads version {VERSION}").into());
+    }
+    let content: Content = serde_json::from_slice(text).map_err(damaged)?;
+    if content.group != group {
+        return Err(format!("it belongs to the group {}", content.group).into());
+    }
+    if content.crc32.is_some() && content.crc32 != Some(checksum(&content.offsets)?) {
+        return Err(
+            "it is damaged: its crc32 does not match; after an intended change, remove that member".into()
+        );
+    }
+    let mut offsets = BTreeMap::new();
+    for Entry { topic, broker, queue, offset } in content.offsets {
+        let queue = MessageQueue::new(topic, broker, queue);
+        if offset < 0 || offsets.insert(queue.clone(), offset).is_some() {
+            return Err(format!("it is damaged: {queue} has a negative offset, or two").into());
+        }
+    }
+    Ok(offsets)
+}
+
+fn checksum(offsets: &[Entry]) -> serde_json::Result<u32> {
+    Ok(crc32fast::hash(&serde_json::to_vec(offsets)?))
+}
+
+fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No code that can panic runs under the locks.
+    value.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const VERSION: u64 = 1;
+const MAX_BYTES: u64 = 64 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_version_one_is_read_whole_and_written_unchanged() {
+        let fixture = include_bytes!("../../../tests/golden/broadcast-offsets-1.json");
+        let offsets = decode(&fixture[..], "shop%cache").unwrap();
+        let expected = [
+            (MessageQueue::new("orders", "broker-a", 0), 17),
+            (MessageQueue::new("prices", "broker-b", 3), (1 << 53) + 1),
+        ];
+        assert_eq!(offsets, expected.into());
+        assert_eq!(encode(&offsets, "shop%cache").unwrap(), fixture);
+    }
+}

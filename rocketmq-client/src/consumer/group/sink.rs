@@ -1,0 +1,84 @@
+//! Where the pulls of an owned queue begin, and the way of their messages into its backlog.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{backlog::Waiting, member::Member, owned_queue::OwnedQueue};
+use crate::{
+    consumer::fetch::{
+        fetcher::Fetcher,
+        position::{QueuePosition, single},
+        pulled::PulledContent,
+        queue::PullSeries,
+        sink::Sink,
+    },
+    offsets::OffsetError,
+    protocol::offsets::committed_offset::Uncommitted,
+};
+
+pub(super) struct BacklogSink {
+    pub(super) member: Arc<Member>,
+    pub(super) queue: Arc<OwnedQueue>,
+}
+
+impl Sink for BacklogSink {
+    /// Unlike a pull consumer, a member cannot tell a new group by its other queues: their owners may have started a moment earlier.
+    async fn find_start(&self) -> Result<(i64, Option<i64>), OffsetError> {
+        let (member, queue) = (&self.member, self.queue.name());
+        let (Fetcher { client, offsets, .. }, (began, since)) = (&*self.queue.topic.fetcher, member.began());
+        let start = if self.queue.topic.is_retry() { QueuePosition::Earliest } else { member.settings.start };
+        let (stored, may_have_backlog) = match &member.file {
+            Some(file) => (file.offset(queue), file.had_topic(queue.topic())),
+            None => {
+                let lacks_master = || client.routes.lacks_master(queue.topic(), queue.broker());
+                let lacked_master = lacks_master();
+                // A Java member may have begun there, and not have committed yet.
+                let otherwise =
+                    if start == QueuePosition::Latest { Uncommitted::Zero } else { Uncommitted::NotFound };
+                let stored = single(offsets.committed_or(otherwise, &member.group, [queue.clone()]).await)?;
+                (stored, lacked_master || lacks_master() || since.elapsed() > START_OF_GROUP)
+            }
+        };
+        if let Some(offset) = stored {
+            // A broker names 0 without storing it.
+            return Ok((offset, stored.filter(|offset| *offset > 0)));
+        }
+        let position =
+            if start == QueuePosition::Latest && may_have_backlog { QueuePosition::Earliest } else { start };
+        let offset = began.find(offsets, queue, position).await?;
+        tracing::info!(%queue, group = &*member.group, ?position, offset, "a queue without a committed offset begins");
+        Ok((offset, None))
+    }
+
+    fn commit_soon(&self) {
+        self.queue.commit_soon();
+    }
+
+    async fn demand(&self, offset: i64) -> usize {
+        self.queue.demand(offset).await
+    }
+
+    fn push(&self, series: PullSeries, contents: Vec<PulledContent>) {
+        let mut messages = Vec::with_capacity(contents.len());
+        for content in contents {
+            match content {
+                PulledContent::Message(message) => {
+                    let waiting = Waiting { key: self.member.settings.order.key(&message), message };
+                    messages.push((waiting.offset(), Some(waiting)));
+                }
+                PulledContent::Unreadable(offset, error) => {
+                    messages.push((offset, None));
+                    self.queue.topic.fetcher.report_unreadable(&error);
+                }
+                PulledContent::Failure(error) => self.member.window.fail(*error),
+            }
+        }
+        self.queue.push(series, messages);
+    }
+
+    fn has_buffered(&self) -> bool {
+        self.queue.buffered().0 > 0
+    }
+}
+
+/// After this time every queue that a new group began with has an offset. One without was added, or its broker has lost the offset.
+const START_OF_GROUP: Duration = Duration::from_secs(60);
