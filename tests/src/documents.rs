@@ -28,6 +28,7 @@ documents! {
     Consumer = "docs/consumer.md",
     Errors = "docs/errors.md",
     Faults = "tests/faults.md",
+    Groups = "docs/groups.md",
     Networks = "docs/networks.md",
     Observability = "docs/observability.md",
     Offsets = "docs/offsets.md",

@@ -77,7 +77,7 @@ pub enum ReceiveError {
     },
     /// The route leads to Apache's proxy, which does not serve a [`Consumer`](crate::Consumer).
     #[error(
-        "{peer} is a RocketMQ proxy, which does not serve POP: use a PullConsumer, or the name servers behind the proxy"
+        "{peer} is a RocketMQ proxy, which does not serve POP: use a PullConsumer, a GroupConsumer, or the name servers behind the proxy"
     )]
     #[non_exhaustive]
     Proxy {

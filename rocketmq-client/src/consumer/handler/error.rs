@@ -6,7 +6,7 @@ use rocketmq_transport::ErrorChain;
 
 type Cause = Box<dyn Error + Send + Sync>;
 
-/// The failure of a handler of [`Consumer::run`](crate::Consumer::run), and what becomes of its message.
+/// The failure of a handler of [`Consumer::run`](crate::Consumer::run) or [`GroupConsumer::run`](crate::GroupConsumer::run), and what becomes of its message.
 ///
 /// `?` converts any error, an `anyhow::Error` or a text into one with [`FailureAction::Retry`]. `Display` and the log show all causes.
 ///
@@ -36,7 +36,8 @@ pub struct HandlerError {
 
 /// What becomes of a message whose handler has failed.
 ///
-/// In the [last attempt](crate::ConsumerBuilder::max_attempts), each of them makes a dead letter.
+/// In the [last attempt](crate::ConsumerBuilder::max_attempts), each of them makes a dead letter. The delays of a group consumer are those of
+/// [`GroupDelivery::retry`](crate::GroupDelivery::retry) and [`retry_after`](crate::GroupDelivery::retry_after).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FailureAction {

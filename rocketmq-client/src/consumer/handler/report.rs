@@ -7,7 +7,8 @@ use std::{
 
 use crate::core::ShutdownReport;
 
-/// The messages that [`Consumer::run`](crate::Consumer::run) has passed to its function, by their outcome.
+/// The messages that [`Consumer::run`](crate::Consumer::run) has passed to its function, by their outcome. For a group consumer, see
+/// [`GroupShutdownReport::processed`](crate::GroupShutdownReport::processed).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerReport {
