@@ -19,6 +19,10 @@ mod embedded;
 mod failing;
 #[cfg(feature = "slow")]
 mod failover;
+mod group_deployments;
+mod group_run;
+#[cfg(feature = "slow")]
+mod group_table;
 mod harness;
 mod java_member;
 mod messages;

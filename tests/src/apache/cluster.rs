@@ -130,10 +130,24 @@ impl Cluster {
         program: &Path,
         arguments: &[&str],
     ) -> Result<Process, HarnessError> {
+        self.start_program(name, program, &[&[&*self.namesrv().to_string()], arguments].concat())
+    }
+
+    /// The same with `arguments` alone.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if it cannot be started.
+    pub fn start_program(
+        &self,
+        name: &str,
+        program: &Path,
+        arguments: &[&str],
+    ) -> Result<Process, HarnessError> {
         let folder = self.folder.path().join(name);
         fs::create_dir(&folder).map_err(HarnessError::io(|| format!("create {folder:?}")))?;
         let mut command = watched(program);
-        command.arg(self.namesrv().to_string()).args(arguments);
+        command.args(arguments);
         Process::spawn(name, command, &folder)
     }
 

@@ -55,6 +55,16 @@ impl BrokerSpec {
         self.options.extend(options);
         self
     }
+
+    /// Three such brokers that elect their master with DLedger, which needs no controller.
+    #[must_use]
+    pub fn dledger_group(self) -> Vec<Self> {
+        let (ids, ip) = (["n0", "n1", "n2"], Ipv4Addr::LOCALHOST);
+        let peers = ids.map(|id| format!("{id}-{ip}:{}", free_port(ip))).join(";");
+        let broker =
+            self.with("enableDLegerCommitLog", "true").with("dLegerGroup", "g").with("dLegerPeers", peers);
+        ids.map(|id| broker.clone().with("dLegerSelfId", id)).into()
+    }
 }
 
 /// A running process of the cluster, and everything that is needed to restart it.

@@ -3,7 +3,7 @@
 use std::{
     ffi::OsStr,
     fs::{self, File},
-    io::{self, Write},
+    io::{self, BufRead, BufReader, Write},
     path::{Path, PathBuf},
     process::{Child, ChildStdin, Command, ExitStatus, Stdio},
     time::Duration,
@@ -22,6 +22,10 @@ pub struct Process {
     /// Only this process has this end of the pipe. When it is closed, the watcher kills the program.
     watcher_pipe: ChildStdin,
     folder: PathBuf,
+    commands: File,
+    stdout: BufReader<File>,
+    /// The part of a line that was read before its end was printed.
+    partial_line: Vec<u8>,
 }
 
 impl Process {
@@ -30,9 +34,21 @@ impl Process {
         let file =
             |name| File::create(folder.join(name)).map_err(HarnessError::io(|| format!("create {name}")));
         command.stdin(Stdio::piped()).stdout(file(STDOUT)?).stderr(file(STDERR)?);
+        let commands = file(COMMANDS)?;
+        command.env("COMMANDS", folder.join(COMMANDS));
+        let stdout =
+            File::open(folder.join(STDOUT)).map_err(HarnessError::io(|| format!("open {STDOUT}")))?;
         let mut child = command.spawn().map_err(HarnessError::io(|| "start a shell"))?;
         let watcher_pipe = child.stdin.take().expect("the standard input was asked to be a pipe");
-        Ok(Self { name: name.to_owned(), child, watcher_pipe, folder: folder.to_owned() })
+        Ok(Self {
+            name: name.to_owned(),
+            child,
+            watcher_pipe,
+            folder: folder.to_owned(),
+            commands,
+            stdout: BufReader::new(stdout),
+            partial_line: Vec::new(),
+        })
     }
 
     pub(crate) fn id(&self) -> u32 {
@@ -105,6 +121,32 @@ impl Process {
         let mut printed = self.printed(STDOUT);
         printed.truncate(printed.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1));
         String::from_utf8_lossy(&printed).into_owned()
+    }
+
+    /// The complete lines on standard output since the last call.
+    pub fn new_lines(&mut self) -> String {
+        let mut lines = Vec::new();
+        while self.stdout.read_until(b'\n', &mut self.partial_line).is_ok()
+            && self.partial_line.ends_with(b"\n")
+        {
+            lines.append(&mut self.partial_line);
+        }
+        String::from_utf8_lossy(&lines).into_owned()
+    }
+
+    /// The text on standard error so far.
+    #[must_use]
+    pub fn log(&self) -> String {
+        String::from_utf8_lossy(&self.printed(STDERR)).into_owned()
+    }
+
+    /// Appends a line to the file that the program finds in its variable `COMMANDS`. Standard input belongs to the watcher.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if the system refuses.
+    pub fn tell(&mut self, line: &str) -> Result<(), HarnessError> {
+        writeln!(self.commands, "{line}").map_err(HarnessError::io(|| format!("write to {}", self.name)))
     }
 
     fn printed(&self, file: &str) -> Vec<u8> {
@@ -208,6 +250,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(10);
 /// The time until a program has ended that was asked to. A broker takes up to 20 seconds.
 const EXIT_LIMIT: Duration = Duration::from_secs(60);
 
+const COMMANDS: &str = "commands";
 const STDOUT: &str = "stdout";
 const STDERR: &str = "stderr";
 

@@ -2,6 +2,11 @@
 //!
 //! The arguments are a name server, a consumer group, a topic and the invisible time in seconds. Each received message and each ack is a line
 //! on standard output. It begins with the time in microseconds since 1970.
+//!
+//! With a name server, a consumer group, `--member`, a mode and a name, it is a member as `tests/apache/group_run.rs` describes it.
+
+#[path = "consumer_process/member.rs"]
+mod member;
 
 use std::{
     env,
@@ -15,12 +20,21 @@ use tokio::task::JoinSet;
 #[tokio::main]
 async fn main() {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [name_server, group, topic, invisible_seconds] = &arguments[..] else {
-        panic!("four arguments are needed: name server, group, topic, invisible time")
-    };
+    match &arguments[..] {
+        [name_server, group, topic, invisible_seconds] => {
+            pop(name_server, group, topic, invisible_seconds).await
+        }
+        [name_server, group, flag, mode, name] if flag == "--member" => {
+            member::run(name_server, group, mode, name).await
+        }
+        _ => panic!("usage: NAME_SERVER GROUP (TOPIC INVISIBLE_SECONDS | --member MODE NAME)"),
+    }
+}
+
+async fn pop(name_server: &str, group: &str, topic: &str, invisible_seconds: &str) {
     let invisible_time = Duration::from_secs(invisible_seconds.parse().expect("a number of seconds"));
     let client = Client::builder().namesrv(name_server).build().expect("the address is valid");
-    let consumer = client.consumer(&**group, &**topic).start(StartPosition::Earliest);
+    let consumer = client.consumer(group, topic).start(StartPosition::Earliest);
     let consumer = consumer.invisible_time(invisible_time).max_buffered(MAX_BUFFERED);
     let consumer = consumer.build().expect("the settings are valid");
     let workers: JoinSet<()> = (0..WORKERS).map(|_| receive_and_ack(consumer.clone())).collect();

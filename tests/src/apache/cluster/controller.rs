@@ -27,6 +27,18 @@ impl Cluster {
             if parsed["syncStateSet"].as_array().map(Vec::len) != Some(self.brokers.len()) {
                 return Err(state);
             }
+            Ok(())
+        })?;
+        self.wait_for_master()
+    }
+
+    /// Waits until one of the brokers, which all have the same name, is registered as the master. Returns its index.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if there is none within two minutes.
+    pub fn wait_for_master(&self) -> Result<usize, HarnessError> {
+        wait_for("master", LIMIT, || {
             let table = text(rpc::call(self.namesrv(), GET_BROKER_CLUSTER_INFO, &[], ""))?;
             self.brokers()
                 .into_iter()
