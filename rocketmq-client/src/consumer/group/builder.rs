@@ -156,6 +156,7 @@ impl GroupConsumerBuilder {
     /// Sets how many messages are requested before the application receives them, over all topics. Default 2,048.
     ///
     /// Use at least twice as many as the member has queues. With fewer than queues, one after the other is asked, for up to a second each.
+    /// A queue whose messages all wait for an earlier one counts with no more than its share, here and in the limit by bytes.
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.common.limits.messages = messages;
         self

@@ -23,6 +23,7 @@ use crate::{
     consumer::{
         fetch::queue::{AssignedQueue, PullSeries},
         long_poll::MAX_BATCH,
+        window::WindowLimits,
     },
     message::{queue::MessageQueue, received::PackedMessage},
 };
@@ -60,6 +61,8 @@ pub(super) struct OwnedQueue {
 
 struct OwnedState {
     backlog: Backlog,
+    /// The messages and bytes of the backlog that count in the window.
+    counted: (usize, usize),
     /// The last seek, as far as the backlog has followed it.
     seek: PullSeries,
     phase: Phase,
@@ -125,6 +128,7 @@ impl OwnedQueue {
         let progress = Arc::new(AssignedQueue::new(queue));
         let state = Mutex::new(OwnedState {
             backlog: Backlog::default(),
+            counted: (0, 0),
             seek: progress.position().0,
             phase: Phase::Active,
             is_paused: false,
@@ -167,18 +171,39 @@ impl OwnedQueue {
     }
 
     fn current_demand(&self, state: &OwnedState, offset: i64) -> Option<usize> {
-        let (limits, settings) = (self.topic.fetcher.settings.limits, &self.topic.settings);
-        let share = |limit: usize| (limit / self.turns.queues.load(Relaxed).max(1)).max(1);
+        let (share, settings) = (self.share(), &self.topic.settings);
         // A request is worth making for half of what it may ask for.
         let room = |limit: usize, used: usize| {
             Some(limit.saturating_sub(used)).filter(|room| *room >= limit.div_ceil(2).min(MAX_BATCH))
         };
         let (messages, bytes) = state.backlog.size();
-        let in_share = room(share(limits.messages), messages).filter(|_| bytes < share(limits.bytes))?;
+        let in_share = room(share.messages, messages).filter(|_| bytes < share.bytes)?;
         let span = self.progress.position().1.map_or(0, |first| offset.saturating_sub(first).max(0));
         let in_span = room(settings.max_span as usize, usize::try_from(span).unwrap_or(usize::MAX))?;
         // Messages behind one that fails can stay for long, and must leave room for the other queues.
         Some(in_span.min(MAX_BATCH).min(if settings.retries_in_place() { in_share } else { MAX_BATCH }))
+    }
+
+    /// The queue's part of the buffer.
+    fn share(&self) -> WindowLimits {
+        let (limits, queues) = (self.topic.fetcher.settings.limits, self.turns.queues.load(Relaxed).max(1));
+        WindowLimits { messages: (limits.messages / queues).max(1), bytes: (limits.bytes / queues).max(1) }
+    }
+
+    /// Follows a change of [`Turns::queues`].
+    pub(super) fn share_changed(self: &Arc<Self>) {
+        self.update(|_| ());
+    }
+
+    /// A backlog exceeds its share after a response with large bodies, or when the share shrinks. If no receiver can take from it, the excess
+    /// must not keep the other queues from being read.
+    fn counted_size(&self, state: &OwnedState) -> (usize, usize) {
+        let (messages, bytes) = state.backlog.size();
+        if state.backlog.has_ready() && !state.is_paused {
+            return (messages, bytes);
+        }
+        let share = self.share();
+        (messages.min(share.messages), bytes.min(share.bytes))
     }
 
     /// Adds the messages of a pull by their offsets. Those that cannot be read are `None`, and were reported.
@@ -342,15 +367,15 @@ impl OwnedQueue {
     /// Follows a seek, applies `change`, and wakes those who wait for its result.
     fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut OwnedState) -> T) -> T {
         let (mut state, window) = (self.state(), &self.topic.fetcher.window);
-        let (before, was_running, (seek, _)) =
-            (state.backlog.size(), state.in_progress > 0, self.progress.position());
+        let (was_running, (seek, _)) = (state.in_progress > 0, self.progress.position());
         if mem::replace(&mut state.seek, seek) != seek {
             state.backlog.truncate(i64::MIN);
             (state.begun_to, state.finished_to) = (i64::MIN, i64::MIN);
         }
         let output = change(&mut state);
-        if state.backlog.size() != before {
-            window.recount(before, state.backlog.size());
+        let counted = self.counted_size(&state);
+        if counted != state.counted {
+            window.recount(mem::replace(&mut state.counted, counted), counted);
         }
         if !state.has_turn && !state.is_paused && state.backlog.has_ready() && self.is_own(&state) {
             state.has_turn = true;

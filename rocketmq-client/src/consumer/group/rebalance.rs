@@ -240,6 +240,7 @@ impl Rebalancer {
         let own: usize = self.topics.iter().map(|view| view.share.len()).sum();
         let all: usize = self.topics.iter().map(|view| view.queues.len()).sum();
         self.member.turns.queues.store(own, Relaxed);
+        self.member.state().owned.values().for_each(|queue| queue.share_changed());
         // Requests that brokers hold leave room for the queues that the member may get, and for those with a backlog.
         self.member
             .window
