@@ -30,13 +30,13 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
-use self::member::Member;
 pub use self::{
     allocation::{Allocation, AllocationStrategy},
     builder::GroupConsumerBuilder,
     delivery::GroupDelivery,
     report::GroupShutdownReport,
 };
+use self::{member::Member, owned_queue::OwnedQueue};
 use super::{
     error::ReceiveError,
     handler::{
@@ -198,9 +198,42 @@ impl GroupConsumer {
     ///
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive(&self) -> Result<GroupDelivery, ReceiveError> {
-        let mut delivery = self.next().await?;
+        let mut delivery = self.next_delivery(OwnedQueue::needs_receiver).await?;
         delivery.trace();
         Ok(delivery)
+    }
+
+    /// A closed consumer is waited for while one of its queues `is_awaited`.
+    async fn next_delivery(
+        &self,
+        is_awaited: fn(&OwnedQueue) -> bool,
+    ) -> Result<GroupDelivery, ReceiveError> {
+        let member = self.ensure_running();
+        loop {
+            let (arrived, released) = (member.window.arrived(), member.released.notified());
+            while let Some((queue, ticket, packed)) = member.turns.next() {
+                match packed.unpack() {
+                    Ok(message) => {
+                        queue.topic.fetcher.observer.consumed();
+                        return Ok(GroupDelivery::new(message, queue, ticket));
+                    }
+                    Err(error) => queue.topic.fetcher.report_unreadable(&error),
+                }
+                queue.finish(ticket);
+            }
+            let is_closed = member.closing.is_cancelled();
+            if is_closed && !member.state().owned.values().any(|queue| is_awaited(queue)) {
+                return Err(ReceiveError::Closed);
+            } else if !is_closed && let Some(failure) = member.window.take_failure() {
+                return Err(failure);
+            }
+            tokio::select! {
+                biased;
+                () = arrived => {}
+                () = released, if is_closed => {}
+                () = member.closing.cancelled(), if !is_closed => {}
+            }
+        }
     }
 
     /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
@@ -297,33 +330,9 @@ fn shut_down(member: Arc<Member>, bound: Duration) -> impl Future<Output = Group
 impl DeliverySource for GroupConsumer {
     type Delivery = GroupDelivery;
 
+    /// A handler in progress may still fail, and its message be repeated before the hand-over.
     async fn next(&self) -> Result<GroupDelivery, ReceiveError> {
-        let member = self.ensure_running();
-        loop {
-            let (arrived, released) = (member.window.arrived(), member.released.notified());
-            while let Some((queue, ticket, packed)) = member.turns.next() {
-                match packed.unpack() {
-                    Ok(message) => {
-                        queue.topic.fetcher.observer.consumed();
-                        return Ok(GroupDelivery::new(message, queue, ticket));
-                    }
-                    Err(error) => queue.topic.fetcher.report_unreadable(&error),
-                }
-                queue.finish(ticket);
-            }
-            let is_closed = member.closing.is_cancelled();
-            if is_closed && !member.state().owned.values().any(|queue| queue.needs_receiver()) {
-                return Err(ReceiveError::Closed);
-            } else if !is_closed && let Some(failure) = member.window.take_failure() {
-                return Err(failure);
-            }
-            tokio::select! {
-                biased;
-                () = arrived => {}
-                () = released, if is_closed => {}
-                () = member.closing.cancelled(), if !is_closed => {}
-            }
-        }
+        self.next_delivery(|queue| !queue.released.is_cancelled()).await
     }
 
     fn admit(&self, delivery: &mut GroupDelivery) -> Option<TaskTrackerToken> {
