@@ -58,6 +58,8 @@ impl Sink for BacklogSink {
     }
 
     fn push(&self, series: PullSeries, contents: Vec<PulledContent>) {
+        // A failure that lasts is reported again.
+        drop(self.member.window.take_failure());
         let mut messages = Vec::with_capacity(contents.len());
         for content in contents {
             match content {
