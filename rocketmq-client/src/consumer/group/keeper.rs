@@ -86,10 +86,10 @@ impl Keeper {
             if is_closed {
                 mem::take(&mut self.claims).into_keys().for_each(|queue| self.locks.abandon(queue));
             }
-            self.locks.unlock().await;
             if is_closed && self.held.is_empty() {
-                return;
+                return self.locks.close().await;
             }
+            self.locks.unlock().await;
             self.renew().await;
             if changes.is_empty() {
                 self.acquire().await;

@@ -11,7 +11,11 @@ use std::{
 use rocketmq_transport::Peer;
 use tokio::time::Instant;
 
-use super::{lease::LOCK_LIFE, member::Member, membership::control_options};
+use super::{
+    lease::LOCK_LIFE,
+    member::Member,
+    membership::{control_options, with_second_attempt},
+};
 use crate::{
     consumer::error::ReceiveError,
     error::operation::OperationError,
@@ -68,6 +72,12 @@ impl Locks {
         if self.unlock_for(&self.member.id, &queues).await {
             self.unneeded.clear();
         }
+    }
+
+    /// Releases the abandoned locks of a member that leaves.
+    pub(super) async fn close(&self) {
+        let queues: Vec<_> = self.unneeded.keys().cloned().collect();
+        with_second_attempt(|| self.unlock_for(&self.member.id, &queues)).await;
     }
 
     /// Releases those locks of `queues` that `holder` has. Returns false if another request may be needed.

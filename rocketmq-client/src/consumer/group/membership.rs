@@ -20,7 +20,7 @@ use super::member::Member;
 use crate::{
     consumer::{
         fetch::position::QueuePosition,
-        long_poll::{POLL_PAUSES, millis},
+        long_poll::{MIN_PAUSE, POLL_PAUSES, millis},
     },
     core::control,
     error::operation::OperationError,
@@ -87,7 +87,8 @@ impl Membership {
             }
         }
         let is_current = self.is_current();
-        self.connection.is_none() || (self.unregister().await.is_ok() && is_current)
+        self.connection.is_none()
+            || (with_second_attempt(|| async { self.unregister().await.is_ok() }).await && is_current)
     }
 
     /// Ends early if the connection does.
@@ -200,6 +201,20 @@ pub(super) fn control_options() -> CallOptions {
     control(RequestDeadline::after(Duration::from_secs(3)))
 }
 
+/// Makes a last request of a member, whose loss would block queues for a minute or two. It is repeated once if it fails quickly, as at a busy
+/// broker or with its connection. Returns whether it has succeeded.
+pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl Fn() -> F) -> bool {
+    let again_at = Instant::now() + MIN_PAUSE;
+    let has_succeeded = request().await;
+    if has_succeeded || again_at.elapsed() >= QUICK_FAILURE {
+        return has_succeeded;
+    }
+    sleep_until(again_at).await;
+    request().await
+}
+
+/// A slower broker is not asked again, since the member leaves the others only afterwards.
+const QUICK_FAILURE: Duration = Duration::from_secs(1);
 /// Brokers remove a member after 120 s without a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const CONNECTION_CHECK: Duration = Duration::from_millis(250);
