@@ -101,20 +101,37 @@ impl Header for ChangedTime {
 /// The record of a message of `orders` in queue 3. It is at 4096 in the log of 10.0.0.1:10911, since 1,700,000,000,005 ms after the
 /// Unix epoch.
 pub(crate) fn record(queue_offset: i64, sys_flag: i32, body: &[u8], properties: &str) -> Vec<u8> {
+    let place = Place { topic: "orders", queue: 3, queue_offset, log_offset: 4_096, retries: 0 };
+    record_at(place, sys_flag, body, properties)
+}
+
+/// Where a record is stored, and how often its message was sent back before.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) queue: i32,
+    pub(crate) queue_offset: i64,
+    pub(crate) log_offset: i64,
+    pub(crate) retries: i32,
+}
+
+/// As [`record`], at any place.
+pub(crate) fn record_at(place: Place<'_>, sys_flag: i32, body: &[u8], properties: &str) -> Vec<u8> {
     let mut record = vec![0; 4];
     record.put_u32(0xDAA3_20A7);
-    [0, 3, 0].into_iter().for_each(|crc_queue_flag| record.put_i32(crc_queue_flag));
-    [queue_offset, 4_096].into_iter().for_each(|offset| record.put_i64(offset));
+    [0, place.queue, 0].into_iter().for_each(|crc_queue_flag| record.put_i32(crc_queue_flag));
+    [place.queue_offset, place.log_offset].into_iter().for_each(|offset| record.put_i64(offset));
     record.put_i32(sys_flag);
     record.put_i64(1_700_000_000_000);
     record.put_slice(&[10, 0, 0, 9, 0, 0, 0xC3, 0x50]);
     record.put_i64(1_700_000_000_005);
     record.put_slice(&[10, 0, 0, 1, 0, 0, 0x2A, 0x9F]);
-    record.put_i32(0);
+    record.put_i32(place.retries);
     record.put_i64(0);
     record.put_i32(i32::try_from(body.len()).expect("a short body"));
     record.put_slice(body);
-    record.put_slice(b"\x06orders");
+    record.put_u8(u8::try_from(place.topic.len()).expect("a short name"));
+    record.put_slice(place.topic.as_bytes());
     record.put_i16(i16::try_from(properties.len()).expect("short properties"));
     record.put_slice(properties.as_bytes());
     let length = u32::try_from(record.len()).expect("a short record");
