@@ -41,11 +41,13 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// | clients | heartbeat (34), unregister (35), those of a consumer group (38), lock queues (41, 42) | each broker |
 ///
 /// The response to any other request has code 3 and a remark with the request's code. These requests are enough for the
-/// producer, the pull consumers and the administrative client of Apache's Java library, unless they send others,
-/// and for its push consumer as long as it processes every message without a failure.
+/// producer, the push and pull consumers and the administrative client of Apache's Java library, unless they send others.
 ///
-/// A pull or POP that allows it is held until a message arrives that passes its filter. Filters are by tag. Clients of
-/// a consumer group are notified (40) when a client joins or leaves it.
+/// A pull or POP that allows it is held until a message arrives that passes its filter. Filters are by tag.
+///
+/// A member of a consumer group is a connection with a heartbeat. Members are notified (40) when one joins or leaves and when the topics of the
+/// group change, unless they broadcast. The first heartbeat creates `%RETRY%<group>`, where a message that is sent back (36) arrives after the
+/// [delay of its level](crate::EmbeddedBrokerBuilder::delay_levels). A queue lock lasts 60 s from its last renewal, or until its broker stops.
 ///
 /// A message that a group has received by POP and not acked in its invisible time is copied to the topic `%RETRY%<group>_<topic>`, from
 /// which the group receives it again, any number of times. Consumers send dead letters back (36), and the broker copies them to

@@ -63,6 +63,7 @@ impl EmbeddedBroker {
             topics: Vec::new(),
             auto_create: AutoCreateTopics::On,
             has_old_topics: false,
+            delay_levels: DELAY_LEVELS.map(Duration::from_secs).into(),
             max_message_bytes: 4 << 20,
             limits: StoreLimits { messages: 1_000_000, bytes: 1 << 30, topics: 10_000 },
             access: None,
@@ -98,6 +99,7 @@ pub struct EmbeddedBrokerBuilder {
     topics: Vec<(String, u32)>,
     auto_create: AutoCreateTopics,
     has_old_topics: bool,
+    delay_levels: Vec<Duration>,
     max_message_bytes: usize,
     limits: StoreLimits,
     access: Option<Result<AccessControl, AclError>>,
@@ -138,8 +140,19 @@ impl EmbeddedBrokerBuilder {
 
     /// Begins a new group with [`StartPosition::Latest`](crate::StartPosition::Latest) at the last message of each queue, as real brokers do
     /// once the first one is deleted or no longer in memory. By default it begins at the first message, as in a new topic of a real broker.
+    /// A new group of a [`GroupConsumer`](crate::GroupConsumer) then begins after the last message.
     pub const fn old_topics(mut self) -> Self {
         self.has_old_topics = true;
+        self
+    }
+
+    /// The delay of each [level](crate::Delay::Level), from level 1 on; the last one also stands for all higher levels. At least one delay, each
+    /// at most 3 days. Default: the 18 levels of real brokers, from 1 s to 2 h.
+    ///
+    /// The first retry of a [`GroupConsumer`](crate::GroupConsumer) has level 3 (10 s), and each further one the next level. With
+    /// `[Duration::ZERO]` they all come at once.
+    pub fn delay_levels(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
+        self.delay_levels = delays.into_iter().collect();
         self
     }
 
@@ -268,6 +281,8 @@ impl EmbeddedBrokerBuilder {
         check("brokers", (1..=MAX_BROKERS).contains(&self.brokers), "must be between 1 and 64")?;
         check("replicas", self.replicas <= MAX_REPLICAS, "must be at most 8")?;
         self.faults.iter().try_for_each(|(site, _)| site.check(self.brokers, self.replicas))?;
+        let has_levels = self.delay_levels.iter().max().is_some_and(|delay| *delay <= schedule::MAX_DELAY);
+        check("delay_levels", has_levels, "must be one or more delays of at most 3 days")?;
         let interval = self.transaction_check_interval;
         check("transaction_check_interval", !interval.is_zero(), "must be longer than zero")?;
         check(
@@ -292,6 +307,7 @@ impl EmbeddedBrokerBuilder {
             stopped: StoppedServers::default(),
             auto_create: self.auto_create,
             has_old_topics: self.has_old_topics,
+            delay_levels: self.delay_levels.clone(),
             max_message_bytes: self.max_message_bytes,
             access: self.access.clone().transpose()?,
             closing: CancellationToken::new(),
@@ -309,6 +325,9 @@ impl fmt::Debug for EmbeddedBrokerBuilder {
     }
 }
 
+/// The delays of the levels in seconds, from level 1 on (`MessageStoreConfig.messageDelayLevel`).
+const DELAY_LEVELS: [u64; 18] =
+    [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200];
 /// Enough for any test on one machine.
 const MAX_BROKERS: usize = 64;
 const MAX_REPLICAS: usize = 8;

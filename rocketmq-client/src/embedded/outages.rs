@@ -7,7 +7,7 @@ use crate::embedded::{
 /// Outages. They affect the servers at a [`FaultSite`], and the others continue.
 impl EmbeddedBroker {
     /// Stops the servers at `site` as if their processes were killed: requests in flight get no response, connections end, and
-    /// new ones are refused. Messages, offsets and topics stay. A stopped broker is in no route. Without an effect on servers that are
+    /// new ones are refused. Messages, offsets and topics stay; queue locks do not. A stopped broker is in no route. Without an effect on servers that are
     /// stopped.
     ///
     /// # Errors

@@ -28,13 +28,10 @@ use crate::{
 /// # Errors
 ///
 /// The delay is longer than the limit of a broker.
-pub(super) fn delay(properties: &str) -> Result<Option<Duration>, RequestRefusal> {
+pub(super) fn delay(state: &ClusterState, properties: &str) -> Result<Option<Duration>, RequestRefusal> {
     let number = |name| properties::get(properties, name).and_then(|value| value.parse::<u64>().ok());
     let delay = match (number(DELAY), number(TIMER_DELAY_MS), number(TIMER_DELIVER_MS)) {
-        (Some(level @ 1..), ..) => {
-            let index = usize::try_from(level - 1).unwrap_or(usize::MAX).min(LEVELS.len() - 1);
-            return Ok(Some(Duration::from_secs(LEVELS[index])));
-        }
+        (Some(level @ 1..), ..) => return Ok(Some(level_delay(state, level))),
         (_, Some(delay), _) => Duration::from_millis(delay),
         (_, None, Some(time)) => {
             let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -47,6 +44,12 @@ pub(super) fn delay(properties: &str) -> Result<Option<Duration>, RequestRefusal
         return Err(RequestRefusal::new(code::MESSAGE_ILLEGAL, remark));
     }
     Ok(Some(delay).filter(|delay| !delay.is_zero()))
+}
+
+/// The delay of a level from 1 on. A level above the highest one is the highest one.
+pub(super) fn level_delay(state: &ClusterState, level: u64) -> Duration {
+    let level = usize::try_from(level).unwrap_or(usize::MAX).clamp(1, state.delay_levels.len());
+    state.delay_levels[level - 1]
 }
 
 /// Delivers each message when it is due. Runs until it is aborted.
@@ -99,12 +102,9 @@ pub(super) fn deliver(
     Ok(())
 }
 
-/// The delays of the levels in seconds, from level 1 on (`MessageStoreConfig.messageDelayLevel`).
-const LEVELS: [u64; 18] =
-    [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200];
 /// The bits of `sysFlag` for the state of a transaction (`MessageSysFlag`). All of them change with a commit.
 const TRANSACTION: i32 = 0xC;
 /// `MessageStoreConfig.timerMaxDelaySec`.
-const MAX_DELAY: Duration = Duration::from_secs(3 * 24 * 3_600);
+pub(super) const MAX_DELAY: Duration = Duration::from_secs(3 * 24 * 3_600);
 /// The time until the next try to deliver to a full store.
 const FULL_STORE_PAUSE: Duration = Duration::from_secs(1);

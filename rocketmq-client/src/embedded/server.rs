@@ -62,6 +62,9 @@ impl EmbeddedServer {
         if let Some(server) = listening.take() {
             server.close().await;
         }
+        if let ServerRole::Broker { index, id: 0 } = self.role() {
+            self.handler.handler.state.queue_locks.clear(index);
+        }
     }
 
     /// Stops processing requests until [`thaw`](Self::thaw).

@@ -15,6 +15,7 @@ pub(crate) mod topic;
 use std::{
     net::SocketAddr,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use tokio_util::sync::CancellationToken;
@@ -45,6 +46,8 @@ pub(crate) struct ClusterState {
     pub(crate) auto_create: AutoCreateTopics,
     /// Whether new groups begin as if the first message of each queue were no longer in memory.
     pub(crate) has_old_topics: bool,
+    /// The delay of each level, from level 1 on. Not empty.
+    pub(crate) delay_levels: Vec<Duration>,
     pub(crate) max_message_bytes: usize,
     /// Checks every request to a broker. Without it, every request is allowed.
     pub(crate) access: Option<AccessControl>,

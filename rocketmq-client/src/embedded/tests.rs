@@ -11,6 +11,7 @@ mod pop_in_order;
 mod pull;
 mod query;
 mod routes;
+mod send_back;
 mod sends;
 mod servers;
 mod test_client;

@@ -9,8 +9,12 @@ use super::{context::BrokerContext, response::success};
 use crate::{
     embedded::{
         refusal::RequestRefusal,
-        state::clients::{ChangedGroup, ClientGroups},
+        state::{
+            clients::{ChangedGroup, ClientGroups, GroupInfo},
+            topic::{TopicConfig, TopicName},
+        },
     },
+    message::queue::RETRY_PREFIX,
     protocol::{
         consume::consumer_list::{ConsumerGroup, ConsumerList, NO_MEMBERS},
         heartbeat::{Heartbeat, Unregister},
@@ -20,7 +24,7 @@ use crate::{
     },
 };
 
-/// Registers the groups of a client, and the subscriptions of its consumers.
+/// Registers the groups of a client, and the subscriptions of its consumers. Creates their retry topics.
 pub(super) fn heartbeat(
     broker: BrokerContext<'_>,
     request: &Command,
@@ -34,9 +38,22 @@ pub(super) fn heartbeat(
         RequestRefusal::new(Code::SYSTEM_ERROR, format!("the heartbeat cannot be read: {error}"))
     })?;
     let producers = heartbeat.producer_data_set.into_iter().map(|data| data.group_name);
-    let consumers =
-        heartbeat.consumer_data_set.into_iter().map(|data| (data.group_name, data.subscription_data_set));
-    let groups = ClientGroups { producers: producers.collect(), consumers: consumers.collect() };
+    let mut groups = ClientGroups { producers: producers.collect(), ..ClientGroups::default() };
+    let mut retry_topics = Vec::new();
+    for data in heartbeat.consumer_data_set {
+        // A group whose name is too long for a retry topic can still read.
+        retry_topics.extend(TopicName::of_group(&format!("{RETRY_PREFIX}{}", data.group_name)));
+        let group = GroupInfo {
+            is_broadcasting: data.message_model == "BROADCASTING",
+            subscriptions: data.subscription_data_set,
+        };
+        groups.consumers.insert(data.group_name, group);
+    }
+    for topic in retry_topics {
+        if broker.state.store.config(broker.index, topic.as_str()).is_none() {
+            broker.state.store.create_topic(broker.index, topic, TopicConfig::with_queues(1))?;
+        }
+    }
     let changed = broker.state.clients.register((broker.index, remote), heartbeat.client_id, groups)?;
     notify_members(&changed);
     Ok(success((), ""))
@@ -66,7 +83,7 @@ pub(super) fn consumer_list(
         let remark = format!("{NO_MEMBERS}, {group}");
         return Err(RequestRefusal::new(Code::SYSTEM_ERROR, remark));
     }
-    Ok(success((), ConsumerList { consumer_id_list: clients.into_iter().collect() }.to_json()))
+    Ok(success((), ConsumerList { consumer_id_list: clients }.to_json()))
 }
 
 /// Notifies the members of each group that it has changed, so that they divide the queues anew at once. Without a

@@ -68,7 +68,9 @@ pub(super) fn committed_offset(
         return Ok(offset(committed));
     }
     match header.otherwise {
-        Uncommitted::Zero if broker.state.store.queue_len(queue) > 0 => Ok(offset(0)),
+        Uncommitted::Zero if !broker.state.has_old_topics && broker.state.store.queue_len(queue) > 0 => {
+            Ok(offset(0))
+        }
         _ => {
             Err(RequestRefusal::new(code::QUERY_NOT_FOUND, "Not found, maybe this group consumer boot first"))
         }

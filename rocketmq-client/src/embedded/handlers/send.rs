@@ -42,7 +42,7 @@ pub(super) fn send_message(
     let header = SendRequest::decode(request)?;
     check_message(broker, &header, request.body())?;
     let unique_key = property(&header, properties::UNIQ_KEY).map(str::to_owned);
-    let delay = schedule::delay(&header.properties)?;
+    let delay = schedule::delay(broker.state, &header.properties)?;
     let is_half =
         property(&header, properties::HALF_MESSAGE).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let recall_handle = delay.filter(|_| !is_half).and_then(|delay| recall_handle(broker, &header, delay));
@@ -124,7 +124,7 @@ fn stored_properties(header: &SendRequest<'_>) -> String {
 }
 
 /// Stores a message that is delivered at `due`. Returns its position among the delayed messages, as a real broker does.
-fn store_delayed(
+pub(super) fn store_delayed(
     broker: BrokerContext<'_>,
     message: NewMessage,
     due: Instant,

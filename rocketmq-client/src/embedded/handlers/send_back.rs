@@ -1,22 +1,24 @@
 //! Messages that a consumer returns.
 
 use rocketmq_transport::{Code, Command, Response};
+use tokio::time::Instant;
 
-use super::{context::BrokerContext, response::success};
+use super::{context::BrokerContext, response::success, send::store_delayed};
 use crate::{
     embedded::{
         refusal::RequestRefusal,
+        schedule,
         state::{
             store::{MessageContent, NewMessage},
             topic::{TopicConfig, TopicName},
         },
         unix_time::now_ms,
     },
-    message::{properties, queue::RETRY_PREFIX},
+    message::{OffsetMessageId, properties, queue::RETRY_PREFIX},
     protocol::{consume::send_back::SendBack, operation::DecodeHeader},
 };
 
-/// Copies a message to the retry topic of its group, or to the dead letters if the request says so or it was the last attempt.
+/// Copies a message to the retry topic of its group after a delay, or to the dead letters if the request says so or it was the last attempt.
 pub(super) fn send_back(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
     let header = SendBack::decode(request)?;
     let Some((topic, message)) = broker.state.store.message_at(broker.index, header.log_offset) else {
@@ -24,22 +26,41 @@ pub(super) fn send_back(broker: BrokerContext<'_>, request: &Command) -> Result<
         return Err(RequestRefusal::new(Code::SYSTEM_ERROR, remark));
     };
     let mut content = MessageContent::clone(&message.content);
-    let is_dead = header.delay_level < 0 || content.reconsume_times >= MAX_RETRIES;
+    let is_dead =
+        header.delay_level < 0 || content.reconsume_times >= header.max_retries.unwrap_or(MAX_RETRIES);
+    let level = match header.delay_level {
+        0 => FIRST_RETRY_LEVEL.saturating_add(content.reconsume_times),
+        level => level,
+    };
     let prefix = if is_dead { "%DLQ%" } else { RETRY_PREFIX };
     if content.property(properties::RETRY_TOPIC).is_none() {
         properties::append(&mut content.properties, properties::RETRY_TOPIC, &topic);
     }
+    if content.property(ORIGIN_MESSAGE_ID).is_none() {
+        let id = OffsetMessageId::new(broker.node.address, header.log_offset);
+        properties::append(&mut content.properties, ORIGIN_MESSAGE_ID, &id.to_string());
+    }
     content.reconsume_times = content.reconsume_times.saturating_add(1);
     content.store_timestamp_ms = now_ms();
-    broker.state.store.append(NewMessage {
+    let copy = NewMessage {
         broker: broker.index,
         topic: TopicName::of_group(&format!("{prefix}{}", header.group))?,
         queue_id: 0,
         create_topic: Ok(TopicConfig::with_queues(1)),
         content,
-    })?;
+    };
+    if is_dead {
+        broker.state.store.append(copy)?;
+    } else {
+        let delay = schedule::level_delay(broker.state, level.try_into().unwrap_or(1));
+        store_delayed(broker, copy, Instant::now() + delay)?;
+    }
     Ok(success((), ""))
 }
 
+/// The level of the first retry if the request leaves the choice to the broker.
+const FIRST_RETRY_LEVEL: i32 = 3;
+/// The property of a copy with the broker's id of the first record.
+const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
 /// The default of brokers (`SubscriptionGroupConfig.retryMaxTimes`).
 const MAX_RETRIES: i32 = 16;

@@ -31,11 +31,17 @@ struct ClientConnection {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClientGroups {
     pub(crate) producers: BTreeSet<String>,
-    /// With the subscriptions of each group, which are the same for all its members at a broker.
-    pub(crate) consumers: BTreeMap<String, Vec<SubscriptionData>>,
+    pub(crate) consumers: BTreeMap<String, GroupInfo>,
 }
 
-/// A consumer group that a client has joined or left. Its members have to be notified.
+/// What a broker knows of a consumer group. All its members at that broker have the same copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct GroupInfo {
+    pub(crate) subscriptions: Vec<SubscriptionData>,
+    pub(crate) is_broadcasting: bool,
+}
+
+/// A consumer group whose members or topics have changed. Its members have to be notified.
 #[derive(Debug)]
 pub(crate) struct ChangedGroup {
     pub(crate) group: String,
@@ -68,18 +74,23 @@ impl Clients {
             return Err(RequestRefusal::invalid_parameter(remark));
         }
         let mut all = clients.get(&client_id).cloned().unwrap_or_default();
-        let joined: Vec<_> =
+        let mut changed: BTreeSet<_> =
             groups.consumers.keys().filter(|group| !all.consumers.contains_key(*group)).cloned().collect();
         all.producers.extend(groups.producers);
-        all.consumers.extend(joined.iter().map(|group| (group.clone(), Vec::new())));
+        all.consumers.extend(changed.iter().map(|group| (group.clone(), GroupInfo::default())));
         all.validate(&client_id)?;
-        if all != ClientGroups::default() {
-            clients.insert(client_id, all);
+        // A member is a connection: the new id takes the place of another one in the same group.
+        for other in clients.values_mut() {
+            all.consumers.extend(changed.iter().filter_map(|group| other.consumers.remove_entry(group)));
         }
-        for (group, subscriptions) in groups.consumers {
-            subscribe(&mut table, connection.0, &group, subscriptions);
+        clients.insert(client_id, all);
+        clients.retain(|_, groups| *groups != ClientGroups::default());
+        for (group, info) in groups.consumers {
+            if subscribe(&mut table, connection.0, &group, info) {
+                changed.insert(group);
+            }
         }
-        Ok(changed_groups(&table, connection.0, joined))
+        Ok(changed_groups(&table, connection.0, changed))
     }
 
     /// Removes a producer group and a consumer group of a client, and the client with its last group. An empty name
@@ -121,12 +132,14 @@ impl Clients {
         clients.map(|((broker, remote), id, groups)| each(broker, remote, id, groups)).collect()
     }
 
-    /// The ids of the clients of a consumer group that `broker` knows.
-    pub(crate) fn consumers(&self, broker: usize, group: &str) -> BTreeSet<String> {
+    /// The ids of the members of a consumer group at `broker`, sorted. An id on two connections is listed twice.
+    pub(crate) fn consumers(&self, broker: usize, group: &str) -> Vec<String> {
         let member = |at: usize, _, id: &str, groups: &ClientGroups| {
             (at == broker && groups.consumers.contains_key(group)).then(|| id.to_owned())
         };
-        self.list(member).into_iter().flatten().collect()
+        let mut ids: Vec<_> = self.list(member).into_iter().flatten().collect();
+        ids.sort_unstable();
+        ids
     }
 
     /// The connections of the clients of a producer group that `broker` knows.
@@ -151,13 +164,20 @@ impl Clients {
         let table = self.lock();
         let connections = table.iter().filter(|((at, _), _)| *at == broker);
         let clients = connections.flat_map(|(_, connection)| connection.clients.values());
-        let mut subscriptions = clients.filter_map(|groups| groups.consumers.get(group)).flatten();
+        let mut subscriptions =
+            clients.filter_map(|groups| groups.consumers.get(group)).flat_map(|info| &info.subscriptions);
         subscriptions.find(|subscription| subscription.topic == topic).cloned()
     }
 
     fn lock(&self) -> MutexGuard<'_, ConnectionTable> {
         // A poisoned lock still guards a whole table: each change is one call on a map.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl GroupInfo {
+    fn topics(&self) -> BTreeSet<&str> {
+        self.subscriptions.iter().map(|subscription| subscription.topic.as_str()).collect()
     }
 }
 
@@ -184,21 +204,23 @@ impl ClientGroups {
 }
 
 /// Applies the subscriptions in a heartbeat to the whole `group`, as `ConsumerGroupInfo` does: other topics are removed, and only a higher
-/// version replaces a filter.
-fn subscribe(table: &mut ConnectionTable, broker: usize, group: &str, mut new: Vec<SubscriptionData>) {
+/// version replaces a filter. Returns whether the topics have changed.
+fn subscribe(table: &mut ConnectionTable, broker: usize, group: &str, mut new: GroupInfo) -> bool {
     let connections = table.iter_mut().filter(|((at, _), _)| *at == broker);
     let clients = connections.flat_map(|(_, connection)| connection.clients.values_mut());
     let members: Vec<_> = clients.filter_map(|groups| groups.consumers.get_mut(group)).collect();
-    for new in &mut new {
-        let mut known = members.iter().flat_map(|subscriptions| subscriptions.iter());
+    for new in &mut new.subscriptions {
+        let mut known = members.iter().flat_map(|info| &info.subscriptions);
         if let Some(kept) = known.find(|old| old.topic == new.topic && old.sub_version >= new.sub_version) {
             new.clone_from(kept);
         }
     }
-    members.into_iter().for_each(|subscriptions| subscriptions.clone_from(&new));
+    let has_changed = members.iter().any(|old| old.topics() != new.topics());
+    members.into_iter().for_each(|info| info.clone_from(&new));
+    has_changed
 }
 
-/// Each of `groups` with the connections of the members that `broker` knows.
+/// Each of `groups` with the connections of the members that `broker` knows. Broadcasting members divide nothing, and are left out.
 fn changed_groups(
     table: &ConnectionTable,
     broker: usize,
@@ -206,7 +228,8 @@ fn changed_groups(
 ) -> Vec<ChangedGroup> {
     let members = |group: &str| {
         let connections = table.iter().filter(|((at, _), _)| *at == broker).map(|(_, connection)| connection);
-        let is_member = |groups: &ClientGroups| groups.consumers.contains_key(group);
+        let is_member =
+            |groups: &ClientGroups| groups.consumers.get(group).is_some_and(|info| !info.is_broadcasting);
         let members = connections.filter(|connection| connection.clients.values().any(is_member));
         members.filter_map(|connection| connection.handle.clone()).collect()
     };
@@ -265,7 +288,8 @@ mod tests {
                 sub_version,
                 ..SubscriptionData::new((*topic).into(), "TAG", filter)
             };
-            let consumers = [("g".into(), topics.iter().map(data).collect())].into();
+            let info = GroupInfo { subscriptions: topics.iter().map(data).collect(), is_broadcasting: false };
+            let consumers = [("g".into(), info)].into();
             clients
                 .register(key(0, port), port.to_string(), ClientGroups { consumers, ..producers(&[]) })
                 .unwrap();

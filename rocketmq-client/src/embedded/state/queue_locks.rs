@@ -67,6 +67,11 @@ impl QueueLocks {
         }
     }
 
+    /// Forgets all locks at `broker`, as a real one does when it stops.
+    pub(crate) fn clear(&self, broker: usize) {
+        self.table().retain(|(at, ..), _| *at != broker);
+    }
+
     fn table(&self) -> MutexGuard<'_, LockTable> {
         // A poisoned lock still guards a whole table: each change is one call on a map.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

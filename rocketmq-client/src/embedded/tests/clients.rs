@@ -83,8 +83,8 @@ async fn the_members_of_a_group_are_listed_and_notified_of_each_change() {
 }
 
 #[tokio::test]
-async fn a_queue_stays_locked_for_one_client_of_a_group_until_it_is_unlocked() {
-    let (_broker, _, mut client) = one_broker(EmbeddedBroker::builder()).await;
+async fn a_queue_stays_locked_for_one_client_of_a_group_until_it_is_unlocked_or_the_broker_restarts() {
+    let (broker, _, _) = one_broker(EmbeddedBroker::builder()).await;
     let queue = QueueName { broker_name: "broker-0".into(), queue_id: 1, topic: "t".into() };
     let body = |client_id: &str| {
         let locks = LockQueues {
@@ -94,7 +94,9 @@ async fn a_queue_stays_locked_for_one_client_of_a_group_until_it_is_unlocked() {
         };
         serde_json::to_vec(&locks).unwrap()
     };
-    let mut lock = async |code, client_id| {
+    let lock = async |code, client_id| {
+        // A lock outlives its connection.
+        let mut client = TestClient::connect(broker.brokers().next().unwrap().1).await;
         let response = client.call(code, &(), body(client_id)).await;
         serde_json::from_slice::<LockedQueues>(response.body()).map_or(0, |locked| locked.locked.len())
     };
@@ -102,4 +104,40 @@ async fn a_queue_stays_locked_for_one_client_of_a_group_until_it_is_unlocked() {
     assert_eq!(lock(code::LOCK_BATCH_MQ, "two").await, 0);
     lock(code::UNLOCK_BATCH_MQ, "one").await;
     assert_eq!(lock(code::LOCK_BATCH_MQ, "two").await, 1);
+    broker.restart(FaultSite::Broker(0)).await.unwrap();
+    assert_eq!(lock(code::LOCK_BATCH_MQ, "one").await, 1);
+}
+
+#[tokio::test]
+async fn a_member_is_a_connection() {
+    let (broker, _, mut first) = one_broker(EmbeddedBroker::builder()).await;
+    let mut second = TestClient::connect(broker.brokers().next().unwrap().1).await;
+    first.call(code::HEART_BEAT, &(), heartbeat("one", 1)).await;
+    second.call(code::HEART_BEAT, &(), heartbeat("one", 1)).await;
+    assert_eq!(members(&mut first).await.unwrap(), ["one", "one"]);
+    second.call(code::HEART_BEAT, &(), heartbeat("two", 1)).await;
+    assert_eq!(members(&mut first).await.unwrap(), ["one", "two"]);
+}
+
+#[tokio::test]
+async fn another_topic_causes_a_notification_unless_the_group_broadcasts() {
+    let (_broker, _, mut client) = one_broker(EmbeddedBroker::builder()).await;
+    let text = String::from_utf8(heartbeat("one", 1).to_vec()).unwrap();
+    for heartbeat in [text.clone(), text.replace("\"t\"", "\"u\"")] {
+        client.call(code::HEART_BEAT, &(), heartbeat).await;
+        expect_notification(&mut client).await;
+    }
+    client.call(code::HEART_BEAT, &(), text.replace("CLUSTERING", "BROADCASTING")).await;
+    members(&mut client).await.unwrap();
+    assert!(client.notifications.is_empty());
+}
+
+#[tokio::test]
+async fn the_first_heartbeat_creates_the_retry_topic_at_its_broker() {
+    let (_broker, mut name_server, mut client) = one_broker(EmbeddedBroker::builder().brokers(2)).await;
+    assert_eq!(name_server.route("%RETRY%g").await.code(), code::TOPIC_NOT_EXIST);
+    client.call(code::HEART_BEAT, &(), heartbeat("one", 1)).await;
+    let route = TopicRoute::parse(name_server.route("%RETRY%g").await.body()).unwrap();
+    let queues: Vec<_> = route.queue_datas.iter().map(|it| (&*it.broker_name, it.read_queue_nums)).collect();
+    assert_eq!(queues, [("broker-0", 1)]);
 }

@@ -87,3 +87,10 @@ async fn a_committed_offset_belongs_to_one_group_and_one_queue() {
         assert_eq!(client.call(code::UPDATE_CONSUMER_OFFSET, &bad, "").await.code(), code);
     }
 }
+
+#[tokio::test]
+async fn a_new_group_gets_no_offset_in_an_old_topic() {
+    let (_broker, _, mut client) = one_broker(EmbeddedBroker::builder().old_topics()).await;
+    client.send(&message("t"), "body").await;
+    assert_eq!(committed(&mut client, 3, Uncommitted::Zero).await, Err(code::QUERY_NOT_FOUND));
+}
