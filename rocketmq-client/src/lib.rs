@@ -46,7 +46,7 @@
 //! | `zstd` | sending bodies that are compressed with Zstandard: [`CompressionFormat`]`::Zstd` | no |
 //! | `http-discovery` | the name servers from an HTTP server: [`ClientBuilder::namesrv_url`] | no |
 //! | `metrics` | metrics of producers, consumers and requests, through the facade `metrics` | no |
-//! | `serde` | settings from configuration files: `ClientConfig`, `ProducerConfig`, `ConsumerConfig`, `PullConsumerConfig` | no |
+//! | `serde` | settings from configuration files: `ClientConfig`, `ProducerConfig`, `ConsumerConfig`, `PullConsumerConfig`, `GroupConsumerConfig` | no |
 //! | `embedded-broker` | a name server and a broker in memory, for demos and for tests of applications | no |
 //! | `cli` | the command line `rmq`; includes all other features but `metrics` and `serde` | no |
 //!
@@ -87,7 +87,9 @@ pub use admin::{
 pub use client::{Client, ClientBuilder};
 pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};
 #[cfg(feature = "serde")]
-pub use config::sections::{ClientConfig, ConsumerConfig, ProducerConfig, PullConsumerConfig};
+pub use config::sections::{
+    ClientConfig, ConsumerConfig, GroupConsumerConfig, ProducerConfig, PullConsumerConfig,
+};
 pub use consumer::{
     Allocation, AllocationStrategy, BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport,
     ConsumerShutdownReport, ConsumerStatus, Delivery, FailureAction, GroupConsumer, GroupConsumerBuilder,

@@ -6,8 +6,8 @@ use std::{
 };
 
 use rocketmq_client::{
-    Client, ClientConfig, ConsumerConfig, Duplicates, EmbeddedBroker, Message, MessageFilter, ProducerConfig,
-    PullConsumerConfig, QueuePosition, TopicPermission,
+    Allocation, Client, ClientConfig, ConsumerConfig, Duplicates, EmbeddedBroker, GroupConsumerConfig,
+    Message, MessageFilter, ProducerConfig, PullConsumerConfig, QueuePosition, TopicPermission,
 };
 use rocketmq_transport::{HeaderEncoding, Limit, RetirePolicy, TransportConfig};
 use serde::de::DeserializeOwned;
@@ -95,12 +95,15 @@ fn the_page_of_settings_has_every_key() {
         ("ProducerConfig", rejects::<ProducerConfig>(unknown(), list)),
         ("ConsumerConfig", rejects::<ConsumerConfig>(unknown(), list)),
         ("PullConsumerConfig", rejects::<PullConsumerConfig>(unknown(), list)),
+        ("GroupConsumerConfig", rejects::<GroupConsumerConfig>(unknown(), list)),
         ("Transport", rejects::<ClientConfig>(json!({"transport": unknown()}), list)),
     ] {
-        let section =
-            include_str!("../../docs/settings.md").split("\n## ").find(|text| text.starts_with(heading));
+        let applies = |text: &&str| {
+            text.starts_with(heading) || heading.contains("Consumer") && text.starts_with("All consumers")
+        };
+        let section: String = include_str!("../../docs/settings.md").split("\n## ").filter(applies).collect();
         for key in error.split('`').skip(3).step_by(2) {
-            assert!(section.unwrap().contains(&format!("| `{key}` |")), "{heading}: {key}");
+            assert!(section.contains(&format!("| `{key}` |")), "{heading}: {key}");
         }
     }
 }
@@ -157,4 +160,34 @@ async fn configured_roles_send_and_receive() {
         client.pull_consumer("pull", "orders").config(&read(json!({"start": "offset:1"}))).build().unwrap();
     let pulled = timeout(Duration::from_secs(60), pull.receive()).await.unwrap().unwrap();
     assert_eq!(pulled.message().tag(), Some("paid"));
+    let config = read(json!({"subscribe": {"orders": "paid||lost"}, "ordered_by_key": true}));
+    let member = client.group_consumer("group").config(&config).build().unwrap();
+    let delivery = timeout(Duration::from_secs(60), member.receive()).await.unwrap().unwrap();
+    assert_eq!((delivery.topic(), delivery.tag()), ("orders", Some("paid")));
+}
+
+#[test]
+fn subscriptions_keep_their_text_and_an_error_names_the_topic() {
+    let config: GroupConsumerConfig = read(
+        json!({"subscribe": {"a": "x||y", "b": "*", "c": "tags: on hold"}, "strategy": "CONSISTENT_HASH"}),
+    );
+    let filters =
+        [MessageFilter::TagExpression("x||y".into()), MessageFilter::All, MessageFilter::tags(["on hold"])];
+    assert_eq!(config.subscribe.into_values().collect::<Vec<_>>(), filters);
+    assert_eq!(config.strategy, Some(Allocation::ConsistentHash));
+    rejects::<GroupConsumerConfig>(json!({"subscribe": {"orders": "x, y"}}), "the filter of \"orders\"");
+}
+
+#[tokio::test]
+async fn each_limit_of_a_group_reaches_its_setter() {
+    let client = Network::default().client();
+    let counts = ["max_attempts", "max_span", "max_buffered", "max_buffered_bytes", "max_body_bytes"];
+    let times = ["process_timeout", "rebalance_interval", "commit_interval"];
+    for (key, zero) in
+        counts.map(|key| (key, json!(0))).into_iter().chain(times.map(|key| (key, json!("0s"))))
+    {
+        let config = read(json!({"subscribe": {"orders": "*"}, key: zero}));
+        let error = client.group_consumer("group").config(&config).build().expect_err(key);
+        assert!(error.to_string().contains(key), "{error}");
+    }
 }

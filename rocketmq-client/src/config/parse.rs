@@ -8,7 +8,7 @@ use rocketmq_transport::ParseSettingError;
 use crate::embedded::AutoCreateTopics;
 use crate::{
     admin::{TopicMessageType, TopicPermission},
-    consumer::{InvalidOffset, MessageFilter, QueuePosition},
+    consumer::{Allocation, InvalidOffset, MessageFilter, QueuePosition},
     message::compression::CompressionFormat,
     offsets::TimeBoundary,
     producer::{Duplicates, WhenUnreachable},
@@ -34,6 +34,7 @@ names!(Duplicates: "allow" => Allow, "forbid" => Forbid);
 names!(WhenUnreachable: "wait" => Wait, "fail" => Fail);
 names!(StartPosition: "earliest" => Earliest, "latest" => Latest);
 names!(InvalidOffset: "earliest" => Earliest, "latest" => Latest, "fail" => Fail);
+names!(Allocation: "average" => Average, "circular" => Circular, "consistent-hash" => ConsistentHash);
 names!(TimeBoundary: "lower" => Lower, "upper" => Upper);
 names!(TopicPermission: "read-write" => ReadWrite, "read" => Read, "write" => Write);
 names!(TopicMessageType: "normal" => Normal, "fifo" => Fifo, "delay" => Delay, "transaction" => Transaction, "mixed" => Mixed);

@@ -1,6 +1,6 @@
 //! The sections of a configuration file, one for each builder. Each key is applied by the builder's public setter.
 
-use std::{num::NonZeroUsize, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroUsize, path::PathBuf, sync::Arc, time::Duration};
 
 #[cfg(feature = "tls")]
 use rocketmq_transport::TlsConfig;
@@ -10,7 +10,10 @@ use serde::Deserialize;
 use super::values;
 use crate::{
     client::ClientBuilder,
-    consumer::{ConsumerBuilder, InvalidOffset, MessageFilter, PullConsumerBuilder, QueuePosition},
+    consumer::{
+        Allocation, ConsumerBuilder, GroupConsumerBuilder, InvalidOffset, MessageFilter, PullConsumerBuilder,
+        QueuePosition,
+    },
     message::compression::Compression,
     producer::{AutoBatch, Duplicates, ProducerBuilder, WhenUnreachable},
     protocol::consume::pop::StartPosition,
@@ -129,46 +132,73 @@ impl ProducerBuilder {
     }
 }
 
-/// The settings of a [`Consumer`](crate::Consumer) in a configuration file, for [`ConsumerBuilder::config`].
-///
-/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ConsumerConfig {
-    /// Where a new group begins: `earliest` or `latest`. See [`ConsumerBuilder::start`].
-    #[serde(deserialize_with = "values::text")]
-    pub start: Option<StartPosition>,
-    /// Receive each queue in its order. See [`ConsumerBuilder::ordered`]. `false` leaves the builder as it is.
-    pub ordered: bool,
-    /// How long a delivered message is kept from other consumers; 5 s to 3 days. See [`ConsumerBuilder::invisible_time`].
-    #[serde(deserialize_with = "values::duration")]
-    pub invisible_time: Option<Duration>,
-    /// The timeout of an ack. See [`ConsumerBuilder::ack_timeout`].
-    #[serde(deserialize_with = "values::duration")]
-    pub ack_timeout: Option<Duration>,
-    /// The attempt from which a failure makes a dead letter. See [`ConsumerBuilder::max_attempts`].
-    pub max_attempts: Option<u32>,
-    /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`ConsumerBuilder::retry_delays`].
-    #[serde(deserialize_with = "values::durations")]
-    pub retry_delays: Option<Vec<Duration>>,
-    /// Which messages are received. See [`ConsumerBuilder::filter`].
-    #[serde(deserialize_with = "values::text")]
-    pub filter: Option<MessageFilter>,
-    /// Wait for a missing topic instead of failing. See [`ConsumerBuilder::wait_for_topic`]. `false` leaves the builder as it is.
-    pub wait_for_topic: bool,
-    /// How long a broker without messages holds a request; at most 30 s. See [`ConsumerBuilder::poll_time`].
-    #[serde(deserialize_with = "values::duration")]
-    pub poll_time: Option<Duration>,
-    /// Prefetch, in messages. See [`ConsumerBuilder::max_buffered`].
-    pub max_buffered: Option<usize>,
-    /// Prefetch, in bytes. See [`ConsumerBuilder::max_buffered_bytes`].
-    #[serde(deserialize_with = "values::size")]
-    pub max_buffered_bytes: Option<usize>,
-    /// The largest body after decompression. See [`ConsumerBuilder::max_body_bytes`].
-    #[serde(deserialize_with = "values::size")]
-    pub max_body_bytes: Option<usize>,
+/// Defines the section of a consumer: its own keys, and those that all consumers have. serde's `flatten` would accept unknown keys.
+macro_rules! consumer_config {
+    ($(#[$doc:meta])* $config:ident for $builder:ident { $($own:tt)* }) => {
+        $(#[$doc])*
+        ///
+        /// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`.
+        #[derive(Clone, Debug, Default, Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        #[non_exhaustive]
+        pub struct $config {
+            $($own)*
+            /// Wait for a missing topic instead of failing. `false` leaves the builder as it is.
+            #[doc = concat!("See [`", stringify!($builder), "::wait_for_topic`].")]
+            pub wait_for_topic: bool,
+            /// How long a broker without messages holds a request; at most 30 s.
+            #[doc = concat!("See [`", stringify!($builder), "::poll_time`].")]
+            #[serde(deserialize_with = "values::duration")]
+            pub poll_time: Option<Duration>,
+            /// Prefetch, in messages.
+            #[doc = concat!("See [`", stringify!($builder), "::max_buffered`].")]
+            pub max_buffered: Option<usize>,
+            /// Prefetch, in bytes.
+            #[doc = concat!("See [`", stringify!($builder), "::max_buffered_bytes`].")]
+            #[serde(deserialize_with = "values::size")]
+            pub max_buffered_bytes: Option<usize>,
+            /// The largest body after decompression.
+            #[doc = concat!("See [`", stringify!($builder), "::max_body_bytes`].")]
+            #[serde(deserialize_with = "values::size")]
+            pub max_body_bytes: Option<usize>,
+        }
+
+        impl $config {
+            fn apply_shared(&self, builder: $builder) -> $builder {
+                let builder = if self.wait_for_topic { builder.wait_for_topic() } else { builder };
+                let builder = set(builder, self.poll_time, $builder::poll_time);
+                let builder = set(builder, self.max_buffered, $builder::max_buffered);
+                let builder = set(builder, self.max_buffered_bytes, $builder::max_buffered_bytes);
+                set(builder, self.max_body_bytes, $builder::max_body_bytes)
+            }
+        }
+    };
 }
+
+consumer_config!(
+    /// The settings of a [`Consumer`](crate::Consumer) in a configuration file, for [`ConsumerBuilder::config`].
+    ConsumerConfig for ConsumerBuilder {
+        /// Where a new group begins: `earliest` or `latest`. See [`ConsumerBuilder::start`].
+        #[serde(deserialize_with = "values::text")]
+        pub start: Option<StartPosition>,
+        /// Receive each queue in its order. See [`ConsumerBuilder::ordered`]. `false` leaves the builder as it is.
+        pub ordered: bool,
+        /// How long a delivered message is kept from other consumers; 5 s to 3 days. See [`ConsumerBuilder::invisible_time`].
+        #[serde(deserialize_with = "values::duration")]
+        pub invisible_time: Option<Duration>,
+        /// The timeout of an ack. See [`ConsumerBuilder::ack_timeout`].
+        #[serde(deserialize_with = "values::duration")]
+        pub ack_timeout: Option<Duration>,
+        /// The attempt from which a failure makes a dead letter. See [`ConsumerBuilder::max_attempts`].
+        pub max_attempts: Option<u32>,
+        /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`ConsumerBuilder::retry_delays`].
+        #[serde(deserialize_with = "values::durations")]
+        pub retry_delays: Option<Vec<Duration>>,
+        /// Which messages are received. See [`ConsumerBuilder::filter`].
+        #[serde(deserialize_with = "values::text")]
+        pub filter: Option<MessageFilter>,
+    }
+);
 
 impl ConsumerBuilder {
     /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
@@ -180,49 +210,28 @@ impl ConsumerBuilder {
         let builder = set(builder, config.max_attempts, Self::max_attempts);
         let builder = set(builder, config.retry_delays.clone(), Self::retry_delays);
         let builder = set(builder, config.filter.clone(), Self::filter);
-        let builder = if config.wait_for_topic { builder.wait_for_topic() } else { builder };
-        let builder = set(builder, config.poll_time, Self::poll_time);
-        let builder = set(builder, config.max_buffered, Self::max_buffered);
-        let builder = set(builder, config.max_buffered_bytes, Self::max_buffered_bytes);
-        set(builder, config.max_body_bytes, Self::max_body_bytes)
+        config.apply_shared(builder)
     }
 }
 
-/// The settings of a [`PullConsumer`](crate::PullConsumer) in a configuration file, for [`PullConsumerBuilder::config`].
-///
-/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct PullConsumerConfig {
-    /// Where a queue without a committed offset begins: `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`. See
-    /// [`PullConsumerBuilder::start`].
-    #[serde(deserialize_with = "values::text")]
-    pub start: Option<QueuePosition>,
-    /// If a queue lacks the next offset: `earliest`, `latest` or `fail`. See [`PullConsumerBuilder::invalid_offset`].
-    #[serde(deserialize_with = "values::text")]
-    pub invalid_offset: Option<InvalidOffset>,
-    /// How often offsets are committed. See [`PullConsumerBuilder::commit_interval`].
-    #[serde(deserialize_with = "values::duration")]
-    pub commit_interval: Option<Duration>,
-    /// Which messages are received. See [`PullConsumerBuilder::filter`].
-    #[serde(deserialize_with = "values::text")]
-    pub filter: Option<MessageFilter>,
-    /// Wait for a missing topic instead of failing. See [`PullConsumerBuilder::wait_for_topic`]. `false` leaves the builder as it
-    /// is.
-    pub wait_for_topic: bool,
-    /// How long a broker without messages holds a request; at most 30 s. See [`PullConsumerBuilder::poll_time`].
-    #[serde(deserialize_with = "values::duration")]
-    pub poll_time: Option<Duration>,
-    /// Prefetch, in messages. See [`PullConsumerBuilder::max_buffered`].
-    pub max_buffered: Option<usize>,
-    /// Prefetch, in bytes. See [`PullConsumerBuilder::max_buffered_bytes`].
-    #[serde(deserialize_with = "values::size")]
-    pub max_buffered_bytes: Option<usize>,
-    /// The largest body after decompression. See [`PullConsumerBuilder::max_body_bytes`].
-    #[serde(deserialize_with = "values::size")]
-    pub max_body_bytes: Option<usize>,
-}
+consumer_config!(
+    /// The settings of a [`PullConsumer`](crate::PullConsumer) in a configuration file, for [`PullConsumerBuilder::config`].
+    PullConsumerConfig for PullConsumerBuilder {
+        /// Where a queue without a committed offset begins: `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`. See
+        /// [`PullConsumerBuilder::start`].
+        #[serde(deserialize_with = "values::text")]
+        pub start: Option<QueuePosition>,
+        /// If a queue lacks the next offset: `earliest`, `latest` or `fail`. See [`PullConsumerBuilder::invalid_offset`].
+        #[serde(deserialize_with = "values::text")]
+        pub invalid_offset: Option<InvalidOffset>,
+        /// How often offsets are committed. See [`PullConsumerBuilder::commit_interval`].
+        #[serde(deserialize_with = "values::duration")]
+        pub commit_interval: Option<Duration>,
+        /// Which messages are received. See [`PullConsumerBuilder::filter`].
+        #[serde(deserialize_with = "values::text")]
+        pub filter: Option<MessageFilter>,
+    }
+);
 
 impl PullConsumerBuilder {
     /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
@@ -231,11 +240,73 @@ impl PullConsumerBuilder {
         let builder = set(builder, config.invalid_offset, Self::invalid_offset);
         let builder = set(builder, config.commit_interval, Self::commit_interval);
         let builder = set(builder, config.filter.clone(), Self::filter);
-        let builder = if config.wait_for_topic { builder.wait_for_topic() } else { builder };
-        let builder = set(builder, config.poll_time, Self::poll_time);
-        let builder = set(builder, config.max_buffered, Self::max_buffered);
-        let builder = set(builder, config.max_buffered_bytes, Self::max_buffered_bytes);
-        set(builder, config.max_body_bytes, Self::max_body_bytes)
+        config.apply_shared(builder)
+    }
+}
+
+consumer_config!(
+    /// The settings of a [`GroupConsumer`](crate::GroupConsumer) in a configuration file, for [`GroupConsumerBuilder::config`].
+    GroupConsumerConfig for GroupConsumerBuilder {
+        /// A table of topics with their filters, such as `{"orders": "paid", "refunds": "*"}`.
+        /// See [`GroupConsumerBuilder::subscribe`].
+        #[serde(deserialize_with = "values::subscriptions")]
+        pub subscribe: BTreeMap<String, MessageFilter>,
+        /// Where a queue without an offset begins: `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`.
+        /// See [`GroupConsumerBuilder::start`].
+        #[serde(deserialize_with = "values::text")]
+        pub start: Option<QueuePosition>,
+        /// How the members divide the queues: `average`, `circular` or `consistent-hash`.
+        /// See [`GroupConsumerBuilder::strategy`].
+        #[serde(deserialize_with = "values::text")]
+        pub strategy: Option<Allocation>,
+        /// Process each queue in its order. See [`GroupConsumerBuilder::ordered`]. `false` leaves the builder as it is.
+        pub ordered: bool,
+        /// Process each sharding key in its order; `ordered` takes precedence.
+        /// See [`GroupConsumerBuilder::ordered_by_key`]. `false` leaves the builder as it is.
+        pub ordered_by_key: bool,
+        /// Receive all messages, and keep the offsets in the file with this path. See [`GroupConsumerBuilder::broadcast`].
+        pub broadcast: Option<PathBuf>,
+        /// How often a message that fails is delivered. See [`GroupConsumerBuilder::max_attempts`].
+        pub max_attempts: Option<u32>,
+        /// The pause before a message is repeated in place. See [`GroupConsumerBuilder::retry_delay`].
+        #[serde(deserialize_with = "values::duration")]
+        pub retry_delay: Option<Duration>,
+        /// How long a handler may take. See [`GroupConsumerBuilder::process_timeout`].
+        #[serde(deserialize_with = "values::duration")]
+        pub process_timeout: Option<Duration>,
+        /// How long a queue that moves waits for running handlers. See [`GroupConsumerBuilder::handover_timeout`].
+        #[serde(deserialize_with = "values::duration")]
+        pub handover_timeout: Option<Duration>,
+        /// How often the queues are divided without a notice from a broker. See [`GroupConsumerBuilder::rebalance_interval`].
+        #[serde(deserialize_with = "values::duration")]
+        pub rebalance_interval: Option<Duration>,
+        /// How often offsets are committed. See [`GroupConsumerBuilder::commit_interval`].
+        #[serde(deserialize_with = "values::duration")]
+        pub commit_interval: Option<Duration>,
+        /// How far a queue is read beyond its lowest unfinished offset. See [`GroupConsumerBuilder::max_span`].
+        pub max_span: Option<u32>,
+    }
+);
+
+impl GroupConsumerBuilder {
+    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    pub fn config(self, config: &GroupConsumerConfig) -> Self {
+        let subscriptions = config.subscribe.iter();
+        let builder = subscriptions
+            .fold(self, |builder, (topic, filter)| builder.subscribe(topic.as_str(), filter.clone()));
+        let builder = set(builder, config.start, Self::start);
+        let builder = set(builder, config.strategy, Self::strategy);
+        let builder = if config.ordered_by_key { builder.ordered_by_key() } else { builder };
+        let builder = if config.ordered { builder.ordered() } else { builder };
+        let builder = set(builder, config.broadcast.clone(), Self::broadcast);
+        let builder = set(builder, config.max_attempts, Self::max_attempts);
+        let builder = set(builder, config.retry_delay, Self::retry_delay);
+        let builder = set(builder, config.process_timeout, Self::process_timeout);
+        let builder = set(builder, config.handover_timeout, Self::handover_timeout);
+        let builder = set(builder, config.rebalance_interval, Self::rebalance_interval);
+        let builder = set(builder, config.commit_interval, Self::commit_interval);
+        let builder = set(builder, config.max_span, Self::max_span);
+        config.apply_shared(builder)
     }
 }
 

@@ -2,7 +2,7 @@
 
 #[cfg(feature = "tls")]
 use std::path::PathBuf;
-use std::{fmt, str::FromStr, time::Duration};
+use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
 #[cfg(feature = "tls")]
 use rocketmq_transport::TlsConfig;
@@ -13,6 +13,7 @@ use serde::{
 };
 
 use crate::{
+    consumer::MessageFilter,
     message::compression::{Compression, CompressionFormat},
     producer::AutoBatch,
 };
@@ -34,6 +35,19 @@ pub(super) fn durations<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Ve
 
 pub(super) fn size<'de, D: Deserializer<'de>>(input: D) -> Result<Option<usize>, D::Error> {
     Option::deserialize(input)?.map(|Size(bytes)| bytes.try_into().map_err(Error::custom)).transpose()
+}
+
+pub(super) fn subscriptions<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<BTreeMap<String, MessageFilter>, D::Error> {
+    let table = Option::<BTreeMap<String, String>>::deserialize(input)?.unwrap_or_default();
+    let subscription = |(topic, text): (String, String)| match text.parse() {
+        // mqadmin compares the members of a group by the exact text.
+        Ok(MessageFilter::Tags(_)) if !text.contains(':') => Ok((topic, MessageFilter::TagExpression(text))),
+        Ok(filter) => Ok((topic, filter)),
+        Err(error) => Err(Error::custom(format_args!("the filter of {topic:?}: {error}"))),
+    };
+    table.into_iter().map(subscription).collect()
 }
 
 pub(super) fn limit<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Limit>, D::Error> {
