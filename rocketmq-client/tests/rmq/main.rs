@@ -2,6 +2,7 @@
 
 mod broker;
 mod consume;
+mod consume_group;
 mod consume_limits;
 mod fault;
 mod in_flight;

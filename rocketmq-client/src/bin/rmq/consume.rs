@@ -1,6 +1,7 @@
 //! `rmq consume`.
 
 mod ack_line;
+mod group;
 mod message_line;
 mod pop;
 mod pull;
@@ -10,13 +11,14 @@ mod watch;
 
 use std::{io, process::ExitCode, time::Duration};
 
-use rocketmq_client::{CorruptMessage, CorruptMessageKind, MessageFilter, ReceiveError};
+use rocketmq_client::{CorruptMessage, CorruptMessageKind, MessageFilter, QueuePosition, ReceiveError};
 use rocketmq_transport::ErrorChain;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use self::{
     ack_line::AckWriter,
+    group::GroupSource,
     message_line::LineFormat,
     pop::PopSource,
     pull::PullSource,
@@ -24,21 +26,22 @@ use self::{
     watch::StatusWatch,
 };
 use crate::{
-    args::{ConsumeArgs, ModeArg, OutputFormat},
+    args::{ConsumeArgs, ModeArg, OffsetPoint},
     error::{CommandError, INCOMPLETE},
     signals, stderr, stdout,
 };
 
 /// Receives messages and writes each to standard output.
 pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, CommandError> {
-    if args.report_acks && args.output == OutputFormat::Text {
-        return Err(CommandError::usage("--report-acks needs --output json"));
+    if let Some(reason) = args.conflict() {
+        return Err(CommandError::usage(reason));
     }
     let interrupt = signals::interrupts()?;
     let ack_writer = args.report_acks.then(|| AckWriter { interrupt: interrupt.clone() });
     match args.mode {
         ModeArg::Pop => consume(PopSource::new(&args, ack_writer)?, &args, &interrupt).await,
         ModeArg::Pull => consume(PullSource::new(&args)?, &args, &interrupt).await,
+        ModeArg::Group => consume(GroupSource::new(&args)?, &args, &interrupt).await,
     }
 }
 
@@ -66,7 +69,17 @@ async fn consume(
 fn filter(args: &ConsumeArgs) -> MessageFilter {
     match args.filter.as_deref().map_or("*", str::trim) {
         "*" => MessageFilter::All,
+        // mqadmin compares the members of a group by the exact text.
+        tags if args.mode == ModeArg::Group => MessageFilter::TagExpression(tags.into()),
         tags => MessageFilter::tags(tags.split("||").map(str::trim)),
+    }
+}
+
+const fn position(from: OffsetPoint) -> QueuePosition {
+    match from {
+        OffsetPoint::Earliest => QueuePosition::Earliest,
+        OffsetPoint::Latest => QueuePosition::Latest,
+        OffsetPoint::Time(time) => QueuePosition::Time(time),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The arguments of `rmq consume`.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum};
 
@@ -11,9 +11,9 @@ use super::{
 
 #[derive(Debug, Args)]
 pub(crate) struct ConsumeArgs {
-    /// The topic
-    #[arg(long, value_name = "NAME")]
-    pub(crate) topic: String,
+    /// The topic; may be repeated in group mode
+    #[arg(long = "topic", value_name = "NAME", required = true)]
+    pub(crate) topics: Vec<String>,
 
     /// The consumer group, whose consumers share the messages of the topic
     #[arg(long, value_name = "NAME")]
@@ -33,13 +33,22 @@ pub(crate) struct ConsumeArgs {
     pub(crate) wait_for_topic: bool,
 
     /// How messages are received. In pop mode the consumers of the group share the messages, and brokers need version
-    /// 5.0. In pull mode each consumer receives all messages, and the group keeps an offset for each queue
+    /// 5.0. In pull mode each consumer receives all messages, and the group keeps an offset for each queue. In group mode
+    /// the members divide the queues, as Java's push consumers do, and all need the same topics and filter
     #[arg(long, value_enum, default_value_t = ModeArg::Pop)]
     pub(crate) mode: ModeArg,
 
-    /// Where the group begins if it has not consumed the topic before: `earliest`, `latest`, or, in pull mode, the first
+    /// In group mode, locks the queues and writes each in its order, as Java's orderly listeners do
+    #[arg(long)]
+    pub(crate) ordered: bool,
+
+    /// In group mode, receives all messages instead of a share, and keeps the offsets in this file. Each member needs its own
+    #[arg(long, value_name = "FILE")]
+    pub(crate) broadcast: Option<PathBuf>,
+
+    /// Where the group begins if it has not consumed the topic before: `earliest`, `latest`, or, except in pop mode, the first
     /// message stored at a time or later. A time is in UTC, such as 2026-05-01T12:00:00Z, or in milliseconds since 1970.
-    /// In pop mode with `latest`, brokers begin with the first message if the topic is new
+    /// With `latest`, a new topic begins with its first message, except in pull mode and with --broadcast
     #[arg(long, value_name = "TIME", default_value = "latest")]
     pub(crate) from: OffsetPoint,
 
@@ -48,13 +57,13 @@ pub(crate) struct ConsumeArgs {
     pub(crate) filter: Option<String>,
 
     /// The maximum length of a compressed body after its decompression. A longer message cannot be read: it gets a line on standard
-    /// error, and is skipped in pull mode, where the exit code is then 1
+    /// error, and is skipped in pull and group mode, where the exit code is then 1
     #[arg(long, value_name = "BYTES", default_value_t = 32 << 20)]
     pub(crate) max_body_bytes: usize,
 
     /// Whether each message is acked once it is written, 32 messages are acked together, or none is. Messages that are
-    /// not acked are delivered again, and moved to the topic %DLQ%GROUP after 16 deliveries. In pull mode
-    /// the offsets of acked messages are committed every 5 seconds and at the end
+    /// not acked are delivered again, and moved to the topic %DLQ%GROUP after 16 deliveries. In pull and group mode
+    /// the offsets of acked messages are committed every 5 seconds and at the end. Group mode does not allow `none`
     #[arg(long, value_enum, default_value_t = AckArg::Each)]
     pub(crate) ack: AckArg,
 
@@ -78,6 +87,26 @@ pub(crate) struct ConsumeArgs {
 }
 
 impl ConsumeArgs {
+    /// Why the arguments do not fit together.
+    pub(crate) fn conflict(&self) -> Option<&'static str> {
+        let is_group = self.mode == ModeArg::Group;
+        let conflicts = [
+            (self.report_acks && self.output == OutputFormat::Text, "--report-acks needs --output json"),
+            (
+                self.report_acks && self.mode != ModeArg::Pop,
+                "--report-acks needs --mode pop: the other modes commit offsets",
+            ),
+            (!is_group && self.topics.len() > 1, "more than one --topic needs --mode group"),
+            (!is_group && self.ordered, "--ordered needs --mode group"),
+            (!is_group && self.broadcast.is_some(), "--broadcast needs --mode group"),
+            (
+                is_group && self.ack == AckArg::None,
+                "--ack none needs --mode pop or pull: a member that does not ack blocks its queues",
+            ),
+        ];
+        conflicts.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
+    }
+
     /// The maximum time without a message.
     pub(crate) fn idle_timeout(&self) -> Option<Duration> {
         self.idle_timeout.map(Duration::from_secs)
@@ -88,6 +117,7 @@ impl ConsumeArgs {
 pub(crate) enum ModeArg {
     Pop,
     Pull,
+    Group,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -31,10 +31,12 @@ impl PopSource {
         let start = match args.from {
             OffsetPoint::Earliest => StartPosition::Earliest,
             OffsetPoint::Latest => StartPosition::Latest,
-            OffsetPoint::Time(_) => return Err(CommandError::usage("--from with a time needs --mode pull")),
+            OffsetPoint::Time(_) => {
+                return Err(CommandError::usage("--from with a time needs --mode pull or group"));
+            }
         };
         let builder = client(&args.connect)?
-            .consumer(&*args.group, &*args.topic)
+            .consumer(&*args.group, &*args.topics[0])
             .filter(filter(args))
             .start(start)
             .max_body_bytes(args.max_body_bytes)

@@ -1,18 +1,16 @@
 //! Messages of all queues, from an offset on.
 
-use std::fmt;
-
-use rocketmq_client::{PullConsumer, PullShutdownReport, PulledMessage, QueuePosition, ReceiveError};
+use rocketmq_client::{PullConsumer, PullShutdownReport, PulledMessage, ReceiveError};
 use rocketmq_transport::ErrorChain;
 
 use super::{
-    POLL_TIME, SHUTDOWN_TIMEOUT, filter,
-    source::{MessageSource, SourceReport},
+    POLL_TIME, SHUTDOWN_TIMEOUT, filter, position,
+    source::{MessageSource, OffsetCounts, SourceReport},
     warn_of_unreadable,
     watch::StatusWatch,
 };
 use crate::{
-    args::{AckArg, ConsumeArgs, OffsetPoint},
+    args::{AckArg, ConsumeArgs},
     client::client,
     error::CommandError,
 };
@@ -24,27 +22,12 @@ pub(super) struct PullSource {
     acked: u64,
 }
 
-struct PullCounts {
-    acked: u64,
-    offsets: PullShutdownReport,
-}
-
 impl PullSource {
     pub(super) fn new(args: &ConsumeArgs) -> Result<Self, CommandError> {
-        if args.report_acks {
-            return Err(CommandError::usage(
-                "--report-acks needs --mode pop: in pull mode, offsets are committed",
-            ));
-        }
-        let start = match args.from {
-            OffsetPoint::Earliest => QueuePosition::Earliest,
-            OffsetPoint::Latest => QueuePosition::Latest,
-            OffsetPoint::Time(time) => QueuePosition::Time(time),
-        };
         let builder = client(&args.connect)?
-            .pull_consumer(&*args.group, &*args.topic)
+            .pull_consumer(&*args.group, &*args.topics[0])
             .filter(filter(args))
-            .start(start)
+            .start(position(args.from))
             .max_body_bytes(args.max_body_bytes)
             .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
             .poll_time(POLL_TIME);
@@ -77,29 +60,8 @@ impl MessageSource for PullSource {
     fn add_unwritten(&mut self, _: PulledMessage) {}
 
     async fn finish(self) -> impl SourceReport {
-        PullCounts { acked: self.acked, offsets: self.consumer.shutdown(SHUTDOWN_TIMEOUT).await }
-    }
-}
-
-impl SourceReport for PullCounts {
-    fn is_complete(&self) -> bool {
-        self.offsets.uncommitted == 0 && self.offsets.unreadable == 0
-    }
-}
-
-impl fmt::Display for PullCounts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "acked: {}, queues with a committed offset: {}", self.acked, self.offsets.committed)?;
-        let PullShutdownReport { uncommitted, unreadable, skipped, truncated, .. } = self.offsets;
-        let counts = [
-            ("queues whose offset was not committed", uncommitted as u64),
-            ("skipped as unreadable", unreadable),
-            ("deleted before they were read", skipped),
-            ("queues that had lost their end", truncated),
-        ];
-        counts
-            .iter()
-            .filter(|(_, count)| *count > 0)
-            .try_for_each(|(name, count)| write!(f, ", {name}: {count}"))
+        let PullShutdownReport { committed, uncommitted, unreadable, skipped, truncated, .. } =
+            self.consumer.shutdown(SHUTDOWN_TIMEOUT).await;
+        OffsetCounts { acked: self.acked, committed, uncommitted, unreadable, skipped, truncated }
     }
 }

@@ -31,3 +31,35 @@ pub(super) trait SourceReport: fmt::Display {
     /// Whether every ack was confirmed.
     fn is_complete(&self) -> bool;
 }
+
+/// The counts of a consumer that commits offsets.
+pub(super) struct OffsetCounts {
+    pub(super) acked: u64,
+    pub(super) committed: usize,
+    pub(super) uncommitted: usize,
+    pub(super) unreadable: u64,
+    pub(super) skipped: u64,
+    pub(super) truncated: u64,
+}
+
+impl SourceReport for OffsetCounts {
+    fn is_complete(&self) -> bool {
+        self.uncommitted == 0 && self.unreadable == 0
+    }
+}
+
+impl fmt::Display for OffsetCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "acked: {}, queues with a committed offset: {}", self.acked, self.committed)?;
+        let counts = [
+            ("queues whose offset was not committed", self.uncommitted as u64),
+            ("skipped as unreadable", self.unreadable),
+            ("deleted before they were read", self.skipped),
+            ("queues that had lost their end", self.truncated),
+        ];
+        counts
+            .iter()
+            .filter(|(_, count)| *count > 0)
+            .try_for_each(|(name, count)| write!(f, ", {name}: {count}"))
+    }
+}

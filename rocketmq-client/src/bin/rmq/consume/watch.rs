@@ -9,11 +9,20 @@ use tokio::time::{Instant, sleep};
 use crate::{error::CommandError, stderr};
 
 /// Follows the status of a consumer.
-pub(super) struct StatusWatch(Box<dyn Fn() -> ConsumerStatus>);
+pub(super) struct StatusWatch {
+    status: Box<dyn Fn() -> ConsumerStatus>,
+    /// What it means if a broker confirms nothing.
+    silence: &'static str,
+}
 
 impl StatusWatch {
     pub(super) fn new(status: impl Fn() -> ConsumerStatus + 'static) -> Self {
-        Self(Box::new(status))
+        Self { status: Box::new(status), silence: "does not respond" }
+    }
+
+    /// For a consumer that waits for queue locks.
+    pub(super) fn with_locks(self) -> Self {
+        Self { silence: "does not respond, or another member still has the lock of a queue there", ..self }
     }
 
     /// Prints a line when a failure has lasted for [`WARN_AFTER`], and one when it has passed. Ends if there is no route after `route_timeout`.
@@ -23,7 +32,7 @@ impl StatusWatch {
         let mut failing = BTreeMap::<String, Option<Instant>>::new();
         loop {
             sleep(INTERVAL).await;
-            let (status, now) = (self.0(), Instant::now());
+            let (status, now) = ((self.status)(), Instant::now());
             if let Some(error) = &status.route_error
                 && !status.has_route
                 && route_timeout.is_some_and(|limit| began + limit <= now)
@@ -58,15 +67,15 @@ impl StatusWatch {
         let expired = Instant::now();
         loop {
             self.check()?;
-            let (status, max_age) = (self.0(), expired.elapsed() + limit.min(MAX_AGE));
+            let (status, max_age) = ((self.status)(), expired.elapsed() + limit.min(MAX_AGE));
             let silent =
                 status.brokers.iter().find(|broker| broker.since_response.is_none_or(|age| age > max_age));
             if status.has_route && silent.is_none() {
                 return Ok(());
             }
             if expired.elapsed() >= CONFIRMATION_TIMEOUT {
-                let peer = silent.map_or_else(|| "the name server".to_owned(), name);
-                return Err(unknown(&format!("{peer} does not respond")));
+                let reason = silent.map(|broker| format!("{} {}", name(broker), self.silence));
+                return Err(unknown(reason.as_deref().unwrap_or("the name server does not respond")));
             }
             sleep(INTERVAL).await;
         }
@@ -74,7 +83,7 @@ impl StatusWatch {
 
     /// Fails if a peer cannot be asked at the moment.
     pub(super) fn check(&self) -> Result<(), CommandError> {
-        let errors: Vec<_> = self.0().errors().map(|error| error.to_string()).collect();
+        let errors: Vec<_> = (self.status)().errors().map(|error| error.to_string()).collect();
         if errors.is_empty() { Ok(()) } else { Err(unknown(&errors.join("; "))) }
     }
 }
