@@ -7,6 +7,7 @@ mod applications;
 mod as_java;
 mod audit;
 mod batches;
+mod broadcast;
 mod consumer;
 mod consumer_filter;
 mod consumer_full;

@@ -7,6 +7,7 @@ mod attempts;
 mod auto_batch;
 mod back_pressure;
 mod batches;
+mod broadcast;
 mod clients;
 mod compression;
 mod config;
