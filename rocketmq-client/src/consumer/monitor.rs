@@ -251,6 +251,12 @@ impl SourceMonitor {
         }
     }
 
+    /// Records that another member has the lock of the queue. That is no failure, and says nothing about its messages.
+    pub(super) fn locked_out(&self) {
+        self.update(|source| source.error.take().is_some());
+        self.positioned();
+    }
+
     /// Records and logs a failure.
     pub(super) fn failed(&self, error: ReceiveError) {
         self.monitor.log(&self.broker, &error);

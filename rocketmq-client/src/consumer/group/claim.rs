@@ -40,8 +40,7 @@ impl Claim {
             Some(error) => report_failure(error.clone(), &self.monitor, &member.window),
             None => {
                 self.broken.get_or_insert_default();
-                self.monitor.positioned();
-                self.monitor.responded();
+                self.monitor.locked_out();
             }
         }
         // The holder of a fence learns of the change, finishes and commits. If no member could be the holder, it is dead.
