@@ -53,10 +53,10 @@ impl OffsetFile {
     }
 
     fn try_open(path: &Path, group: String) -> Result<Self, Box<dyn Error>> {
-        // A link stays a link, and the working directory may change.
-        let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let lock = File::create(path.with_added_extension("lock"))?;
+        let path = resolve(path)?;
+        path.parent().map_or(Ok(()), fs::create_dir_all).map_err(context("its folder cannot be created"))?;
+        let lock = File::create(path.with_added_extension("lock"))
+            .map_err(context("its .lock file cannot be created"))?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => return Err("another consumer uses it".into()),
             locked => locked?,
@@ -100,15 +100,30 @@ impl OffsetFile {
         lock.as_ref().ok_or_else(|| io::Error::other("the consumer has ended"))?;
         let (temporary, content) =
             (self.path.with_added_extension("tmp"), encode(&locked(&self.offsets), &self.group)?);
-        let mut file = File::create(&temporary)?;
-        file.write_all(&content)?;
-        file.sync_all()?;
-        fs::rename(temporary, &self.path)?;
+        File::create(&temporary)
+            .and_then(|mut file| file.write_all(&content).and_then(|()| file.sync_all()))
+            .map_err(context("its .tmp file cannot be written"))?;
+        fs::rename(temporary, &self.path).map_err(context("it cannot be replaced"))?;
         match self.path.parent() {
             Some(folder) if cfg!(unix) => File::open(folder)?.sync_all(),
             _ => Ok(()),
         }
     }
+}
+
+/// The absolute path of the file itself: a link stays a link, and the working directory may change.
+fn resolve(path: &Path) -> Result<PathBuf, Box<dyn Error>> {
+    match fs::canonicalize(path) {
+        Ok(target) if target.is_file() => Ok(target),
+        Ok(_) => Err("it is no regular file".into()),
+        // The offsets may be on a volume that is not mounted.
+        Err(error) if path.is_symlink() => Err(format!("it is a link to a missing file: {error}").into()),
+        Err(_) => Ok(std::path::absolute(path)?),
+    }
+}
+
+fn context(step: &'static str) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{step}: {error}"))
 }
 
 fn encode(offsets: &BTreeMap<MessageQueue, i64>, group: &str) -> serde_json::Result<Vec<u8>> {
