@@ -53,7 +53,8 @@ impl GroupConsumerBuilder {
     /// Sets where a queue begins for which the group has no offset. Default [`QueuePosition::Latest`].
     ///
     /// As in Java, `Latest` begins a young queue at offset 0: one whose broker still has its first message in memory. A queue that appears
-    /// later begins at its first message. Brokers before 5.0 name offset 0 for a young queue whatever is set here.
+    /// later begins at its first message. Brokers before 5.0 name offset 0 for a young queue whatever is set here. With a new
+    /// [`broadcast`](Self::broadcast) file, `Latest` is always the end.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.settings.start = position;
         self

@@ -6,7 +6,10 @@ use std::{
     fs::{self, File, TryLockError},
     io::{self, Read, Write},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
 };
 
 use rocketmq_transport::Excerpt;
@@ -22,6 +25,10 @@ pub(super) struct OffsetFile {
     /// The topics that it had when it was opened.
     known_topics: BTreeSet<String>,
     offsets: Mutex<BTreeMap<MessageQueue, i64>>,
+    /// Counts the changes of `offsets`, after each is made.
+    revision: AtomicU64,
+    /// The revision on the disk. Stores wait here for their turn.
+    written: tokio::sync::Mutex<u64>,
     /// The locked file beside it, until the close. Held during a write.
     lock: Mutex<Option<File>>,
 }
@@ -66,8 +73,15 @@ impl OffsetFile {
             file => decode(file?, &group)?,
         };
         let known_topics = offsets.keys().map(|queue| queue.topic().to_owned()).collect();
-        let file =
-            Self { path, group, known_topics, offsets: Mutex::new(offsets), lock: Mutex::new(Some(lock)) };
+        let file = Self {
+            path,
+            group,
+            known_topics,
+            offsets: Mutex::new(offsets),
+            revision: AtomicU64::new(0),
+            written: tokio::sync::Mutex::new(0),
+            lock: Mutex::new(Some(lock)),
+        };
         file.write()?;
         Ok(file)
     }
@@ -81,10 +95,18 @@ impl OffsetFile {
         self.known_topics.contains(topic)
     }
 
-    /// Returns when the offsets are on the disk.
+    /// Returns when the offsets are on the disk. Calls that wait at the same time share one write.
     pub(super) async fn store(self: Arc<Self>, offsets: Vec<(MessageQueue, i64)>) -> io::Result<()> {
-        locked(&self.offsets).extend(offsets);
-        tokio::task::spawn_blocking(move || self.write()).await?
+        // A start can be negative until the broker corrects it, and the file must stay readable.
+        locked(&self.offsets).extend(offsets.into_iter().map(|(queue, offset)| (queue, offset.max(0))));
+        let own = self.revision.fetch_add(1, SeqCst) + 1;
+        let mut written = self.written.lock().await;
+        if *written < own {
+            let (latest, file) = (self.revision.load(SeqCst), Arc::clone(&self));
+            tokio::task::spawn_blocking(move || file.write()).await??;
+            *written = latest;
+        }
+        Ok(())
     }
 
     /// Leaves the file to another member.

@@ -46,7 +46,10 @@ impl Sink for BacklogSink {
             if start == QueuePosition::Latest && may_have_backlog { QueuePosition::Earliest } else { start };
         let offset = began.find(offsets, queue, position).await?;
         tracing::info!(%queue, group = &*member.group, ?position, offset, "a queue without a committed offset begins");
-        Ok((offset, None))
+        let Some(file) = &member.file else { return Ok((offset, None)) };
+        // Otherwise a crash in the first message would skip it. After a failure the keeper tries again, and warns.
+        let is_stored = Arc::clone(file).store(vec![(queue.clone(), offset)]).await.is_ok();
+        Ok((offset, is_stored.then_some(offset)))
     }
 
     fn commit_soon(&self) {
