@@ -58,6 +58,17 @@ async fn the_next_owner_reads_once_the_previous_one_has_finished() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_paused_queue_is_handed_over_at_once_and_its_duplicates_are_logged() {
+    let (log, cluster) = (LogSink::install(), Cluster::with(1, 2));
+    let old = started(cluster.member().ordered_by_key()).await;
+    receive(&old).await.retry().await.unwrap();
+    receive(&old).await.ack();
+    old.pause_all();
+    assert!(old.shutdown(SECOND).await.left && logged(&log, "a paused queue is released"));
+    assert_eq!(ack_all(&started(cluster.member().ordered_by_key()).await).await, [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_hanging_handler_delays_a_hand_over_by_its_timeout() {
     for order in Order::ALL {
         let (log, cluster) = (LogSink::install(), Cluster::with(2, 1));

@@ -277,6 +277,8 @@ impl GroupConsumer {
     }
 
     /// Delivers no messages of `queues` until [`resume`](Self::resume), also if the member takes them later. It stays their owner.
+    ///
+    /// If a paused queue is handed over, the next owner repeats the messages that had overtaken an unfinished one. That is logged.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         queues.into_iter().for_each(|queue| self.0.member.set_paused(queue, true));
     }

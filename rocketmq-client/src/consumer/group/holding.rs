@@ -72,6 +72,9 @@ impl Holding {
             self.queue.release_if_drained();
             if Instant::now() >= stop_at && !self.queue.released.is_cancelled() {
                 self.stop();
+            } else if self.queue.released.is_cancelled() && self.queue.has_paused_gap() {
+                let (group, queue) = (&self.member.group, self.queue.name());
+                tracing::warn!(%group, %queue, "a paused queue is released: messages that have overtaken others are repeated");
             }
         }
         self.warn_if_stuck();

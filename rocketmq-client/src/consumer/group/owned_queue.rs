@@ -295,7 +295,7 @@ impl OwnedQueue {
 
     /// Releases a draining queue if the next owner would repeat no message, or waiting does not help.
     pub(super) fn release_if_drained(self: &Arc<Self>) {
-        self.release_if(|state| state.in_progress == 0 && !self.has_gap(state));
+        self.release_if(|state| state.in_progress == 0 && (state.is_paused || !self.has_gap(state)));
     }
 
     pub(super) fn release(self: &Arc<Self>) {
@@ -318,8 +318,14 @@ impl OwnedQueue {
         }
     }
 
+    /// Whether the next owner would repeat finished messages, because the overtaken ones before them are paused.
+    pub(super) fn has_paused_gap(&self) -> bool {
+        let state = self.state();
+        state.is_paused && self.has_gap(&state)
+    }
+
     fn has_gap(&self, state: &OwnedState) -> bool {
-        !state.is_paused && self.progress.position().1.is_some_and(|first| first < state.finished_to)
+        self.progress.position().1.is_some_and(|first| first < state.finished_to)
     }
 
     /// Whether a draining queue may still need a receiver.
