@@ -10,9 +10,9 @@ mod operation;
 pub(crate) mod span;
 
 #[cfg(feature = "metrics")]
-pub(crate) use self::metrics::ProducerMetrics;
+pub(crate) use self::metrics::{GroupMetrics, ProducerMetrics};
 #[cfg(not(feature = "metrics"))]
-pub(crate) use self::no_metrics::ProducerMetrics;
+pub(crate) use self::no_metrics::{GroupMetrics, ProducerMetrics};
 pub(crate) use self::{
     consumer_observer::ConsumerObserver,
     operation::{ConsumerOperation, ErrorType},

@@ -11,6 +11,7 @@ pub(crate) mod json;
 pub(crate) mod offsets;
 pub(crate) mod operation;
 pub(crate) mod produce;
+pub(crate) mod queue_map;
 pub(crate) mod route;
 #[cfg(any(test, feature = "embedded-broker"))]
 pub(crate) mod served;

@@ -21,13 +21,16 @@ mod failing;
 #[cfg(feature = "slow")]
 mod failover;
 mod group_deployments;
+mod group_operators;
 mod group_run;
+mod group_settings;
 #[cfg(feature = "slow")]
 mod group_table;
 mod harness;
 mod java_member;
 mod messages;
 mod moved;
+mod mqadmin;
 mod name_servers;
 mod namespaces;
 mod offsets;

@@ -2,6 +2,7 @@
 
 mod client;
 mod document;
+mod group;
 mod recorder;
 mod span_recorder;
 mod spans;

@@ -171,6 +171,7 @@ pub(crate) fn certainty(error: &OperationError) -> Certainty {
     match error {
         OperationError::Transport(error) => error.certainty(),
         OperationError::Answer { code, remark } => StatusClass::of(*code, remark).certainty(),
+        OperationError::NoRetryQueues { .. } => Certainty::Refused,
         OperationError::Unreadable { .. }
         | OperationError::Silent { .. }
         | OperationError::NoNameServerList { .. } => Certainty::Unknown,
@@ -195,6 +196,7 @@ pub(crate) fn retry_after(error: &OperationError) -> Option<Duration> {
         }
         OperationError::Unreadable { .. }
         | OperationError::Silent { .. }
+        | OperationError::NoRetryQueues { .. }
         | OperationError::NoNameServerList { .. } => None,
     }
 }

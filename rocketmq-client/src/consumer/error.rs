@@ -10,7 +10,7 @@ use crate::{
     message::queue::MessageQueue,
     observe::ErrorType,
     offsets::OffsetError,
-    protocol::status::{POP_IS_OFF, is_rejection},
+    protocol::status::{GROUP_IS_OFF, POP_IS_OFF, is_rejection},
 };
 
 /// Why a consumer cannot receive messages. Its text includes the causes, so it has no source.
@@ -53,7 +53,7 @@ pub enum ReceiveError {
     #[error("the consumer was shut down")]
     Closed,
     /// A broker delivers no messages at the moment: it is unreachable, silent or busy, or an operator has turned off reading.
-    #[error("broker {}: {error}", Excerpt::name(broker))]
+    #[error("broker {}: {error}{}", Excerpt::name(broker), hint(error))]
     #[non_exhaustive]
     Unavailable {
         /// The name of the broker.
@@ -189,6 +189,9 @@ fn hint(error: &OperationError) -> &'static str {
         }
         OperationError::Answer { remark, .. } if remark.contains(FILTER_IS_OFF) => {
             " (it needs the setting enablePropertyFilter=true)"
+        }
+        OperationError::Answer { remark, .. } if remark.contains(GROUP_IS_OFF) => {
+            " (the group is disabled: it has consumeEnable=false)"
         }
         _ => "",
     }

@@ -237,6 +237,7 @@ impl Registration {
             Err(
                 OperationError::Unreadable { .. }
                 | OperationError::Silent { .. }
+                | OperationError::NoRetryQueues { .. }
                 | OperationError::NoNameServerList { .. },
             ) => Confirmation::Failed,
         }

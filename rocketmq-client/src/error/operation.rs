@@ -41,6 +41,16 @@ pub enum OperationError {
         /// The time since the request.
         elapsed: Duration,
     },
+    /// The broker discards the retries and dead letters of the consumer group, although it confirms them.
+    #[error(
+        "broker {} stores no failed messages of the group: it has retryQueueNums=0, or its retry topic has no queue",
+        Excerpt::name(broker)
+    )]
+    #[non_exhaustive]
+    NoRetryQueues {
+        /// The name of the broker.
+        broker: Arc<str>,
+    },
 }
 
 impl OperationError {
@@ -54,7 +64,7 @@ impl OperationError {
     pub fn code_id(&self) -> &'static str {
         match self {
             Self::Transport(error) => error.code_id(),
-            Self::Answer { .. } => "RMQ-C08",
+            Self::Answer { .. } | Self::NoRetryQueues { .. } => "RMQ-C08",
             Self::Unreadable { .. } => "RMQ-C09",
             Self::NoNameServerList { .. } => "RMQ-C05",
             Self::Silent { .. } => "RMQ-T01",
@@ -66,7 +76,10 @@ impl OperationError {
     pub fn stage(&self) -> Stage {
         match self {
             Self::Transport(error) => error.stage(),
-            Self::Answer { .. } | Self::Unreadable { .. } | Self::Silent { .. } => Stage::AwaitingResponse,
+            Self::Answer { .. }
+            | Self::Unreadable { .. }
+            | Self::Silent { .. }
+            | Self::NoRetryQueues { .. } => Stage::AwaitingResponse,
             Self::NoNameServerList { .. } => Stage::Route,
         }
     }

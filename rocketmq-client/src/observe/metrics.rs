@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use metrics::{Counter, Histogram, Label, Unit, counter, describe_counter, describe_histogram, histogram};
+use metrics::{
+    Counter, Gauge, Histogram, Label, Unit, counter, describe_counter, describe_gauge, describe_histogram,
+    gauge, histogram,
+};
 use tokio::time::Instant;
 
 use super::operation::ConsumerOperation;
@@ -114,6 +117,68 @@ impl ConsumerMetrics {
     }
 }
 
+/// The metrics of one topic of a group member. Gauges change by differences, so that members with the same labels add up.
+#[derive(Debug)]
+pub(crate) struct GroupMetrics {
+    rebalances: Counter,
+    queues: Gauge,
+    lag: Gauge,
+}
+
+impl GroupMetrics {
+    pub(crate) fn new(topic: &str, group: &str) -> Self {
+        describe_counter!(
+            REBALANCES,
+            Unit::Count,
+            "Divisions of a topic after a change of members or queues"
+        );
+        describe_gauge!(ASSIGNED_QUEUES, Unit::Count, "Queues that a group member owns");
+        describe_gauge!(LAG, Unit::Count, "Messages of the owned queues from the first unfinished one on");
+        let labels = [(TOPIC, topic.to_owned()), (GROUP, group.to_owned())];
+        Self {
+            rebalances: counter!(REBALANCES, &labels),
+            queues: gauge!(ASSIGNED_QUEUES, &labels),
+            lag: gauge!(LAG, &labels),
+        }
+    }
+
+    pub(crate) fn rebalanced(&self) {
+        self.rebalances.increment(1);
+    }
+
+    pub(crate) fn assigned(&self) {
+        self.queues.increment(1);
+    }
+
+    pub(crate) fn revoked(&self) {
+        self.queues.decrement(1);
+    }
+
+    pub(crate) fn lag(&self) -> GaugeShare {
+        GaugeShare { gauge: self.lag.clone(), value: 0.0 }
+    }
+}
+
+/// A summand of a gauge, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct GaugeShare {
+    gauge: Gauge,
+    value: f64,
+}
+
+impl GaugeShare {
+    pub(crate) fn set(&mut self, value: u64) {
+        self.gauge.increment(value as f64 - self.value);
+        self.value = value as f64;
+    }
+}
+
+impl Drop for GaugeShare {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
 /// The start of an operation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stopwatch(Instant);
@@ -126,7 +191,7 @@ impl Stopwatch {
 
 fn consumer_labels(operation: ConsumerOperation, topic: &str, group: &str) -> Vec<Label> {
     let mut labels = labels(operation.name(), Some(topic));
-    labels.push(Label::new("messaging.consumer.group.name", group.to_owned()));
+    labels.push(Label::new(GROUP, group.to_owned()));
     labels
 }
 
@@ -135,7 +200,7 @@ fn labels(operation: &'static str, topic: Option<&str>) -> Vec<Label> {
         Label::from_static_parts("messaging.system", "rocketmq"),
         Label::from_static_parts("messaging.operation.name", operation),
     ];
-    labels.extend(topic.map(|topic| Label::new("messaging.destination.name", topic.to_owned())));
+    labels.extend(topic.map(|topic| Label::new(TOPIC, topic.to_owned())));
     labels
 }
 
@@ -161,4 +226,9 @@ const OPERATION_DURATION: &str = "messaging.client.operation.duration";
 const PROCESS_DURATION: &str = "messaging.process.duration";
 const SENT: &str = "messaging.client.sent.messages";
 const CONSUMED: &str = "messaging.client.consumed.messages";
+const REBALANCES: &str = "rocketmq.group.rebalances";
+const ASSIGNED_QUEUES: &str = "rocketmq.group.assigned_queues";
+const LAG: &str = "rocketmq.group.lag";
+const TOPIC: &str = "messaging.destination.name";
+const GROUP: &str = "messaging.consumer.group.name";
 const ERROR: &str = "error.type";

@@ -10,6 +10,12 @@ pub(crate) struct ProducerMetrics;
 #[derive(Debug)]
 pub(super) struct ConsumerMetrics;
 
+#[derive(Debug)]
+pub(crate) struct GroupMetrics;
+
+#[derive(Debug)]
+pub(crate) struct GaugeShare;
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stopwatch;
 
@@ -33,6 +39,26 @@ impl ConsumerMetrics {
     pub(super) const fn consumed(&self) {}
 
     pub(super) const fn ended(&self, _: ConsumerOperation, _: Stopwatch, _: Option<&'static str>) {}
+}
+
+impl GroupMetrics {
+    pub(crate) const fn new(_: &str, _: &str) -> Self {
+        Self
+    }
+
+    pub(crate) const fn rebalanced(&self) {}
+
+    pub(crate) const fn assigned(&self) {}
+
+    pub(crate) const fn revoked(&self) {}
+
+    pub(crate) const fn lag(&self) -> GaugeShare {
+        GaugeShare
+    }
+}
+
+impl GaugeShare {
+    pub(crate) const fn set(&mut self, _: u64) {}
 }
 
 impl Stopwatch {

@@ -1,6 +1,10 @@
 //! Operations on the cluster, its topics and its index of messages.
 
 pub(crate) mod cluster_info;
+pub(crate) mod consume_directly;
+pub(crate) mod consumer_connections;
 pub(crate) mod create_topic;
+pub(crate) mod group_config;
 pub(crate) mod query;
+pub(crate) mod running_info;
 pub(crate) mod topic_list;

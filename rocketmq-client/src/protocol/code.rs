@@ -44,6 +44,20 @@ pub(crate) const UNLOCK_BATCH_MQ: Code = Code(42);
 pub(crate) const CHECK_CLIENT_CONFIG: Code = Code(46);
 /// Tells the clients of a consumer group the offsets that an operator has chosen. Brokers send it.
 pub(crate) const RESET_CONSUMER_CLIENT_OFFSET: Code = Code(220);
+/// Returns the offsets that a member of a consumer group has. Brokers send it.
+pub(crate) const GET_CONSUMER_STATUS_FROM_CLIENT: Code = Code(221);
+/// Returns the state of a member of a consumer group. Brokers pass it on.
+pub(crate) const GET_CONSUMER_RUNNING_INFO: Code = Code(307);
+/// Has a member of a consumer group process one message. Brokers pass it on.
+pub(crate) const CONSUME_MESSAGE_DIRECTLY: Code = Code(309);
+/// Returns the settings of all consumer groups.
+pub(crate) const GET_ALL_SUBSCRIPTIONGROUP_CONFIG: Code = Code(201);
+/// Returns the connections and the subscriptions of a consumer group.
+pub(crate) const GET_CONSUMER_CONNECTION_LIST: Code = Code(203);
+/// Returns the settings of one consumer group (since 5.0).
+pub(crate) const GET_SUBSCRIPTIONGROUP_CONFIG: Code = Code(352);
+/// Returns the queues that the broker assigns to a member, and their mode (since 5.0).
+pub(crate) const QUERY_ASSIGNMENT: Code = Code(400);
 /// Passes the reply to a request on to the client of the requester, and stores it. The field names are long.
 pub(crate) const SEND_REPLY_MESSAGE: Code = Code(324);
 /// Passes the reply to a request on to the client of the requester, and stores it. The field names have one letter each. Clients send this one.
@@ -97,6 +111,8 @@ pub(crate) const SUBSCRIPTION_PARSE_FAILED: Code = Code(23);
 pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: Code = Code(26);
 /// A parameter is invalid (since 5.3.2).
 pub(crate) const INVALID_PARAMETER: Code = Code(29);
+/// The consumer group has no members.
+pub(crate) const CONSUMER_NOT_ONLINE: Code = Code(206);
 /// The queue does not have the message that is acked.
 pub(crate) const NO_MESSAGE: Code = Code(208);
 /// The broker holds too many requests for messages already.

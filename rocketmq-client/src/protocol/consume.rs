@@ -8,5 +8,6 @@ pub(crate) mod invisible_time;
 pub(crate) mod lock_queues;
 pub(crate) mod pop;
 pub(crate) mod pull;
+pub(crate) mod query_assignment;
 pub(crate) mod receipt_handle;
 pub(crate) mod send_back;

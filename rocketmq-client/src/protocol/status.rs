@@ -68,7 +68,7 @@ const CLASSES: &[Row] = &[
     row(code::NO_PERMISSION, "pulling message is forbidden", StatusClass::Unavailable),
     row(code::NO_PERMISSION, "peeking message is forbidden", StatusClass::Unavailable),
     row(code::NO_PERMISSION, "pop message is forbidden", StatusClass::Unavailable),
-    row(code::NO_PERMISSION, "subscription group no permission", StatusClass::Unavailable),
+    row(code::NO_PERMISSION, GROUP_IS_OFF, StatusClass::Unavailable),
     row(code::NO_PERMISSION, "is forbidden for topic[", StatusClass::Unavailable),
     row(code::NO_PERMISSION, "", StatusClass::Rejected),
     // Brokers before 5.3: the sender is not authorised.
@@ -95,5 +95,7 @@ const CLASSES: &[Row] = &[
 
 /// In the remark of a broker that needs another setting to serve POP (`PopMessageProcessor`).
 pub(crate) const POP_IS_OFF: &str = "because timerWheelEnable is false";
+/// In the remark about a consumer group that an operator has disabled.
+pub(crate) const GROUP_IS_OFF: &str = "subscription group no permission";
 /// The remark about a queue that the topic does not have at the broker (`AbstractSendMessageProcessor`, `PopMessageProcessor`).
 const NO_SUCH_QUEUE: &str = "queueId[";

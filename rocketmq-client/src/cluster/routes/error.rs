@@ -114,6 +114,7 @@ impl RouteError {
             OperationError::Silent { .. } => true,
             OperationError::Answer { .. }
             | OperationError::Unreadable { .. }
+            | OperationError::NoRetryQueues { .. }
             | OperationError::NoNameServerList { .. } => false,
         })
     }

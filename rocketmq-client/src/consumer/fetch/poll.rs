@@ -154,6 +154,7 @@ impl<S: Sink> QueuePuller<S> {
             }
             Ok((status, response)) => {
                 self.monitor.responded();
+                self.sink.responded(self.last_in_route, response.max_offset);
                 (self.source, self.end) = (response.suggested_broker, Some(response.max_offset));
                 let next_offset = match status {
                     PullStatus::Found(body) => self.take_in(series, offset, body, &response),

@@ -340,6 +340,12 @@ impl AssignedQueue {
         self.state().unacked.len()
     }
 
+    /// The lowest and the highest offset among them.
+    pub(crate) fn unacked_bounds(&self) -> Option<(i64, i64)> {
+        let state = self.state();
+        state.unacked.first().zip(state.unacked.last())
+    }
+
     fn state(&self) -> MutexGuard<'_, QueueState> {
         // No code that can panic runs under the lock while the state is inconsistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)

@@ -1,5 +1,7 @@
 //! The side of a consumer that takes the messages of one queue.
 
+use tokio::time::Instant;
+
 use super::{pulled::PulledContent, queue::PullSeries};
 use crate::offsets::OffsetError;
 
@@ -13,6 +15,9 @@ pub(crate) trait Sink: Send + Sync {
 
     /// Waits until messages from `offset` on are wanted, and returns how many at most. Cancel safe.
     fn demand(&self, offset: i64) -> impl Future<Output = usize> + Send;
+
+    /// The pull that began at `sent` has a response, which names the `end` of the queue. Its messages follow.
+    fn responded(&self, _sent: Instant, _end: i64) {}
 
     fn push(&self, series: PullSeries, contents: Vec<PulledContent>);
 

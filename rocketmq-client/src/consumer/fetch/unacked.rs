@@ -51,6 +51,11 @@ impl UnackedOffsets {
         self.ranges.first_key_value().map(|(first, _)| *first)
     }
 
+    /// The highest offset.
+    pub(super) fn last(&self) -> Option<i64> {
+        self.ranges.last_key_value().map(|(_, (end, _))| end - 1)
+    }
+
     /// About when the lowest offset was added, and never later.
     pub(super) fn first_received(&self) -> Option<Instant> {
         self.ranges.first_key_value().map(|(_, (_, began))| *began)

@@ -3,9 +3,11 @@
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Excerpt, RequestDeadline};
+use tokio::time::Instant;
 
 use super::{
     owned_queue::{OwnedQueue, Ticket},
+    retry_queues::SendBackTarget,
     settings::MAX_RETRY_DELAY,
 };
 use crate::{
@@ -29,11 +31,20 @@ pub struct GroupDelivery {
     /// Whether its drop is a failure. That of a handler that is stopped is not.
     pub(super) is_armed: bool,
     traced: Option<Box<TracedProcessing>>,
+    /// `None` once its result is recorded.
+    began: Option<Instant>,
 }
 
 impl GroupDelivery {
-    pub(super) const fn new(message: ReceivedMessage, queue: Arc<OwnedQueue>, ticket: Ticket) -> Self {
-        Self { message, queue, ticket: Some(ticket), is_armed: true, traced: None }
+    pub(super) fn new(message: ReceivedMessage, queue: Arc<OwnedQueue>, ticket: Ticket) -> Self {
+        Self {
+            message,
+            queue,
+            ticket: Some(ticket),
+            is_armed: true,
+            traced: None,
+            began: Some(Instant::now()),
+        }
     }
 
     /// Records the processing of the message in a trace topic, from now until it is settled.
@@ -58,7 +69,7 @@ impl GroupDelivery {
     /// Marks the message as processed. Sends nothing: offsets are committed at intervals, and before a queue is released.
     pub fn ack(mut self) {
         self.end_trace(true);
-        self.finish();
+        self.succeed();
     }
 
     /// Marks the message as failed. It is delivered again, or becomes a dead letter in its [last attempt](crate::GroupConsumerBuilder::max_attempts).
@@ -68,7 +79,8 @@ impl GroupDelivery {
     ///
     /// # Errors
     ///
-    /// The broker has not confirmed its copy within 5 s. The message is not lost: this member delivers it again 5 s later.
+    /// The broker has not confirmed its copy within 5 s, or the group has no retry queues.
+    /// The message is not lost: this member delivers it again 5 s later.
     ///
     /// # Cancel safety
     ///
@@ -98,6 +110,10 @@ impl GroupDelivery {
     }
 
     pub(super) async fn fail(mut self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
+        self.record(Err(reason));
+        if self.ticket.is_none() {
+            return Ok(());
+        }
         let topic = Arc::clone(&self.queue.topic);
         let delay = action
             .delay(topic.settings.retry_delay)
@@ -157,19 +173,35 @@ impl GroupDelivery {
             broker: broker.into(),
         };
         let peer = client.routes.master(&topic.name, broker).unwrap_or_else(|| self.queue.peer.clone());
-        let retry = BrokerRetry::new(
-            &client.routes,
-            &topic.name,
-            broker,
-            peer,
-            RequestDeadline::after(SEND_BACK_TIMEOUT),
-        );
-        let sent = retry.at_most_once().call(&client.transport, &request).await;
-        sent.map_err(|failure| SettleError::new(failure.error().clone(), failure.certainty()))
+        let deadline = RequestDeadline::after(SEND_BACK_TIMEOUT);
+        let target = SendBackTarget { fetcher: &topic.fetcher, broker, peer: peer.clone(), deadline };
+        let retry = BrokerRetry::new(&client.routes, &topic.name, broker, peer, deadline);
+        let send = async {
+            let sent = retry.at_most_once().call(&client.transport, &request).await;
+            sent.map_err(|failure| SettleError::new(failure.error().clone(), failure.certainty()))
+        };
+        Box::pin(topic.retry_queues.guard(target, send)).await
     }
 
     /// Returns whether the member still had the queue.
-    pub(super) fn finish(&mut self) -> bool {
+    pub(super) fn succeed(&mut self) -> bool {
+        let is_own = self.finish();
+        self.record(Ok(()));
+        is_own
+    }
+
+    /// Counts the result of the application. An operator's message is settled by any result, which goes to the operator.
+    fn record(&mut self, result: Result<(), &str>) {
+        let (Some(began), now) = (self.began.take(), Instant::now()) else { return };
+        self.queue.activity.set_processed(now);
+        self.queue.topic.statistics.processed(result, now - began);
+        if let Some(operator) = self.queue.operator.get().cloned() {
+            self.finish();
+            drop(operator.send(result.map_err(str::to_owned)));
+        }
+    }
+
+    fn finish(&mut self) -> bool {
         self.ticket.take().is_some_and(|ticket| self.queue.finish(ticket))
     }
 
@@ -194,12 +226,11 @@ impl GroupDelivery {
 impl Drop for GroupDelivery {
     fn drop(&mut self) {
         self.end_trace(false);
+        if self.ticket.is_some() && self.is_armed {
+            self.record(Err(DROPPED));
+        }
         if self.ticket.is_some() && self.is_armed && !self.is_revoked() {
-            self.queue.topic.log.warn(
-                "a message is delivered again",
-                Some(&self.message),
-                "it was dropped without an outcome",
-            );
+            self.queue.topic.log.warn("a message is delivered again", Some(&self.message), DROPPED);
             self.repeat(self.queue.topic.settings.retry_delay);
         }
         self.put_back(Duration::ZERO);
@@ -220,6 +251,7 @@ impl fmt::Debug for GroupDelivery {
     }
 }
 
+const DROPPED: &str = "it was dropped without an outcome";
 const RETRIED: &str = "the application has asked for a retry in the last attempt";
 /// Both as in Java.
 const SEND_BACK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -35,7 +35,8 @@ pub(super) async fn handle<E: fmt::Display + 'static>(
     let (reason, action) = match catch_panic(queue.released.run_until_cancelled(process)).await {
         None => return,
         Some(Ok(())) => {
-            in_progress.outcome = Some(if delivery.finish() { Handled::Acked } else { Handled::Unconfirmed });
+            in_progress.outcome =
+                Some(if delivery.succeed() { Handled::Acked } else { Handled::Unconfirmed });
             return;
         }
         Some(Err(HandlerFailure::Error(error, action))) => (error, action),

@@ -25,6 +25,7 @@ pub(super) struct Holding {
 impl Holding {
     pub(super) fn new(member: Arc<Member>, queue: Arc<OwnedQueue>, is_locked: bool) -> Self {
         member.add(&queue);
+        queue.topic.metrics.assigned();
         Self {
             member,
             queue,
@@ -128,6 +129,7 @@ impl Drop for Holding {
             state.report.count_commit(&self.queue);
         }
         drop(state);
+        self.queue.topic.metrics.revoked();
         self.member.released.notify_waiters();
     }
 }

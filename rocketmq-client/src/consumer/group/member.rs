@@ -124,6 +124,11 @@ impl Member {
         self.topics.iter().filter(|topic| !topic.is_retry())
     }
 
+    /// The owned queues of `topic`.
+    pub(super) fn queues_of(&self, topic: &Arc<GroupTopic>) -> Vec<Arc<OwnedQueue>> {
+        self.state().owned.values().filter(|queue| Arc::ptr_eq(&queue.topic, topic)).cloned().collect()
+    }
+
     pub(super) fn add(&self, queue: &Arc<OwnedQueue>) {
         let mut state = self.state();
         queue.set_paused(state.paused.0 != state.paused.1.contains(queue.name()));

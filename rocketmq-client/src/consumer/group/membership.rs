@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::member::Member;
+use super::{differences::Comparison, member::Member};
 use crate::{
     consumer::{
         fetch::position::QueuePosition,
@@ -52,12 +52,21 @@ pub(super) struct Membership {
     next_heartbeat: Instant,
     was_listed: bool,
     complete_at: Instant,
+    comparison: Comparison,
 }
 
 impl Membership {
     pub(super) fn new(member: Arc<Member>, peer: Peer) -> Self {
         let now = Instant::now();
-        Self { member, peer, connection: None, next_heartbeat: now, was_listed: false, complete_at: now }
+        Self {
+            member,
+            peer,
+            connection: None,
+            next_heartbeat: now,
+            was_listed: false,
+            complete_at: now,
+            comparison: Comparison::default(),
+        }
     }
 
     /// Stays registered and reports the members until `leave`. Returns whether the server has confirmed the end.
@@ -80,6 +89,9 @@ impl Membership {
                 Listing::Members(_) | Listing::Incomplete => CONNECTION_CHECK,
             };
             report(listing);
+            if self.comparison.has_newcomer {
+                self.compare().await;
+            }
             tokio::select! {
                 () = self.pause(pause) => {}
                 () = notice.notified() => {}
@@ -104,13 +116,19 @@ impl Membership {
     }
 
     async fn refresh(&mut self) -> Result<Listing, OperationError> {
+        // Not between the list and the heartbeat, where the connection could change unnoticed.
+        if self.is_current() && Instant::now() >= self.next_heartbeat {
+            self.compare().await;
+        }
         let mut members = match self.list().await {
             // The proxy fails to list an empty group.
             Err(OperationError::Answer { code: Code::SYSTEM_ERROR, .. }) => Vec::new(),
             members => members?,
         };
+        self.comparison.listed(&self.member, &members);
         match members.iter().filter(|id| **id == self.member.id).count() {
             0 => {
+                self.compare().await;
                 self.send_heartbeat().await?;
                 if self.was_listed {
                     self.complete_at = Instant::now() + RETURN_OF_MEMBERS;
@@ -133,6 +151,10 @@ impl Membership {
             false if self.is_current() => Listing::NoSuchGroup,
             _ => Listing::Incomplete,
         })
+    }
+
+    async fn compare(&mut self) {
+        self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer, control_options()).await;
     }
 
     async fn list(&self) -> Result<Vec<String>, OperationError> {

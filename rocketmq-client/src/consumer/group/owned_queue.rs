@@ -4,19 +4,23 @@ use std::{
     collections::VecDeque,
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use rocketmq_transport::Peer;
-use tokio::{sync::Notify, time::sleep};
+use tokio::{
+    sync::{Notify, mpsc},
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     backlog::{Backlog, Waiting},
     lease::Lease,
+    statistics::QueueActivity,
     topic::GroupTopic,
 };
 use crate::{
@@ -52,6 +56,9 @@ pub(super) struct OwnedQueue {
     pub(super) peer: Peer,
     /// Stops its pulls and handlers.
     pub(super) released: CancellationToken,
+    pub(super) activity: QueueActivity,
+    /// Set if the queue only holds a message of an operator, who waits for its result.
+    pub(super) operator: OnceLock<mpsc::UnboundedSender<Result<(), String>>>,
     turns: Arc<Turns>,
     keeper: Arc<KeeperSignal>,
     /// The locks of `progress`, the window and `turns` are taken under this one, and never the other way round.
@@ -144,6 +151,8 @@ impl OwnedQueue {
             topic,
             peer,
             released: CancellationToken::new(),
+            activity: QueueActivity::new(),
+            operator: OnceLock::new(),
             turns,
             keeper,
             state,
@@ -339,6 +348,7 @@ impl OwnedQueue {
         let mut state = self.state();
         if state.lease.is_none_or(Lease::is_valid) {
             state.lease = Some(lease);
+            self.activity.contact().renewed = Instant::now();
         }
     }
 
@@ -354,6 +364,11 @@ impl OwnedQueue {
     fn is_own(&self, state: &OwnedState) -> bool {
         state.phase != Phase::Released
             && (!self.topic.settings.needs_locks() || state.lease.is_some_and(Lease::is_valid))
+    }
+
+    /// Whether the member is not giving it up.
+    pub(super) fn is_active(&self) -> bool {
+        self.state().phase == Phase::Active
     }
 
     pub(super) fn in_progress(&self) -> u64 {

@@ -16,7 +16,7 @@ use super::{
     lease::LOCK_LIFE,
     member::Member,
     membership::{Listing, Membership},
-    routes,
+    request_mode, routes, sampling,
     topic::GroupTopic,
 };
 use crate::{
@@ -32,6 +32,8 @@ pub(super) async fn run(member: Arc<Member>) {
     let (events, mut received) = mpsc::unbounded_channel();
     let mut watchers = JoinSet::new();
     for (index, topic) in member.topics.iter().enumerate() {
+        watchers.spawn(request_mode::watch(Arc::clone(&member), Arc::clone(topic)));
+        watchers.spawn(sampling::run(Arc::clone(&member), Arc::clone(topic)));
         let events = events.clone();
         watchers.spawn(routes::follow(Arc::clone(&member), Arc::clone(topic), move |route| {
             drop(events.send(Event::Route(index, route)))
@@ -219,6 +221,7 @@ impl Rebalancer {
                 });
             }
             view.share = share;
+            topic.metrics.rebalanced();
         }
         self.record_siblings();
         self.share_buffer();

@@ -3,10 +3,14 @@
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Response};
 
-use super::member::Member;
+use super::{
+    direct,
+    member::Member,
+    running_info::{offsets, running_info},
+};
 use crate::{
     core::group_members::GroupMember,
-    protocol::{code, offsets::reset_offset::ResetOffsets},
+    protocol::{code, json::JsonBody, offsets::reset_offset::ResetOffsets},
 };
 
 impl GroupMember for Member {
@@ -21,9 +25,18 @@ impl PeerRequestHandler for Member {
             match request.code() {
                 code::NOTIFY_CONSUMER_IDS_CHANGED => self.members_changed(broker),
                 code::RESET_CONSUMER_CLIENT_OFFSET => self.reset(broker, &request),
+                code::GET_CONSUMER_STATUS_FROM_CLIENT => {
+                    let topic = request.require::<String>("topic").map_err(|error| error.to_string());
+                    return Some(response(topic.map(|topic| offsets(self, &topic).to_json())));
+                }
+                code::GET_CONSUMER_RUNNING_INFO => return Some(response(Ok(running_info(self).to_json()))),
+                code::CONSUME_MESSAGE_DIRECTLY => {
+                    let consumed = direct::consume(self, broker, &request).await;
+                    return Some(response(consumed.map(|result| result.to_json())));
+                }
                 unsupported => return Some(Response::not_supported(unsupported)),
             }
-            Some(Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body: Bytes::new() })
+            Some(response(Ok(Bytes::new())))
         })
     }
 }
@@ -48,4 +61,13 @@ impl Member {
             queue.commit_soon();
         }
     }
+}
+
+/// The operator's tool shows the text of an error.
+fn response(body: Result<Bytes, String>) -> Response {
+    let (code, remark, body) = match body {
+        Ok(body) => (Code::SUCCESS, None, body),
+        Err(remark) => (Code::SYSTEM_ERROR, Some(remark.into()), Bytes::new()),
+    };
+    Response { code, remark, header: Box::new(()), body }
 }

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tokio::time::Instant;
+
 use super::{backlog::Waiting, member::Member, owned_queue::OwnedQueue};
 use crate::{
     consumer::fetch::{
@@ -60,9 +62,15 @@ impl Sink for BacklogSink {
         self.queue.demand(offset).await
     }
 
+    fn responded(&self, sent: Instant, end: i64) {
+        let (now, mut contact) = (Instant::now(), self.queue.activity.contact());
+        (contact.pull, contact.end) = ((sent, now - sent), Some((end, now)));
+    }
+
     fn push(&self, series: PullSeries, contents: Vec<PulledContent>) {
         // A failure that lasts is reported again.
         drop(self.member.window.take_failure());
+        self.queue.topic.statistics.pulled(contents.len(), self.queue.activity.contact().pull.1);
         let mut messages = Vec::with_capacity(contents.len());
         for content in contents {
             match content {

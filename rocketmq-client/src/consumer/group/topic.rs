@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use super::settings::GroupSettings;
+use super::{retry_queues::RetryQueues, settings::GroupSettings, statistics::TopicStatistics};
 use crate::{
     consumer::{
         fetch::fetcher::Fetcher,
         handler::{message_log::MessageLog, observed_process::ProcessObserver, report::Counters},
     },
     message::queue::RETRY_PREFIX,
+    observe::GroupMetrics,
 };
 
 /// What the queues and the messages of a topic need.
@@ -17,6 +18,9 @@ pub(super) struct GroupTopic {
     pub(super) fetcher: Arc<Fetcher>,
     pub(super) log: Arc<MessageLog>,
     pub(super) observer: ProcessObserver,
+    pub(super) metrics: GroupMetrics,
+    pub(super) statistics: TopicStatistics,
+    pub(super) retry_queues: RetryQueues,
     // Those of the member.
     pub(super) settings: Arc<GroupSettings>,
     pub(super) counters: Counters,
@@ -34,6 +38,9 @@ impl GroupTopic {
                 settings.before_process.clone(),
                 client.trace.clone(),
             ),
+            metrics: GroupMetrics::new(&name, group),
+            statistics: TopicStatistics::new(),
+            retry_queues: RetryQueues::default(),
             fetcher: Arc::new(fetcher),
             name,
             settings,

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use rocketmq_transport::Command;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
-    protocol::json::QueueName,
+    protocol::{
+        json::{JsonBody, QueueName},
+        queue_map::QueueMap,
+    },
 };
 
 /// The request of a broker that leaves a reset to the consumers (`ResetOffsetRequestHeader`, `ResetOffsetBody`).
@@ -18,7 +21,7 @@ pub(crate) struct ResetOffsets {
 }
 
 /// The new offset of a queue.
-#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QueueOffset {
     #[serde(flatten)]
     pub(crate) queue: QueueName,
@@ -46,28 +49,29 @@ impl ResetOffsets {
     }
 }
 
-/// The table is a map whose keys are objects, which is not JSON. It is a list if the operator has asked for the form of C++ clients.
 fn offset_table(body: &str) -> Option<Vec<QueueOffset>> {
-    let table = after(body.split_once(r#""offsetTable""#)?.1, ':')?;
-    let Some(mut rest) = after(table, '{') else { return Some(value(table)?.0) };
-    let mut offsets = Vec::new();
-    while after(rest, '}').is_none() {
-        let (queue, behind_key) = value(rest)?;
-        let (offset, behind_entry) = value(after(behind_key, ':')?)?;
-        offsets.push(QueueOffset { queue, offset });
-        rest = after(behind_entry, ',').unwrap_or(behind_entry);
-    }
-    Some(offsets)
+    Some(match ResetBody::parse(body.as_bytes()).ok()?.offset_table {
+        OffsetTable::Map(map) => {
+            map.0.into_iter().map(|(queue, offset)| QueueOffset { queue, offset }).collect()
+        }
+        OffsetTable::List(list) => list,
+    })
 }
 
-fn after(text: &str, token: char) -> Option<&str> {
-    text.trim_start().strip_prefix(token)
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ResetBody {
+    offset_table: OffsetTable,
 }
 
-/// The value at the start of `text`, and the rest.
-fn value<T: DeserializeOwned>(text: &str) -> Option<(T, &str)> {
-    let mut values = serde_json::Deserializer::from_str(text).into_iter();
-    Some((values.next()?.ok()?, text.get(values.byte_offset()..)?))
+impl JsonBody for ResetBody {}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum OffsetTable {
+    Map(QueueMap<i64>),
+    /// If the operator has asked for the form of C++ clients.
+    List(Vec<QueueOffset>),
 }
 
 #[cfg(test)]

@@ -1,0 +1,82 @@
+//! The state of one member of a consumer group. A broker passes the request of an operator on to the member, and its response back.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::{
+    heartbeat::SubscriptionData,
+    json::JsonBody,
+    queue_map::{QueueMap, to_json_with_object_keys},
+};
+
+/// The response to `GET_CONSUMER_RUNNING_INFO` (`ConsumerRunningInfo`).
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct RunningInfo {
+    /// The settings. Java's tools only find values that are strings, but other clients also send numbers.
+    pub(crate) properties: BTreeMap<String, serde_json::Value>,
+    pub(crate) subscription_set: Vec<SubscriptionData>,
+    pub(crate) mq_table: QueueMap<QueueProgress>,
+    /// By topic.
+    pub(crate) status_table: BTreeMap<String, TopicRates>,
+}
+
+impl JsonBody for RunningInfo {
+    fn to_json(&self) -> Bytes {
+        to_json_with_object_keys(self)
+    }
+}
+
+/// A queue that the member owns (`ProcessQueueInfo`). "Cached" messages are fetched and not finished. Times are milliseconds since 1970.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct QueueProgress {
+    /// The offset that the member would commit now. -1 if it has none yet.
+    pub(crate) commit_offset: i64,
+    pub(crate) cached_msg_min_offset: i64,
+    pub(crate) cached_msg_max_offset: i64,
+    pub(crate) cached_msg_count: u64,
+    #[serde(rename = "cachedMsgSizeInMiB")]
+    pub(crate) cached_msg_mib: usize,
+    pub(crate) locked: bool,
+    /// Whether the member is giving up the queue.
+    #[serde(rename = "droped")]
+    pub(crate) dropped: bool,
+    pub(crate) last_lock_timestamp: i64,
+    pub(crate) last_pull_timestamp: i64,
+    pub(crate) last_consume_timestamp: i64,
+}
+
+/// The averages of a topic over the last minute (`ConsumeStatus`).
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TopicRates {
+    /// The duration of a pull that has returned messages.
+    #[serde(rename = "pullRT")]
+    pub(crate) pull_ms: f64,
+    #[serde(rename = "pullTPS")]
+    pub(crate) pulled_per_second: f64,
+    #[serde(rename = "consumeRT")]
+    pub(crate) process_ms: f64,
+    #[serde(rename = "consumeOKTPS")]
+    pub(crate) succeeded_per_second: f64,
+    #[serde(rename = "consumeFailedTPS")]
+    pub(crate) failed_per_second: f64,
+    #[serde(rename = "consumeFailedMsgs")]
+    pub(crate) failed_in_last_hour: u64,
+}
+
+/// The response to `GET_CONSUMER_STATUS_FROM_CLIENT` (`GetConsumerStatusBody`): the offsets of the member's queues of one topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct MemberOffsets {
+    pub(crate) message_queue_table: QueueMap<i64>,
+}
+
+impl JsonBody for MemberOffsets {
+    fn to_json(&self) -> Bytes {
+        to_json_with_object_keys(self)
+    }
+}

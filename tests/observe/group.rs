@@ -1,0 +1,59 @@
+//! The metrics of group members.
+
+use std::time::Duration;
+
+use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter, QueuePosition};
+use tokio::time::{Instant, sleep};
+
+use crate::{document::assert_documented, recorder::Recorder};
+
+#[tokio::test]
+async fn the_metrics_of_members_follow_rebalances_and_show_the_lag_of_a_paused_one() {
+    let recorder = Recorder::default();
+    let _recording = recorder.install();
+    let reaches = async |name: &str, expected: f64| {
+        let labels = [("messaging.destination.name", "orders"), ("messaging.consumer.group.name", "billing")];
+        let (value, began) = (|| recorder.value(&format!("rocketmq.group.{name}"), &labels), Instant::now());
+        while value() != expected {
+            assert!(began.elapsed() < PATIENCE, "{name} is {}, not {expected}", value());
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let broker = EmbeddedBroker::builder().topic("orders", 4).start().await.expect("a free port");
+    let client = || Client::builder().namesrv(broker.namesrv().as_str()).build().expect("valid settings");
+    let member = async || {
+        let member = client().group_consumer("billing").subscribe("orders", MessageFilter::All);
+        let member = member
+            .start(QueuePosition::Earliest)
+            .poll_time(Duration::from_secs(1))
+            .build()
+            .expect("valid settings");
+        member.start().await.expect("the broker is there");
+        member
+    };
+    let first = member().await;
+    reaches("rebalances", 1.0).await;
+    reaches("assigned_queues", 4.0).await;
+
+    // No pull tells a paused member about these messages.
+    first.pause_all();
+    let producer = client().producer("shop").build().expect("valid settings");
+    for _ in 0..7 {
+        producer.send(Message::new("orders", "body")).await.expect("the broker is there");
+    }
+    reaches("lag", 7.0).await;
+
+    let second = member().await;
+    reaches("rebalances", 3.0).await;
+    first.shutdown(PATIENCE).await;
+    reaches("rebalances", 4.0).await;
+    reaches("assigned_queues", 4.0).await;
+    second.receive().await.expect("a message").ack();
+    reaches("lag", 6.0).await;
+    second.shutdown(PATIENCE).await;
+    reaches("assigned_queues", 0.0).await;
+    reaches("lag", 0.0).await;
+    assert_documented(&recorder, "\n## Metrics of consumer groups", "rocketmq.group.");
+}
+
+const PATIENCE: Duration = Duration::from_secs(60);
