@@ -3,6 +3,7 @@
 mod access;
 mod acks;
 mod admin;
+mod allocations;
 mod applications;
 mod as_java;
 mod audit;

@@ -1,5 +1,7 @@
 import java.nio.charset.StandardCharsets;
 import java.util.List;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 import org.apache.rocketmq.acl.common.AclClientRPCHook;
 import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.ClientConfig;
@@ -7,7 +9,9 @@ import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.MessageSelector;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
+import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.impl.MQClientManager;
 import org.apache.rocketmq.client.impl.factory.MQClientInstance;
@@ -23,7 +27,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
-/** Requests ADMIN PRODUCE PULL SQL REPLY: acts out the situations of tests/apache/as_java/situations.rs, each at its name server. */
+/** Requests ADMIN PRODUCE PULL SQL REPLY MEMBER ORDERLY: acts out the situations of tests/apache/as_java/situations.rs, each at its name server. */
 public class Requests {
     private static final String NAME = "compared-java";
     private static final int PATIENCE_MS = 20_000;
@@ -35,6 +39,8 @@ public class Requests {
             pull(args[2]);
             sql(args[3]);
             reply(args[4]);
+            member(args[5]);
+            orderly(args[6]);
         } catch (Throwable failure) {
             // The threads of the client would keep the process running.
             failure.printStackTrace();
@@ -140,6 +146,38 @@ public class Requests {
         Message request = message("request");
         request.setTags("request");
         producer.request(request, 3 * PATIENCE_MS);
+    }
+
+    private static void member(String nameServer) throws Exception {
+        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-member"));
+        consumer.subscribe(NAME, "paid || sent");
+        var retried = new CountDownLatch(1);
+        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+            if (messages.get(0).getReconsumeTimes() == 0) {
+                context.setDelayLevelWhenNextConsume(1);
+                return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+            }
+            retried.countDown();
+            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        });
+        consumer.start();
+        while (!retried.await(500, TimeUnit.MILLISECONDS)) {
+            instance(consumer).updateTopicRouteInfoFromNameServer();
+            instance(consumer).rebalanceImmediately();
+        }
+        consumer.shutdown();
+    }
+
+    private static void orderly(String nameServer) throws Exception {
+        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-member"));
+        consumer.subscribe(NAME, "paid || sent");
+        consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> ConsumeOrderlyStatus.SUCCESS);
+        consumer.start();
+        while (consumer.getDefaultMQPushConsumerImpl().getRebalanceImpl().getProcessQueueTable().size() < 2) {
+            instance(consumer).rebalanceImmediately();
+            Thread.sleep(100);
+        }
+        consumer.shutdown();
     }
 
     private static <T extends ClientConfig> T at(String nameServer, T client) {

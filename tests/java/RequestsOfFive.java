@@ -19,7 +19,7 @@ import org.apache.rocketmq.remoting.protocol.RemotingCommand;
 import org.apache.rocketmq.remoting.protocol.RequestCode;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
-/** RequestsOfFive TIMER POP: as Requests, for the situations that need version 5. */
+/** RequestsOfFive TIMER POP CHECKS: as Requests, for the situations that need version 5. */
 public class RequestsOfFive {
     private static final String NAME = "compared-java";
     private static final int PATIENCE_MS = 20_000;
@@ -28,6 +28,7 @@ public class RequestsOfFive {
         try {
             timer(args[0]);
             pop(args[1]);
+            checks(args[2]);
         } catch (Throwable failure) {
             // The threads of the client would keep the process running.
             failure.printStackTrace();
@@ -82,6 +83,26 @@ public class RequestsOfFive {
         var api = MQClientManager.getInstance().getOrCreateMQClientInstance(consumer).getMQClientAPIImpl();
         api.batchAckMessageAsync(broker, PATIENCE_MS, settled, NAME, group, List.of(message.getProperty(MessageConst.PROPERTY_POP_CK)));
         settled.responses.acquire();
+    }
+
+    private static void checks(String nameServer) throws Exception {
+        String group = NAME + "-checks";
+        var received = new Semaphore(0);
+        var consumer = new DefaultMQPushConsumer(group);
+        consumer.setNamesrvAddr(nameServer);
+        consumer.setMqClientApiTimeout(PATIENCE_MS);
+        consumer.setClientRebalance(false);
+        consumer.subscribe(NAME, "paid || sent");
+        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+            received.release();
+            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        });
+        consumer.start();
+        received.acquire();
+        var instance = MQClientManager.getInstance().getOrCreateMQClientInstance(consumer);
+        String broker = instance.findBrokerAddressInPublish("broker-a");
+        instance.getMQClientAPIImpl().getConsumerConnectionList(broker, group, PATIENCE_MS);
+        instance.getMQClientAPIImpl().getSubscriptionGroupConfig(broker, group, PATIENCE_MS);
     }
 
     /** Counts the responses to acks and to changes of the invisible time. */

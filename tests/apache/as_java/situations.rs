@@ -9,8 +9,8 @@ use std::{
 
 use futures_util::future::try_join_all;
 use rocketmq_client::{
-    BrokerSelection, Client, CompressionFormat, Delay, Message, MessageFilter, MessageQueue, QueuePosition,
-    SendOptions, StartPosition, TimeBoundary, UnknownMessage,
+    BrokerSelection, Client, CompressionFormat, Delay, GroupConsumerBuilder, Message, MessageFilter,
+    MessageQueue, QueuePosition, SendOptions, StartPosition, TimeBoundary, UnknownMessage,
 };
 use rocketmq_transport::AclSigner;
 use tokio::time::sleep;
@@ -27,8 +27,11 @@ pub(super) enum Situation {
     Pull,
     Sql,
     Reply,
+    Member,
+    Orderly,
     Timer,
     Pop,
+    Checks,
 }
 
 impl Situation {
@@ -40,6 +43,9 @@ impl Situation {
             Self::Pull => &[11, 14, 15, 34, 35, 38],
             Self::Sql => &[46],
             Self::Reply => &[310, 325],
+            Self::Member => &[11, 14, 15, 34, 35, 36, 38],
+            Self::Orderly => &[41, 42],
+            Self::Checks => &[203, 352, 400],
             Self::Timer => &[310, 370],
             Self::Pop => &[34, 36, 200_050, 200_051, 200_053, 200_151],
         }
@@ -55,6 +61,9 @@ impl Situation {
             Self::Pull => pull(&client.build()?, recorder).await,
             Self::Sql => sql(&client.build()?).await,
             Self::Reply => reply(&client.build()?).await,
+            Self::Member => member(&client.build()?).await,
+            Self::Orderly => orderly(&client.build()?).await,
+            Self::Checks => checks(&client.build()?, recorder).await,
             Self::Timer => timer(&client.namespace_v2("space").build()?).await,
             Self::Pop => pop(&client.build()?, recorder).await,
         }
@@ -130,6 +139,35 @@ async fn reply(client: &Client) -> Outcome {
         tokio::join!(producer.request(message("request").with_tag("request"), SendOptions::default()), reply);
     requested?;
     replied
+}
+
+async fn member(client: &Client) -> Outcome {
+    let member = member_of(client, "member").build()?;
+    member.receive().await?.retry_after(Duration::from_secs(1)).await?;
+    member.receive().await?.ack();
+    member.shutdown(BUDGET).await;
+    Ok(())
+}
+
+async fn orderly(client: &Client) -> Outcome {
+    let member = member_of(client, "member").ordered().build()?;
+    member.start().await?;
+    member.shutdown(BUDGET).await;
+    Ok(())
+}
+
+/// What a member asks about its group. In Java, the admin API and a member that leaves the division to brokers send these requests.
+async fn checks(client: &Client, recorder: &Recorder) -> Outcome {
+    let member = member_of(client, "checks").build()?;
+    member.receive().await?.retry().await?;
+    let other = member_of(&Client::builder().namesrv(&recorder.namesrv).build()?, "checks").build()?;
+    other.start().await?;
+    sent(recorder, 400).await;
+    Ok(())
+}
+
+fn member_of(client: &Client, group: &str) -> GroupConsumerBuilder {
+    client.group_consumer(format!("{NAME}-{group}")).subscribe(NAME, MessageFilter::tags(["paid", "sent"]))
 }
 
 async fn timer(client: &Client) -> Outcome {
