@@ -1,5 +1,7 @@
 //! Brokers that require a signature and check permissions.
 
+mod group;
+
 use std::{net::SocketAddr, num::NonZeroU16, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -21,11 +23,15 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     for broker in cluster.brokers() {
         let user =
             r#"{"username":"alice","password":"alicesecret","userType":"Normal","userStatus":"enable"}"#;
-        call_as_root(broker, CREATE_USER, ("username", "alice"), user).await;
+        call_as("root", broker, CREATE_USER, ("username", "alice"), user).await;
         let acl = r#"{"subject":"User:alice","policies":[{"policyType":"CUSTOM","entries":[
             {"resource":"Topic:open","actions":["PUB","SUB"],"decision":"ALLOW"},
+            {"resource":"Group:unfenced","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Group:fenced","actions":["SUB","GET"],"decision":"ALLOW"},
+            {"resource":"Group:fenced%handover","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Group:missing","actions":["SUB"],"decision":"ALLOW"},
             {"resource":"Group:readers","actions":["SUB"],"decision":"ALLOW"}]}]}"#;
-        call_as_root(broker, CREATE_ACL, ("subject", "User:alice"), acl).await;
+        call_as("root", broker, CREATE_ACL, ("subject", "User:alice"), acl).await;
     }
     assert_stored(&cluster, ("root", "rootsecret"), "closed").await;
     assert_stored(&cluster, ("alice", "alicesecret"), "open").await;
@@ -49,6 +55,19 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     let error = refusal(&consumer("others")).await;
     let remark = "User:alice has no permission to access Group:others";
     assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");
+    group::on_one_thread(assert_members_of_version_five(&cluster));
+}
+
+async fn assert_members_of_version_five(cluster: &Cluster) {
+    let alice = || client_of(cluster, ("alice", "alicesecret"));
+    assert_eq!(group::refused_locks(alice(), "fenced").await, [""; 0]);
+    let refused = group::refused_locks(alice(), "unfenced").await.concat();
+    assert!(refused.contains("no permission to access Group:unfenced%handover"), "{refused}");
+    let error = group::refusal(alice(), "others").await;
+    assert!(error.contains("no permission to access Group:others"), "{error}");
+    stop_creating_groups(cluster, "root").await;
+    let error = group::refusal(alice(), "missing").await;
+    assert!(error.contains("group missing"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,6 +87,19 @@ async fn version_four_refuses_unauthorised_sends_at_once() {
     }
     let client = client_of(&cluster, ("alice01", "alicesecret"));
     assert_creates_no_topic(&client, "Need admin permission for request code=17").await;
+    group::on_one_thread(async {
+        let alice = || client_of(&cluster, ("alice01", "alicesecret"));
+        assert_eq!(group::refused_locks(alice(), "fenced").await, [""; 0]);
+        stop_creating_groups(&cluster, "rootuser").await;
+        let error = group::refusal(alice(), "missing").await;
+        assert!(error.contains("group [missing] does not exist"), "{error}");
+    });
+}
+
+async fn stop_creating_groups(cluster: &Cluster, root: &str) {
+    for broker in cluster.brokers() {
+        call_as(root, broker, UPDATE_BROKER_CONFIG, ("", ""), "autoCreateSubscriptionGroup=false").await;
+    }
 }
 
 /// User name and secret.
@@ -129,8 +161,8 @@ async fn producer_of(cluster: &Cluster, who: Option<Credentials<'_>>) -> Produce
 }
 
 /// Sends a signed administrative request to the broker.
-async fn call_as_root(broker: SocketAddr, code: Code, field: (&str, &str), body: &'static str) {
-    let signer = AclSigner::new("root", "rootsecret").expect("neither is empty");
+async fn call_as(root: &str, broker: SocketAddr, code: Code, field: (&str, &str), body: &'static str) {
+    let signer = AclSigner::new(root, "rootsecret").expect("neither is empty");
     let transport = Transport::builder(TransportConfig::default()).signer(Arc::new(signer));
     let transport = transport.build().expect("the settings are valid");
     let request =
@@ -181,11 +213,15 @@ accounts:
     whiteRemoteAddress:
     admin: false
     defaultTopicPerm: DENY
-    defaultGroupPerm: SUB
+    defaultGroupPerm: DENY
     topicPerms:
-      - open=PUB
+      - open=PUB|SUB
+    groupPerms:
+      - fenced=SUB
+      - missing=SUB
 ";
 
 // Names from Apache's `RequestCode`.
+const UPDATE_BROKER_CONFIG: Code = Code(25);
 const CREATE_USER: Code = Code(3001);
 const CREATE_ACL: Code = Code(3006);
