@@ -27,7 +27,9 @@ impl Sink for BacklogSink {
     async fn find_start(&self) -> Result<(i64, Option<i64>), OffsetError> {
         let (member, queue) = (&self.member, self.queue.name());
         let (Fetcher { client, offsets, .. }, (began, since)) = (&*self.queue.topic.fetcher, member.began());
-        let start = if self.queue.topic.is_retry() { QueuePosition::Earliest } else { member.settings.start };
+        // As in Java. Asking for the first offset of the retry topic would need a further permission.
+        let start =
+            if self.queue.topic.is_retry() { QueuePosition::Offset(0) } else { member.settings.start };
         let (stored, may_have_backlog) = match &member.file {
             Some(file) => (file.offset(queue), file.had_topic(queue.topic())),
             None => {
