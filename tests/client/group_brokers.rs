@@ -175,7 +175,14 @@ impl Brokers {
     }
 
     fn respond_for(&mut self, name: &MessageQueue, request: &Command) -> Response {
-        let Some(queue) = self.queues.get(name) else { return status(17, "the topic does not exist") };
+        let Some(queue) = self.queues.get(name) else {
+            let has_topic = self.queues.contains_key(&MessageQueue::new(name.topic(), name.broker(), 0));
+            return if has_topic {
+                status(29, "queueId[] is illegal")
+            } else {
+                status(17, "the topic does not exist")
+            };
+        };
         let offset = match (request.code().0, queue.committed) {
             (PULL, _) => return self.pull(name, request),
             (COMMIT, _) => return self.commit(name, size(request, "commitOffset")),
