@@ -12,10 +12,14 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_member_gets_all_and_continues_from_its_file_at_both_versions_and_the_proxy() {
+async fn each_member_gets_all_and_continues_from_its_file_at_both_versions() {
     for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
         assert_broadcast(cluster, cluster.namesrv(), "broadcast").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_member_gets_all_and_continues_from_its_file_behind_the_proxy() {
     let (cluster, proxy) = proxied();
     assert_broadcast(cluster, proxy, "broadcast-proxied").await;
 }
@@ -23,7 +27,7 @@ async fn each_member_gets_all_and_continues_from_its_file_at_both_versions_and_t
 /// `name` is that of the topic and of the group.
 async fn assert_broadcast(cluster: &Cluster, namesrv: SocketAddr, name: &'static str) {
     cluster.create_topic(name, 4).expect("a running broker");
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("apache-broadcast");
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("apache-{name}"));
     let _ = fs::remove_dir_all(&folder);
     let join = async |file| {
         let builder = client_at(namesrv).group_consumer(name).subscribe(name, MessageFilter::tags(["new"]));

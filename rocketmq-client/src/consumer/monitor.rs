@@ -176,8 +176,10 @@ impl Monitor {
         };
         let is_decided =
             |state: &MonitorState| self.obstacle(state).is_none() || final_error(state).is_some();
-        drop(timeout(START_TIMEOUT, self.state.subscribe().wait_for(is_decided)).await);
-        let state = self.state.borrow();
+        let mut changes = self.state.subscribe();
+        // The state that has ended the wait counts: another thread may add a source right after it.
+        let decided = timeout(START_TIMEOUT, changes.wait_for(is_decided)).await;
+        let state = decided.ok().and_then(Result::ok).unwrap_or_else(|| self.state.borrow());
         final_error(&state).or_else(|| self.obstacle(&state)).map_or(Ok(()), Err)
     }
 
