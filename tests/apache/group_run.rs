@@ -71,11 +71,11 @@ pub(crate) struct GroupRun {
 }
 
 impl GroupRun {
-    /// Creates the topics and starts the traffic.
+    /// Creates the topics. The traffic begins when the first members have divided the queues, so that their start counts no duplicates.
     pub(crate) fn start(server: Server<'_>, name: &str, mode: Mode, load: Load) -> Self {
         let group = format!("{name}-{mode:?}-{}", server.name);
         Self {
-            traffic: Traffic::start(server.cluster, &group, load),
+            traffic: Traffic::new(server.cluster, &group, load),
             history: History::default(),
             group,
             address: server.address.to_string(),
@@ -121,6 +121,8 @@ impl GroupRun {
 
     /// Waits until each queue has one owner, who alone gets its new messages.
     pub(crate) fn settle(&mut self) {
+        self.wait("even division", |history| history.owners().map(drop));
+        self.traffic.start();
         let since = now();
         self.wait("single owner of each queue", |history| history.check_settled(since));
     }

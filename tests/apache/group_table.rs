@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, Member, Proxy};
+use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, Member, Proxy, wait_for};
 
 use crate::{
     group_deployments::{STEADY, assert_retries_passed_both_ways, join_and_leave, replace_java_and_back},
     group_run::{GroupRun, Load, Mode, Program, Server, side_by_side},
-    setup::start,
+    setup::{RESTART, start},
 };
 
 #[test]
@@ -41,6 +41,7 @@ fn failover_by_dledger_loses_nothing_at_version_four() {
     let mut cluster = start(spec("4.9.7", broker().dledger_group()));
     cluster.wait_for_master().unwrap_or_else(|error| panic!("{error}"));
     let runs = start_groups(&[Server::direct("v4", &cluster)], "failover");
+    runs.iter().for_each(|run| wait_for_copies(&cluster, &format!("%RETRY%{}", run.group)));
     let master = cluster.wait_for_master().unwrap_or_else(|error| panic!("{error}"));
     cluster.kill(Member::Broker(master)).expect("a running process");
     recover(runs, &cluster);
@@ -120,7 +121,7 @@ fn kill_and_freeze(server: Server<'_>, mode: Mode) {
 fn start_groups(servers: &[Server<'_>], name: &str) -> Vec<GroupRun> {
     let start = |server: Server<'_>, mode| {
         let mut run = GroupRun::start(server, name, mode, Load { pause: STEADY.pause, ..LIGHT });
-        // A replica would copy the topic only later.
+        // The replicas need it before the fault.
         server.cluster.create_topic(&format!("%RETRY%{}", run.group), 1).expect("running brokers");
         for _ in 0..2 {
             run.join(server.cluster, Program::Rust);
@@ -149,6 +150,18 @@ fn settle_after(run: &mut GroupRun, event: &str) {
     println!("{}: settled {} s after {event}", run.group, started.elapsed().as_secs());
 }
 
+/// Waits until all brokers have `topic`, and so the topics that were created before it.
+fn wait_for_copies(cluster: &Cluster, topic: &str) {
+    for broker in 0..cluster.brokers().len() {
+        let check = || {
+            let topics =
+                cluster.request(broker, GET_ALL_TOPIC_CONFIG, &[], "").map_err(|error| error.to_string())?;
+            if topics.contains(topic) { Ok(()) } else { Err(topics) }
+        };
+        wait_for("copy of a topic", RESTART, check).unwrap_or_else(|error| panic!("{error}"));
+    }
+}
+
 fn with_proxy<'a>(cluster: &'a Cluster, proxy: &Proxy) -> [Server<'a>; 2] {
     [Server::direct("v5", cluster), Server { name: "proxy", cluster, address: proxy.address() }]
 }
@@ -164,6 +177,8 @@ fn spec(version: &str, brokers: Vec<BrokerSpec>) -> ClusterSpec {
 fn broker() -> BrokerSpec {
     BrokerSpec::new("broker-a").with("messageDelayLevel", ["1s"; 18].join(" "))
 }
+
+const GET_ALL_TOPIC_CONFIG: i32 = 21;
 
 const WITH_DEAD_LETTERS: Load = Load { failing: Some(100), has_dead_letters: true, ..STEADY };
 /// Leaves room to catch up after a long pause.

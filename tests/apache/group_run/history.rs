@@ -154,7 +154,7 @@ impl History {
     }
 
     /// The owner of each queue, if none has two and the shares are even.
-    fn owners(&self) -> Result<BTreeMap<&str, &str>, String> {
+    pub(super) fn owners(&self) -> Result<BTreeMap<&str, &str>, String> {
         let mut owners = BTreeMap::new();
         let least = QUEUES as usize / 2 / self.members.len();
         for member in &self.members {

@@ -1,11 +1,16 @@
 //! Sends small batches to the queues of both topics in turn, one after the other, and never through a proxy.
 
-use std::{num::NonZeroU32, sync::mpsc, time::Duration};
+use std::{
+    num::NonZeroU32,
+    sync::{Arc, mpsc},
+    time::Duration,
+};
 
 use rocketmq_client::{Message, MessageQueue, ProducerBuilder, SendOptions, SendStatus};
 use rocketmq_tests::apache::Cluster;
 use tokio::{
     runtime::{Builder, Runtime},
+    sync::Notify,
     time::sleep,
 };
 
@@ -41,11 +46,13 @@ pub(super) struct Sent {
 
 pub(super) struct Traffic {
     runtime: Option<Runtime>,
+    started: Arc<Notify>,
     receipts: mpsc::Receiver<Sent>,
 }
 
 impl Traffic {
-    pub(super) fn start(cluster: &Cluster, group: &str, load: Load) -> Self {
+    /// Creates the topics.
+    pub(super) fn new(cluster: &Cluster, group: &str, load: Load) -> Self {
         let topics = ["orders", "refunds"].map(|name| format!("{group}-{name}"));
         for topic in &topics {
             cluster.create_topic(topic, QUEUES / 2).unwrap_or_else(|error| panic!("{error}"));
@@ -53,8 +60,19 @@ impl Traffic {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.expect("threads can be started");
         let (sender, receipts) = mpsc::channel();
-        runtime.spawn(keep_sending(producer(cluster.namesrv()), topics, load, sender));
-        Self { runtime: Some(runtime), receipts }
+        let sending = keep_sending(producer(cluster.namesrv()), topics, load, sender);
+        let started = Arc::new(Notify::new());
+        let start = Arc::clone(&started).notified_owned();
+        runtime.spawn(async {
+            start.await;
+            sending.await;
+        });
+        Self { runtime: Some(runtime), started, receipts }
+    }
+
+    /// Later calls have no effect.
+    pub(super) fn start(&self) {
+        self.started.notify_one();
     }
 
     /// The messages that were stored since the last call, in that order.

@@ -197,7 +197,11 @@ impl Cluster {
             ("attributes", attributes),
         ];
         for broker in &self.brokers {
-            rpc::call(broker.address(), UPDATE_AND_CREATE_TOPIC, &fields, "")?;
+            match rpc::call(broker.address(), UPDATE_AND_CREATE_TOPIC, &fields, "") {
+                // A replica of version 4 only copies topics from its master, some seconds later.
+                Err(HarnessError::Refused { remark, .. }) if remark.contains("from slave broker") => {}
+                created => drop(created?),
+            }
         }
         wait_until(|| format!("route of {topic}"), LIMIT, || Ok(self.check_route(topic)?))
     }
