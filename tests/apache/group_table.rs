@@ -1,6 +1,9 @@
 //! The runs of consumer groups whose counts are in `tests/certainty.md`.
 
-use std::time::{Duration, Instant};
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
 
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, Member, Proxy, wait_for};
 
@@ -131,6 +134,8 @@ fn start_groups(servers: &[Server<'_>], name: &str) -> Vec<GroupRun> {
     let both = |&server| [Mode::Concurrent, Mode::ByKey].map(|mode| start(server, mode));
     let mut runs: Vec<_> = servers.iter().flat_map(both).collect();
     side_by_side(&mut runs, GroupRun::settle);
+    // Members commit every 5 s, and brokers save offsets as often. The fault should find some saved and some not.
+    thread::sleep(Duration::from_secs(12));
     runs
 }
 

@@ -17,6 +17,8 @@ pub(super) async fn run(name_server: &str, group: &str, mode: &str, name: &str) 
         .group_consumer(group)
         .subscribe(format!("{group}-orders"), MessageFilter::TagExpression("paid || sent".into()))
         .subscribe(format!("{group}-refunds"), MessageFilter::tags(["open"]))
+        // A restarted broker serves its old members before it is in the routes again.
+        .wait_for_topic()
         .start(QueuePosition::Earliest);
     let member = match mode {
         "Concurrent" => member.max_attempts(3),
