@@ -59,6 +59,11 @@ pub(crate) fn consumers() -> impl Iterator<Item = ClientProgram> {
     clients.into_iter().flatten()
 }
 
+/// Java's members of consumer groups.
+pub(crate) fn members() -> Result<ClientProgram> {
+    java_class("java", "BenchMembers", None)
+}
+
 fn built(client: &str, program: Result<ClientProgram>) -> Option<ClientProgram> {
     program.inspect_err(|error| eprintln!("bench: {client} is not measured: {error}")).ok()
 }
@@ -72,10 +77,14 @@ fn published(name: &str, client: &str) -> Result<ClientProgram> {
 }
 
 fn java(name: &str, role: &str) -> Result<ClientProgram> {
+    java_class(name, "BenchClient", Some(role))
+}
+
+fn java_class(name: &str, class: &str, role: Option<&str>) -> Result<ClientProgram> {
     let folder = output().join("java");
     fs::create_dir_all(&folder)?;
-    let arguments = java_program("5.5.0", &sources().join("java/BenchClient.java"), &folder)?;
-    let arguments = Vec::from_iter(arguments.iter().map(String::as_str).chain([role]));
+    let arguments = java_program("5.5.0", &sources().join(format!("java/{class}.java")), &folder)?;
+    let arguments = Vec::from_iter(arguments.iter().map(String::as_str).chain(role));
     let mut client = ClientProgram::new(name, "java", &arguments);
     // The client warms up until its code is compiled.
     client.overhead = Duration::from_secs(20);

@@ -8,6 +8,7 @@ mod codec;
 mod comparison;
 mod counting;
 mod foreign;
+mod groups;
 mod messages;
 mod metric;
 mod open_loop;
@@ -42,11 +43,13 @@ enum Command {
         #[command(flatten)]
         options: ClientOptions,
     },
+    /// Runs members of consumer groups, as the commands on standard input say.
+    Members { namesrv: String },
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
     Run {
-        /// The sections. All by default. Those of producers and consumers need a JDK, Maven and a few minutes.
+        /// The sections. All by default. Those of producers, consumers and groups need a JDK, Maven and a few minutes.
         sections: Vec<Section>,
-        /// Measures only the targets, in three short rounds, and writes nothing.
+        /// Measures only the targets, in up to three short rounds, and writes nothing.
         #[arg(long)]
         quick: bool,
     },
@@ -72,6 +75,7 @@ pub fn main(probe: Option<CounterProbe>) -> ExitCode {
     let done = match Command::parse() {
         Command::Serve { backend } => server::serve(backend),
         Command::Client { kind, options } => clients::run(kind, &options, probe),
+        Command::Members { namesrv } => groups::members::serve(namesrv),
         Command::Run { sections, quick } => suite::run(&sections, quick),
         Command::Pair { first, second, load, rounds } => suite::run_pair([&first, &second], load, rounds),
         Command::Codec => codec::compare().map(|operations| println!("{}", report::codec(&operations))),

@@ -81,6 +81,11 @@ impl ClientProgram {
         Self { path: own_path().with_file_name("bench-counting"), ..Self::find(name) }
     }
 
+    /// Our members of consumer groups, which take commands instead of options.
+    pub(crate) fn members() -> Self {
+        Self::new("ours", own_path(), &["members"])
+    }
+
     /// The same program, started by another with these arguments.
     pub(crate) fn started_by(&self, program: &str, mut arguments: Vec<String>) -> Self {
         arguments.push(self.path.display().to_string());
@@ -88,10 +93,17 @@ impl ClientProgram {
         Self { path: program.into(), arguments, ..self.clone() }
     }
 
+    /// The command that starts the program, without options.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        command.args(&self.arguments);
+        command
+    }
+
     /// Runs the client to its end.
     pub(crate) fn run(&self, options: &ClientOptions) -> Result<Measurement> {
-        let mut command = Command::new(&self.path);
-        command.args(&self.arguments).stdin(Stdio::null()).stdout(Stdio::piped());
+        let mut command = self.command();
+        command.stdin(Stdio::null()).stdout(Stdio::piped());
         let Value::Object(options) = serde_json::to_value(options)? else { return Err("no options".into()) };
         for (name, value) in options.iter().filter(|(_, value)| !value.is_null()) {
             command.arg(format!("--{name}"));

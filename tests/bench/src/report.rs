@@ -118,20 +118,20 @@ pub(crate) fn clients<'a>(
     table(&headings, rows)
 }
 
-fn table(headings: &[String], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub(crate) fn table(headings: &[String], rows: impl Iterator<Item = Vec<String>>) -> String {
     let line = |cells: &[String]| format!("| {} |\n", cells.join(" | "));
     let rows = rows.map(|row| line(&row)).collect::<String>();
     format!("{}|{}\n{rows}", line(headings), "---|".repeat(headings.len()))
 }
 
 /// The median and the quartiles. Empty if it was not measured.
-fn shown(value: Option<Quartiles>) -> String {
+pub(crate) fn shown(value: Option<Quartiles>) -> String {
     value.map_or_else(String::new, |Quartiles { lower, median, upper, .. }| {
         format!("{} [{}, {}]", number(median), number(lower), number(upper))
     })
 }
 
-fn machine() -> String {
+pub(crate) fn machine() -> String {
     let cores = thread::available_parallelism().map_or(0, usize::from);
     let cpus = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = cpus.lines().find(|line| line.starts_with("model name"));

@@ -10,11 +10,11 @@ use crate::{
     clients::call_future_bytes,
     codec,
     comparison::{ComparedClient, Comparison, Part, Rounds, find},
-    messages, metric, plan, plot,
+    groups, messages, metric, plan, plot,
     program::{ClientProgram, ServerProcess},
     report,
     server::Backend,
-    targets::{self, LOADS, PerformanceTarget},
+    targets::{self, LOADS},
 };
 
 /// The sections of the benchmark. Each has a page of figures in `docs/performance/`.
@@ -25,31 +25,26 @@ pub(crate) enum Section {
     Offsets,
     Producers,
     Consumers,
+    Groups,
 }
 
-/// Measures `sections`, or all of them if there are none, and prints their targets and tables. Writes their pages and the plot
+/// Measures `sections`, or all of them if there are none, and prints their pages. Writes them and the plot
 /// unless the run is quick.
 pub(crate) fn run(sections: &[Section], quick: bool) -> Result<()> {
     let sections = if sections.is_empty() { Section::value_variants() } else { sections };
     for section in sections {
-        let (targets, tables) = measure(*section, quick)?;
-        let targets = targets::table(&targets);
-        println!("{targets}\n{tables}");
+        let page = measure(*section, quick)?;
+        println!("{page}");
         if !quick {
-            let title = match section {
-                Section::Tls => "TLS".to_owned(),
-                section => format!("{section:?}"),
-            };
-            let path = format!("docs/performance/{}.md", title.to_lowercase());
-            fs::write(path, report::page(&title, &targets, &tables))?;
+            fs::write(format!("docs/performance/{section:?}.md").to_lowercase(), page)?;
         }
     }
     Ok(())
 }
 
-/// Returns the targets and the tables of a section.
-fn measure(section: Section, quick: bool) -> Result<(Vec<PerformanceTarget>, String)> {
-    let measured = match section {
+/// Returns the page of a section.
+fn measure(section: Section, quick: bool) -> Result<String> {
+    let (targets, tables) = match section {
         Section::Transport => {
             let rounds = run_all(plan::transports(), quick)?;
             let codec = codec::compare()?;
@@ -75,8 +70,13 @@ fn measure(section: Section, quick: bool) -> Result<(Vec<PerformanceTarget>, Str
             let rounds = run_all(plan::consumers(), quick)?;
             (targets::of_consumers(&rounds), report::consumers(&rounds))
         }
+        Section::Groups => return groups::measure(if quick { 1 } else { 5 }),
     };
-    Ok(measured)
+    let title = match section {
+        Section::Tls => "TLS".to_owned(),
+        section => format!("{section:?}"),
+    };
+    Ok(report::page(&title, &targets::table(&targets), &tables))
 }
 
 /// Measures two clients, which may be the same.

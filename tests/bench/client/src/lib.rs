@@ -226,7 +226,8 @@ pub fn threads_and_peak(process: &str) -> Result<(u64, u64)> {
 }
 
 /// Processor time of all threads, as `getrusage` gives it, but not rounded to microseconds.
-fn cpu_ns() -> u64 {
+#[must_use]
+pub fn cpu_ns() -> u64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }

@@ -1,0 +1,77 @@
+//! The topics that the groups read, and their messages.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rocketmq_client::{Message, MessageQueue, Producer, SendOptions};
+use tokio::{
+    task::JoinSet,
+    time::{MissedTickBehavior, interval},
+};
+
+use crate::{Result, targets::CONSUMER_LOAD};
+
+/// The messages in each topic with a backlog.
+pub(super) const STORED: u32 = 320_000;
+/// The topic with sharding keys.
+pub(super) const KEYED: &str = "BenchKeyed";
+/// The topic with steady traffic.
+pub(super) const LIVE: &str = "BenchLive";
+
+/// The name of the topic with a backlog in that many queues.
+pub(super) fn backlog(queues: u32) -> String {
+    format!("BenchBacklog{queues}")
+}
+
+/// Fills the queues of a backlog evenly.
+pub(super) async fn store(producer: &Producer, queues: u32) -> Result<()> {
+    let topic = backlog(queues);
+    for queue in (0..STORED / BATCH).map(|batch| batch % queues) {
+        let batch = Vec::from_iter((0..BATCH).map(|_| Message::new(&*topic, body())));
+        producer.send_batch(&batch, to_queue(&topic, queue)).await?;
+    }
+    Ok(())
+}
+
+/// Fills [`KEYED`] with messages whose keys follow each other at random.
+pub(super) async fn store_keyed(producer: &Producer) -> Result<()> {
+    let mut rng = fastrand::Rng::with_seed(0);
+    for _ in 0..STORED_KEYED / BATCH {
+        let mut sends = JoinSet::new();
+        for _ in 0..BATCH {
+            let message =
+                Message::new(KEYED, body()).with_sharding_key(format!("key-{}", rng.u32(..KEYS)))?;
+            let producer = producer.clone();
+            sends.spawn(async move { producer.send(message).await });
+        }
+        sends.join_all().await.into_iter().try_for_each(|sent| sent.map(drop))?;
+    }
+    Ok(())
+}
+
+/// Sends messages to a queue of [`LIVE`] until a send fails.
+pub(super) async fn send_steadily(producer: Producer, queue: u32) -> Result<()> {
+    let mut ticks = interval(SEND_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    loop {
+        ticks.tick().await;
+        producer.send_with(Message::new(LIVE, body()), to_queue(LIVE, queue)).await?;
+    }
+}
+
+fn body() -> Bytes {
+    Bytes::from_static(&[b'.'; CONSUMER_LOAD.body])
+}
+
+fn to_queue(topic: &str, queue: u32) -> SendOptions {
+    let mut options = SendOptions::default();
+    options.queue = Some(MessageQueue::new(topic, "broker-a", queue));
+    options
+}
+
+/// More messages than a run handles.
+const STORED_KEYED: u32 = 64_000;
+const KEYS: u32 = 1_000;
+/// Messages that are sent at once. The broker stores each as a record of its own.
+const BATCH: u32 = 160;
+const SEND_INTERVAL: Duration = Duration::from_millis(10);
