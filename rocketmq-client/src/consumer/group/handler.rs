@@ -1,6 +1,6 @@
 //! Processing a message with a function of the application.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, pin::pin, sync::Arc};
 
 use tokio::time::timeout;
 
@@ -23,16 +23,20 @@ pub(super) async fn handle<E: fmt::Display + 'static>(
     }
     let queue = Arc::clone(&delivery.queue);
     let (topic, limit) = (&queue.topic, queue.topic.settings.process_timeout);
-    let process = async {
-        match timeout(limit, topic.observer.clone().observe(delivery.message().clone(), process)).await {
+    let processed = catch_panic(async {
+        // Pinned here, because the task would otherwise have room for a copy in each wrapper.
+        let observed = pin!(topic.observer.observe(delivery.message(), process));
+        let limited = pin!(timeout(limit, observed));
+        Some(match queue.released.run_until_cancelled(limited).await? {
             Ok(result) => result.map_err(HandlerFailure::new),
             Err(_) => Err(HandlerFailure::Error(
                 format!("it was stopped after the process_timeout of {limit:?}"),
                 FailureAction::Retry,
             )),
-        }
-    };
-    let (reason, action) = match catch_panic(queue.released.run_until_cancelled(process)).await {
+        })
+    })
+    .await;
+    let (reason, action) = match processed {
         None => return,
         Some(Ok(())) => {
             in_progress.outcome =

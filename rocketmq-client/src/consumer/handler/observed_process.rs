@@ -34,15 +34,15 @@ impl ProcessObserver {
 
     /// Runs `process` for `message` in a span.
     pub(crate) async fn observe<E>(
-        self,
-        message: ReceivedMessage,
+        &self,
+        message: &ReceivedMessage,
         process: impl Future<Output = Result<(), E>>,
     ) -> Result<(), E> {
-        let processing = self.observer.begin(ConsumerOperation::Process, Some(&message));
+        let processing = self.observer.begin(ConsumerOperation::Process, Some(message));
         if let Some(complete) = &self.before_process {
-            complete(&message, &processing.span);
+            complete(message, &processing.span);
         }
-        let traced = TracedProcessing::begin(self.trace.as_ref(), &self.group, &message);
+        let traced = TracedProcessing::begin(self.trace.as_ref(), &self.group, message).map(Box::new);
         let result = process.instrument(processing.span.clone()).await;
         if let Some(traced) = traced {
             traced.end(result.is_ok());

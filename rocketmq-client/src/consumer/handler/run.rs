@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, coop::consume_budget};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
@@ -51,20 +51,22 @@ where
 {
     let (counters, mut in_progress) = (counters.of_run(), JoinSet::new());
     let result = loop {
-        tokio::select! {
-            Some(_) = in_progress.join_next() => {}
-            received = source.next(), if in_progress.len() < concurrency.get() => match received {
-                Ok(mut delivery) => {
-                    let Some(_admitted) = source.admit(&mut delivery) else { continue };
-                    let counted = counters.begin_processing();
-                    let processed = catch_unwind(AssertUnwindSafe(|| process(delivery.clone())));
-                    // A panic of the function counts as one of its future.
-                    let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
-                    in_progress.spawn(source.handle(delivery, processed, counted));
-                }
-                Err(error) => break error,
-            },
+        consume_budget().await;
+        // The end of a handler wakes this task only if it waits for a free place.
+        if in_progress.len() >= concurrency.get() {
+            in_progress.join_next().await;
         }
+        while in_progress.try_join_next().is_some() {}
+        let mut delivery = match source.next().await {
+            Ok(delivery) => delivery,
+            Err(error) => break error,
+        };
+        let Some(_admitted) = source.admit(&mut delivery) else { continue };
+        let counted = counters.begin_processing();
+        let processed = catch_unwind(AssertUnwindSafe(|| process(delivery.clone())));
+        // A panic of the function counts as one of its future.
+        let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
+        in_progress.spawn(source.handle(delivery, processed, counted));
     };
     while in_progress.join_next().await.is_some() {}
     if matches!(result, ReceiveError::Closed) { Ok(counters.ended()) } else { Err(result) }

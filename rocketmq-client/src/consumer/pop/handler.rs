@@ -2,6 +2,7 @@
 
 use std::{fmt, future::Future, pin::pin, sync::Arc, time::Duration};
 
+use futures_util::TryFutureExt;
 use tokio::time::{sleep, timeout};
 use tokio_util::{
     sync::CancellationToken,
@@ -62,10 +63,11 @@ impl Handlers {
         let (poller, stop) = (Arc::clone(&self.poller), self.stop.clone());
         let on_expired = self.on_expired.clone();
         let delay = self.retry_delay(&delivery);
-        let process = self.observer.clone().observe(delivery.message().clone(), process);
+        let (observer, message) = (self.observer.clone(), delivery.message().clone());
         self.running.track_future(async move {
             let mut in_progress = in_progress;
-            let process = stop.run_until_cancelled(async { process.await.map_err(HandlerFailure::new) });
+            let process =
+                stop.run_until_cancelled(observer.observe(&message, process).map_err(HandlerFailure::new));
             let processed =
                 catch_panic(keep_invisible(&mut delivery, &poller, on_expired, &stop, process)).await;
             let Some(result) = processed else { return poller.settle(delivery.lease(), Outcome::Release) };
