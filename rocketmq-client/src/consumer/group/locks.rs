@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{
     lease::LOCK_LIFE,
     member::Member,
-    membership::{control_options, with_second_attempt},
+    membership::{LATE_REQUEST, control_options, with_second_attempt},
 };
 use crate::{
     consumer::error::ReceiveError,
@@ -32,11 +32,13 @@ pub(super) struct Locks {
     broker: Arc<str>,
     /// Locks that the member may hold and does not need, since when.
     unneeded: BTreeMap<MessageQueue, Instant>,
+    /// Locks that an unanswered unlock may still remove, until when. An ordered member does not rely on them.
+    doubtful: BTreeMap<MessageQueue, Instant>,
 }
 
 impl Locks {
     pub(super) const fn new(member: Arc<Member>, broker: Arc<str>) -> Self {
-        Self { member, broker, unneeded: BTreeMap::new() }
+        Self { member, broker, unneeded: BTreeMap::new(), doubtful: BTreeMap::new() }
     }
 
     pub(super) fn master(&self) -> Option<Peer> {
@@ -54,8 +56,10 @@ impl Locks {
         for queue in &queues {
             self.unneeded.remove(queue);
         }
+        self.doubtful.retain(|_, until| Instant::now() < *until);
         let locked = BTreeSet::from_iter(self.call(Lock, &self.member.id, &queues).await?.locked);
-        Ok(queues.into_iter().filter(|queue| locked.contains(&self.member.queue_name(queue))).collect())
+        let reliable = queues.into_iter().filter(|queue| !self.doubtful.contains_key(queue));
+        Ok(reliable.filter(|queue| locked.contains(&self.member.queue_name(queue))).collect())
     }
 
     /// Makes `queue` part of the next [`unlock`](Self::unlock).
@@ -71,6 +75,8 @@ impl Locks {
         let queues: Vec<_> = self.unneeded.keys().cloned().collect();
         if self.unlock_for(&self.member.id, &queues).await {
             self.unneeded.clear();
+        } else if self.member.settings.needs_locks() {
+            self.doubtful.extend(queues.into_iter().map(|queue| (queue, Instant::now() + LATE_REQUEST)));
         }
     }
 

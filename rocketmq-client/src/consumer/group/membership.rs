@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Code, Peer, PendingRequestOwner, RequestDeadline};
+use rocketmq_transport::{CallOptions, Code, Peer, PendingRequestOwner, RequestDeadline, TransportErrorKind};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
@@ -50,6 +50,8 @@ pub(super) struct Membership {
     /// The connection of the last heartbeat.
     connection: Option<PendingRequestOwner>,
     next_heartbeat: Instant,
+    /// Until then, a heartbeat that has timed out may still register its connection.
+    doubtful_until: Instant,
     was_listed: bool,
     complete_at: Instant,
     comparison: Comparison,
@@ -63,6 +65,7 @@ impl Membership {
             peer,
             connection: None,
             next_heartbeat: now,
+            doubtful_until: now,
             was_listed: false,
             complete_at: now,
             comparison: Comparison::default(),
@@ -127,6 +130,7 @@ impl Membership {
         };
         self.comparison.listed(&self.member, &members);
         match members.iter().filter(|id| **id == self.member.id).count() {
+            0 if !self.is_current() && Instant::now() < self.doubtful_until => {}
             0 => {
                 self.compare().await;
                 self.send_heartbeat().await?;
@@ -168,7 +172,12 @@ impl Membership {
         let (transport, heartbeat) = (&self.member.client.transport, self.member.heartbeat());
         self.connection = transport.generation(&self.peer);
         let completed =
-            transport.call(&self.peer, heartbeat.request(heartbeat.to_json()), control_options()).await?;
+            transport.call(&self.peer, heartbeat.request(heartbeat.to_json()), control_options()).await;
+        if completed.as_ref().is_err_and(|error| matches!(error.kind(), TransportErrorKind::DeadlineExpired))
+        {
+            self.doubtful_until = Instant::now() + LATE_REQUEST;
+        }
+        let completed = completed?;
         self.connection = Some(completed.generation);
         operation::read::<Heartbeat>(&completed.response)?;
         self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
@@ -235,6 +244,8 @@ pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl 
     request().await
 }
 
+/// How long after its timeout a slow broker is expected to carry a request out. The protocol cannot withdraw one.
+pub(super) const LATE_REQUEST: Duration = Duration::from_secs(5);
 /// A slower broker is not asked again, since the member leaves the others only afterwards.
 const QUICK_FAILURE: Duration = Duration::from_secs(1);
 /// Brokers remove a member after 120 s without a heartbeat.
