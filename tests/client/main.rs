@@ -34,6 +34,7 @@ mod group_failures;
 mod group_lifecycle;
 mod group_network;
 mod group_ownership;
+mod group_schedules;
 mod guarantees;
 mod health;
 mod late;
