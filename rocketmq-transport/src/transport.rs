@@ -184,6 +184,14 @@ impl Transport {
         self.channels.retire(peer, generation, RetireReason::GoingAway);
     }
 
+    /// Closes the connection `generation` of `peer` if it is retired and only waits for late responses, which are then lost. Returns whether it
+    /// is closed.
+    ///
+    /// This ends what the peer keeps per connection, such as a registration. No request can do that on a retired connection.
+    pub fn close_retired(&self, peer: &Peer, generation: PendingRequestOwner) -> bool {
+        self.channels.close_retired(peer, generation)
+    }
+
     /// Whether [`check_connection`](Self::check_connection) would send a probe to `peer`.
     #[must_use]
     pub fn needs_check(&self, peer: &Peer, max_silence: Duration) -> bool {

@@ -12,7 +12,8 @@ use tokio::time::{Instant, advance, sleep};
 use crate::{
     group_brokers::{LOCK, LOCK_LIFE, SEND_BACK},
     group_network::{
-        ANY, Cluster, Fault, GROUP, Order, ack_all, logged, owned, receive, receive_all, run, started, within,
+        ANY, Cluster, Fault, GROUP, Order, ack_all, logged, member, owned, receive, receive_all, run,
+        started, within,
     },
     network::{COMMIT, MEMBERS, MS, PULL, lock},
     pull_network::{SECOND, queue},
@@ -224,4 +225,21 @@ async fn hooks_enclose_the_messages_of_a_queue_under_its_lock_and_may_panic() {
     assert!(consumer.shutdown(10 * SECOND).await.left);
     assert_eq!(*lock(&events), ["assigned", "before", "processed", "revoked"]);
     assert!(logged(&log, "on_assigned") && logged(&log, "on_revoked"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_commits_and_leaves_after_a_proxy_has_left_requests_unanswered() {
+    let cluster = Cluster::with(1, 2);
+    let host = cluster.host();
+    let client =
+        rocketmq_client::Client::builder().namesrv("a:1").connector(Arc::new(host.clone())).build().unwrap();
+    let consumer = started(member(&client)).await;
+    assert_eq!(ack_all(&consumer).await, [0, 1]);
+    host.fail(ANY, Fault::Lose);
+    sleep(12 * SECOND).await;
+    host.heal();
+    sleep(6 * SECOND).await;
+    let report = consumer.shutdown(10 * SECOND).await;
+    assert_eq!((report.uncommitted, report.left, cluster.committed(0)), (0, true, 2));
+    assert_eq!(cluster.brokers().ids("a"), [""; 0]);
 }

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use rocketmq_transport::{LateAnswer, Peer, RequestDeadline};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
     error::{OffsetError, OffsetStage},
@@ -118,11 +118,15 @@ impl QueueReader {
     ) -> Result<Option<i64>, OperationError> {
         let (request, options, mut permit) =
             (operation.request(Bytes::new()), call_options(self.deadline), Some(permit));
+        let sent = Instant::now();
         // The broker is still busy with a request that has ended here. So its permit is held until the response or the end of the connection.
         let hold_permit = |late: LateAnswer| {
             let (peer, permit) = (peer.clone(), permit.take());
+            let is_proxy = self.client.routes.is_proxy(&peer);
             self.client.tasks.spawn(async move {
-                if timeout(MAX_HOLD, late.wait()).await.is_err() {
+                if is_proxy {
+                    drop(timeout_at(sent + PROXY_HOLD, late.wait()).await);
+                } else if timeout(MAX_HOLD, late.wait()).await.is_err() {
                     let limit_ms = MAX_HOLD.as_millis();
                     tracing::warn!(%peer, %limit_ms, "a read has had no response; its permit is released");
                 }
@@ -137,3 +141,5 @@ impl QueueReader {
 
 /// How long the permit of a read without a response is held.
 const MAX_HOLD: Duration = Duration::from_secs(30);
+/// The same at a proxy, from the start of the request. It gives up after 3 s, and then never responds.
+const PROXY_HOLD: Duration = Duration::from_secs(5);

@@ -1,13 +1,17 @@
 //! Closing a channel.
 
+use std::sync::Arc;
+
 use tokio::time::Instant;
 
 use super::state::Channel;
 use crate::{
     connect::until,
+    connection::Connection,
     core::{
         failure::{CloseCause, RetireReason},
         generation::PendingRequestOwner,
+        pending::Phase,
     },
 };
 
@@ -26,12 +30,24 @@ impl Channel {
 
     /// Retires the connection `generation`, if it is still open.
     pub(crate) fn retire_connection(&self, generation: PendingRequestOwner, reason: RetireReason) {
-        let connections = self.connections.lock();
-        let connection = connections.open.iter().find(|open| open.shared.owner() == generation).cloned();
-        drop(connections);
-        if let Some(connection) = connection {
+        if let Some(connection) = self.open_connection(generation) {
             connection.shared.retire(reason, Instant::now());
         }
+    }
+
+    /// Closes the connection `generation` if it is retired and no caller waits. Returns whether it is closed.
+    pub(crate) fn close_retired(&self, generation: PendingRequestOwner) -> bool {
+        self.open_connection(generation).is_none_or(|connection| match connection.shared.table.phase() {
+            Phase::Draining(reason, _) if connection.shared.table.pending() == 0 => {
+                connection.stop(CloseCause::Retired(reason), None);
+                true
+            }
+            phase => matches!(phase, Phase::Closed),
+        })
+    }
+
+    fn open_connection(&self, generation: PendingRequestOwner) -> Option<Arc<Connection>> {
+        self.connections.lock().open.iter().find(|open| open.shared.owner() == generation).cloned()
     }
 
     /// Waits until the requests in flight have ended, or until `bound`, when the others are told to end. Returns their number. Cancel

@@ -121,6 +121,10 @@ impl Channels {
         }
     }
 
+    pub(crate) fn close_retired(&self, peer: &Peer, generation: PendingRequestOwner) -> bool {
+        self.existing(peer).is_none_or(|channel| channel.close_retired(generation))
+    }
+
     /// Whether the connection to `peer` has to be checked before a request that must not be lost with it.
     pub(crate) fn needs_check(&self, peer: &Peer, max_silence: Duration) -> bool {
         let needs_check = |channel: &Channel| Some(channel.needs_check(max_silence, Instant::now()));

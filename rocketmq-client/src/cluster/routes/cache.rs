@@ -172,6 +172,11 @@ impl Routes {
         shared.map(|broker| broker.master.clone()).collect()
     }
 
+    /// Whether the address of a broker is known to be that of a proxy: another broker or a name server has it, too.
+    pub(crate) fn is_proxy(&self, peer: &Peer) -> bool {
+        self.name_servers().current().all().contains(peer) || self.proxies().contains(peer)
+    }
+
     /// A queue of `broker`, if it shares its address with another broker.
     pub(crate) fn proxied_queue(&self, broker: &BrokerAddress) -> Option<MessageQueue> {
         let topics = self.topics();

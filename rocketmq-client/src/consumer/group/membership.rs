@@ -101,9 +101,29 @@ impl Membership {
                 () = leave.cancelled() => {}
             }
         }
-        let is_current = self.is_current();
-        self.connection.is_none()
-            || (with_second_attempt(|| async { self.unregister().await.is_ok() }).await && is_current)
+        self.leave().await
+    }
+
+    async fn leave(&self) -> bool {
+        let Some(connection) = self.connection else { return true };
+        if self.is_current() {
+            let is_confirmed = with_second_attempt(|| async { self.unregister().await.is_ok() }).await;
+            if self.is_current() {
+                return is_confirmed;
+            }
+        }
+        // Only its end removes the registration of a retired connection.
+        let began = Instant::now();
+        while began.elapsed() < END_OF_CONNECTION {
+            if self.member.client.transport.close_retired(&self.peer, connection) {
+                match self.list_if_any().await {
+                    Ok(members) if members.contains(&self.member.id) => {}
+                    listed => return listed.is_ok(),
+                }
+            }
+            sleep_until(Instant::now() + MIN_PAUSE).await;
+        }
+        false
     }
 
     /// Ends early if the connection does.
@@ -123,11 +143,7 @@ impl Membership {
         if self.is_current() && Instant::now() >= self.next_heartbeat {
             self.compare().await;
         }
-        let mut members = match self.list().await {
-            // The proxy fails to list an empty group.
-            Err(OperationError::Answer { code: Code::SYSTEM_ERROR, .. }) => Vec::new(),
-            members => members?,
-        };
+        let mut members = self.list_if_any().await?;
         self.comparison.listed(&self.member, &members);
         match members.iter().filter(|id| **id == self.member.id).count() {
             0 if !self.is_current() && Instant::now() < self.doubtful_until => {}
@@ -159,6 +175,14 @@ impl Membership {
 
     async fn compare(&mut self) {
         self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer, control_options()).await;
+    }
+
+    /// The proxy fails to list an empty group.
+    async fn list_if_any(&self) -> Result<Vec<String>, OperationError> {
+        match self.list().await {
+            Err(OperationError::Answer { code: Code::SYSTEM_ERROR, .. }) => Ok(Vec::new()),
+            members => members,
+        }
     }
 
     async fn list(&self) -> Result<Vec<String>, OperationError> {
@@ -253,3 +277,5 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const CONNECTION_CHECK: Duration = Duration::from_millis(250);
 /// The longest pause of our members between two attempts to reach a server, and some time for the attempt.
 const RETURN_OF_MEMBERS: Duration = Duration::from_secs(4);
+/// How long a member that leaves waits for the other users of a retired connection, and for the server to notice its end.
+const END_OF_CONNECTION: Duration = Duration::from_secs(3);
