@@ -106,7 +106,12 @@ async fn a_broker_that_refuses_for_a_while_gets_one_warning_and_ends_no_consumer
             let consumer = mode(&network.client());
             assert_eq!(consumer.receive(1).await.as_deref(), Some("b"));
             assert_eq!(consumer.receive(29).await, None);
-            assert_eq!(consumer.errors(), format!("broker a: answered {code}: {remark}"));
+            let hint = if remark.starts_with("subscription group") {
+                " (the group is disabled: it has consumeEnable=false)"
+            } else {
+                ""
+            };
+            assert_eq!(consumer.errors(), format!("broker a: answered {code}: {remark}{hint}"));
             assert!(!consumer.status().errors().any(|error| error.is_permanent()));
             assert!(a.count(POP) + a.count(PULL) < 20, "it backs off");
             assert_eq!(consumer.receive(5).await.as_deref(), Some("a"));

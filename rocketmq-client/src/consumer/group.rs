@@ -262,6 +262,9 @@ impl GroupConsumer {
     /// [`Consumer::run`](crate::Consumer::run), and leads to a [retry](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError)
     /// chooses otherwise. A future is dropped if the member loses its queue, or after the [`GroupConsumerBuilder::handover_timeout`].
     ///
+    /// Each future gets a task. But after 64 in a row have ended within 20 µs without waiting, the next one begins in the task of this call. So a
+    /// handler that blocks its thread can delay all others: use `tokio::task::spawn_blocking`.
+    ///
     /// # Errors
     ///
     /// As for [`receive`](Self::receive), once the messages in progress are finished. A closed consumer is no error. The member keeps its

@@ -5,3 +5,4 @@ pub(super) mod message_log;
 pub(super) mod observed_process;
 pub(super) mod report;
 pub(super) mod run;
+mod tasks;

@@ -175,7 +175,7 @@ impl AssignedQueue {
 
     /// Marks a message of `series` as handed out. Returns false if it may not be, because the series has ended, or the message comes before the
     /// position: a batch that is stored as one record is returned as a whole.
-    pub(crate) fn hand_out(&self, series: PullSeries, offset: i64) -> bool {
+    pub(crate) fn hand_out(&self, series: PullSeries, offset: i64, now: Instant) -> bool {
         let mut state = self.state();
         if state.series != series {
             return false;
@@ -183,7 +183,7 @@ impl AssignedQueue {
         state.buffered -= 1;
         let is_next = state.next_message.is_none_or(|next| next <= offset);
         if is_next {
-            state.unacked.push(offset, Instant::now());
+            state.unacked.push(offset, now);
             state.next_message = Some(offset.saturating_add(1));
         }
         state.skip_filtered();

@@ -2,6 +2,7 @@
 
 use super::pulled::PulledContent;
 use crate::{
+    consumer::long_poll::MAX_BATCH,
     message::{
         queue::MessageQueue,
         received::{CorruptMessage, CorruptMessageKind, PackedMessage},
@@ -19,7 +20,7 @@ pub(super) fn read(
     offset: i64,
     response: &PullResponse,
 ) -> (Vec<PulledContent>, i64) {
-    let (mut contents, mut read_to) = (Vec::new(), offset);
+    let (mut contents, mut read_to) = (Vec::with_capacity(MAX_BATCH), offset);
     for message in messages {
         match message.and_then(PackedMessage::intact) {
             Ok(mut message) => {

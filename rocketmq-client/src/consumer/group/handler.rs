@@ -2,6 +2,7 @@
 
 use std::{fmt, pin::pin, sync::Arc};
 
+use futures_util::future::poll_immediate;
 use tokio::time::timeout;
 
 use super::delivery::GroupDelivery;
@@ -25,7 +26,11 @@ pub(super) async fn handle<E: fmt::Display + 'static>(
     let (topic, limit) = (&queue.topic, queue.topic.settings.process_timeout);
     let processed = catch_panic(async {
         // Pinned here, because the task would otherwise have room for a copy in each wrapper.
-        let observed = pin!(topic.observer.observe(delivery.message(), process));
+        let mut observed = pin!(topic.observer.observe(delivery.message(), process));
+        // A handler that does not wait needs no timer.
+        if let Some(result) = poll_immediate(&mut observed).await {
+            return Some(result.map_err(HandlerFailure::new));
+        }
         let limited = pin!(timeout(limit, observed));
         Some(match queue.released.run_until_cancelled(limited).await? {
             Ok(result) => result.map_err(HandlerFailure::new),

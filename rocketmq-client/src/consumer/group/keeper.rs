@@ -141,7 +141,8 @@ impl Keeper {
         let (is_regular, is_leaving) = (now >= self.next_commit, mem::take(&mut self.commits_leaving));
         if is_regular {
             self.next_commit = now + member.settings.commit_interval;
-        } else if self.signal.wants_commit.swap(false, Relaxed) {
+            self.signal.wants_commit.store(false, Relaxed);
+        } else if self.signal.wants_commit.load(Relaxed) {
             self.next_commit = self.next_commit.min(now + EARLY_COMMIT);
         }
         let due =

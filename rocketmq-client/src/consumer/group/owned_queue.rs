@@ -217,9 +217,10 @@ impl OwnedQueue {
 
     /// Adds the messages of a pull by their offsets. Those that cannot be read are `None`, and were reported.
     pub(super) fn push(self: &Arc<Self>, series: PullSeries, messages: Vec<(i64, Option<Waiting>)>) {
+        let now = Instant::now();
         self.update(|state| {
             for (offset, waiting) in
-                messages.into_iter().filter(|(offset, _)| self.progress.hand_out(series, *offset))
+                messages.into_iter().filter(|(offset, _)| self.progress.hand_out(series, *offset, now))
             {
                 match waiting {
                     Some(waiting) => state.backlog.push(waiting),
@@ -381,8 +382,9 @@ impl OwnedQueue {
     }
 
     pub(super) fn commit_soon(&self) {
-        self.keeper.wants_commit.store(true, Relaxed);
-        self.keeper.woken.notify_one();
+        if !self.keeper.wants_commit.swap(true, Relaxed) {
+            self.keeper.woken.notify_one();
+        }
     }
 
     /// Follows a seek, applies `change`, and wakes those who wait for its result.

@@ -57,7 +57,10 @@ impl Sink for BacklogSink {
     }
 
     fn commit_soon(&self) {
-        self.queue.commit_soon();
+        // From the earliest offset, the next owner would miss nothing.
+        if self.member.settings.start != QueuePosition::Earliest {
+            self.queue.commit_soon();
+        }
     }
 
     async fn demand(&self, offset: i64) -> usize {

@@ -9,13 +9,14 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use tokio::task::{JoinSet, coop::consume_budget};
+use tokio::task::coop::consume_budget;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     error::{FailureAction, HandlerError},
     message_log::describe_error,
     report::{ConsumerReport, Counters, InProgress},
+    tasks::HandlerTasks,
 };
 use crate::{consumer::error::ReceiveError, message::received::ReceivedMessage};
 
@@ -38,7 +39,7 @@ pub(crate) trait DeliverySource {
     ) -> impl Future<Output = ()> + Send + 'static;
 }
 
-/// Runs `process` for each delivery in a task of its own, until the source is closed or fails.
+/// Runs `process` for each delivery, until the source is closed or fails.
 pub(crate) async fn run<F, E>(
     source: &impl DeliverySource,
     counters: &Counters,
@@ -49,14 +50,10 @@ where
     F: Future<Output = Result<(), E>> + Send + 'static,
     E: fmt::Display + Send + 'static,
 {
-    let (counters, mut in_progress) = (counters.of_run(), JoinSet::new());
+    let (counters, mut in_progress) = (counters.of_run(), HandlerTasks::new());
     let result = loop {
         consume_budget().await;
-        // The end of a handler wakes this task only if it waits for a free place.
-        if in_progress.len() >= concurrency.get() {
-            in_progress.join_next().await;
-        }
-        while in_progress.try_join_next().is_some() {}
+        in_progress.fewer_than(concurrency.get()).await;
         let mut delivery = match source.next().await {
             Ok(delivery) => delivery,
             Err(error) => break error,
@@ -66,9 +63,10 @@ where
         let processed = catch_unwind(AssertUnwindSafe(|| process(delivery.clone())));
         // A panic of the function counts as one of its future.
         let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
-        in_progress.spawn(source.handle(delivery, processed, counted));
+        let handler = in_progress.boxed(source.handle(delivery, processed, counted));
+        in_progress.start(handler).await;
     };
-    while in_progress.join_next().await.is_some() {}
+    in_progress.fewer_than(1).await;
     if matches!(result, ReceiveError::Closed) { Ok(counters.ended()) } else { Err(result) }
 }
 

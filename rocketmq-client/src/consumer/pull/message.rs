@@ -9,6 +9,8 @@ use std::{
     },
 };
 
+use tokio::time::Instant;
+
 use crate::{
     consumer::{
         error::ReceiveError,
@@ -97,7 +99,7 @@ impl Pulled {
         match content {
             PulledContent::Message(packed) => {
                 let offset = packed.header.queue_offset();
-                match queue.hand_out(series, offset).then(|| packed.unpack())? {
+                match queue.hand_out(series, offset, Instant::now()).then(|| packed.unpack())? {
                     Ok(message) => {
                         return Some(Ok(PulledMessage {
                             message,
@@ -113,7 +115,7 @@ impl Pulled {
             }
             _ if !queue.is_current(series) => {}
             PulledContent::Unreadable(offset, error) => {
-                let is_next = queue.hand_out(series, offset);
+                let is_next = queue.hand_out(series, offset, Instant::now());
                 report(&error);
                 if is_next {
                     queue.ack(series, offset);

@@ -1,0 +1,106 @@
+//! The tasks of the handlers in progress.
+
+use std::time::Duration;
+
+use futures_util::{FutureExt, future::poll_immediate};
+use tokio::{task::JoinSet, time::Instant};
+use tokio_util::sync::ReusableBoxFuture;
+
+/// Runs each future in a task of its own, unless a task would cost more than the futures do. Its drop stops them.
+pub(super) struct HandlerTasks {
+    /// Each returns whether its future was quick.
+    tasks: JoinSet<bool>,
+    /// The number of futures in a row that have ended in one short poll.
+    quick: u32,
+    /// The memory of the last future that needed no task.
+    spare: Option<Handler>,
+}
+
+type Handler = ReusableBoxFuture<'static, ()>;
+
+impl HandlerTasks {
+    pub(super) fn new() -> Self {
+        Self { tasks: JoinSet::new(), quick: 0, spare: None }
+    }
+
+    /// Waits until fewer than `limit` futures are in progress. Otherwise their ends wake nobody.
+    pub(super) async fn fewer_than(&mut self, limit: usize) {
+        while !self.tasks.is_empty() {
+            let ended = if self.tasks.len() >= limit {
+                self.tasks.join_next().await
+            } else {
+                self.tasks.try_join_next()
+            };
+            let Some(was_quick) = ended else { return };
+            self.count(was_quick.unwrap_or(false));
+        }
+    }
+
+    pub(super) fn boxed(&mut self, future: impl Future<Output = ()> + Send + 'static) -> Handler {
+        // Fused, so that it is dropped at its end, and not when its memory is used again.
+        let Some(mut spare) = self.spare.take() else { return Handler::new(future.fuse()) };
+        spare.set(future.fuse());
+        spare
+    }
+
+    /// After many quick futures, polls this one here, and gives it a task only if it waits. Never waits itself.
+    pub(super) async fn start(&mut self, mut handler: Handler) {
+        if self.quick >= QUICK_SERIES {
+            let ended = first_poll(&mut handler).await;
+            self.count(ended == Some(true));
+            match ended {
+                Some(_) => self.spare = Some(handler),
+                None => drop(self.tasks.spawn(handler.map(|()| false))),
+            }
+            return;
+        }
+        self.tasks.spawn(async move {
+            match first_poll(&mut handler).await {
+                Some(was_quick) => was_quick,
+                None => handler.map(|()| false).await,
+            }
+        });
+    }
+
+    const fn count(&mut self, was_quick: bool) {
+        self.quick = if was_quick { self.quick.saturating_add(1) } else { 0 };
+    }
+}
+
+/// If `handler` ends in this poll, returns whether it was quick.
+async fn first_poll(handler: &mut Handler) -> Option<bool> {
+    let began = Instant::now();
+    poll_immediate(handler).await.map(|()| began.elapsed() < QUICK)
+}
+
+/// About the time that it takes to wake another thread.
+const QUICK: Duration = Duration::from_micros(20);
+const QUICK_SERIES: u32 = 64;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use tokio::{task, time::sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn quick_futures_need_no_task_until_one_waits() {
+        let (mut tasks, in_task) = (HandlerTasks::new(), Arc::new(Mutex::new(Vec::new())));
+        for number in 0..102 {
+            let (in_task, began) = (Arc::clone(&in_task), Instant::now());
+            let future = async move {
+                if number == 100 {
+                    sleep(Duration::from_secs(1)).await;
+                }
+                in_task.lock().unwrap().push(task::try_id().is_some());
+            };
+            let handler = tasks.boxed(future);
+            tasks.start(handler).await;
+            assert_eq!(began.elapsed(), Duration::ZERO);
+            tasks.fewer_than(1).await;
+        }
+        assert_eq!(*in_task.lock().unwrap(), [&[true; 64][..], &[false; 36], &[true; 2]].concat());
+    }
+}
