@@ -5,6 +5,7 @@ import java.nio.charset.StandardCharsets;
 import java.security.MessageDigest;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.Callable;
 import org.apache.rocketmq.client.consumer.DefaultMQPullConsumer;
 import org.apache.rocketmq.client.consumer.PullResult;
 import org.apache.rocketmq.common.message.MessageExt;
@@ -24,7 +25,7 @@ public class Dump {
             DefaultMQPullConsumer consumer = new DefaultMQPullConsumer("dump");
             consumer.setNamesrvAddr(args[0]);
             consumer.start();
-            for (MessageQueue queue : consumer.fetchSubscribeMessageQueues(args[1])) {
+            for (MessageQueue queue : retried(() -> consumer.fetchSubscribeMessageQueues(args[1]))) {
                 dump(consumer, queue);
             }
         } catch (Throwable failure) {
@@ -38,9 +39,10 @@ public class Dump {
     }
 
     private static void dump(DefaultMQPullConsumer consumer, MessageQueue queue) throws Exception {
-        long end = consumer.maxOffset(queue);
-        for (long offset = consumer.minOffset(queue); offset < end; ) {
-            PullResult result = pull(consumer, queue, offset);
+        long end = retried(() -> consumer.maxOffset(queue));
+        for (long offset = retried(() -> consumer.minOffset(queue)); offset < end; ) {
+            long from = offset;
+            PullResult result = retried(() -> consumer.pull(queue, "*", from, 32));
             if (result.getNextBeginOffset() <= offset) {
                 throw new IllegalStateException(queue + " stopped at " + offset + " of " + end + ": " + result);
             }
@@ -53,13 +55,13 @@ public class Dump {
         }
     }
 
-    /** Retries, because a pull on a busy machine may exceed the client's timeout. */
-    private static PullResult pull(DefaultMQPullConsumer consumer, MessageQueue queue, long offset) throws Exception {
+    /** Retries, because a request on a busy machine may exceed the client's timeout. */
+    private static <T> T retried(Callable<T> request) throws Exception {
         for (int left = 10;; left--) {
             try {
-                return consumer.pull(queue, "*", offset, 32);
-            } catch (RemotingException failure) {
-                if (left == 0) {
+                return request.call();
+            } catch (Exception failure) {
+                if (left == 0 || !(failure instanceof RemotingException || failure.getCause() instanceof RemotingException)) {
                     throw failure;
                 }
             }
