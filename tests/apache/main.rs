@@ -48,6 +48,7 @@ mod refused;
 mod replaced;
 mod requests;
 mod restarted;
+mod rmq;
 mod round_trip;
 mod setup;
 mod static_topics;

@@ -40,6 +40,7 @@ documents! {
     TransportFigures = "docs/performance/transport.md",
     Producer = "docs/producer.md",
     Protocol = "docs/protocol.md",
+    Rmq = "docs/rmq.md",
     Service = "docs/service.md",
     Settings = "docs/settings.md",
     Testing = "docs/testing.md",
