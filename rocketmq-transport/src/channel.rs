@@ -59,7 +59,7 @@ pub(crate) enum Progress<'a> {
 impl Channel {
     pub(crate) fn new(peer: Peer, deps: ChannelDeps, budget: PeerBudget) -> Self {
         deps.metrics.channel_opened();
-        let keeper = Arc::new(KeeperSignal::new(deps.metrics.clone()));
+        let keeper = Arc::new(KeeperSignal::new(peer.clone(), deps.metrics.clone()));
         Self {
             peer,
             deps,

@@ -51,7 +51,7 @@ async fn run(mut guard: EndGuard, reader: Reader, writer: Writer) {
     }
     let stop = connection.stop_requested();
     guard.cause = connection.explain(cause_of(stop, read_end.as_ref(), write_end.as_ref()));
-    tracing::info!(cause = %guard.cause, "connection closing");
+    tracing::info!(peer = %connection.shared.keeper.peer, cause = %guard.cause, "connection closing");
     // Before requests are refused: those that look for another connection find out why this one failed.
     connection.set_closing(guard.cause.clone(), Instant::now());
     connection.shared.close_table(&guard.cause);

@@ -145,7 +145,7 @@ impl ConnectionShared {
             Unmatched::Unsolicited { ever_used } => self.unsolicited_response(opaque, ever_used),
             Unmatched::ForeignOwner => {
                 self.keeper.metrics.foreign();
-                tracing::warn!(opaque, "response for a foreign owner");
+                tracing::warn!(peer = %self.keeper.peer, opaque, "response for a foreign owner");
             }
         }
     }
@@ -154,7 +154,7 @@ impl ConnectionShared {
         self.late.notify_waiters();
         self.keeper.metrics.late(by);
         let late_by_ms = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
-        tracing::debug!(opaque, generation = self.owner().get(), late_by_ms, "late response");
+        tracing::debug!(peer = %self.keeper.peer, opaque, generation = self.owner().get(), late_by_ms, "late response");
     }
 
     fn unsolicited_response(&self, opaque: i32, ever_used: bool) {

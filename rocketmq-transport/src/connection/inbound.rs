@@ -76,7 +76,7 @@ impl Inbound {
                 }
             },
         };
-        tracing::trace!(opaque, code = code.0, status = refusal.code.0, "request of the peer refused");
+        tracing::trace!(peer = %self.peer, opaque, code = code.0, status = refusal.code.0, "request of the peer refused");
         shared.table.count_dropped_peer_request();
         // It is counted already, whether or not the refusal is dropped.
         writer.write(&refusal);
@@ -112,12 +112,12 @@ impl Inbound {
                 Ok(Ok(response)) => response,
                 // The panic message may contain a message of a user, so only the panic hook has it.
                 Ok(Err(_)) => {
-                    tracing::error!(opaque, "the handler of a peer's request panicked");
+                    tracing::error!(%peer, opaque, "the handler of a peer's request panicked");
                     Some(refusal(Code::SYSTEM_ERROR, "the handler panicked".into()))
                 }
                 Err(_) => {
                     let limit_ms = limit.as_millis() as u64;
-                    tracing::warn!(opaque, limit_ms, "a peer's request was not handled in time");
+                    tracing::warn!(%peer, opaque, limit_ms, "a peer's request was not handled in time");
                     Some(refusal(Code::SYSTEM_ERROR, format!("not handled within {limit_ms} ms")))
                 }
             };

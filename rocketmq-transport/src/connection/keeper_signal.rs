@@ -4,11 +4,16 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tokio::sync::Notify;
 
-use crate::observe::{Metrics, UnsolicitedLog};
+use crate::{
+    io::peer::Peer,
+    observe::{Metrics, UnsolicitedLog},
+};
 
 /// Shared by the keeper of a channel and all its connections.
 #[derive(Debug)]
 pub(crate) struct KeeperSignal {
+    /// For the log. The span of a connection has it too, but is filtered out below `info`.
+    pub(super) peer: Peer,
     notify: Notify,
     /// Whether as many draining connections as allowed have callers that wait. It publishes nothing else, hence `Relaxed`.
     is_crowded: AtomicBool,
@@ -17,9 +22,9 @@ pub(crate) struct KeeperSignal {
 }
 
 impl KeeperSignal {
-    pub(crate) fn new(metrics: Metrics) -> Self {
+    pub(crate) fn new(peer: Peer, metrics: Metrics) -> Self {
         let (notify, is_crowded) = (Notify::new(), AtomicBool::new(false));
-        Self { notify, is_crowded, unsolicited: UnsolicitedLog::default(), metrics }
+        Self { notify, is_crowded, unsolicited: UnsolicitedLog::new(peer.clone()), peer, metrics }
     }
 
     /// Has the keeper check its connections.

@@ -143,7 +143,7 @@ impl Reader {
     fn decode(&mut self, now: Instant) -> Result<(), FrameError> {
         while let Some(command) = self.buffer.next(&self.limits)? {
             self.partial_since = None;
-            tracing::trace!(opaque = command.opaque().0, bytes = command.frame_len(), "frame read");
+            tracing::trace!(peer = %self.shared.keeper.peer, opaque = command.opaque().0, bytes = command.frame_len(), "frame read");
             if command.is_response() {
                 self.responses.push(command);
             } else {

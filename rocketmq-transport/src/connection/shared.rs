@@ -112,7 +112,7 @@ impl ConnectionShared {
         let by_evidence = matches!(reason, RetireReason::Silence | RetireReason::Timeout);
         if !(by_evidence && self.keeper.is_crowded()) && self.table.retire(reason, now) {
             self.keeper.metrics.retired(reason);
-            tracing::info!(generation = self.owner().get(), %reason, "connection retired");
+            tracing::info!(peer = %self.keeper.peer, generation = self.owner().get(), %reason, "connection retired");
             self.keeper.notify();
         }
     }

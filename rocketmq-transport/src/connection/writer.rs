@@ -213,7 +213,7 @@ impl Writer {
                 Some(_) => shared.apply(&record, record.finish(now), now),
                 None => settle(shared, &record, Accepted::All, now),
             }
-            tracing::trace!(opaque = record.opaque.0, bytes = frame.len(), "frame written");
+            tracing::trace!(peer = %self.shared.keeper.peer, opaque = record.opaque.0, bytes = frame.len(), "frame written");
             let (permit, head) = frame.into_parts();
             self.permits.add(permit);
             shared.heads.put(head);

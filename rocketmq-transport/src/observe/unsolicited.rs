@@ -3,11 +3,14 @@
 use tokio::time::Instant;
 
 use super::throttle::{LogDecision, LogThrottle, Suppressed};
-use crate::core::generation::PendingRequestOwner;
+use crate::{core::generation::PendingRequestOwner, io::peer::Peer};
 
 /// Logs unsolicited responses, a few lines a second for those whose opaque was ever used and for those whose was not.
-#[derive(Debug, Default)]
-pub(crate) struct UnsolicitedLog(LogThrottle<bool, Unsolicited>);
+#[derive(Debug)]
+pub(crate) struct UnsolicitedLog {
+    peer: Peer,
+    throttle: LogThrottle<bool, Unsolicited>,
+}
 
 /// A response without a pending request.
 #[derive(Clone, Copy, Debug)]
@@ -17,12 +20,16 @@ struct Unsolicited {
 }
 
 impl UnsolicitedLog {
+    pub(crate) fn new(peer: Peer) -> Self {
+        Self { peer, throttle: LogThrottle::new() }
+    }
+
     /// Logs a response. True if [`report`](Self::report) has to be called later for suppressed lines.
     pub(crate) fn record(&self, generation: PendingRequestOwner, opaque: i32, ever_used: bool) -> bool {
-        match self.0.record(ever_used, Unsolicited { generation, opaque }, Instant::now()) {
+        match self.throttle.record(ever_used, Unsolicited { generation, opaque }, Instant::now()) {
             LogDecision::Write(_) => {
                 let generation = generation.get();
-                tracing::warn!(opaque, generation, ever_used, "unsolicited response");
+                tracing::warn!(peer = %self.peer, opaque, generation, ever_used, "unsolicited response");
                 false
             }
             LogDecision::Suppress { report_at } => report_at.is_some(),
@@ -31,19 +38,19 @@ impl UnsolicitedLog {
 
     /// Logs the suppressed responses that are due at `now`. Returns when the next are.
     pub(crate) fn report(&self, now: Instant) -> Option<Instant> {
-        let (suppressed, next) = self.0.take_due(now);
-        suppressed.iter().for_each(write);
+        let (suppressed, next) = self.throttle.take_due(now);
+        suppressed.iter().for_each(|suppressed| write(&self.peer, suppressed));
         next
     }
 
     /// Logs all suppressed responses.
     pub(crate) fn flush(&self) {
-        self.0.take_all().iter().for_each(write);
+        self.throttle.take_all().iter().for_each(|suppressed| write(&self.peer, suppressed));
     }
 }
 
-fn write(suppressed: &Suppressed<bool, Unsolicited>) {
+fn write(peer: &Peer, suppressed: &Suppressed<bool, Unsolicited>) {
     let Suppressed { key: ever_used, count, sample: Unsolicited { generation, opaque } } = suppressed;
     let generation = generation.get();
-    tracing::warn!(opaque, generation, ever_used, folded = count, "more unsolicited responses");
+    tracing::warn!(%peer, opaque, generation, ever_used, folded = count, "more unsolicited responses");
 }

@@ -71,7 +71,7 @@ impl PendingTable {
         let shared = ConnectionShared::new(
             config,
             Arc::clone(&self.pending),
-            Arc::new(KeeperSignal::new(Metrics::new())),
+            Arc::new(KeeperSignal::new("table:1".parse().expect("an address"), Metrics::new())),
             Arc::default(),
             Instant::now(),
         );

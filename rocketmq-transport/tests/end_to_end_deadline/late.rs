@@ -33,6 +33,7 @@ async fn a_late_response_to_opaque_29_does_not_complete_opaque_29_of_the_next_ge
     assert_eq!((client.usage().late, client.usage().unsolicited), (1, 0));
     let lines = log.with_message("late response");
     assert_eq!(lines.len(), 1);
+    assert!(log.lines().iter().all(|line| line.fields.contains_key("peer")), "{:?}", log.lines());
     assert_eq!(lines[0].level, tracing::Level::DEBUG);
     assert_eq!((&*lines[0].fields["opaque"], &*lines[0].fields["late_by_ms"]), ("29", "250"));
     assert_eq!(lines[0].fields["generation"], error.generation().unwrap().to_string());
@@ -162,6 +163,7 @@ async fn unsolicited_responses_are_counted_and_do_not_close_the_connection() {
     let lines = log.with_message("unsolicited response");
     assert_eq!(lines[0].level, tracing::Level::WARN);
     assert_eq!(lines[0].fields["ever_used"], "false");
+    assert!(log.lines().iter().all(|line| line.fields.contains_key("peer")));
     peer.respond(&request).await;
     call.succeeds().await;
     assert_eq!(network.dials(), 1);

@@ -95,6 +95,7 @@ async fn a_connection_that_the_peer_closed_while_idle_fails_no_request() {
     settle().await;
     let closing = log.with_message("connection closing");
     assert_eq!(closing[0].fields["cause"], "the peer closed the connection");
+    assert!(closing[0].fields.contains_key("peer"));
     connected(&transport, &mut network).await;
     assert_eq!(network.dials(), 2);
     assert!(!log.lines().iter().any(|line| line.target == "rocketmq::request"));

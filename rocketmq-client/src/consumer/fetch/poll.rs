@@ -176,7 +176,7 @@ impl<S: Sink> QueuePuller<S> {
                 }
             }
             Err(error) if !target.is_master() && id == self.source => {
-                tracing::warn!(broker, id, %error, "a replica delivers no messages; the master is asked");
+                tracing::warn!(broker, id, %peer, %error, "a replica delivers no messages; the master is asked");
                 self.source = BrokerData::MASTER;
             }
             Err(error) => self.request_failed(error),
