@@ -65,7 +65,7 @@ async fn the_smallest_and_the_largest_limits_work() {
 async fn a_client_has_one_member_of_a_group_at_a_time() {
     let client = Cluster::with(1, 2).host().client().build().unwrap();
     let first = started(member(&client)).await;
-    assert!(matches!(member(&client).build(), Err(BuildError::GroupMemberExists { .. })));
+    assert!(matches!(member(&client).build(), Err(BuildError::GroupMemberExists)));
     receive(&first).await.ack();
     first.shutdown(SECOND).await;
     assert_eq!(ack_all(&started(member(&client)).await).await, [1]);

@@ -43,3 +43,17 @@ pub(crate) fn assert_documented(recorder: &Recorder, heading: &str, prefix: &str
         assert!(missing.is_empty() || quoted.is_empty(), "{label}: {missing:?}");
     }
 }
+
+#[test]
+fn alerts_use_documented_metrics_and_are_in_the_runbook() {
+    let alerts = include_str!("../../docs/alerts.yml");
+    let documented = include_str!("../../docs/observability.md").replace('.', "_");
+    for word in alerts.split(|it: char| !it.is_alphanumeric() && it != '_') {
+        if word.starts_with("rocketmq_") || word.starts_with("messaging_") {
+            let name = word.trim_end_matches("_count").trim_end_matches("_bucket");
+            assert!(documented.contains(&format!("`{name}`")), "{word}");
+        } else if let Some(alert) = word.strip_prefix("RocketMQ") {
+            assert!(include_str!("../../docs/runbook.md").contains(&format!("`{alert}`")), "{word}");
+        }
+    }
+}

@@ -41,6 +41,7 @@ documents! {
     Producer = "docs/producer.md",
     Protocol = "docs/protocol.md",
     Rmq = "docs/rmq.md",
+    Runbook = "docs/runbook.md",
     Service = "docs/service.md",
     Settings = "docs/settings.md",
     Testing = "docs/testing.md",
