@@ -146,7 +146,7 @@ impl fmt::Debug for Client {
 pub struct ClientBuilder(ClientSettings);
 
 impl ClientBuilder {
-    /// Sets the name servers from a list such as `10.0.0.1:9876;10.0.0.2:9876`. Commas are separators, too. At least
+    /// Sets the name servers from a list such as `10.0.0.1:9876;10.0.0.2:9876`. Commas and line breaks are separators, too. At least
     /// one is required.
     ///
     /// They are asked in this order until one responds. [`build`](Self::build) rejects a scheme such as `http://`,
@@ -199,7 +199,7 @@ impl ClientBuilder {
     /// Sets where brokers can be reached that announce an address of another network, as in containers, behind NAT or port forwarding. Default:
     /// at the addresses that they announce.
     ///
-    /// The list has entries such as `172.17.0.3:10911=localhost:10911`, or `172.17.0.3=localhost` for all ports of a host. Semicolons and commas
+    /// The list has entries such as `172.17.0.3:10911=localhost:10911`, or `172.17.0.3=localhost` for all ports of a host. Semicolons, commas and line breaks
     /// separate them. An entry with ports takes precedence. An address is replaced at most once, so `a=b;b=a` swaps two hosts. The addresses of
     /// name servers are not replaced.
     ///

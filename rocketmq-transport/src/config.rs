@@ -4,6 +4,8 @@ pub(crate) mod options;
 pub(crate) mod parse;
 pub(crate) mod peer_requests;
 pub(crate) mod signer;
+#[doc(hidden)]
+pub mod text;
 
 use std::{str::FromStr, time::Duration};
 

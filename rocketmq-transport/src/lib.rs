@@ -78,6 +78,8 @@ pub use codec::{
     command::{Code, FieldError, Fields, Header, HeaderEncoding, Opaque, Request, Response},
     decode_frame, normalize_json,
 };
+#[doc(hidden)]
+pub use config::text;
 pub use config::{
     ConfigError, FailureLog, RetirePolicy, TransportConfig,
     options::{Admission, CallOptions, IntoCallOptions},

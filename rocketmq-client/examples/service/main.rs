@@ -65,7 +65,8 @@ async fn main() -> Result<()> {
 }
 
 fn read_config(path: &str) -> Result<Config> {
-    Ok(serde_json::from_str(&fs::read_to_string(path)?)?)
+    // Some editors begin a file with a byte order mark.
+    Ok(serde_json::from_str(fs::read_to_string(path)?.trim_start_matches('\u{feff}'))?)
 }
 
 /// Keeps `file` in existence while the consumer has started and can ask all its brokers.

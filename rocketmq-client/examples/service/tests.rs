@@ -44,7 +44,7 @@ async fn the_service_gets_ready_and_finishes_its_order_after_sigterm() -> Result
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("service-{}", process::id()));
     let config = include_str!("service.json").replace("127.0.0.1:9876", broker.namesrv().as_str());
     fs::create_dir_all(&folder)?;
-    fs::write(folder.join("service.json"), config)?;
+    fs::write(folder.join("service.json"), format!("\u{feff}{config}"))?;
     // In a package of its own, the path is `env!("CARGO_BIN_EXE_service")`.
     let mut command = Command::new(crate::program("service", Path::new("examples/service/main.rs")));
     let service =

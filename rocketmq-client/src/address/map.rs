@@ -6,7 +6,7 @@ use std::{
     str::FromStr,
 };
 
-use rocketmq_transport::{Excerpt, Peer, PeerError};
+use rocketmq_transport::{Excerpt, Peer, PeerError, text::entries};
 
 /// Replacements for announced addresses, from entries such as `172.17.0.3:10911=localhost:10911`. An entry without ports is for all ports of a
 /// host, and keeps them. One with ports takes precedence over it.
@@ -75,10 +75,10 @@ impl AddressMap {
 impl FromStr for AddressMap {
     type Err = AddressMapError;
 
-    /// Reads entries that are separated by semicolons or commas.
+    /// Reads entries that are separated by semicolons, commas or line breaks.
     fn from_str(list: &str) -> Result<Self, AddressMapError> {
         let mut map = HashMap::new();
-        for entry in list.split([';', ',']).map(str::trim).filter(|entry| !entry.is_empty()) {
+        for entry in entries(list) {
             let invalid = |reason| AddressMapError { entry: Excerpt::name(entry).into_cow().into(), reason };
             let (announced, reachable) = entry.split_once('=').ok_or_else(|| invalid(Reason::NoPair))?;
             let parse = |text: &str| text.trim().parse::<Address>().map_err(Reason::Address);

@@ -1,8 +1,11 @@
 //! The text forms of settings.
 
-use std::str::FromStr;
+use std::{
+    str::FromStr,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
-use rocketmq_transport::ParseSettingError;
+use rocketmq_transport::{ParseSettingError, text::trim};
 
 #[cfg(feature = "embedded-broker")]
 use crate::embedded::AutoCreateTopics;
@@ -45,23 +48,36 @@ names!(CompressionFormat: "zlib" => Zlib, "lz4" => Lz4);
 #[cfg(feature = "embedded-broker")]
 names!(AutoCreateTopics: "on" => On, "off" => Off);
 
-/// Accepts `earliest`, `latest`, an offset such as `offset:42`, or a time in UTC such as `2026-05-01T12:00:00Z`.
+/// Accepts `earliest`, `latest`, an offset such as `offset:42`, or a time with its zone such as `2026-05-01T12:00:00Z` or `2026-05-01 20:00:00+08:00`.
 impl FromStr for QueuePosition {
     type Err = ParseSettingError;
 
     fn from_str(text: &str) -> Result<Self, ParseSettingError> {
+        let text = trim(text);
         let position = match after_label(text, "offset") {
             Some(offset) => offset.parse().ok().filter(|offset| *offset >= 0).map(Self::Offset),
             None => {
                 ParseSettingError::choose(text, &[("earliest", Self::Earliest), ("latest", Self::Latest)])
                     .ok()
-                    .or_else(|| humantime::parse_rfc3339(text.trim()).ok().map(Self::Time))
+                    .or_else(|| time_with_zone(text).map(Self::Time))
             }
         };
-        let expected =
-            "earliest, latest, an offset such as offset:42, or a time in UTC such as 2026-05-01T12:00:00Z";
+        let expected = "earliest, latest, an offset such as offset:42, or a time such as 2026-05-01T12:00:00Z or 2026-05-01T20:00:00+08:00";
         position.ok_or_else(|| ParseSettingError::new(text, expected))
     }
+}
+
+/// A time of RFC 3339. The zone is required, since the members of a group may run in different ones.
+fn time_with_zone(text: &str) -> Option<SystemTime> {
+    let utc = |text: &str| humantime::parse_rfc3339(&text.replacen(' ', "T", 1)).ok();
+    if text.ends_with('Z') {
+        return utc(text);
+    }
+    let (clock, offset) = text.split_at(text.rfind(['+', '-'])?);
+    let clock = utc(&format!("{clock}Z"))?;
+    let shift = utc(&format!("1970-01-01T{}:00Z", &offset[1..]))?.duration_since(UNIX_EPOCH).ok()?;
+    let time = if offset.starts_with('+') { clock.checked_sub(shift) } else { clock.checked_add(shift) };
+    time.filter(|time| *time >= UNIX_EPOCH)
 }
 
 /// Accepts `*`, tags such as `paid || shipped`, or an expression such as `sql: amount > 5`.

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use super::text::trim;
 use crate::{codec::command::HeaderEncoding, error::excerpt::Excerpt};
 
 /// A text is no value of a setting. The message says what is accepted.
@@ -21,7 +22,7 @@ impl ParseSettingError {
     /// The value that `text` names. Case, `-`, `_` and surrounding space do not matter. Shared with `rocketmq-client`.
     #[doc(hidden)]
     pub fn choose<T: Copy>(text: &str, values: &[(&str, T)]) -> Result<T, Self> {
-        let letters = |name: &str| name.trim().replace(['-', '_'], "").to_ascii_lowercase();
+        let letters = |name: &str| trim(name).replace(['-', '_'], "").to_ascii_lowercase();
         let wanted = letters(text);
         values.iter().find(|(name, _)| letters(name) == wanted).map(|(_, value)| *value).ok_or_else(|| {
             let names: Vec<_> = values.iter().map(|(name, _)| *name).collect();

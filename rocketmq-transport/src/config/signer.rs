@@ -6,6 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use hmac::{Hmac, Mac};
 use sha1::Sha1;
 
+use super::text::trim_line;
 use crate::codec::{Command, command::Request};
 
 /// Adds authentication fields to each request, once all other fields are known.
@@ -102,13 +103,14 @@ impl AclError {
 }
 
 impl AclSigner {
-    /// A signer for the account `access_key`.
+    /// A signer for the account `access_key`. Line breaks and byte order marks around keys and tokens are ignored; blanks are not.
     ///
     /// # Errors
     ///
     /// If one of the keys is empty.
     pub fn new(access_key: impl Into<String>, secret_key: impl AsRef<str>) -> Result<Self, AclError> {
-        let (access_key, secret_key) = (access_key.into(), secret_key.as_ref());
+        let (access_key, secret_key) =
+            (trim_line(&access_key.into()).to_owned(), trim_line(secret_key.as_ref()));
         if access_key.is_empty() {
             return Err(AclError::EmptyAccessKey);
         }
@@ -125,7 +127,7 @@ impl AclSigner {
     ///
     /// If the token is empty.
     pub fn security_token(mut self, token: impl Into<String>) -> Result<Self, AclError> {
-        let token = token.into();
+        let token = trim_line(&token.into()).to_owned();
         if token.is_empty() {
             return Err(AclError::EmptySecurityToken);
         }

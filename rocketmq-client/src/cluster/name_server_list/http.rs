@@ -10,7 +10,7 @@ use hyper::{
     header::{HOST, LOCATION},
 };
 use hyper_util::rt::TokioIo;
-use rocketmq_transport::{Connector, DialOptions, Excerpt, Peer, PeerError, RequestDeadline};
+use rocketmq_transport::{Connector, DialOptions, Excerpt, Peer, PeerError, RequestDeadline, text};
 
 use super::{peers::parse, url::ListUrl};
 
@@ -51,6 +51,8 @@ pub(super) async fn fetch(
         // The rest of the response is buffered.
         _ = connection => exchange.await,
     }?;
+    // A body that cannot be decoded is quoted as an invalid address.
+    let body = text::decode(&body).map_or(body, Bytes::from);
     let peers = parse(&String::from_utf8_lossy(&body)).map_err(FetchError::Invalid)?;
     if peers.is_empty() { Err(FetchError::Empty) } else { Ok(peers) }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use rocketmq_transport::{Peer, PeerError};
+use rocketmq_transport::{Peer, PeerError, text::entries};
 
 /// The addresses of name servers, and which of them is asked first.
 #[derive(Debug, Default)]
@@ -50,8 +50,7 @@ impl NameServerPeers {
 
 /// Reads addresses that are separated by semicolons, commas or line breaks.
 pub(crate) fn parse(list: &str) -> Result<Vec<Peer>, PeerError> {
-    let entries = list.split([';', ',', '\n']).map(str::trim).filter(|entry| !entry.is_empty());
-    entries.map(str::parse).collect()
+    entries(list).map(str::parse).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use hyper::Uri;
-use rocketmq_transport::Peer;
+use rocketmq_transport::{Peer, text::unquote};
 
 use crate::error::build::BuildError;
 
@@ -42,7 +42,7 @@ impl FromStr for ListUrl {
 
     fn from_str(text: &str) -> Result<Self, BuildError> {
         let invalid = |reason: &str| BuildError::NameServerUrl(reason.into());
-        let uri: Uri = text.trim().parse().map_err(|_| invalid("it is no URL"))?;
+        let uri: Uri = unquote(text).parse().map_err(|_| invalid("it is no URL"))?;
         match uri.scheme_str() {
             Some("http") => {}
             Some("https") => return Err(invalid("https is not supported")),

@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Excerpt, text};
 use serde::{Deserialize, Serialize};
 
 use crate::{error::build::BuildError, message::queue::MessageQueue};
@@ -175,7 +175,7 @@ fn decode(file: impl Read, group: &str) -> Result<BTreeMap<MessageQueue, i64>, B
     if file.take(MAX_BYTES + 1).read_to_end(&mut text)? as u64 > MAX_BYTES {
         return Err("it is larger than 64 MiB".into());
     }
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+    let text = &text::decode(&text)?;
     let damaged = |error: serde_json::Error| format!("it is damaged: {error}");
     let Head { version } = serde_json::from_slice(text).map_err(damaged)?;
     if version != VERSION {

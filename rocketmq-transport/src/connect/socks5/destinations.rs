@@ -5,7 +5,7 @@ use std::{net::IpAddr, str::FromStr};
 use ipnet::IpNet;
 
 use super::error::Socks5ConfigError;
-use crate::{error::excerpt::Excerpt, io::peer::Peer};
+use crate::{config::text::trim, error::excerpt::Excerpt, io::peer::Peer};
 
 /// The peers of one rule of a [`Socks5Connector`](crate::Socks5Connector).
 ///
@@ -62,6 +62,7 @@ impl FromStr for Destinations {
 
     fn from_str(text: &str) -> Result<Self, Socks5ConfigError> {
         let invalid = || Socks5ConfigError::Destinations { text: Excerpt::name(text).into_cow().into() };
+        let text = trim(text);
         if text == "*" {
             return Ok(Self(Pattern::All));
         }

@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use super::error::Socks5ConfigError;
-use crate::io::peer::Peer;
+use crate::{config::text::trim, io::peer::Peer};
 
 /// A SOCKS5 proxy, with a user name and a password if it requires them. Its `Debug` text has neither.
 ///
@@ -72,6 +72,7 @@ impl FromStr for Socks5Proxy {
     type Err = Socks5ConfigError;
 
     fn from_str(text: &str) -> Result<Self, Socks5ConfigError> {
+        let text = trim(text);
         // The password may have an @.
         let (credentials, address) = match text.rsplit_once('@') {
             Some((credentials, address)) => (Some(credentials), address),

@@ -3,6 +3,7 @@
 use std::{
     fs,
     hash::{DefaultHasher, Hash, Hasher as _},
+    io,
     path::Path,
     sync::Arc,
     time::Duration,
@@ -27,7 +28,7 @@ use super::{
     verifier::AcceptAny,
     version_1,
 };
-use crate::{core::sync::Mutex, error::tls::FileStamps};
+use crate::{config::text, core::sync::Mutex, error::tls::FileStamps};
 
 /// The current certificates, and the settings that they are loaded with.
 #[derive(Debug)]
@@ -127,7 +128,7 @@ struct Contents {
 impl Contents {
     fn read(config: &TlsConfig) -> Result<Self, TlsConfigError> {
         let read = |file: &Path| {
-            fs::read(file).map_err(|error| TlsConfigError::Unreadable {
+            read_pem(file).map_err(|error| TlsConfigError::Unreadable {
                 file: file.to_owned(),
                 reason: error.to_string(),
             })
@@ -194,6 +195,15 @@ impl Contents {
         let verifier = verifier.map_err(|error| TlsConfigError::Unsupported { reason: error.to_string() })?;
         Ok(verifier)
     }
+}
+
+/// Reads a PEM file. The parser would skip a section that is indented or follows a byte order mark, also in the middle of a bundle.
+fn read_pem(file: &Path) -> io::Result<Vec<u8>> {
+    let pem = text::decode(&fs::read(file)?)?;
+    // Files without a last line break may have been concatenated.
+    let pem =
+        String::from_utf8_lossy(&pem).replace('\u{feff}', "").replace("----------BEGIN", "-----\n-----BEGIN");
+    Ok(pem.split(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect::<String>().into_bytes())
 }
 
 /// The certificates in a file. At least one.
