@@ -71,7 +71,8 @@ fn objects(ended: &ProcessOutput) -> Vec<Value> {
 async fn each_line_that_was_produced_is_a_line_with_the_same_bytes() {
     let cluster = Cluster::with(&[]).await;
     let lines = b"first\r\n\xff\x00\xfe\x1b\n  last \n";
-    let line = format!("produce --namesrv {} --topic t --file - --concurrency 1", cluster.broker.namesrv());
+    let line =
+        format!("produce --namesrv {} --topic t --file - --raw --concurrency 1", cluster.broker.namesrv());
     assert_eq!(rmq_with_input(&line, lines).await.code, Some(0));
     let line = cluster.line("--count 3");
     let Output { status, stdout, stderr } = command(line.split_whitespace()).output().await.unwrap();
@@ -102,7 +103,7 @@ async fn what_was_consumed_in_base64_is_produced_with_the_same_bytes() {
     assert_eq!(lines(&rmq(&line).await), lines(&consumed));
 
     let ended = rmq_with_input(&produce, b"AAAA\nno base64\n").await;
-    assert_eq!((ended.code, ended.err.contains("a line is not in base64")), (Some(1), true), "{ended:?}");
+    assert_eq!((ended.code, ended.err.contains("line 2: it is not in base64")), (Some(1), true), "{ended:?}");
 }
 
 #[tokio::test]

@@ -14,15 +14,18 @@ mod offsets;
 mod oneway;
 mod process;
 mod produce;
+mod produce_json;
 mod produce_order;
 mod produce_transactions;
 mod released;
 mod report;
 mod request;
+mod saved_files;
 // A symbolic link to the transport's file, which `cargo package` replaces by a copy.
 mod socks5_proxy;
 mod stub_broker;
 mod tls;
 mod topic;
+mod typed_values;
 mod unanswered;
 mod usage;

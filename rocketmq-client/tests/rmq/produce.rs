@@ -18,9 +18,9 @@ fn bodies(stored: &[StoredMessage]) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn each_line_of_the_input_is_one_message_and_an_empty_line_fails() {
+async fn each_line_of_raw_input_is_one_message_and_an_empty_line_fails() {
     let broker = EmbeddedBroker::start().await.unwrap();
-    let line = format!("produce --namesrv {} --topic orders --file - --output json", broker.namesrv());
+    let line = format!("produce --namesrv {} --topic orders --file - --raw --output json", broker.namesrv());
     let ended = rmq_with_input(&line, b"first\r\n\n\xff\x00\xfe\nlast").await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert_eq!(bodies(&broker.stored("orders")), [&b"first\r"[..], b"last", b"\xff\x00\xfe"]);

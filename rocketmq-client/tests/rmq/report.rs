@@ -83,7 +83,7 @@ async fn ten_thousand_messages_to_an_embedded_broker_are_all_stored() {
 async fn only_the_first_failures_are_listed() {
     let input = format!("{}/empty-lines", env!("CARGO_TARGET_TMPDIR"));
     fs::write(&input, "\n".repeat(1_000)).unwrap();
-    let ended = rmq(&format!("produce --embedded --file {input}")).await;
+    let ended = rmq(&format!("produce --embedded --raw --file {input}")).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(ended.err.contains("message 0 failed: RMQ-C01 the body is empty"), "{ended:?}");
     assert!(ended.err.lines().count() < 30, "{ended:?}");

@@ -2,7 +2,7 @@
 
 use std::{env, fs, path::Path, sync::Arc};
 
-use rocketmq_transport::{AclSigner, Excerpt};
+use rocketmq_transport::{AclSigner, Excerpt, text};
 
 use crate::{args::AccessArgs, error::CommandError};
 
@@ -25,20 +25,20 @@ pub(crate) fn signer(access: &AccessArgs) -> Result<Option<Arc<AclSigner>>, Comm
     Ok(Some(Arc::new(signer)))
 }
 
-/// The secret key in a file, without a line feed at the end.
+/// The secret key in a file, without white space around it: `echo key > file` in `cmd` writes a blank after it.
 fn secret_in(path: &Path) -> Result<String, CommandError> {
     let name = Excerpt::text(path.display());
     let unreadable = |error| CommandError::usage(format_args!("{name} cannot be read: {error}"));
-    let text = fs::read(path).map_err(unreadable)?;
-    let mut text = String::from_utf8(text)
+    let text = fs::read(path).and_then(|bytes| text::decode(&bytes)).map_err(unreadable)?;
+    let text = String::from_utf8(text)
         .map_err(|_| CommandError::usage(format_args!("{name} does not hold UTF-8")))?;
-    if text.ends_with('\n') {
-        text.pop();
-        if text.ends_with('\r') {
-            text.pop();
-        }
+    let secret = text::trim(&text);
+    if secret.contains(['\r', '\n', '\0']) {
+        return Err(CommandError::usage(format_args!(
+            "{name} must hold only the secret key, as one line of text"
+        )));
     }
-    Ok(text)
+    Ok(secret.to_owned())
 }
 
 /// The environment variable with the secret key, if no file is named.

@@ -9,29 +9,32 @@ mod recall;
 #[cfg(test)]
 mod released;
 mod request;
+mod time;
 mod topic;
+pub(crate) mod values;
 
-use std::str::FromStr;
+use std::{any::TypeId, str::FromStr};
 
-use clap::{ArgAction, Args, Parser};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory as _, Parser};
 use rocketmq_transport::Excerpt;
 
 pub(crate) use self::{
     client::{AccessArgs, ClientArgs, ConnectArgs, NameServerArgs, OutputFormat, TlsArgs},
     consume::{AckArg, BodyFormat, ConsumeArgs, ModeArg},
     network::NetworkArgs,
-    offsets::{OffsetPoint, OffsetsArgs},
+    offsets::OffsetsArgs,
     produce::{
         CompressArg, ContentArgs, DuplicatesArg, HeaderArg, MAX_BODY_BYTES, ProduceArgs, QueueArg,
         TransactionArg, UnreachableArg,
     },
     recall::RecallArgs,
     request::RequestArgs,
+    time::OffsetPoint,
     topic::{CreateTopicArgs, MessageTypeArg, PermissionArg, RouteArgs, TopicCommand},
 };
 use crate::{
     fault::{self, FaultSpec},
-    log,
+    log::{self, LogFormat},
 };
 
 /// Sends and receives messages of Apache RocketMQ, prints offsets, routes and topics, and runs a broker in memory.
@@ -42,8 +45,39 @@ pub(crate) struct Cli {
     #[arg(short, long, action = ArgAction::Count, global = true, display_order = 100, long_help = log::HELP)]
     pub(crate) verbose: u8,
 
+    /// Format of the log. Without -v and RUST_LOG, this option turns on warnings [default: text]
+    #[arg(long, value_enum, value_name = "FORMAT", global = true, display_order = 101)]
+    pub(crate) log_format: Option<LogFormat>,
+
     #[command(subcommand)]
     pub(crate) command: Subcommand,
+}
+
+/// The definition of [`Cli`], in which choices ignore case and times may begin with a minus.
+pub(crate) fn command() -> Command {
+    fn lenient(command: Command) -> Command {
+        command.mut_subcommands(lenient).mut_args(|arg: Arg| {
+            if arg.get_value_parser().type_id() == TypeId::of::<OffsetPoint>() {
+                arg.allow_hyphen_values(true)
+            } else if arg.get_action().takes_values() && !arg.get_possible_values().is_empty() {
+                arg.ignore_case(true)
+            } else {
+                arg
+            }
+        })
+    }
+    lenient(Cli::command())
+}
+
+/// A line for each time in the arguments that could be misunderstood, with the instant that it was taken for.
+pub(crate) fn time_notes(matches: &ArgMatches) -> Vec<String> {
+    let note = |id: &str| {
+        let OffsetPoint::Time(time) = *matches.try_get_one(id).ok()?? else { return None };
+        let text = matches.get_raw(id)?.next()?.to_str()?;
+        Some(format!("note: {:?} is {}", Excerpt::name(text), time::echo(text, time)?))
+    };
+    let below = matches.subcommand().into_iter().flat_map(|(_, matches)| time_notes(matches));
+    matches.ids().filter_map(|id| note(id.as_str())).chain(below).collect()
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -52,6 +86,13 @@ pub(crate) enum Subcommand {
     ///
     /// The first line on standard output is the name server's address. All messages are lost at the end.
     Broker(BrokerArgs),
+    /// Prints a script that completes commands and options in a shell
+    ///
+    /// For bash, add `source <(rmq completions bash)` to ~/.bashrc.
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
     /// Receives messages and prints them
     ///
     /// Ends after --count messages, after --idle-timeout seconds without one, or on Ctrl-C. Messages that were received and not
@@ -102,7 +143,7 @@ pub(crate) struct BrokerArgs {
 
     /// Creates a topic, by default with 4 queues; may be repeated. Other topics are created by the first message sent
     /// to them
-    #[arg(long = "topic", value_name = "NAME[:QUEUES]")]
+    #[arg(short, long = "topic", value_name = "NAME[:QUEUES]")]
     pub(crate) topics: Vec<TopicSpec>,
 
     /// Number of brokers. They form one cluster and are named broker-0, broker-1 and so on
@@ -147,7 +188,7 @@ const DEFAULT_QUEUES: u32 = 4;
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory as _, error::ErrorKind};
+    use clap::error::ErrorKind;
     use rocketmq_transport::Peer;
 
     use super::*;
@@ -166,7 +207,7 @@ mod tests {
 
     #[test]
     fn the_definition_of_the_arguments_is_consistent() {
-        Cli::command().debug_assert();
+        command().debug_assert();
     }
 
     #[test]
@@ -202,7 +243,7 @@ mod tests {
             ("rmq produce --namesrv a:1", ErrorKind::MissingRequiredArgument, "--topic"),
             ("rmq produce --namesrv a:1 --namesrv-url x", ErrorKind::ArgumentConflict, "--namesrv-url"),
             ("rmq produce --topic t --namesrv a", ErrorKind::ValueValidation, "the port is missing"),
-            ("rmq produce --topic t --namesrv a:1,,b:2", ErrorKind::ValueValidation, "the port is missing"),
+            ("rmq produce --topic t --namesrv a:1,b", ErrorKind::ValueValidation, "the port is missing"),
             ("rmq produce --embedded --namesrv a:1", ErrorKind::ArgumentConflict, "--embedded"),
             ("rmq produce --embedded --count 0", ErrorKind::ValueValidation, "--count"),
             ("rmq produce --embedded --count -1", ErrorKind::UnknownArgument, "-1"),

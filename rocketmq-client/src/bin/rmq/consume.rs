@@ -36,6 +36,9 @@ pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, CommandError> {
     if let Some(reason) = args.conflict() {
         return Err(CommandError::usage(reason));
     }
+    if args.filter.as_ref().is_some_and(|tags| tags.replace("||", "").contains([',', '|', '=', '<', '>'])) {
+        stderr::print("warning: --filter takes tags that are separated by ||; for an expression use --sql");
+    }
     let interrupt = signals::interrupts()?;
     let ack_writer = args.report_acks.then(|| AckWriter { interrupt: interrupt.clone() });
     match args.mode {
@@ -67,6 +70,9 @@ async fn consume(
 
 /// The filter in the notation of the Java client. `*` stands for all messages.
 fn filter(args: &ConsumeArgs) -> MessageFilter {
+    if let Some(expression) = &args.sql {
+        return MessageFilter::Sql(expression.trim().to_owned());
+    }
     match args.filter.as_deref().map_or("*", str::trim) {
         "*" => MessageFilter::All,
         // mqadmin compares the members of a group by the exact text.

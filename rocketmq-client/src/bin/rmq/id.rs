@@ -3,12 +3,14 @@
 use std::{process::ExitCode, time::SystemTime};
 
 use rocketmq_client::{MessageId, OffsetMessageId};
+use rocketmq_transport::text::unquote;
 
 use crate::{args::IdArgs, error::CommandError, stdout};
 
 /// Prints what each message id says.
 pub(crate) fn run(args: &IdArgs) -> Result<ExitCode, CommandError> {
-    let lines = args.ids.iter().map(|id| line(id, SystemTime::now())).collect::<Result<String, _>>()?;
+    let lines =
+        args.ids.iter().map(|id| line(unquote(id), SystemTime::now())).collect::<Result<String, _>>()?;
     stdout::print(lines.as_bytes())?;
     Ok(ExitCode::SUCCESS)
 }

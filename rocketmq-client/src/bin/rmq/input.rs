@@ -1,18 +1,23 @@
 //! The bodies to be sent: one body repeated, or the lines of a file.
 
+mod pacer;
+
 use std::{
     io,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use tokio::sync::{Mutex, mpsc};
 use tokio_util::sync::CancellationToken;
 
+use self::pacer::Pacer;
 use crate::{
     args::ContentArgs,
     error::CommandError,
     lines::{self, InputLine, LineFormat},
+    stderr,
 };
 
 /// The bodies for all workers, numbered by their position.
@@ -22,6 +27,7 @@ pub(crate) struct Input {
     /// The number of bodies taken. No other memory depends on its order, hence `Relaxed`.
     taken: AtomicU64,
     ended: CancellationToken,
+    pacer: Option<Mutex<Pacer>>,
 }
 
 #[derive(Debug)]
@@ -48,6 +54,11 @@ impl Input {
         if let Some(path) = content.file {
             return Ok(Self::new(InputSource::Lines(Mutex::new(lines::read(&path, format)?))));
         }
+        if content.body.is_none() && content.size.is_none() && is_stdin_redirected() {
+            stderr::print(&format!(
+                "warning: standard input is not read, and each body is {DEFAULT_SIZE} filler bytes; add `--file -` to send its lines"
+            ));
+        }
         let body = match content.body {
             Some(text) => Bytes::from(text),
             None => pattern(content.size.unwrap_or(DEFAULT_SIZE)),
@@ -56,22 +67,39 @@ impl Input {
     }
 
     fn new(source: InputSource) -> Self {
-        Self { source, taken: AtomicU64::new(0), ended: CancellationToken::new() }
+        Self { source, taken: AtomicU64::new(0), ended: CancellationToken::new(), pacer: None }
+    }
+
+    /// Returns at most one body per `period`.
+    pub(crate) fn paced(self, period: Option<Duration>) -> Self {
+        Self { pacer: period.map(Pacer::new).map(Mutex::new), ..self }
     }
 
     /// The next body and its position, from 0; none at the end. An error is the last item.
     ///
-    /// Cancel safe: a body counts as taken only when it is returned.
+    /// A body counts as taken only when it is returned. Cancelling drops a line that waits for the rate limit.
     pub(crate) async fn next(&self) -> Option<io::Result<(u64, InputLine)>> {
         match &self.source {
             InputSource::Repeat { body, count } => {
+                // Held until the body is taken, so that no worker waits for a turn after the last body.
+                let mut turn;
+                if let Some(pacer) = &self.pacer {
+                    turn = pacer.lock().await;
+                    if self.taken.load(Relaxed) < *count {
+                        self.ended.run_until_cancelled(turn.wait()).await?;
+                    }
+                }
                 let next = |taken| (taken < *count).then(|| taken + 1);
                 let position = self.taken.fetch_update(Relaxed, Relaxed, next).ok()?;
                 Some(Ok((position, InputLine::Whole(body.clone()))))
             }
             InputSource::Lines(lines) => {
                 let next = async {
-                    let line = lines.lock().await.recv().await?;
+                    let mut lines = lines.lock().await;
+                    let line = lines.recv().await?;
+                    if let (Ok(_), Some(pacer)) = (&line, &self.pacer) {
+                        pacer.lock().await.wait().await;
+                    }
                     Some(line.map(|line| (self.taken.fetch_add(1, Relaxed), line)))
                 };
                 self.ended.run_until_cancelled(next).await.flatten()
@@ -81,15 +109,16 @@ impl Input {
 
     /// Ends the input: [`next`](Self::next) returns no further body.
     pub(crate) fn end(&self) -> InputEnd {
-        self.ended.cancel();
         match &self.source {
             InputSource::Repeat { count, .. } => {
+                self.ended.cancel();
                 let taken = self.taken.swap(*count, Relaxed);
                 InputEnd { taken, left: Some(count - taken) }
             }
             InputSource::Lines(lines) => {
-                // If the lock is held, a worker waits for a line, so another line may exist.
+                // If the lock is held, a worker waits for a line or holds one. The cancellation releases the lock.
                 let complete = lines.try_lock().is_ok_and(|lines| lines.is_closed() && lines.is_empty());
+                self.ended.cancel();
                 InputEnd { taken: self.taken.load(Relaxed), left: complete.then_some(0) }
             }
         }
@@ -102,6 +131,22 @@ impl Input {
             InputSource::Lines(_) => None,
         }
     }
+}
+
+/// Whether standard input is a pipe or a file, unlike a terminal or `/dev/null`.
+#[cfg(unix)]
+fn is_stdin_redirected() -> bool {
+    use std::{
+        fs::File,
+        os::{fd::AsFd as _, unix::fs::FileTypeExt as _},
+    };
+    let metadata = io::stdin().as_fd().try_clone_to_owned().and_then(|stdin| File::from(stdin).metadata());
+    metadata.is_ok_and(|metadata| !metadata.file_type().is_char_device())
+}
+
+#[cfg(not(unix))]
+fn is_stdin_redirected() -> bool {
+    !io::IsTerminal::is_terminal(&io::stdin())
 }
 
 /// A body of `size` bytes: the alphabet, repeated.

@@ -1,23 +1,29 @@
 //! The lines of a file or of standard input, read in a thread, since a read can block.
 
+mod json;
+
 use std::{
+    error::Error,
     fs::File,
     io::{self, BufRead, BufReader},
     path::Path,
+    sync::Arc,
     thread,
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::{Bytes, BytesMut};
-use rocketmq_transport::Excerpt;
+use rocketmq_client::Message;
+use rocketmq_transport::{Excerpt, text};
 use tokio::sync::mpsc;
 
-use crate::{args::MAX_BODY_BYTES, error::CommandError};
+use crate::{args::MAX_BODY_BYTES, error::CommandError, stderr};
 
 /// One line without its line feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum InputLine {
     Whole(Bytes),
+    Message(Box<Message>),
     /// A line that is longer than any body can be. Only its length is kept.
     TooLong {
         bytes: u64,
@@ -25,10 +31,17 @@ pub(crate) enum InputLine {
 }
 
 /// How a line has a body.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LineFormat {
-    Bytes,
+    /// Every byte but the line feed.
+    Raw,
+    Text,
+    /// Text, with a warning if it looks like something else.
+    Unspecified,
     Base64,
+    Json {
+        topic: Arc<str>,
+    },
 }
 
 /// Starts to read the lines of the file at `path`; `-` is standard input. A file that cannot be opened is an error
@@ -40,7 +53,7 @@ pub(crate) fn read(
     let (sender, lines) = mpsc::channel(LINES_AHEAD);
     let thread = thread::Builder::new().name("rmq-input".into());
     let started = if path.as_os_str() == "-" {
-        thread.spawn(move || send_lines(io::stdin().lock(), format, &sender))
+        thread.spawn(move || send_lines(io::stdin().lock(), &format, &sender))
     } else {
         let name = Excerpt::text(path.display());
         let unreadable = |error| CommandError::usage(format_args!("{name} cannot be read: {error}"));
@@ -49,7 +62,7 @@ pub(crate) fn read(
             return Err(CommandError::usage(format_args!("{name} is a directory")));
         }
         let reader = BufReader::with_capacity(READ_BYTES, file);
-        thread.spawn(move || send_lines(reader, format, &sender))
+        thread.spawn(move || send_lines(reader, &format, &sender))
     };
     match started {
         // The thread ends with its input or with the receiver. The exit of the process does not wait for it, since a
@@ -59,26 +72,85 @@ pub(crate) fn read(
     }
 }
 
-fn send_lines(mut reader: impl BufRead, format: LineFormat, lines: &mpsc::Sender<io::Result<InputLine>>) {
-    while let Some(line) = read_body(&mut reader, format).transpose() {
-        let failed = line.is_err();
-        if lines.blocking_send(line).is_err() || failed {
-            return;
-        }
+fn send_lines(reader: impl BufRead, format: &LineFormat, lines: &mpsc::Sender<io::Result<InputLine>>) {
+    if let Err(error) = try_send_lines(reader, format, lines) {
+        drop(lines.blocking_send(Err(error)));
     }
 }
 
-/// Reads the body in the next line; none at the end.
-fn read_body(reader: &mut impl BufRead, format: LineFormat) -> io::Result<Option<InputLine>> {
-    if format == LineFormat::Bytes {
-        return read_line(reader, LONGEST);
+fn try_send_lines(
+    reader: impl BufRead,
+    format: &LineFormat,
+    lines: &mpsc::Sender<io::Result<InputLine>>,
+) -> io::Result<()> {
+    let mut reader = if *format == LineFormat::Raw { Box::new(reader) } else { text::reader(reader)? };
+    for number in 1_u64.. {
+        let failed =
+            |error: &dyn Error| io::Error::other(format!("line {number}: {}", Excerpt::message(error)));
+        let line = match read_line(&mut reader, format.longest()).map_err(|error| failed(&error))? {
+            Some(InputLine::Whole(line)) => {
+                if number == 1 && *format == LineFormat::Unspecified {
+                    warn_of_other_format(&line);
+                }
+                format.parse(line).map_err(|error| failed(&*error))?
+            }
+            None => break,
+            too_long => too_long,
+        };
+        if line.is_some_and(|line| lines.blocking_send(Ok(line)).is_err()) {
+            break;
+        }
     }
-    let line = read_line(reader, LONGEST.div_ceil(3) * 4)?;
-    let Some(InputLine::Whole(text)) = line else { return Ok(line) };
-    let body = BASE64_STANDARD.decode(text).map_err(|error| {
-        io::Error::new(io::ErrorKind::InvalidData, format!("a line is not in base64: {error}"))
-    })?;
-    Ok(Some(InputLine::Whole(body.into())))
+    Ok(())
+}
+
+fn warn_of_other_format(first: &[u8]) {
+    let warning = match first.trim_ascii_end() {
+        line if line.starts_with(br#"{"msg_id":"#) => {
+            "looks like the JSON of `rmq consume`, which needs `--input json`"
+        }
+        [(1..), 0, (1..), 0, ..] | [0, (1..), 0, (1..), ..] => "looks like UTF-16 without a byte order mark",
+        line if line.contains(&b'\r') => "has carriage returns without line feeds, which end no line",
+        _ => return,
+    };
+    stderr::print(&format!("warning: the input {warning}; each line is sent as it is"));
+}
+
+impl LineFormat {
+    /// The length of a line that has the longest body.
+    const fn longest(&self) -> u64 {
+        let encoded = match self {
+            Self::Raw | Self::Text | Self::Unspecified => LONGEST,
+            Self::Base64 => LONGEST.div_ceil(3) * 4,
+            // The length of an escape.
+            Self::Json { .. } => LONGEST * 6,
+        };
+        encoded + LINE_OVERHEAD
+    }
+
+    /// What is sent for `line`, if anything.
+    fn parse(&self, line: Bytes) -> Result<Option<InputLine>, Box<dyn Error>> {
+        // Each of several concatenated files can have a mark.
+        let mut text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+        while let Some(rest) = text.strip_suffix(b"\r") {
+            text = rest;
+        }
+        let body = match self {
+            Self::Raw => line,
+            _ if text.is_empty() => return Ok(None),
+            Self::Text | Self::Unspecified => line.slice_ref(text),
+            _ if text.trim_ascii().is_empty() => return Ok(None),
+            Self::Base64 => {
+                let body = BASE64_STANDARD.decode(text.trim_ascii());
+                body.map_err(|error| format!("it is not in base64: {error}"))?.into()
+            }
+            Self::Json { topic } => {
+                return Ok(json::message(text, topic)?.map(Box::new).map(InputLine::Message));
+            }
+        };
+        let bytes = body.len() as u64;
+        Ok(Some(if bytes > LONGEST { InputLine::TooLong { bytes } } else { InputLine::Whole(body) }))
+    }
 }
 
 /// Reads up to a line feed or to the end; none at the end. Holds at most `longest` bytes.
@@ -114,7 +186,9 @@ fn read_line(reader: &mut impl BufRead, longest: u64) -> io::Result<Option<Input
 }
 
 const LONGEST: u64 = MAX_BODY_BYTES as u64;
-/// Lines that are read ahead of the sends. Each holds at most the longest body.
+/// Room for the rest of a line: its end, and the properties in JSON.
+const LINE_OVERHEAD: u64 = 1 << 20;
+/// Lines that are read ahead of the sends.
 const LINES_AHEAD: usize = 8;
 const READ_BYTES: usize = 64 << 10;
 

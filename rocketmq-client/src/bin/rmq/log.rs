@@ -2,7 +2,7 @@
 
 use std::{env, io};
 
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Excerpt, text::unquote};
 use tracing_subscriber::EnvFilter;
 
 use crate::error::CommandError;
@@ -14,10 +14,16 @@ pub(crate) enum StderrLog {
     Off,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum LogFormat {
+    Text,
+    Json,
+}
+
 /// Starts the log. It is off by default, since the report has what the user needs.
 ///
 /// `RUST_LOG` has priority: `verbose` sets the level of the targets that it does not name.
-pub(crate) fn start(verbose: u8) -> Result<StderrLog, CommandError> {
+pub(crate) fn start(verbose: u8, format: Option<LogFormat>) -> Result<StderrLog, CommandError> {
     let variable = match env::var(VARIABLE) {
         Ok(variable) => variable,
         Err(env::VarError::NotPresent) => String::new(),
@@ -25,18 +31,20 @@ pub(crate) fn start(verbose: u8) -> Result<StderrLog, CommandError> {
             return Err(CommandError::usage(format_args!("{VARIABLE} is not UTF-8")));
         }
     };
-    let Some(directives) = directives(verbose, &variable) else { return Ok(StderrLog::Off) };
+    let directives = directives(verbose, &variable).or_else(|| format.map(|_| "warn".to_owned()));
+    let Some(directives) = directives else { return Ok(StderrLog::Off) };
     let filter = EnvFilter::builder().parse(directives).map_err(|error| {
         let variable = Excerpt::name(&variable);
         CommandError::usage(format_args!(
             "{VARIABLE} is {variable:?}: {error}; write a level, or target=level, separated by commas"
         ))
     })?;
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(io::stderr)
-        .log_internal_errors(false)
-        .init();
+    let log =
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).log_internal_errors(false);
+    match format {
+        Some(LogFormat::Json) => log.json().init(),
+        Some(LogFormat::Text) | None => log.init(),
+    }
     Ok(StderrLog::On)
 }
 
@@ -48,12 +56,9 @@ fn directives(verbose: u8, variable: &str) -> Option<String> {
         2 => Some("debug"),
         _ => Some("trace"),
     };
-    let variable = Some(variable.trim()).filter(|variable| !variable.is_empty());
-    match (level, variable) {
-        (None, None) => None,
-        (Some(directives), None) | (None, Some(directives)) => Some(directives.to_owned()),
-        (Some(level), Some(variable)) => Some(format!("{level},{variable}")),
-    }
+    let named = unquote(variable).split(',').map(str::trim).filter(|directive| !directive.is_empty());
+    let all: Vec<_> = level.into_iter().chain(named).collect();
+    (!all.is_empty()).then(|| all.join(","))
 }
 
 /// The text of `--help` about the log, in lines that fit a terminal of 100 columns.
@@ -84,6 +89,7 @@ mod tests {
             (0, "", None),
             (0, " ", None),
             (0, "warn", Some("warn")),
+            (0, "\"warn, a=debug\"\r", Some("warn,a=debug")),
             (1, "", Some("info")),
             (3, "", Some("trace")),
             (9, "", Some("trace")),

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `produce`, `produce/…` | `rmq produce` |
 //! | `consume`, `consume/…` | `rmq consume` |
-//! | `broker`, `id`, `offsets`, `recall`, `request`, `route`, `topic` | `rmq broker` and so on |
+//! | `broker`, `completions`, `id`, `offsets`, `recall`, `request`, `route`, `topic` | `rmq broker` and so on |
 //! | `printer`, `report`, `summary`, `stats`, `event` | the report of `rmq produce`, from its output down to one send |
 //! | `input`, `lines`; `in_flight`; `signals` | the bodies to be sent; the requests in flight; interrupts |
 //! | `client`, `access`, `tls`, `network` | a client with the name servers, keys, certificates and proxies of the arguments |
@@ -20,6 +20,7 @@ mod access;
 mod args;
 mod broker;
 mod client;
+mod completions;
 mod consume;
 mod error;
 mod event;
@@ -50,7 +51,7 @@ mod topic;
 use std::process::ExitCode;
 
 use clap::{
-    Parser as _,
+    FromArgMatches as _,
     error::{ContextKind, ContextValue},
 };
 use rocketmq_transport::Excerpt;
@@ -74,7 +75,7 @@ fn main() -> ExitCode {
 
 /// The arguments. Invalid ones end the process; text that their error quotes is escaped, so that it stays on one line.
 fn parse() -> Cli {
-    Cli::try_parse().unwrap_or_else(|mut error| {
+    let matches = args::command().try_get_matches().unwrap_or_else(|mut error| {
         for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
             if let Some(ContextValue::String(quoted)) = error.get(kind) {
                 let quoted = Excerpt::name(quoted).to_string();
@@ -82,11 +83,13 @@ fn parse() -> Cli {
             }
         }
         error.exit()
-    })
+    });
+    args::time_notes(&matches).iter().for_each(|note| stderr::print(note));
+    Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
 fn run(cli: Cli) -> Result<ExitCode, CommandError> {
-    let log = log::start(cli.verbose)?;
+    let log = log::start(cli.verbose, cli.log_format)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -94,6 +97,7 @@ fn run(cli: Cli) -> Result<ExitCode, CommandError> {
     let ended = runtime.block_on(async {
         match cli.command {
             Subcommand::Broker(args) => broker::run(args).await,
+            Subcommand::Completions { shell } => completions::run(shell),
             Subcommand::Consume(args) => consume::run(*args).await,
             Subcommand::Id(args) => id::run(&args),
             Subcommand::Offsets(args) => offsets::run(args).await,

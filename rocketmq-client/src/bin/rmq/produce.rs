@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{settings::ProduceSettings, worker::Worker};
 use crate::{
-    args::ProduceArgs,
+    args::{OutputFormat, ProduceArgs},
     broker,
     error::{CommandError, INCOMPLETE},
     in_flight::InFlightSnapshot,
@@ -31,8 +31,14 @@ use crate::{
 /// Sends the messages and reports the outcome of each.
 pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, CommandError> {
     let settings = ProduceSettings::new(&args)?;
-    let format = if args.base64 { LineFormat::Base64 } else { LineFormat::Bytes };
-    let input = Input::open(args.content, format, args.count)?;
+    let format = match args.input {
+        Some(OutputFormat::Json) => LineFormat::Json { topic: Arc::clone(&settings.pattern.topic) },
+        Some(OutputFormat::Text) => LineFormat::Text,
+        None if args.base64 => LineFormat::Base64,
+        None if args.raw => LineFormat::Raw,
+        None => LineFormat::Unspecified,
+    };
+    let input = Input::open(args.content, format, args.count)?.paced(args.sending.period);
     let (interrupt, snapshots) = (signals::interrupts()?, SnapshotSignal::listen()?);
     let embedded = match args.embedded {
         true => Some(broker::start(EmbeddedBroker::builder()).await?),
@@ -59,7 +65,7 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         printer.remark("messages may be stored out of order with --oneway, or --concurrency above 1");
     }
     let run = ProduceRun::start(Arc::new(worker), concurrency.into(), printer);
-    let code = run.until_done(&interrupt, snapshots, Duration::from_secs(args.commit_wait)).await;
+    let code = run.until_done(&interrupt, snapshots, args.commit_wait).await;
     client.shutdown(settings.budget.min(SHUTDOWN_TIMEOUT)).await;
     if let Some(embedded) = embedded {
         embedded.close().await;
@@ -133,7 +139,7 @@ impl ProduceRun {
         let count = producer.confirm_commits(Duration::ZERO).await.err()?.count;
         self.write();
         if !wait.is_zero() && !interrupt.is_cancelled() {
-            let seconds = wait.as_secs();
+            let seconds = wait.as_secs_f64();
             self.printer
                 .remark(&format!("waiting up to {seconds} s for the broker to ask about {count} commits"));
             interrupt.run_until_cancelled(producer.confirm_commits(wait)).await;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use rocketmq_client::RecallError;
-use rocketmq_transport::ErrorChain;
+use rocketmq_transport::{ErrorChain, text::unquote};
 
 use crate::{args::RecallArgs, client::client, error::CommandError};
 
@@ -12,7 +12,7 @@ pub(crate) async fn run(args: RecallArgs) -> Result<ExitCode, CommandError> {
     let producer =
         client(&args.client.connect)?.producer("rmq-recall").timeout(args.client.timeout()).build();
     let producer = producer.map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
-    match producer.recall(&args.handle).await {
+    match producer.recall(unquote(&args.handle)).await {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error @ RecallError::InvalidHandle) => Err(CommandError::usage(error)),
         Err(error) => Err(CommandError::failed(error)),

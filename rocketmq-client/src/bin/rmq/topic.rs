@@ -26,7 +26,7 @@ async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
     let brokers = match args.cluster {
         Some(cluster) => BrokerSelection::Cluster(cluster),
         None if args.brokers.is_empty() => BrokerSelection::All,
-        None => BrokerSelection::Named(args.brokers),
+        None => BrokerSelection::Named(args.brokers.iter().map(|name| name.trim().to_owned()).collect()),
     };
     let (began, timeout) = (Instant::now(), args.client.timeout());
     let mut admin = client(&args.client.connect)?.admin().timeout(timeout);

@@ -3,16 +3,16 @@
 use std::{path::PathBuf, str::FromStr, time::Duration};
 
 use clap::{Args, ValueEnum};
-use rocketmq_transport::Peer;
+use rocketmq_transport::{Peer, text::entries};
 
-use super::network::NetworkArgs;
+use super::{network::NetworkArgs, values};
 
 /// The arguments of subcommands that ask a cluster.
 #[derive(Debug, Args)]
 pub(crate) struct ClientArgs {
-    /// Timeout in milliseconds for all requests together
-    #[arg(long, value_name = "MS", default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
-    timeout: u64,
+    /// Timeout for all requests together: milliseconds, or with a unit such as 3s
+    #[arg(long, value_name = "MS", default_value = "5000", value_parser = values::millis)]
+    timeout: Duration,
 
     #[command(flatten, next_help_heading = "Connection")]
     pub(crate) connect: ConnectArgs,
@@ -36,7 +36,7 @@ pub(crate) struct ConnectArgs {
 
 impl ClientArgs {
     pub(crate) const fn timeout(&self) -> Duration {
-        Duration::from_millis(self.timeout)
+        self.timeout
     }
 }
 
@@ -45,7 +45,7 @@ impl ClientArgs {
 pub(crate) struct NameServerArgs {
     /// Name servers: host:port, several separated by commas or semicolons; may be repeated [default: those in the
     /// environment variable NAMESRV_ADDR]
-    #[arg(long, value_name = "ADDRESSES")]
+    #[arg(short, long, value_name = "ADDRESSES")]
     pub(crate) namesrv: Vec<NamesrvPeers>,
 
     /// URL of an HTTP server that returns the name servers
@@ -59,7 +59,7 @@ pub(crate) struct AccessArgs {
     #[arg(long, value_name = "KEY", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) access_key: Option<String>,
 
-    /// File with the secret key; a line feed at its end is ignored
+    /// File with the secret key; white space around it is ignored
     #[arg(long, value_name = "PATH", requires = "access_key")]
     pub(crate) secret_key_file: Option<PathBuf>,
 
@@ -115,8 +115,12 @@ impl FromStr for NamesrvPeers {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parse = |address: &str| address.trim().parse().map_err(|error| format!("{error}"));
-        // A separator at the end is allowed, since many configurations have one.
-        text.split_terminator([',', ';']).map(parse).collect::<Result<_, _>>().map(Self)
+        let peers: Vec<Peer> =
+            entries(text).map(str::parse).collect::<Result<_, _>>().map_err(|error| format!("{error}"))?;
+        if peers.is_empty() {
+            Err("it has no address; expected host:port".to_owned())
+        } else {
+            Ok(Self(peers))
+        }
     }
 }

@@ -6,27 +6,28 @@ use clap::{Args, ValueEnum};
 
 use super::{
     client::{ConnectArgs, OutputFormat},
-    offsets::OffsetPoint,
+    time::OffsetPoint,
+    values,
 };
 
 #[derive(Debug, Args)]
 pub(crate) struct ConsumeArgs {
     /// The topic; may be repeated in group mode
-    #[arg(long = "topic", value_name = "NAME", required = true)]
+    #[arg(short, long = "topic", value_name = "NAME", required = true)]
     pub(crate) topics: Vec<String>,
 
     /// The consumer group, whose consumers share the messages of the topic
-    #[arg(long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME")]
     pub(crate) group: String,
 
     /// Ends after this many messages
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) count: Option<u64>,
 
-    /// Ends after this many seconds without a message, once each broker has confirmed that it has none. That can take up to 12
+    /// Ends after this many seconds, or a time such as 2m, without a message, once each broker has confirmed that it has none. That can take up to 12
     /// more seconds
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
-    idle_timeout: Option<u64>,
+    #[arg(long, value_name = "SECONDS", value_parser = values::seconds)]
+    idle_timeout: Option<Duration>,
 
     /// Waits for the topic to be created, and for a name server to respond
     #[arg(long)]
@@ -47,7 +48,8 @@ pub(crate) struct ConsumeArgs {
     pub(crate) broadcast: Option<PathBuf>,
 
     /// Where the group begins if it has not consumed the topic before: `earliest`, `latest`, or, except in pop mode, the first
-    /// message stored at a time or later. A time is in UTC, such as 2026-05-01T12:00:00Z, or in milliseconds since 1970.
+    /// message stored at a time or later. A time is such as 2026-05-01T12:00:00+08:00, "2026-05-01 12:00" or 20260501120000
+    /// (both local), -1h, or seconds or milliseconds since 1970.
     /// With `latest`, a new topic begins with its first message, except in pull mode and with --broadcast
     #[arg(long, value_name = "TIME", default_value = "latest")]
     pub(crate) from: OffsetPoint,
@@ -56,9 +58,14 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "TAGS")]
     pub(crate) filter: Option<String>,
 
+    /// Receives only messages whose properties match this expression of SQL92, such as "colour = 'red' AND weight > 5".
+    /// Brokers need the setting enablePropertyFilter=true
+    #[arg(long, value_name = "EXPRESSION", conflicts_with = "filter")]
+    pub(crate) sql: Option<String>,
+
     /// The maximum length of a compressed body after its decompression. A longer message cannot be read: it gets a line on standard
     /// error, and is skipped in pull and group mode, where the exit code is then 1
-    #[arg(long, value_name = "BYTES", default_value_t = 32 << 20)]
+    #[arg(long, value_name = "BYTES", default_value_t = 32 << 20, value_parser = values::bytes)]
     pub(crate) max_body_bytes: usize,
 
     /// Whether each message is acked once it is written, 32 messages are acked together, or none is. Messages that are
@@ -109,7 +116,7 @@ impl ConsumeArgs {
 
     /// The maximum time without a message.
     pub(crate) fn idle_timeout(&self) -> Option<Duration> {
-        self.idle_timeout.map(Duration::from_secs)
+        self.idle_timeout
     }
 }
 

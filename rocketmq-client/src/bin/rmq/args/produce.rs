@@ -1,10 +1,13 @@
 //! The arguments of `rmq produce`.
 
-use std::{path::PathBuf, str::FromStr};
+use std::{path::PathBuf, str::FromStr, time::Duration};
 
 use clap::{Args, ValueEnum};
 
-use super::client::{ConnectArgs, OutputFormat};
+use super::{
+    client::{ConnectArgs, OutputFormat},
+    values,
+};
 
 #[derive(Debug, Args)]
 pub(crate) struct ProduceArgs {
@@ -13,7 +16,7 @@ pub(crate) struct ProduceArgs {
     pub(crate) embedded: bool,
 
     /// The topic; `demo` by default with --embedded
-    #[arg(long, value_name = "NAME", required_unless_present = "embedded")]
+    #[arg(short, long, value_name = "NAME", required_unless_present = "embedded")]
     pub(crate) topic: Option<String>,
 
     /// Number of messages [default: 1]
@@ -26,6 +29,19 @@ pub(crate) struct ProduceArgs {
     /// The lines of the file are in base64, as `rmq consume --body base64` writes them. Ends at a line that is not
     #[arg(long, requires = "file")]
     pub(crate) base64: bool,
+
+    /// Sends every byte of the file but its line feeds, also carriage returns and a byte order mark. An empty line then
+    /// counts as a failed message
+    #[arg(long, requires = "file", conflicts_with_all = ["base64", "body", "size", "count"])]
+    pub(crate) raw: bool,
+
+    /// Format of the lines of the file: bodies, or the objects of `rmq consume --output json` [default: text]
+    ///
+    /// A message from an object has its body, tag, keys, sharding key, flag and the application's properties, unless
+    /// options replace them. It gets a new id and no delay. The run ends at a line that is no such object.
+    #[arg(long, value_enum, value_name = "FORMAT", requires = "file")]
+    #[arg(conflicts_with_all = ["base64", "raw", "body", "size", "count"])]
+    pub(crate) input: Option<OutputFormat>,
 
     /// Key for queries, the same for every message; may be repeated
     #[arg(long = "key", value_name = "KEY")]
@@ -47,10 +63,10 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "BROKER:ID", conflicts_with_all = ["auto_batch", "oneway"])]
     pub(crate) queue: Option<QueueArg>,
 
-    /// Seconds after which the messages are delivered, for brokers of version 5. With --output json, each message has
+    /// Seconds, or a time such as 2h, after which the messages are delivered, for brokers of version 5. With --output json, each message has
     /// the handle for `rmq recall` (recall_handle)
-    #[arg(long, value_name = "SECONDS")]
-    pub(crate) delay: Option<u64>,
+    #[arg(long, value_name = "SECONDS", value_parser = values::seconds_or_zero)]
+    pub(crate) delay: Option<Duration>,
 
     /// Delay level of the messages: 1 to 18, by default from a second to two hours
     #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u8).range(1..=18), conflicts_with = "delay")]
@@ -66,8 +82,8 @@ pub(crate) struct ProduceArgs {
 
     /// Seconds to wait at the end for commits that are not confirmed. Behind a proxy a commit takes effect only when the
     /// broker asks about it. Those that stay unconfirmed are listed, and the exit code is 1
-    #[arg(long, value_name = "SECONDS", default_value_t = 90, requires = "transaction")]
-    pub(crate) commit_wait: u64,
+    #[arg(long, value_name = "SECONDS", default_value = "90", value_parser = values::seconds_or_zero, requires = "transaction")]
+    pub(crate) commit_wait: Duration,
 
     /// Format of the report: text has failures on standard error and a summary on standard output, json has one
     /// object per line on standard output
@@ -84,8 +100,8 @@ pub(crate) struct ProduceArgs {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub(crate) struct ContentArgs {
-    /// Sends bodies of this many bytes, at most 4 MiB [default: 1024]
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1..=MAX_BODY_BYTES as i64))]
+    /// Sends bodies of this many bytes, such as 100 or 4k, at most 4 MiB [default: 1024]
+    #[arg(long, value_name = "BYTES", value_parser = body_size)]
     pub(crate) size: Option<u32>,
 
     /// Sends this text
@@ -94,22 +110,28 @@ pub(crate) struct ContentArgs {
 
     /// Sends each line of a file as one message; `-` is standard input
     ///
-    /// A line ends at its line feed, which is not sent. Every other byte is sent, including a carriage return; the
-    /// bytes need not be UTF-8. An empty line, or one longer than 4 MiB, counts as a failed message.
+    /// Line ends (LF or CRLF), empty lines and a byte order mark are not sent, and UTF-16 with such a mark is sent as
+    /// UTF-8; see --raw. Other bytes need not be UTF-8. A line longer than 4 MiB counts as a failed message.
     #[arg(long, value_name = "PATH")]
     pub(crate) file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct SendingArgs {
-    /// Maximum number of sends in flight. Only 1 keeps the order of the input, and is the default with --sharding-key or --queue
+    /// Maximum number of sends in flight. Only 1 keeps the order of the input, and is the default with --sharding-key, --queue
+    /// or --input json
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     #[arg(default_value_ifs = ["sharding_key", "queue"].map(|id| (id, clap::builder::ArgPredicate::IsPresent, "1")))]
+    #[arg(default_value_ifs = ["json", "JSON", "Json"].map(|name| ("input", name, "1")))]
     pub(crate) concurrency: u16,
 
-    /// Timeout of one send in milliseconds, including the route lookup, all attempts and the pauses between them
-    #[arg(long, value_name = "MS", default_value_t = 3_000, value_parser = clap::value_parser!(u64).range(1..))]
-    pub(crate) timeout: u64,
+    /// Starts at most this many sends per second, evenly spaced; also 5/m or 100/h [default: no limit]
+    #[arg(long = "rate", value_name = "N", value_parser = values::period)]
+    pub(crate) period: Option<Duration>,
+
+    /// Timeout of one send in milliseconds or with a unit such as 3s, including the route lookup, all attempts and the pauses between them
+    #[arg(long, value_name = "MS", default_value = "3000", value_parser = values::millis)]
+    pub(crate) timeout: Duration,
 
     /// Maximum number of attempts of one send
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
@@ -117,8 +139,8 @@ pub(crate) struct SendingArgs {
 
     /// Timeout of one attempt in milliseconds, while another broker could take the message [default: two thirds of the
     /// remaining time]
-    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
-    pub(crate) attempt_timeout: Option<u64>,
+    #[arg(long, value_name = "MS", value_parser = values::millis)]
+    pub(crate) attempt_timeout: Option<Duration>,
 
     /// What a send does if no broker accepts connections: dial again until its timeout, or fail at once
     #[arg(long, value_enum, value_name = "ACTION", default_value_t = UnreachableArg::Wait)]
@@ -184,9 +206,16 @@ impl FromStr for QueueArg {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (broker, id) = text.rsplit_once(':').ok_or("the number of the queue is missing")?;
+        let (broker, id) = text.trim().rsplit_once(':').ok_or("the number of the queue is missing")?;
         let id = id.parse().map_err(|_| "the number of the queue is not a number")?;
         Ok(Self { broker: broker.to_owned(), id })
+    }
+}
+
+fn body_size(text: &str) -> Result<u32, &'static str> {
+    match values::bytes(text)? {
+        size @ 1..=MAX_BODY_BYTES => Ok(size as u32),
+        _ => Err("a body has from 1 byte to 4 MiB"),
     }
 }
 

@@ -7,7 +7,7 @@ use super::client::ClientArgs;
 #[derive(Debug, Args)]
 pub(crate) struct RequestArgs {
     /// The topic
-    #[arg(long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME")]
     pub(crate) topic: String,
 
     /// The text of the request

@@ -9,7 +9,7 @@ use super::client::{ClientArgs, OutputFormat};
 #[derive(Debug, Args)]
 pub(crate) struct RouteArgs {
     /// The topic
-    #[arg(long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME")]
     pub(crate) topic: String,
 
     /// Format of the output: text is a table, json is one object
@@ -37,7 +37,7 @@ pub(crate) enum TopicCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CreateTopicArgs {
     /// The topic
-    #[arg(long, value_name = "NAME")]
+    #[arg(short, long, value_name = "NAME")]
     pub(crate) topic: String,
 
     /// Number of queues at each broker

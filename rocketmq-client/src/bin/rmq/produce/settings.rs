@@ -41,14 +41,11 @@ impl ProduceSettings {
             topic: args.topic.as_deref().unwrap_or(EMBEDDED_TOPIC).into(),
             keys: args.keys.clone(),
             tag: args.tag.clone(),
-            delay: args
-                .delay
-                .map(|seconds| Delay::After(Duration::from_secs(seconds)))
-                .or(args.delay_level.map(Delay::Level)),
+            delay: args.delay.map(Delay::After).or(args.delay_level.map(Delay::Level)),
             sharding_key: args.sharding_key.clone(),
             properties: args.properties.clone(),
         };
-        let any = pattern.build(Bytes::from_static(b"any"));
+        let any = pattern.build(Message::new(Arc::clone(&pattern.topic), "any"));
         any.and_then(|message| message.check(MAX_BODY_BYTES)).map_err(CommandError::usage)?;
         let mut options = SendOptions::default();
         options.queue = args.queue.as_ref().map(|QueueArg { broker, id }| {
@@ -63,10 +60,10 @@ impl ProduceSettings {
             pattern,
             options,
             transaction: args.transaction,
-            budget: Duration::from_millis(args.sending.timeout),
+            budget: args.sending.timeout,
             mode: if args.sending.oneway { SendMode::Oneway } else { SendMode::Acknowledged },
             attempts: args.sending.attempts,
-            attempt_timeout: args.sending.attempt_timeout.map_or(Duration::MAX, Duration::from_millis),
+            attempt_timeout: args.sending.attempt_timeout.unwrap_or(Duration::MAX),
             when_unreachable: match args.sending.when_unreachable {
                 UnreachableArg::Wait => WhenUnreachable::Wait,
                 UnreachableArg::Fail => WhenUnreachable::Fail,
@@ -112,7 +109,7 @@ impl ProduceSettings {
 
 /// The parts that all messages have in common: everything but the body.
 pub(super) struct MessagePattern {
-    topic: Arc<str>,
+    pub(super) topic: Arc<str>,
     keys: Vec<String>,
     tag: Option<String>,
     delay: Option<Delay>,
@@ -122,11 +119,18 @@ pub(super) struct MessagePattern {
 
 impl MessagePattern {
     pub(super) fn message(&self, body: Bytes) -> Message {
-        self.build(body).expect("it was checked before the first send")
+        self.apply(Message::new(Arc::clone(&self.topic), body))
     }
 
-    fn build(&self, body: Bytes) -> Result<Message, MessageError> {
-        let mut message = Message::new(Arc::clone(&self.topic), body).with_keys(self.keys.iter().cloned());
+    /// `message` with the parts that the arguments set.
+    pub(super) fn apply(&self, message: Message) -> Message {
+        self.build(message).expect("it was checked before the first send")
+    }
+
+    fn build(&self, mut message: Message) -> Result<Message, MessageError> {
+        if !self.keys.is_empty() {
+            message = message.with_keys(self.keys.iter().cloned());
+        }
         if let Some(tag) = &self.tag {
             message = message.with_tag(tag);
         }

@@ -2,7 +2,6 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use rocketmq_client::{Message, Producer, SendError, SendOptions};
 
 use super::settings::MessagePattern;
@@ -37,7 +36,8 @@ impl Worker {
     pub(super) async fn run(self: Arc<Self>) -> io::Result<()> {
         while let Some((seq, line)) = self.input.next().await.transpose()? {
             match line {
-                InputLine::Whole(body) => self.send(seq, body).await,
+                InputLine::Whole(body) => self.send(seq, self.pattern.message(body)).await,
+                InputLine::Message(message) => self.send(seq, self.pattern.apply(*message)).await,
                 InputLine::TooLong { bytes } => {
                     self.report.add(&SendEvent::too_long(seq, bytes, self.budget), 0);
                 }
@@ -49,9 +49,8 @@ impl Worker {
         Ok(())
     }
 
-    async fn send(&self, seq: u64, body: Bytes) {
-        let (bytes, report) = (body.len(), &self.report);
-        let message = self.pattern.message(body);
+    async fn send(&self, seq: u64, message: Message) {
+        let (bytes, report) = (message.body().len(), &self.report);
         if let Some(end) = self.transaction {
             let ended = self.send_in_transaction(message, end).await;
             return report.add(&SendEvent::of_transaction(seq, &ended), bytes);

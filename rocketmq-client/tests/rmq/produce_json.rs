@@ -1,0 +1,44 @@
+//! `rmq produce --input json`.
+
+use rocketmq_client::EmbeddedBroker;
+
+use crate::process::{rmq, rmq_with_input};
+
+#[tokio::test]
+async fn consumed_messages_are_copied_with_new_ids() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).topic("copy", 1).start().await.unwrap();
+    let produce = format!("produce -n {} --file - --input json", broker.namesrv());
+    let input = br#"{"body":"a\nb","tag":"fruit","keys":["k1","k2"],"flag":7,"properties":{"colour":"red"}}
+        {"body_base64":"/wA=","properties":{"__SHARDINGKEY":"s","DELAY":"18"}}"#;
+    assert_eq!(rmq_with_input(&format!("{produce} -t t"), input).await.code, Some(0));
+    let options = "-t t -g g --from earliest --count 2 --output json --report-acks";
+    let consumed = rmq(&format!("consume -n {} {options}", broker.namesrv())).await.out;
+    for options in ["", "--tag other --key k3 --property colour=green"] {
+        let ended = rmq_with_input(&format!("{produce} -t copy {options}"), consumed.as_bytes()).await;
+        assert_eq!((ended.code, &*ended.err), (Some(0), ""));
+    }
+    let [text, binary, replaced, _] = &broker.stored("copy")[..] else { panic!("{consumed}") };
+    for (copy, tag, keys, colour) in [(text, "fruit", "k1,k2", "red"), (replaced, "other", "k3", "green")] {
+        assert_eq!((&copy.body[..], copy.flag, copy.tag.as_deref()), (&b"a\nb"[..], 7, Some(tag)));
+        assert_eq!((&*copy.keys.join(","), &*copy.properties["colour"]), (keys, colour));
+        assert_ne!(copy.unique_key, broker.stored("t")[0].unique_key);
+    }
+    assert_eq!((&binary.body[..], &*binary.properties["__SHARDINGKEY"]), (&b"\xff\0"[..], "s"));
+}
+
+#[tokio::test]
+async fn an_invalid_line_ends_the_run_with_its_number() {
+    for (line, reason) in [
+        ("apples", "not one message in JSON"),
+        (r#"{"body":5}"#, "expected a string at column 9"),
+        (r#"{"text":"a"}"#, "either `body` or `body_base64`"),
+        (r#"{"body":"a","body_base64":"YQ=="}"#, "either `body` or `body_base64`"),
+        (r#"{"body_base64":"?"}"#, "not in base64"),
+        (r#"{"body":"a","properties":{"colour":"\u0001"}}"#, "colour"),
+    ] {
+        let input = [r#"{"body":"a"}"#, "", line, r#"{"body":"b"}"#].join("\n");
+        let ended = rmq_with_input("produce --embedded --file - --input json", input.as_bytes()).await;
+        assert!(ended.code == Some(1) && ended.out.contains("1 of 1"), "{ended:?}");
+        assert!(ended.err.contains("line 3: ") && ended.err.contains(reason), "{ended:?}");
+    }
+}
