@@ -1,8 +1,16 @@
-//! Listing and creating topics.
+//! Managing brokers, topics and consumer groups.
 
 mod brokers;
+mod delete_topic;
+mod describe_cluster;
+mod describe_group;
 mod error;
+mod group_description;
+mod group_options;
+mod groups;
 mod listing;
+mod outcome;
+mod reset;
 mod topic_broker;
 mod topic_options;
 
@@ -15,8 +23,17 @@ use tokio::{task::JoinSet, time::Instant};
 use self::error::has_status;
 pub use self::{
     brokers::BrokerSelection,
+    delete_topic::{QueueRange, TopicDeletion},
+    describe_cluster::{BrokerDescription, BrokerRuntimeInfo},
     error::AdminError,
+    group_description::{
+        GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription, MemberReport,
+    },
+    group_options::GroupOptions,
+    groups::GroupListing,
     listing::Listing,
+    outcome::BrokerOutcome,
+    reset::{QueueReset, ResetPoint},
     topic_broker::TopicBroker,
     topic_options::{TopicMessageType, TopicOptions, TopicPermission},
 };
@@ -24,7 +41,7 @@ use crate::{
     cluster::name_server_list::NameServerPeers,
     core::ClientCore,
     error::operation::{OperationError, PeerFailure},
-    message::validate,
+    message::{queue::MessageQueue, validate},
     protocol::{
         admin::{
             cluster_info::{ClusterInfo, ListBrokers},
@@ -32,13 +49,14 @@ use crate::{
             topic_list::ListTopics,
         },
         code,
+        json::QueueName,
         operation::{self, Operation},
         route::{DEFAULT_TOPIC, RouteRequest},
     },
     runtime::{tasks::joined, time::until},
 };
 
-/// Lists and creates topics, each call under one deadline. A handle is cheap to clone.
+/// Inspects brokers and manages topics and consumer groups, each call under one deadline. A handle is cheap to clone.
 ///
 /// Name servers are asked at the same time, and their responses are merged, because one that has restarted may lack brokers. After the
 /// first response that is not empty, the others get a second. Those that fail are logged. Requests are not repeated.
@@ -146,8 +164,15 @@ impl Admin {
     ///
     /// Cancel safe.
     pub async fn route_listing(&self, topic: &str) -> Result<Listing<TopicBroker>, AdminError> {
+        self.route_until(topic, RequestDeadline::after(self.timeout)).await
+    }
+
+    async fn route_until(
+        &self,
+        topic: &str,
+        deadline: RequestDeadline,
+    ) -> Result<Listing<TopicBroker>, AdminError> {
         validate::existing_topic(topic).map_err(AdminError::InvalidTopic)?;
-        let deadline = RequestDeadline::after(self.timeout);
         let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
         let requests = self.send_to_all(&servers, RouteRequest { topic: self.qualify(topic) }, deadline);
         // At the same time, because a silent name server leaves no time for it afterwards.
@@ -257,14 +282,36 @@ impl Admin {
         self.client.routes.namespace().qualify(topic).into_owned().into()
     }
 
+    /// The name of `group` as brokers know it, if it is valid.
+    fn qualify_group(&self, group: &str) -> Result<String, AdminError> {
+        let qualified = self.qualify(group).into_owned();
+        if validate::is_group(&qualified) { Ok(qualified) } else { Err(AdminError::InvalidGroup) }
+    }
+
+    /// The name of a broker's `topic` as the application knows it. A topic of another namespace keeps its name.
+    fn strip(&self, topic: &str) -> String {
+        self.client.routes.namespace().strip(topic).unwrap_or(topic.into()).into_owned()
+    }
+
+    /// The same for a queue.
+    fn queue(&self, queue: &QueueName) -> MessageQueue {
+        MessageQueue::new(self.strip(&queue.topic), &*queue.broker_name, queue.queue_id.cast_unsigned())
+    }
+
     /// The brokers that the name servers have together.
     async fn cluster(&self, deadline: RequestDeadline) -> Result<ClusterInfo, AdminError> {
+        let lists = self.broker_lists(deadline).await?;
+        Ok(lists.into_entries().into_iter().fold(ClusterInfo::default(), ClusterInfo::merge))
+    }
+
+    /// The brokers of each name server. An error if some have failed, and the others know no broker.
+    async fn broker_lists(&self, deadline: RequestDeadline) -> Result<Listing<ClusterInfo>, AdminError> {
         let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
         let lists = self.brokers(&servers, deadline).await;
         if !lists.failures.is_empty() && !lists.entries.iter().any(ClusterInfo::has_brokers) {
             return Err(AdminError::of_list(lists.failures));
         }
-        Ok(lists.into_entries().into_iter().fold(ClusterInfo::default(), ClusterInfo::merge))
+        Ok(lists)
     }
 
     /// The brokers of each name server.

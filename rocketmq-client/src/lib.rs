@@ -82,7 +82,10 @@ pub use self::core::{
 };
 pub use address::AddressMapError;
 pub use admin::{
-    Admin, AdminError, BrokerSelection, Listing, TopicBroker, TopicMessageType, TopicOptions, TopicPermission,
+    Admin, AdminError, BrokerDescription, BrokerOutcome, BrokerRuntimeInfo, BrokerSelection, GroupAtBroker,
+    GroupDescription, GroupListing, GroupOptions, GroupQueue, GroupSubscription, Listing, MemberDescription,
+    MemberReport, QueueRange, QueueReset, ResetPoint, TopicBroker, TopicDeletion, TopicMessageType,
+    TopicOptions, TopicPermission,
 };
 pub use client::{Client, ClientBuilder};
 pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};

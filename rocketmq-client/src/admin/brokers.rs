@@ -1,4 +1,4 @@
-//! The brokers at which a topic is created.
+//! The brokers to which a call applies.
 
 use super::error::AdminError;
 use crate::{
@@ -6,14 +6,14 @@ use crate::{
     protocol::{admin::cluster_info::ClusterInfo, route::BrokerData},
 };
 
-/// The brokers at which a topic is created.
+/// The brokers to which a call applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BrokerSelection {
-    /// All brokers that the name server has, of all clusters. Brokers without a running master are left out. Default.
+    /// All brokers that the name server has, of all clusters. A new topic leaves out those without a running master. Default.
     #[default]
     All,
-    /// The brokers of the cluster with this name. Brokers without a running master are left out.
+    /// The brokers of the cluster with this name. A new topic leaves out those without a running master.
     Cluster(String),
     /// The brokers with these names.
     Named(Vec<String>),

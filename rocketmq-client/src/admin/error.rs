@@ -1,6 +1,6 @@
-//! Why an operation on topics has failed.
+//! Why an administrative call has failed.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, slice, sync::Arc};
 
 use rocketmq_transport::{Certainty, Code, Excerpt, Peer, Stage};
 
@@ -12,7 +12,7 @@ use crate::{
     protocol::code,
 };
 
-/// Why an operation on topics has failed. Its text includes the causes, so it has no source.
+/// Why an administrative call has failed. Its text includes the causes, so it has no source.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
@@ -45,6 +45,15 @@ pub enum AdminError {
         /// The address.
         peer: Peer,
     },
+    /// The name of the consumer group is invalid.
+    #[error("the consumer group is invalid: it has 1 to 255 letters, digits, %, |, _ and -")]
+    InvalidGroup,
+    /// The consumer group does not exist. The text is its name, or `NAME at broker NAME`.
+    #[error("consumer group not found: {0}")]
+    GroupNotFound(String),
+    /// A request to one broker has failed.
+    #[error("{}", List(slice::from_ref(.0)))]
+    Broker(Box<PeerFailure>),
 }
 
 impl AdminError {
@@ -69,6 +78,11 @@ impl AdminError {
         if is_unknown { Self::TopicNotFound(topic.to_owned()) } else { Self::NameServers(failures) }
     }
 
+    /// Whether a broker has responded with `status`.
+    pub(super) fn has_status(&self, status: Code) -> bool {
+        matches!(self, Self::Broker(failure) if has_status(failure, status))
+    }
+
     /// The stable identifier of the failure, which `docs/errors.md` explains.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
@@ -79,6 +93,8 @@ impl AdminError {
             Self::NameServers(_) => "RMQ-C05",
             Self::NotNameServer { .. } => "RMQ-C08",
             Self::Incomplete { .. } => "RMQ-C19",
+            Self::InvalidGroup | Self::GroupNotFound(_) => "RMQ-C16",
+            Self::Broker(failure) => failure.code_id(),
         }
     }
 
@@ -89,7 +105,10 @@ impl AdminError {
             Self::Incomplete { failures, .. } => {
                 failures.iter().map(PeerFailure::stage).max().unwrap_or(Stage::Route)
             }
+            Self::Broker(failure) => failure.stage(),
             Self::InvalidTopic(_)
+            | Self::InvalidGroup
+            | Self::GroupNotFound(_)
             | Self::TopicNotFound(_)
             | Self::NameServers(_)
             | Self::NoMaster(_)
@@ -105,7 +124,10 @@ impl AdminError {
             Self::Incomplete { failures, .. } => {
                 failures.iter().map(PeerFailure::certainty).fold(Certainty::NotSent, combined)
             }
+            Self::Broker(failure) => failure.certainty(),
             Self::InvalidTopic(_)
+            | Self::InvalidGroup
+            | Self::GroupNotFound(_)
             | Self::TopicNotFound(_)
             | Self::NameServers(_)
             | Self::NoMaster(_)

@@ -1,6 +1,6 @@
 //! Collecting the responses of all name servers. One that has restarted knows only the brokers that have registered since.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use rocketmq_transport::{Peer, RequestDeadline};
 use tokio::time::Instant;
@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use crate::{
     cluster::{name_server_queries::NameServerQueries, routes::FailureList},
     error::operation::{OperationError, PeerFailure},
+    protocol::json::Parsed,
     runtime::time::until,
 };
 
@@ -23,9 +24,6 @@ pub struct Listing<T> {
     pub response_time: Duration,
 }
 
-/// The content of a response, or why it cannot be read.
-pub(super) type Content<T> = Result<T, Arc<dyn Error + Send + Sync>>;
-
 impl<T: Send + 'static> Listing<T> {
     /// Runs `requests` at the same time. Each response is an entry, in the order of arrival. After the first one that `has_data`, the others get
     /// [`GRACE`], or half of the time that is left.
@@ -36,7 +34,7 @@ impl<T: Send + 'static> Listing<T> {
         has_data: fn(&T) -> bool,
     ) -> Self
     where
-        F: Future<Output = Result<Content<T>, OperationError>> + Send + 'static,
+        F: Future<Output = Result<Parsed<T>, OperationError>> + Send + 'static,
     {
         let (began, mut limit) = (Instant::now(), None);
         let (mut queries, mut entries, mut response_time) = (NameServerQueries::new(), Vec::new(), None);

@@ -37,7 +37,8 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// | receiving | POP (200050), ack (200051, 200151), invisible time (200053), send back (36) | each broker, from its own messages |
 /// | offsets | by time (29), last (30), first (31), time of the first (32), committed (14), to commit (15) | each broker |
 /// | topics | create (17), settings (351), offsets of all queues (202) | each broker |
-/// | groups | settings (200), of which only `consumeEnable` has an effect | each broker |
+/// | groups | settings (200), of which only `consumeEnable` has an effect; list (201), members (203), offsets (208), lag in time (303) | each broker |
+/// | status | the version, which is `embedded` (28) | each broker |
 /// | clients | heartbeat (34), unregister (35), those of a consumer group (38), lock queues (41, 42) | each broker |
 ///
 /// The response to any other request has code 3 and a remark with the request's code. These requests are enough for the

@@ -88,6 +88,11 @@ impl ServerHandler {
             code::UPDATE_CONSUMER_OFFSET => offsets::commit_offset(broker, request),
             code::UPDATE_AND_CREATE_TOPIC => topics::create_topic(broker, request),
             code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::update_group(broker, request),
+            code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => Ok(groups::all_groups(broker)),
+            code::GET_CONSUMER_CONNECTION_LIST => groups::connections(broker, request),
+            code::GET_CONSUME_STATS => groups::consume_stats(broker, request),
+            code::QUERY_CONSUME_TIME_SPAN => groups::time_spans(broker, request),
+            code::GET_BROKER_RUNTIME_INFO => Ok(runtime_info()),
             code::GET_TOPIC_CONFIG => topics::topic_config(broker, request),
             code::GET_TOPIC_STATS_INFO => topics::topic_stats(broker, request),
             code::END_TRANSACTION => transactions::end_transaction(broker, request),
@@ -156,6 +161,7 @@ const fn is_served_by_replicas(code: Code) -> bool {
             | code::LITE_PULL_MESSAGE
             | code::QUERY_MESSAGE
             | code::VIEW_MESSAGE_BY_ID
+            | code::GET_BROKER_RUNTIME_INFO
             | code::GET_MAX_OFFSET
             | code::GET_MIN_OFFSET
             | code::SEARCH_OFFSET_BY_TIMESTAMP
@@ -168,6 +174,11 @@ const fn is_served_by_replicas(code: Code) -> bool {
 fn nodes(state: &ClusterState) -> Result<&[BrokerNode], RequestRefusal> {
     let starting = || RequestRefusal::new(Code::SYSTEM_BUSY, "the embedded broker is still starting");
     state.nodes.get().map(Vec::as_slice).ok_or_else(starting)
+}
+
+/// The embedded broker is no release of Apache's, and keeps no statistics.
+fn runtime_info() -> Response {
+    response::success((), r#"{"table":{"brokerVersionDesc":"embedded"}}"#)
 }
 
 fn unsupported(request: &Command) -> RequestRefusal {

@@ -3,7 +3,7 @@
 pub(crate) mod clients;
 pub(crate) mod committed_offsets;
 pub(crate) mod deliveries;
-pub(crate) mod disabled_groups;
+pub(crate) mod group_settings;
 pub(crate) mod half_messages;
 pub(crate) mod ordered_deliveries;
 pub(crate) mod queue_locks;
@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     clients::Clients, committed_offsets::CommittedOffsets, deliveries::Deliveries,
-    disabled_groups::DisabledGroups, half_messages::HalfMessages, ordered_deliveries::OrderedDeliveries,
+    group_settings::GroupSettings, half_messages::HalfMessages, ordered_deliveries::OrderedDeliveries,
     queue_locks::QueueLocks, scheduled::ScheduledMessages, stopped::StoppedServers, store::Store,
     topic::AutoCreateTopics,
 };
@@ -40,7 +40,7 @@ pub(crate) struct ClusterState {
     pub(crate) scheduled: ScheduledMessages,
     pub(crate) half_messages: HalfMessages,
     pub(crate) clients: Clients,
-    pub(crate) disabled_groups: DisabledGroups,
+    pub(crate) group_settings: GroupSettings,
     pub(crate) queue_locks: QueueLocks,
     pub(crate) stopped: StoppedServers,
     pub(crate) auto_create: AutoCreateTopics,

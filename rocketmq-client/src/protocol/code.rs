@@ -50,6 +50,24 @@ pub(crate) const GET_CONSUMER_STATUS_FROM_CLIENT: Code = Code(221);
 pub(crate) const GET_CONSUMER_RUNNING_INFO: Code = Code(307);
 /// Has a member of a consumer group process one message. Brokers pass it on.
 pub(crate) const CONSUME_MESSAGE_DIRECTLY: Code = Code(309);
+/// Returns the version and the statistics of a broker.
+pub(crate) const GET_BROKER_RUNTIME_INFO: Code = Code(28);
+/// Returns the offsets of all queues of a topic.
+pub(crate) const GET_TOPIC_STATS_INFO: Code = Code(202);
+/// Deletes a topic and its messages.
+pub(crate) const DELETE_TOPIC_IN_BROKER: Code = Code(215);
+/// Deletes the route of a topic. Name servers serve it.
+pub(crate) const DELETE_TOPIC_IN_NAMESRV: Code = Code(216);
+/// Creates a consumer group or changes its settings.
+pub(crate) const UPDATE_AND_CREATE_SUBSCRIPTIONGROUP: Code = Code(200);
+/// Deletes a consumer group.
+pub(crate) const DELETE_SUBSCRIPTIONGROUP: Code = Code(207);
+/// Returns the committed and the latest offsets of a consumer group.
+pub(crate) const GET_CONSUME_STATS: Code = Code(208);
+/// Resets the offsets of a consumer group in a topic.
+pub(crate) const INVOKE_BROKER_TO_RESET_OFFSET: Code = Code(222);
+/// Returns the age of the next message of a consumer group in each queue of a topic.
+pub(crate) const QUERY_CONSUME_TIME_SPAN: Code = Code(303);
 /// Returns the settings of all consumer groups.
 pub(crate) const GET_ALL_SUBSCRIPTIONGROUP_CONFIG: Code = Code(201);
 /// Returns the connections and the subscriptions of a consumer group.

@@ -24,6 +24,9 @@ pub(crate) trait JsonBody: Serialize + DeserializeOwned {
     }
 }
 
+/// A body, or why it cannot be read.
+pub(crate) type Parsed<T> = Result<T, Arc<dyn Error + Send + Sync>>;
+
 /// Reads null as the default value: Java writes null for a missing list, map or string.
 pub(super) fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where

@@ -2,6 +2,7 @@
 
 mod client;
 mod consume;
+mod group;
 mod network;
 mod offsets;
 mod produce;
@@ -21,6 +22,9 @@ use rocketmq_transport::Excerpt;
 pub(crate) use self::{
     client::{AccessArgs, ClientArgs, ConnectArgs, NameServerArgs, OutputFormat, TlsArgs},
     consume::{AckArg, BodyFormat, ConsumeArgs, ModeArg},
+    group::{
+        AdminArgs, ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs, ResetGroupArgs,
+    },
     network::NetworkArgs,
     offsets::OffsetsArgs,
     produce::{
@@ -30,7 +34,7 @@ pub(crate) use self::{
     recall::RecallArgs,
     request::RequestArgs,
     time::OffsetPoint,
-    topic::{CreateTopicArgs, MessageTypeArg, PermissionArg, RouteArgs, TopicCommand},
+    topic::{CreateTopicArgs, DeleteTopicArgs, MessageTypeArg, PermissionArg, RouteArgs, TopicCommand},
 };
 use crate::{
     fault::{self, FaultSpec},
@@ -86,6 +90,10 @@ pub(crate) enum Subcommand {
     ///
     /// The first line on standard output is the name server's address. All messages are lost at the end.
     Broker(BrokerArgs),
+    /// Prints all masters and replicas, with their versions, messages per second and disk use
+    ///
+    /// Exit code: 0 printed, 1 a broker or all name servers have failed, 2 invalid arguments.
+    Cluster(AdminArgs),
     /// Prints a script that completes commands and options in a shell
     ///
     /// For bash, add `source <(rmq completions bash)` to ~/.bashrc.
@@ -103,6 +111,9 @@ pub(crate) enum Subcommand {
     /// Exit code: 0 success, 1 fewer messages than --count, an ack failed, a broker or the route could not be read when
     /// --idle-timeout or Ctrl-C ended the run, or an error, 2 invalid arguments.
     Consume(Box<ConsumeArgs>),
+    /// Lists, describes, creates, deletes and resets consumer groups
+    #[command(subcommand)]
+    Group(GroupCommand),
     /// Prints what message ids say: who sent a message and when, or where it is stored
     ///
     /// The month of the time is the current one, or the one before. Java clients count in their local time.
@@ -130,7 +141,7 @@ pub(crate) enum Subcommand {
     ///
     /// Exit code: 0 printed, 1 no route, 2 invalid arguments.
     Route(RouteArgs),
-    /// Creates and lists topics
+    /// Creates, deletes and lists topics
     #[command(subcommand)]
     Topic(TopicCommand),
 }

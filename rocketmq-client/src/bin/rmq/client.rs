@@ -1,11 +1,11 @@
 //! The client of the subcommands that use a cluster.
 
-use rocketmq_client::{BuildError, Client, ClientBuilder};
+use rocketmq_client::{Admin, BrokerSelection, BuildError, Client, ClientBuilder};
 use rocketmq_transport::ErrorChain;
 
 use crate::{
     access,
-    args::{ConnectArgs, NameServerArgs},
+    args::{ClientArgs, ConnectArgs, NameServerArgs},
     error::CommandError,
     network::{address_map, connector},
     tls,
@@ -14,6 +14,20 @@ use crate::{
 /// A client with these arguments. It has not connected yet.
 pub(crate) fn client(args: &ConnectArgs) -> Result<Client, CommandError> {
     build(builder(args)?)
+}
+
+/// The [`Admin`] of such a client, with the timeout of the arguments.
+pub(crate) fn admin(args: &ClientArgs) -> Result<Admin, CommandError> {
+    Ok(client(&args.connect)?.admin().timeout(args.timeout()))
+}
+
+/// The brokers that `--cluster` and `--brokers` select.
+pub(crate) fn selection(cluster: Option<String>, brokers: Vec<String>) -> BrokerSelection {
+    match cluster {
+        Some(cluster) => BrokerSelection::Cluster(cluster),
+        None if brokers.is_empty() => BrokerSelection::All,
+        None => BrokerSelection::Named(brokers.into_iter().map(|name| name.trim().to_owned()).collect()),
+    }
 }
 
 /// The settings of a client with these arguments.

@@ -28,7 +28,7 @@ impl CommandError {
 impl From<AdminError> for CommandError {
     fn from(error: AdminError) -> Self {
         match error {
-            AdminError::InvalidTopic(_) => Self::usage(error),
+            AdminError::InvalidTopic(_) | AdminError::InvalidGroup => Self::usage(error),
             _ => Self::failed(error),
         }
     }

@@ -9,22 +9,26 @@
 //! |---|---|
 //! | `produce`, `produce/…` | `rmq produce` |
 //! | `consume`, `consume/…` | `rmq consume` |
-//! | `broker`, `completions`, `id`, `offsets`, `recall`, `request`, `route`, `topic` | `rmq broker` and so on |
+//! | `broker`, `cluster`, `completions`, `group`, `group/…`, `id`, `offsets`, `recall`, `request`, `route`, `topic` | `rmq broker` and so on |
 //! | `printer`, `report`, `summary`, `stats`, `event` | the report of `rmq produce`, from its output down to one send |
 //! | `input`, `lines`; `in_flight`; `signals` | the bodies to be sent; the requests in flight; interrupts |
+//! | `outcomes` | the report of a call to several brokers |
 //! | `client`, `access`, `tls`, `network` | a client with the name servers, keys, certificates and proxies of the arguments |
 //! | `args`, `args/…`, `fault`, `log` | the arguments, and the log that they turn on |
+//! | `plan` | plans and `--yes` |
 //! | `json`, `table`, `stdout`, `stderr`, `error` | output formats, errors and exit codes |
 
 mod access;
 mod args;
 mod broker;
 mod client;
+mod cluster;
 mod completions;
 mod consume;
 mod error;
 mod event;
 mod fault;
+mod group;
 mod id;
 mod in_flight;
 mod input;
@@ -33,6 +37,8 @@ mod lines;
 mod log;
 mod network;
 mod offsets;
+mod outcomes;
+mod plan;
 mod printer;
 mod produce;
 mod recall;
@@ -97,8 +103,10 @@ fn run(cli: Cli) -> Result<ExitCode, CommandError> {
     let ended = runtime.block_on(async {
         match cli.command {
             Subcommand::Broker(args) => broker::run(args).await,
+            Subcommand::Cluster(args) => cluster::run(args).await,
             Subcommand::Completions { shell } => completions::run(shell),
             Subcommand::Consume(args) => consume::run(*args).await,
+            Subcommand::Group(command) => group::run(command).await,
             Subcommand::Id(args) => id::run(&args),
             Subcommand::Offsets(args) => offsets::run(args).await,
             Subcommand::Produce(args) => produce::run(*args, log).await,

@@ -1,6 +1,8 @@
 //! Tables for people.
 
-use std::iter;
+use std::{fmt::Display, iter};
+
+use rocketmq_transport::Excerpt;
 
 /// Lines with aligned columns, two spaces apart. A row may have more cells than the header.
 pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
@@ -17,6 +19,22 @@ pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) ->
         format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
     };
     rows.iter().map(line).collect()
+}
+
+/// A value that may come from a peer, on one line and without control characters.
+pub(crate) fn cell(value: impl Display) -> String {
+    Excerpt::text(&value.to_string()).to_string()
+}
+
+/// The same, or a dash.
+pub(crate) fn optional_cell(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), cell)
+}
+
+/// Such values with commas between them, or a dash.
+pub(crate) fn list_cell(values: impl IntoIterator<Item = impl Display>) -> String {
+    let cells: Vec<_> = values.into_iter().map(cell).collect();
+    if cells.is_empty() { "-".to_owned() } else { cells.join(", ") }
 }
 
 #[cfg(test)]

@@ -2,20 +2,28 @@
 
 use std::process::ExitCode;
 
-use rocketmq_client::{AdminError, BrokerSelection, TopicMessageType, TopicOptions, TopicPermission};
+use rocketmq_client::{AdminError, TopicMessageType, TopicOptions, TopicPermission};
 use rocketmq_transport::Excerpt;
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::{
-    args::{ClientArgs, CreateTopicArgs, MessageTypeArg, PermissionArg, TopicCommand},
-    client::client,
+    args::{
+        ClientArgs, CreateTopicArgs, DeleteTopicArgs, MessageTypeArg, OutputFormat, PermissionArg,
+        TopicCommand,
+    },
+    client::{admin, selection},
     error::CommandError,
+    json,
+    outcomes::{print_changes, require_all, require_none, require_plan, successes},
     stderr, stdout,
+    table::{cell, table},
 };
 
 pub(crate) async fn run(command: TopicCommand) -> Result<ExitCode, CommandError> {
     match command {
         TopicCommand::Create(args) => create(args).await?,
+        TopicCommand::Delete(args) => delete(args).await?,
         TopicCommand::List(args) => list(args).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -23,13 +31,9 @@ pub(crate) async fn run(command: TopicCommand) -> Result<ExitCode, CommandError>
 
 /// Creates a topic and prints the brokers that have it now.
 async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
-    let brokers = match args.cluster {
-        Some(cluster) => BrokerSelection::Cluster(cluster),
-        None if args.brokers.is_empty() => BrokerSelection::All,
-        None => BrokerSelection::Named(args.brokers.iter().map(|name| name.trim().to_owned()).collect()),
-    };
+    let brokers = selection(args.cluster, args.brokers);
     let (began, timeout) = (Instant::now(), args.client.timeout());
-    let mut admin = client(&args.client.connect)?.admin().timeout(timeout);
+    let mut admin = admin(&args.client)?;
     if !args.update {
         match admin.route(&args.topic).await {
             Err(AdminError::TopicNotFound(_)) => {}
@@ -65,8 +69,37 @@ async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
+async fn delete(args: DeleteTopicArgs) -> Result<(), CommandError> {
+    let (admin, topic) = (admin(&args.admin.client)?, &args.topic);
+    let found = admin.describe_topic(topic).await?;
+    require_plan(&found)?;
+    let (mut rows, mut lines) = (Vec::new(), Vec::new());
+    for (broker, queues) in successes(&found) {
+        let counts = queues.iter().map(|it| it.offsets.end.saturating_sub(it.offsets.start));
+        let (queues, messages) = (queues.len(), counts.fold(0, i64::saturating_add));
+        rows.push(vec![cell(broker), cell(queues), cell(messages)]);
+        lines.extend(json::line(&json!({ "plan": "delete", "topic": topic, "broker": broker, "queues": queues, "messages": messages })));
+    }
+    args.confirm.confirm(&match args.admin.output {
+        OutputFormat::Text => {
+            let table = table(&["BROKER", "QUEUES", "MESSAGES"], rows.into_iter());
+            format!("plan: delete topic {topic} and its messages\n{table}").into()
+        }
+        OutputFormat::Json => lines,
+    })?;
+    let deletion = admin.delete_topic(topic).await?;
+    print_changes(&deletion.brokers, &format!("{topic} deleted"), args.admin.output)?;
+    require_all(&deletion.brokers)?;
+    require_none(
+        deletion
+            .name_server_failures
+            .iter()
+            .map(|failure| format!("the route may remain at name server {failure}")),
+    )
+}
+
 async fn list(args: ClientArgs) -> Result<(), CommandError> {
-    let admin = client(&args.connect)?.admin().timeout(args.timeout());
+    let admin = admin(&args)?;
     let topics = admin.topic_listing().await?;
     stderr::warn_if_partial(&topics);
     let lines: String = topics.entries.iter().map(|topic| format!("{}\n", Excerpt::name(topic))).collect();

@@ -9,7 +9,7 @@ use crate::{
             topic::{QueueKey, TopicConfig},
         },
     },
-    protocol::{code, route::TopicRoute},
+    protocol::{code, json::QueueName, route::TopicRoute},
 };
 
 /// The broker that handles a request, with the state that all brokers share.
@@ -31,6 +31,21 @@ impl BrokerContext<'_> {
     pub(super) fn group_queue(self, group: &str, queue: QueueKey<'_>) -> GroupQueue {
         let QueueKey { broker, topic, queue_id } = queue;
         GroupQueue { broker, group: group.to_owned(), topic: topic.to_owned(), queue_id }
+    }
+
+    /// A queue as bodies name it.
+    pub(super) fn queue_name(self, queue: QueueKey<'_>) -> QueueName {
+        QueueName {
+            broker_name: self.node.name.as_ref().into(),
+            queue_id: queue.queue_id,
+            topic: queue.topic.into(),
+        }
+    }
+
+    /// The offset that `group` has committed, or has reached by acks.
+    pub(super) fn committed(self, group: &str, queue: QueueKey<'_>) -> Option<i64> {
+        let acked = self.state.deliveries.acked_offset(&self.group_queue(group, queue));
+        acked.max(self.state.committed_offsets.get(group, queue))
     }
 
     /// The settings of a topic at this broker; refused if the broker does not have it.
@@ -55,7 +70,7 @@ impl BrokerContext<'_> {
             let remark = format!("the topic[{topic}] {verb} message is forbidden");
             return Err(RequestRefusal::new(code::NO_PERMISSION, remark));
         }
-        if self.state.disabled_groups.contains(self.index, group) {
+        if self.state.group_settings.is_disabled(self.index, group) {
             let remark = format!("subscription group no permission, {group}");
             return Err(RequestRefusal::new(code::NO_PERMISSION, remark));
         }

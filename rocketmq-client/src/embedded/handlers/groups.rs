@@ -1,32 +1,118 @@
-//! The settings of consumer groups.
+//! The settings, the members and the progress of consumer groups.
+
+use std::collections::BTreeSet;
 
 use rocketmq_transport::{Command, Response};
-use serde::Deserialize;
 
 use super::{context::BrokerContext, response::success};
-use crate::{embedded::refusal::RequestRefusal, message::validate};
+use crate::{
+    embedded::{refusal::RequestRefusal, unix_time::now_ms},
+    message::validate,
+    protocol::{
+        admin::{
+            consumer_connections::{ConsumerConnections, MemberConnection},
+            group_config::{AllGroups, SubscriptionGroup},
+            group_progress::{ConsumeStats, QueueStats, TimeSpan, TimeSpans},
+        },
+        code,
+        json::JsonBody as _,
+    },
+};
 
-/// The members of `SubscriptionGroupConfig` that have an effect here.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct GroupSettings {
-    group_name: String,
-    consume_enable: Option<bool>,
-}
-
-/// Allows or forbids a group to receive messages from this broker.
+/// Stores the settings of a group at this broker.
 pub(super) fn update_group(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
-    let GroupSettings { group_name, consume_enable } =
-        serde_json::from_slice(request.body()).map_err(|error| {
-            RequestRefusal::invalid_parameter(format!("the settings cannot be read: {error}"))
-        })?;
-    if !validate::is_group(&group_name) {
+    let group = SubscriptionGroup::parse(request.body()).map_err(|error| {
+        RequestRefusal::invalid_parameter(format!("the settings cannot be read: {error}"))
+    })?;
+    if !validate::is_group(&group.group_name) {
         return Err(RequestRefusal::invalid_parameter("the name of the group is invalid"));
     }
-    if consume_enable == Some(false) {
-        broker.state.disabled_groups.insert(broker.index, group_name)?;
-    } else {
-        broker.state.disabled_groups.remove(broker.index, group_name);
-    }
+    broker.state.group_settings.insert(broker.index, group)?;
     Ok(success((), ""))
+}
+
+/// The groups that have settings, members or offsets.
+pub(super) fn all_groups(broker: BrokerContext<'_>) -> Response {
+    let mut groups = broker.state.group_settings.all(broker.index);
+    let joined = broker.state.clients.list(|at, _, _, groups| {
+        Vec::from_iter(groups.consumers.keys().filter(|_| at == broker.index).cloned())
+    });
+    for group_name in
+        joined.into_iter().flatten().chain(group_topics(broker).into_iter().map(|(group, _)| group))
+    {
+        groups.entry(group_name.clone()).or_insert(SubscriptionGroup { group_name, ..Default::default() });
+    }
+    success((), AllGroups { subscription_group_table: groups }.to_json())
+}
+
+/// The members of a group, with its model and subscriptions.
+pub(super) fn connections(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
+    let group: String = request.require("consumerGroup")?;
+    let members = broker.state.clients.list(|at, remote, id, groups| {
+        let info = groups.consumers.get(&group).filter(|_| at == broker.index)?;
+        let (client_id, client_addr) = (id.to_owned(), remote.to_string());
+        Some((
+            MemberConnection { client_id, client_addr, language: "OTHER".into(), version: 0 },
+            info.clone(),
+        ))
+    });
+    let (connection_set, mut infos): (Vec<_>, Vec<_>) = members.into_iter().flatten().unzip();
+    let info = infos
+        .pop()
+        .ok_or_else(|| RequestRefusal::new(code::CONSUMER_NOT_ONLINE, "the group has no members"))?;
+    let connections = ConsumerConnections {
+        connection_set,
+        subscription_table: info.subscriptions.into_iter().map(|data| (data.topic.clone(), data)).collect(),
+        message_model: if info.is_broadcasting { "BROADCASTING" } else { "CLUSTERING" }.into(),
+        ..Default::default()
+    };
+    Ok(success((), connections.to_json()))
+}
+
+/// The committed and the latest offsets of one topic, or of all in which the group has offsets.
+pub(super) fn consume_stats(
+    broker: BrokerContext<'_>,
+    request: &Command,
+) -> Result<Response, RequestRefusal> {
+    let [group, topic] = request.select(["consumerGroup", "topic"]);
+    let group: String = group.require()?;
+    let topics = match topic.into_value().filter(|topic| !topic.is_empty()) {
+        Some(topic) => vec![topic.into_owned()],
+        None => {
+            group_topics(broker).into_iter().filter(|(it, _)| *it == group).map(|(_, topic)| topic).collect()
+        }
+    };
+    let queues = topics.iter().flat_map(|topic| {
+        let queues = broker.topic_config(topic).map_or(0, |config| config.read_queues);
+        (0..queues).map(move |id| broker.queue(topic, id))
+    });
+    let stats = queues.map(|queue| {
+        let consumer_offset = broker.committed(&group, queue).unwrap_or(0);
+        (
+            broker.queue_name(queue),
+            QueueStats { broker_offset: broker.state.store.queue_len(queue), consumer_offset },
+        )
+    });
+    Ok(success((), ConsumeStats { offset_table: stats.collect() }.to_json()))
+}
+
+/// For each queue of a topic, the age of the next message of a group.
+pub(super) fn time_spans(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
+    let (group, topic): (String, String) = (request.require("group")?, request.require("topic")?);
+    let spans = (0..broker.topic_config(&topic)?.write_queues).map(|id| {
+        let (store, queue) = (&broker.state.store, broker.queue(&topic, id));
+        let next = store.store_time(queue, broker.committed(&group, queue).unwrap_or(0));
+        TimeSpan {
+            message_queue: broker.queue_name(queue),
+            min_time_stamp: store.store_time(queue, 0).unwrap_or(-1),
+            delay_time: next.map_or(0, |stored| now_ms() - stored),
+        }
+    });
+    Ok(success((), TimeSpans { consume_time_span_set: spans.collect() }.to_json()))
+}
+
+/// The pairs of group and topic that have offsets, from commits or from POP.
+fn group_topics(broker: BrokerContext<'_>) -> BTreeSet<(String, String)> {
+    let committed = broker.state.committed_offsets.group_topics(broker.index);
+    committed.into_iter().chain(broker.state.deliveries.group_topics(broker.index)).collect()
 }

@@ -63,8 +63,7 @@ pub(super) fn committed_offset(
 ) -> Result<Response, RequestRefusal> {
     let header = CommittedOffset::decode(request)?;
     let queue = broker.queue(&header.topic, header.queue_id);
-    let acked = broker.state.deliveries.acked_offset(&broker.group_queue(&header.group, queue));
-    if let Some(committed) = acked.max(broker.state.committed_offsets.get(&header.group, queue)) {
+    if let Some(committed) = broker.committed(&header.group, queue) {
         return Ok(offset(committed));
     }
     match header.otherwise {

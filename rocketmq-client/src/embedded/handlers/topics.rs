@@ -9,10 +9,13 @@ use crate::{
         state::topic::{TopicConfig, TopicName},
     },
     protocol::{
-        admin::create_topic::CreateTopic,
-        json::{JsonBody, QueueName},
+        admin::{
+            create_topic::CreateTopic,
+            topic_stats::{QueueOffsets, TopicStats},
+        },
+        json::JsonBody,
         operation::DecodeHeader,
-        served::topics::{QueueOffsets, TopicSettings, TopicStats},
+        served::topics::TopicSettings,
     },
 };
 
@@ -51,14 +54,12 @@ pub(super) fn topic_stats(broker: BrokerContext<'_>, request: &Command) -> Resul
     let store = &broker.state.store;
     let offsets = (0..config.queues()).map(|queue_id| {
         let queue = broker.queue(&topic, queue_id);
-        let name =
-            QueueName { broker_name: broker.node.name.as_ref().into(), queue_id, topic: topic.clone() };
         let offsets = QueueOffsets {
             min_offset: 0,
             max_offset: store.queue_len(queue),
             last_update_timestamp: store.store_times(queue).map_or(0, |(_, last)| last),
         };
-        (name, offsets)
+        (broker.queue_name(queue), offsets)
     });
-    Ok(success((), TopicStats { offsets: offsets.collect() }.to_json_with_object_keys()))
+    Ok(success((), TopicStats { offset_table: offsets.collect() }.to_json()))
 }

@@ -34,6 +34,15 @@ impl CommittedOffsets {
         Ok(())
     }
 
+    /// The pairs of group and topic that have offsets at `broker`.
+    pub(crate) fn group_topics(&self, broker: usize) -> Vec<(String, String)> {
+        self.lock()
+            .keys()
+            .filter(|(at, ..)| *at == broker)
+            .map(|(_, group, topic)| (group.clone(), topic.clone()))
+            .collect()
+    }
+
     fn lock(&self) -> MutexGuard<'_, OffsetTable> {
         // A poisoned lock still guards a whole table: each change is one call on a map.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

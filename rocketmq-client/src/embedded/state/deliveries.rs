@@ -131,6 +131,16 @@ impl Deliveries {
         position.unacked.keys().next().copied().or(position.next_offset)
     }
 
+    /// The group and the topic of each queue that is read at `broker`.
+    pub(crate) fn group_topics(&self, broker: usize) -> Vec<(String, String)> {
+        self.lock()
+            .queues
+            .keys()
+            .filter(|it| it.broker == broker)
+            .map(|it| (it.group.clone(), it.topic.clone()))
+            .collect()
+    }
+
     /// Removes a message whose delivery has expired by `now`. The group will not receive it from this queue again.
     pub(crate) fn take_expired(&self, now: Instant) -> Option<(Arc<GroupQueue>, i64, Delivery)> {
         let mut table = self.lock();

@@ -142,6 +142,11 @@ impl Store {
         self.lock().queue(queue).len() as i64
     }
 
+    /// When the message at `offset` was stored.
+    pub(crate) fn store_time(&self, queue: QueueKey<'_>, offset: i64) -> Option<i64> {
+        Some(self.lock().queue(queue).nth(offset.try_into().ok()?)?.content.store_timestamp_ms)
+    }
+
     /// When the first and the last message of a queue were stored.
     pub(crate) fn store_times(&self, queue: QueueKey<'_>) -> Option<(i64, i64)> {
         let contents = self.lock();

@@ -1,6 +1,6 @@
 //! What a broker knows about the members of a consumer group from their heartbeats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,14 @@ pub(crate) struct ConsumerConnections {
     pub(crate) consume_type: String,
     pub(crate) message_model: String,
     pub(crate) consume_from_where: String,
+}
+
+impl ConsumerConnections {
+    /// The ids of the members in alphabetical order, each once.
+    pub(crate) fn member_ids(&self) -> Vec<String> {
+        let ids: BTreeSet<_> = self.connection_set.iter().map(|member| &member.client_id).collect();
+        ids.into_iter().cloned().collect()
+    }
 }
 
 impl JsonBody for ConsumerConnections {}

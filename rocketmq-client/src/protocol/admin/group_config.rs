@@ -1,4 +1,4 @@
-//! The settings that a broker has for consumer groups. A proxy serves neither request.
+//! The settings that a broker has for consumer groups. A proxy serves none of these requests.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,74 @@ use crate::protocol::{code, json::JsonBody, operation::Operation};
 
 /// The settings of a group (`SubscriptionGroupConfig`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default)]
 pub(crate) struct SubscriptionGroup {
+    pub(crate) group_name: String,
+    pub(crate) consume_enable: bool,
+    pub(crate) consume_broadcast_enable: bool,
+    /// Since 5.0.
+    pub(crate) consume_message_orderly: bool,
+    pub(crate) retry_max_times: i32,
     /// Without retry queues, a broker confirms the messages that are sent back, and discards them.
     pub(crate) retry_queue_nums: i32,
 }
 
+/// The defaults of brokers.
+impl Default for SubscriptionGroup {
+    fn default() -> Self {
+        Self {
+            group_name: String::new(),
+            consume_enable: true,
+            consume_broadcast_enable: true,
+            consume_message_orderly: false,
+            retry_max_times: 16,
+            retry_queue_nums: 1,
+        }
+    }
+}
+
 impl JsonBody for SubscriptionGroup {}
+
+/// Creates a group, or replaces its settings. The body is a [`SubscriptionGroup`].
+#[derive(Debug)]
+pub(crate) struct CreateGroup;
+
+impl Header for CreateGroup {
+    fn write(&self, _: &mut Fields<'_>) {}
+}
+
+impl Operation for CreateGroup {
+    const CODE: Code = code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
+    type Response = ();
+
+    fn decode_response(response: &Command) -> Option<Self::Response> {
+        (response.code() == Code::SUCCESS).then_some(())
+    }
+}
+
+/// Deletes a group with its offsets (`DeleteSubscriptionGroupRequestHeader`).
+#[derive(Debug)]
+pub(crate) struct DeleteGroup<'a> {
+    pub(crate) group: &'a str,
+}
+
+impl Header for DeleteGroup<'_> {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.str("groupName", self.group);
+        // The same field in versions 5 and 4.
+        fields.bool("cleanOffset", true);
+        fields.bool("removeOffset", true);
+    }
+}
+
+impl Operation for DeleteGroup<'_> {
+    const CODE: Code = code::DELETE_SUBSCRIPTIONGROUP;
+    type Response = ();
+
+    fn decode_response(response: &Command) -> Option<Self::Response> {
+        (response.code() == Code::SUCCESS).then_some(())
+    }
+}
 
 /// Asks for the settings of one group (`GetSubscriptionGroupConfigRequestHeader`). A broker that creates groups by itself does so for this
 /// request, too.
@@ -61,8 +122,8 @@ impl Operation for GetAllGroups {
 /// `SubscriptionGroupWrapper`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct AllGroups {
-    subscription_group_table: BTreeMap<String, SubscriptionGroup>,
+pub(crate) struct AllGroups {
+    pub(crate) subscription_group_table: BTreeMap<String, SubscriptionGroup>,
 }
 
 impl JsonBody for AllGroups {}

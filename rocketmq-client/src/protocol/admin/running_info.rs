@@ -3,13 +3,40 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::{
+    code,
     heartbeat::SubscriptionData,
-    json::JsonBody,
+    json::{JsonBody, Parsed},
+    operation::Operation,
     queue_map::{QueueMap, to_json_with_object_keys},
 };
+
+/// The request of the operator (`GetConsumerRunningInfoRequestHeader`).
+#[derive(Debug)]
+pub(crate) struct GetRunningInfo<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) client_id: &'a str,
+}
+
+impl Header for GetRunningInfo<'_> {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.str("consumerGroup", self.group);
+        fields.str("clientId", self.client_id);
+        fields.bool("jstackEnable", false);
+    }
+}
+
+impl Operation for GetRunningInfo<'_> {
+    const CODE: Code = code::GET_CONSUMER_RUNNING_INFO;
+    type Response = Parsed<RunningInfo>;
+
+    fn decode_response(response: &Command) -> Option<Self::Response> {
+        (response.code() == Code::SUCCESS).then(|| RunningInfo::parse(response.body()))
+    }
+}
 
 /// The response to `GET_CONSUMER_RUNNING_INFO` (`ConsumerRunningInfo`).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -2,16 +2,69 @@
 
 use std::sync::Arc;
 
-use rocketmq_transport::Command;
+use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
     protocol::{
+        code,
         json::{JsonBody, QueueName},
+        operation::Operation,
         queue_map::QueueMap,
     },
 };
+
+/// The request of the operator (`ResetOffsetRequestHeader`). A broker with `useServerSideResetOffset` stores the offsets. Others only pass
+/// them on to the members.
+#[derive(Debug)]
+pub(crate) struct RequestReset<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) topic: &'a str,
+    /// Milliseconds since 1970, or [`LATEST`](Self::LATEST).
+    pub(crate) timestamp: i64,
+}
+
+impl RequestReset<'_> {
+    pub(crate) const LATEST: i64 = -1;
+}
+
+impl Header for RequestReset<'_> {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.str("group", self.group);
+        fields.str("topic", self.topic);
+        fields.int("timestamp", self.timestamp);
+        // Allows a move forward.
+        fields.bool("isForce", true);
+    }
+}
+
+impl Operation for RequestReset<'_> {
+    const CODE: Code = code::INVOKE_BROKER_TO_RESET_OFFSET;
+    type Response = ResetResponse;
+
+    fn decode_response(response: &Command) -> Option<Self::Response> {
+        match response.code() {
+            Code::SUCCESS => offset_table(str::from_utf8(response.body()).ok()?).map(ResetResponse::Accepted),
+            code::CONSUMER_NOT_ONLINE => Some(ResetResponse::NoMembers),
+            Code::SYSTEM_ERROR if response.remark()?.ends_with("> not exist") => {
+                Some(ResetResponse::NoOffset)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The response to a [`RequestReset`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ResetResponse {
+    /// The offsets are stored, or were passed on.
+    Accepted(Vec<QueueOffset>),
+    /// Nothing was done, because there is no member to pass them on to.
+    NoMembers,
+    /// Nothing was done, because a queue has no committed offset.
+    NoOffset,
+}
 
 /// The request of a broker that leaves a reset to the consumers (`ResetOffsetRequestHeader`, `ResetOffsetBody`).
 #[derive(Debug)]

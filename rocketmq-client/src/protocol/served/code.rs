@@ -10,10 +10,6 @@ pub(crate) const SEND_BATCH_MESSAGE: Code = Code(320);
 pub(crate) const GET_EARLIEST_MSG_STORETIME: Code = Code(32);
 /// Returns a message by its position in the broker's log.
 pub(crate) const VIEW_MESSAGE_BY_ID: Code = Code(33);
-/// Changes the settings of a consumer group.
-pub(crate) const UPDATE_AND_CREATE_SUBSCRIPTIONGROUP: Code = Code(200);
-/// Returns the offsets of all queues of a topic.
-pub(crate) const GET_TOPIC_STATS_INFO: Code = Code(202);
 /// Returns the settings of a topic.
 pub(crate) const GET_TOPIC_CONFIG: Code = Code(351);
 /// The same as `PULL_MESSAGE`, sent by Java's newer pull consumers.

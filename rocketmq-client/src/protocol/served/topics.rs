@@ -1,39 +1,9 @@
-//! What a broker says about a topic: its settings, offsets and times.
+//! What a broker says about a topic: its settings and times.
 
-use bytes::Bytes;
 use rocketmq_transport::{Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::json::{JsonBody, QueueName};
-
-/// The body of the response (`TopicStatsTable`). The header of the request has the topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TopicStats {
-    pub(crate) offsets: Vec<(QueueName, QueueOffsets)>,
-}
-
-/// The first and the next offset of a queue (`TopicOffset`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct QueueOffsets {
-    pub(crate) min_offset: i64,
-    /// The offset of the next message.
-    pub(crate) max_offset: i64,
-    /// When the last message was stored, in milliseconds since the Unix epoch. 0 if there is none.
-    pub(crate) last_update_timestamp: i64,
-}
-
-impl TopicStats {
-    /// The body as brokers send it. It is not valid JSON: its keys are objects, which Java's parser requires.
-    pub(crate) fn to_json_with_object_keys(&self) -> Bytes {
-        let json = |value: Result<String, _>| value.expect("names and numbers");
-        let entry = |(queue, offsets): &(QueueName, QueueOffsets)| {
-            format!("{}:{}", json(serde_json::to_string(queue)), json(serde_json::to_string(offsets)))
-        };
-        let entries: Vec<_> = self.offsets.iter().map(entry).collect();
-        format!(r#"{{"offsetTable":{{{}}}}}"#, entries.join(",")).into()
-    }
-}
+use crate::protocol::json::JsonBody;
 
 /// The body of the response (`TopicConfigAndQueueMapping`). The header of the request has the topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,21 +30,5 @@ pub(crate) struct EarliestTime {
 impl Header for EarliestTime {
     fn write(&self, fields: &mut Fields<'_>) {
         fields.int("timestamp", self.timestamp);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_keys_are_objects() {
-        let queue = QueueName { broker_name: "b".into(), queue_id: 1, topic: "t".into() };
-        let offsets = QueueOffsets { min_offset: 0, max_offset: 2, last_update_timestamp: 3 };
-        let one = r#"{"brokerName":"b","queueId":1,"topic":"t"}:{"minOffset":0,"maxOffset":2,"lastUpdateTimestamp":3}"#;
-        let stats = |offsets| TopicStats { offsets }.to_json_with_object_keys();
-        assert_eq!(stats(vec![]), r#"{"offsetTable":{}}"#);
-        let two = vec![(queue.clone(), offsets), (queue, offsets)];
-        assert_eq!(stats(two), format!(r#"{{"offsetTable":{{{one},{one}}}}}"#));
     }
 }

@@ -4,7 +4,11 @@ use std::num::NonZeroU16;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::client::{ClientArgs, OutputFormat};
+use super::{
+    client::{ClientArgs, OutputFormat},
+    group::AdminArgs,
+};
+use crate::plan::ConfirmArgs;
 
 #[derive(Debug, Args)]
 pub(crate) struct RouteArgs {
@@ -26,6 +30,12 @@ pub(crate) enum TopicCommand {
     ///
     /// Exit code: 0 created everywhere, 1 not created at some brokers, or it exists already, 2 invalid arguments.
     Create(CreateTopicArgs),
+    /// Deletes a topic and its messages at all brokers, and then its route
+    ///
+    /// --timeout applies to the plan, and again to the change.
+    ///
+    /// Exit code: 0 deleted everywhere, 1 not deleted at some servers, or no --yes, 2 invalid arguments.
+    Delete(DeleteTopicArgs),
     /// Prints the names of all topics, one per line
     ///
     /// The lists of all name servers are merged. One that cannot be asked gets a warning on standard error.
@@ -66,6 +76,19 @@ pub(crate) struct CreateTopicArgs {
 
     #[command(flatten)]
     pub(crate) client: ClientArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteTopicArgs {
+    /// The topic
+    #[arg(long, short = 't', value_name = "NAME")]
+    pub(crate) topic: String,
+
+    #[command(flatten)]
+    pub(crate) confirm: ConfirmArgs,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -1,0 +1,213 @@
+//! Reading the state of a consumer group.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use rocketmq_transport::RequestDeadline;
+use tokio::sync::OnceCell;
+
+use super::{
+    Admin, AdminError, BrokerSelection, GroupAtBroker, GroupDescription, GroupOptions, GroupQueue,
+    GroupSubscription, MemberDescription, MemberReport,
+    outcome::{BrokerCaller, try_all},
+};
+use crate::protocol::{
+    admin::{
+        consumer_connections::{ConsumerConnections, GetConsumerConnections, MemberConnection},
+        group_config::GetAllGroups,
+        group_progress::{GetConsumeStats, GetTimeSpans, QueueStats},
+        running_info::{GetRunningInfo, RunningInfo},
+    },
+    heartbeat::SubscriptionData,
+    json::QueueName,
+    offsets::committed_offset::{CommittedOffset, Uncommitted},
+};
+
+impl Admin {
+    /// Returns the members of `group`, and its offsets, lag and owner in each queue. It neither creates nor joins the group.
+    ///
+    /// All masters are asked, and each member through one of them. The parts are read at slightly different times, so a queue that is
+    /// changing its owner may have none, or two. The offsets of static topics are those of the physical queues.
+    ///
+    /// # Errors
+    ///
+    /// The name is invalid, or no master is known. [`AdminError::GroupNotFound`] if all brokers have responded, and none has the group.
+    /// Failures of single brokers and members are part of the description.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
+        let reader = GroupReader { group: self.qualify_group(group)?, members: Mutex::default() };
+        let deadline = RequestDeadline::after(self.timeout);
+        let targets = self.targets(&BrokerSelection::All, deadline).await?;
+        let mut brokers = self.fan_out(targets, deadline, |broker| reader.read(broker)).await;
+        if brokers.iter().all(|outcome| outcome.result.as_ref().is_ok_and(|found| !found.exists())) {
+            return Err(AdminError::GroupNotFound(group.to_owned()));
+        }
+        let members = reader.members.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let members: Vec<_> = members.values().filter_map(|member| member.get().cloned()).collect();
+        let mut owners = BTreeMap::<_, Vec<_>>::new();
+        for member in &members {
+            for queue in member.report.iter().flat_map(|report| &report.queues) {
+                owners.entry(queue).or_default().push(member.id.clone());
+            }
+        }
+        for queue in
+            brokers.iter_mut().flat_map(|outcome| &mut outcome.result).flat_map(|found| &mut found.queues)
+        {
+            queue.owners = owners.get(&queue.queue).cloned().unwrap_or_default();
+        }
+        Ok(GroupDescription { members, brokers })
+    }
+
+    fn subscription(&self, data: &SubscriptionData) -> GroupSubscription {
+        let or = |text: &str, default: &str| if text.is_empty() { default } else { text }.to_owned();
+        GroupSubscription {
+            topic: self.strip(&data.topic),
+            expression_type: or(&data.expression_type, "TAG"),
+            expression: or(&data.sub_string, "*"),
+        }
+    }
+
+    fn member_report(&self, info: &RunningInfo) -> MemberReport {
+        let property = |name| info.properties.get(name).and_then(|value| value.as_str());
+        let mut subscriptions: Vec<_> =
+            info.subscription_set.iter().map(|data| self.subscription(data)).collect();
+        subscriptions.sort_unstable();
+        let owned = info.mq_table.0.iter().filter(|(_, progress)| !progress.dropped);
+        MemberReport {
+            subscriptions,
+            message_model: property("messageModel").map(str::to_ascii_uppercase),
+            consume_type: property("PROP_CONSUME_TYPE").map(Into::into),
+            is_ordered: property("PROP_CONSUMEORDERLY").and_then(|value| value.parse().ok()),
+            queues: owned.map(|(queue, _)| self.queue(queue)).collect(),
+        }
+    }
+}
+
+/// The state of one call.
+struct GroupReader {
+    /// With the namespace.
+    group: String,
+    /// By id. A member is asked through the first broker that lists it, so that a silent broker delays none.
+    members: Mutex<BTreeMap<String, Arc<OnceCell<MemberDescription>>>>,
+}
+
+impl GroupReader {
+    async fn read(&self, broker: BrokerCaller) -> Result<GroupAtBroker, AdminError> {
+        let group = &*self.group;
+        let connections = broker.call(&GetConsumerConnections { group }).await?;
+        let members = join_all(connections.connection_set.iter().map(|member| self.ask(&broker, member)));
+        // The request for the settings of one group would create it.
+        let (groups, queues, _) =
+            tokio::join!(broker.call(&GetAllGroups), self.queues(&broker, &connections), members);
+        Ok(GroupAtBroker {
+            options: groups?.get(group).map(GroupOptions::of),
+            member_ids: connections.member_ids(),
+            subscriptions: connections
+                .subscription_table
+                .values()
+                .map(|data| broker.admin.subscription(data))
+                .collect(),
+            message_model: Some(connections.message_model).filter(|model| !model.is_empty()),
+            consume_type: Some(connections.consume_type).filter(|kind| !kind.is_empty()),
+            queues: queues?,
+        })
+    }
+
+    async fn ask(&self, broker: &BrokerCaller, member: &MemberConnection) {
+        let id = &member.client_id;
+        let cell = Arc::clone(
+            self.members.lock().unwrap_or_else(PoisonError::into_inner).entry(id.clone()).or_default(),
+        );
+        let describe = || async {
+            let info =
+                broker.read("state of a member", &GetRunningInfo { group: &self.group, client_id: id }).await;
+            MemberDescription {
+                id: id.clone(),
+                address: member.client_addr.clone(),
+                language: member.language.clone(),
+                report: info.map(|info| broker.admin.member_report(&info)),
+            }
+        };
+        cell.get_or_init(describe).await;
+    }
+
+    async fn queues(
+        &self,
+        broker: &BrokerCaller,
+        connections: &ConsumerConnections,
+    ) -> Result<Vec<GroupQueue>, AdminError> {
+        let group = &*self.group;
+        let stats = broker.consume_stats(group, None).await?;
+        let topics: BTreeSet<_> = stats.keys().map(|queue| &queue.topic).collect();
+        let mut queues =
+            try_all(stats.iter().map(|(queue, stats)| broker.progress(group, queue, *stats)).collect())
+                .await?;
+        for topic in &topics {
+            let name = broker.admin.strip(topic);
+            let mut behind: Vec<_> =
+                queues.iter_mut().filter(|it| it.queue.topic() == name && it.lag() > Some(0)).collect();
+            if !behind.is_empty() {
+                let ages = broker.read("list of times", &GetTimeSpans { group, topic }).await?.ages();
+                behind
+                    .iter_mut()
+                    .for_each(|it| it.lag_time = ages.get(&it.queue.id().cast_signed()).copied());
+            }
+        }
+        for topic in connections.subscription_table.keys() {
+            if !topics.contains(topic) {
+                let stats = broker.consume_stats(group, Some(topic)).await?;
+                queues.extend(
+                    stats.iter().map(|(queue, stats)| broker.group_queue(queue, None, stats.broker_offset)),
+                );
+            }
+        }
+        queues.sort_unstable_by(|one, other| one.queue.cmp(&other.queue));
+        Ok(queues)
+    }
+}
+
+impl BrokerCaller {
+    async fn consume_stats(
+        &self,
+        group: &str,
+        topic: Option<&str>,
+    ) -> Result<BTreeMap<QueueName, QueueStats>, AdminError> {
+        Ok(self.read("list of offsets", &GetConsumeStats { group, topic }).await?.offset_table.0)
+    }
+
+    async fn progress(
+        &self,
+        group: &str,
+        queue: &QueueName,
+        stats: QueueStats,
+    ) -> Result<GroupQueue, AdminError> {
+        let committed = match stats.consumer_offset {
+            0 => self.committed(group, &queue.topic, queue.queue_id).await?,
+            offset => (offset > 0).then_some(offset),
+        };
+        Ok(self.group_queue(queue, committed, stats.broker_offset))
+    }
+
+    fn group_queue(&self, queue: &QueueName, committed: Option<i64>, latest: i64) -> GroupQueue {
+        let lag_time = (committed >= Some(latest)).then_some(Duration::ZERO);
+        GroupQueue { queue: self.admin.queue(queue), committed, latest, lag_time, owners: Vec::new() }
+    }
+
+    pub(super) async fn committed(
+        &self,
+        group: &str,
+        topic: &str,
+        queue_id: i32,
+    ) -> Result<Option<i64>, AdminError> {
+        let (group, topic, broker) = (group.into(), topic.into(), (&*self.name).into());
+        self.offset(&CommittedOffset { group, topic, queue_id, otherwise: Uncommitted::NotFound, broker })
+            .await
+    }
+}

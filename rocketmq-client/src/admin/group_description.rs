@@ -1,0 +1,116 @@
+//! The state of a consumer group.
+
+use std::time::Duration;
+
+use super::{AdminError, BrokerOutcome, GroupOptions};
+use crate::message::queue::MessageQueue;
+
+/// The members and the progress of a consumer group: the result of [`Admin::describe_group`](super::Admin::describe_group).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct GroupDescription {
+    /// The members that at least one broker knows, ordered by id.
+    pub members: Vec<MemberDescription>,
+    /// What each broker has of the group, ordered by name.
+    pub brokers: Vec<BrokerOutcome<GroupAtBroker>>,
+}
+
+impl GroupDescription {
+    /// The queues of the brokers that have responded.
+    pub fn queues(&self) -> impl Iterator<Item = &GroupQueue> {
+        self.brokers.iter().flat_map(|outcome| &outcome.result).flat_map(|broker| &broker.queues)
+    }
+}
+
+/// What one broker has of a consumer group.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct GroupAtBroker {
+    /// The settings. `None` if the group was not created at this broker, or was deleted.
+    pub options: Option<GroupOptions>,
+    /// The ids of the members that are connected to this broker, in alphabetical order.
+    pub member_ids: Vec<String>,
+    /// `CLUSTERING` or `BROADCASTING`, from the last heartbeat of any member. `None` without members.
+    pub message_model: Option<String>,
+    /// `CONSUME_PASSIVELY`, `CONSUME_ACTIVELY` or `CONSUME_POP`, from the same heartbeat.
+    pub consume_type: Option<String>,
+    /// The subscriptions that the broker uses for the group, ordered by topic.
+    pub subscriptions: Vec<GroupSubscription>,
+    /// The queues of the topics for which the group has offsets or subscriptions, including retry topics, ordered by topic and id.
+    pub queues: Vec<GroupQueue>,
+}
+
+impl GroupAtBroker {
+    /// Whether the broker has settings, members or offsets of the group.
+    #[must_use]
+    pub fn exists(&self) -> bool {
+        self.options.is_some() || !self.member_ids.is_empty() || !self.queues.is_empty()
+    }
+}
+
+/// The progress of a consumer group in one queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupQueue {
+    /// The queue.
+    pub queue: MessageQueue,
+    /// The next offset that the group will read. `None` if it has committed none. Brokers before 5.0 may report 0 instead.
+    pub committed: Option<i64>,
+    /// The offset that the next message will have.
+    pub latest: i64,
+    /// The age of the oldest stored message that is not committed, by the clock of the broker. Zero without a lag. `None` without a
+    /// committed offset, or if the broker has no time for the queue.
+    pub lag_time: Option<Duration>,
+    /// The ids of the members that report the queue as theirs. Members that use POP own no queues.
+    pub owners: Vec<String>,
+}
+
+impl GroupQueue {
+    /// The number of messages from the committed offset on, including those that the filter excludes. `None` without a committed offset.
+    #[must_use]
+    pub fn lag(&self) -> Option<i64> {
+        self.committed.map(|committed| self.latest.saturating_sub(committed).max(0))
+    }
+}
+
+/// A member of a consumer group.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct MemberDescription {
+    /// The client id.
+    pub id: String,
+    /// The address from which it is connected to one of the brokers.
+    pub address: String,
+    /// The language that its client declares, such as `JAVA`.
+    pub language: String,
+    /// What the member reports about itself. An error if it is silent, or is a kind of consumer that reports nothing.
+    pub report: Result<MemberReport, AdminError>,
+}
+
+/// What a member reports about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberReport {
+    /// Its subscriptions, including that of the retry topic, ordered by topic.
+    pub subscriptions: Vec<GroupSubscription>,
+    /// `CLUSTERING` or `BROADCASTING`, if it reports that.
+    pub message_model: Option<String>,
+    /// As [`GroupAtBroker::consume_type`], if it reports that.
+    pub consume_type: Option<String>,
+    /// Whether it processes each queue in order, if it reports that.
+    pub is_ordered: Option<bool>,
+    /// The queues that it owns.
+    pub queues: Vec<MessageQueue>,
+}
+
+/// A topic with its filter.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct GroupSubscription {
+    /// The topic.
+    pub topic: String,
+    /// `TAG` or `SQL92`.
+    pub expression_type: String,
+    /// The filter, as the member has written it. `*` passes all messages.
+    pub expression: String,
+}

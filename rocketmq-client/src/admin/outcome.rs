@@ -1,0 +1,160 @@
+//! Calls to several brokers, with an outcome for each.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
+use rocketmq_transport::{Admission, CallOptions, Peer, RequestDeadline};
+
+use super::{Admin, AdminError, BrokerSelection, TopicBroker};
+use crate::{
+    error::operation::{OperationError, PeerFailure},
+    protocol::{
+        json::Parsed,
+        offsets::offset::OffsetResult,
+        operation::{self, Operation},
+    },
+};
+
+/// What a call has found or done at one broker. A broker that fails does not affect the others.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[must_use = "the call may have failed at this broker"]
+pub struct BrokerOutcome<T> {
+    /// The name of the broker.
+    pub broker: Arc<str>,
+    /// After a failure, [`AdminError::certainty`] says whether the broker may have made a change. A broker whose master is not running
+    /// fails with [`AdminError::NoMaster`].
+    pub result: Result<T, AdminError>,
+}
+
+/// A broker to be called.
+#[derive(Clone, Debug)]
+pub(super) struct Target {
+    pub(super) name: Arc<str>,
+    /// As announced. `None` if no master is running.
+    pub(super) address: Option<String>,
+}
+
+impl From<&TopicBroker> for Target {
+    fn from(broker: &TopicBroker) -> Self {
+        Self { name: broker.name.as_str().into(), address: broker.master.clone() }
+    }
+}
+
+impl Admin {
+    /// The masters of `brokers`, ordered by name.
+    pub(super) async fn targets(
+        &self,
+        brokers: &BrokerSelection,
+        deadline: RequestDeadline,
+    ) -> Result<Vec<Target>, AdminError> {
+        let info = self.cluster(deadline).await?;
+        // Fails if a named broker has no master, or if none has.
+        brokers.masters(&info, self.client.routes.addresses())?;
+        let selected = info.broker_addr_table.iter().filter(|(name, broker)| match brokers {
+            BrokerSelection::All => true,
+            BrokerSelection::Cluster(cluster) => broker.cluster == *cluster,
+            BrokerSelection::Named(names) => names.contains(name),
+        });
+        Ok(selected
+            .map(|(name, broker)| Target {
+                name: name.as_str().into(),
+                address: broker.master().map(Into::into),
+            })
+            .collect())
+    }
+
+    /// The masters of the brokers that serve `topic`, ordered by name.
+    pub(super) async fn targets_of_topic(
+        &self,
+        topic: &str,
+        deadline: RequestDeadline,
+    ) -> Result<Vec<Target>, AdminError> {
+        Ok(self.route_until(topic, deadline).await?.into_entries().iter().map(Target::from).collect())
+    }
+
+    /// Runs `work` for all `targets` at the same time. The outcomes are in their order.
+    pub(super) async fn fan_out<T, F: Future<Output = Result<T, AdminError>>>(
+        &self,
+        targets: Vec<Target>,
+        deadline: RequestDeadline,
+        work: impl Fn(BrokerCaller) -> F,
+    ) -> Vec<BrokerOutcome<T>> {
+        let outcome = |Target { name, address }| {
+            let peer = address.and_then(|address| self.client.routes.addresses().reachable(&address));
+            let work = peer.map(|peer| {
+                work(BrokerCaller { admin: self.clone(), name: Arc::clone(&name), peer, deadline })
+            });
+            async move {
+                let result = match work {
+                    Some(work) => work.await,
+                    None => Err(AdminError::NoMaster(format!("broker {name}"))),
+                };
+                BrokerOutcome { broker: name, result }
+            }
+        };
+        join_all(targets.into_iter().map(outcome)).await
+    }
+}
+
+/// Sends requests to one broker under the deadline of a call.
+#[derive(Debug)]
+pub(super) struct BrokerCaller {
+    pub(super) admin: Admin,
+    pub(super) name: Arc<str>,
+    pub(super) peer: Peer,
+    pub(super) deadline: RequestDeadline,
+}
+
+impl BrokerCaller {
+    pub(super) async fn call<O: Operation>(&self, operation: &O) -> Result<O::Response, AdminError> {
+        self.call_with_body(operation, Bytes::new()).await
+    }
+
+    pub(super) async fn call_with_body<O: Operation>(
+        &self,
+        operation: &O,
+        body: Bytes,
+    ) -> Result<O::Response, AdminError> {
+        let mut options = CallOptions::from(self.deadline);
+        options.admission = Admission::Wait;
+        let response = operation::call(&self.admin.client.transport, &self.peer, operation, body, options);
+        response.await.map_err(|error| self.failure(error))
+    }
+
+    /// Calls an operation whose response has a body. `content` names the body in an error.
+    pub(super) async fn read<T, O: Operation<Response = Parsed<T>>>(
+        &self,
+        content: &'static str,
+        operation: &O,
+    ) -> Result<T, AdminError> {
+        self.call(operation)
+            .await?
+            .map_err(|reason| self.failure(OperationError::Unreadable { content, reason }))
+    }
+
+    /// Calls an operation whose response is an offset.
+    pub(super) async fn offset<O: Operation<Response = OffsetResult>>(
+        &self,
+        operation: &O,
+    ) -> Result<Option<i64>, AdminError> {
+        let unreadable = |error| OperationError::Unreadable { content: "offset", reason: Arc::new(error) };
+        self.call(operation).await?.map_err(|error| self.failure(unreadable(error)))
+    }
+
+    pub(super) fn failure(&self, error: OperationError) -> AdminError {
+        let failure = PeerFailure::broker_named(&self.name, self.peer.clone(), error);
+        AdminError::Broker(Box::new(failure.with_addresses(self.admin.client.routes.addresses())))
+    }
+}
+
+/// Runs `reads` of one broker, [`MAX_READS`] at a time, until one fails. The results are in their order.
+pub(super) async fn try_all<T>(
+    reads: Vec<impl Future<Output = Result<T, AdminError>>>,
+) -> Result<Vec<T>, AdminError> {
+    stream::iter(reads).buffered(MAX_READS).try_collect().await
+}
+
+/// Half of the threads with which a broker serves such requests by default.
+const MAX_READS: usize = 8;

@@ -1,0 +1,220 @@
+//! Moving the offsets of a consumer group, with or without running members.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rocketmq_transport::{Certainty, Code, Excerpt, RequestDeadline};
+
+use super::{
+    Admin, AdminError, BrokerOutcome, BrokerSelection, QueueRange,
+    outcome::{BrokerCaller, Target, try_all},
+};
+use crate::{
+    message::queue::MessageQueue,
+    protocol::{
+        admin::{consumer_connections::GetConsumerConnections, group_config::GetAllGroups},
+        offsets::{
+            commit_offset::CommitOffset,
+            offset::SearchOffset,
+            reset_offset::{RequestReset, ResetResponse},
+        },
+    },
+};
+
+/// Where a consumer group continues after a reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResetPoint {
+    /// At the first message that is still stored.
+    Earliest,
+    /// After the last message.
+    Latest,
+    /// At the first message that was stored at this time or later. Brokers before 5.1.1 take the message whose time is nearest.
+    Time(SystemTime),
+}
+
+/// The move of the offset of a consumer group in one queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueReset {
+    /// The queue.
+    pub queue: MessageQueue,
+    /// The committed offset before the reset, as [`GroupQueue::committed`](crate::GroupQueue::committed).
+    pub from: Option<i64>,
+    /// The next offset that the group reads.
+    pub to: i64,
+}
+
+impl Admin {
+    /// Returns what [`reset_offsets`](Self::reset_offsets) would do now. It changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// As for [`reset_offsets`](Self::reset_offsets).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn plan_reset(
+        &self,
+        group: &str,
+        topic: &str,
+        to: ResetPoint,
+        brokers: &BrokerSelection,
+    ) -> Result<Vec<BrokerOutcome<Vec<QueueReset>>>, AdminError> {
+        let reset = &Reset { group: self.qualify_group(group)?, topic: self.qualify(topic).into(), to };
+        let deadline = RequestDeadline::after(self.timeout);
+        let targets = self.selected_of_topic(topic, brokers, deadline).await?;
+        Ok(self.fan_out(targets, deadline, |broker| async move { reset.plan(&broker).await }).await)
+    }
+
+    /// Moves the offsets of `group` in the queues of `topic` at `brokers`, backward or forward. Running members follow.
+    ///
+    /// A broker of version 4 passes the reset on to the members, which store it with their next commit. Stop consumers that are not
+    /// registered there, because they overwrite it. Members that broadcast keep their own offsets, and may miss a reset. Static topics
+    /// need [`Offsets::commit`](crate::Offsets::commit).
+    ///
+    /// # Errors
+    ///
+    /// A name is invalid, the selected brokers do not have the topic, or as for [`route`](Self::route). No broker was asked. The outcome
+    /// of a broker that does not have the group is [`AdminError::GroupNotFound`].
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, some of the queues may be reset.
+    pub async fn reset_offsets(
+        &self,
+        group: &str,
+        topic: &str,
+        to: ResetPoint,
+        brokers: &BrokerSelection,
+    ) -> Result<Vec<BrokerOutcome<Vec<QueueReset>>>, AdminError> {
+        let reset = &Reset { group: self.qualify_group(group)?, topic: self.qualify(topic).into(), to };
+        let deadline = RequestDeadline::after(self.timeout);
+        let targets = self.selected_of_topic(topic, brokers, deadline).await?;
+        Ok(self.fan_out(targets, deadline, |broker| async move { reset.run(&broker).await }).await)
+    }
+
+    async fn selected_of_topic(
+        &self,
+        topic: &str,
+        brokers: &BrokerSelection,
+        deadline: RequestDeadline,
+    ) -> Result<Vec<Target>, AdminError> {
+        let (of_topic, selected) =
+            tokio::join!(self.targets_of_topic(topic, deadline), self.targets(brokers, deadline));
+        let (mut targets, selected) = (of_topic?, selected?);
+        targets.retain(|target| {
+            *brokers == BrokerSelection::All || selected.iter().any(|it| it.name == target.name)
+        });
+        if targets.is_empty() {
+            return Err(AdminError::TopicNotFound(format!("{topic} at the selected brokers")));
+        }
+        Ok(targets)
+    }
+}
+
+/// The arguments of a reset. The names have the namespace.
+struct Reset {
+    group: String,
+    topic: String,
+    to: ResetPoint,
+}
+
+impl Reset {
+    async fn run(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
+        let (group, topic) = (&*self.group, &*self.topic);
+        let mut queues = self.plan(broker).await?;
+        let members = broker.call(&GetConsumerConnections { group }).await?;
+        let request = RequestReset { group, topic, timestamp: self.timestamp() };
+        let mut response = broker.call(&request).await?;
+        if response == ResetResponse::NoOffset {
+            self.commit(broker, &queues).await?;
+            response = broker.call(&request).await.map_err(after_a_change)?;
+        }
+        let accepted = match response {
+            ResetResponse::Accepted(offsets) => offsets,
+            ResetResponse::NoMembers | ResetResponse::NoOffset => Vec::new(),
+        };
+        // Version 4 accepts a reset if there is any member, even one that does not read the topic and so ignores it.
+        let is_ignored =
+            !members.connection_set.is_empty() && !members.subscription_table.contains_key(topic);
+        let mut unstored = Vec::new();
+        for reset in &mut queues {
+            let accepted = accepted.iter().find(|it| it.queue.queue_id == reset.queue.id().cast_signed());
+            reset.to = accepted.map_or(reset.to, |it| it.offset);
+            if is_ignored || accepted.is_none() {
+                unstored.push(reset.clone());
+            }
+        }
+        self.commit(broker, &unstored).await?;
+        Ok(queues)
+    }
+
+    async fn plan(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
+        let (groups, ranges) =
+            tokio::try_join!(broker.call(&GetAllGroups), broker.queue_ranges(&self.topic))?;
+        if !groups.contains_key(&self.group) {
+            let (group, broker) = (broker.admin.strip(&self.group), Excerpt::name(&broker.name));
+            return Err(AdminError::GroupNotFound(format!("{group} at broker {broker}")));
+        }
+        try_all(ranges.into_iter().map(|range| self.plan_queue(broker, range)).collect()).await
+    }
+
+    async fn plan_queue(
+        &self,
+        broker: &BrokerCaller,
+        QueueRange { queue, offsets }: QueueRange,
+    ) -> Result<QueueReset, AdminError> {
+        let queue_id = queue.id().cast_signed();
+        let to = match self.to {
+            ResetPoint::Earliest => offsets.start,
+            ResetPoint::Latest => offsets.end,
+            ResetPoint::Time(_) => {
+                let (topic, timestamp) = ((&self.topic).into(), Some(self.timestamp()));
+                let search = SearchOffset {
+                    topic,
+                    queue_id,
+                    timestamp,
+                    boundary: None,
+                    broker: queue.broker().into(),
+                };
+                broker.offset(&search).await?.unwrap_or(0).max(offsets.start)
+            }
+        };
+        Ok(QueueReset { from: broker.committed(&self.group, &self.topic, queue_id).await?, queue, to })
+    }
+
+    /// One queue after the other, because a broker can lose one of the first two commits of a group if they overlap.
+    async fn commit(&self, broker: &BrokerCaller, queues: &[QueueReset]) -> Result<(), AdminError> {
+        for QueueReset { queue, to, .. } in queues {
+            let (group, topic, queue_id) =
+                ((&self.group).into(), (&self.topic).into(), queue.id().cast_signed());
+            let commit = CommitOffset { group, topic, queue_id, offset: *to, broker: queue.broker().into() };
+            // An error with the status of success means that the broker has stored the reset itself.
+            if let Err(error) = broker.offset(&commit).await
+                && !error.has_status(Code::SUCCESS)
+            {
+                return Err(after_a_change(error));
+            }
+        }
+        Ok(())
+    }
+
+    fn timestamp(&self) -> i64 {
+        match self.to {
+            ResetPoint::Earliest => 0,
+            ResetPoint::Latest => RequestReset::LATEST,
+            ResetPoint::Time(time) => {
+                time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis().try_into().unwrap_or(i64::MAX)
+            }
+        }
+    }
+}
+
+/// Records that earlier requests may have reset some queues.
+fn after_a_change(mut error: AdminError) -> AdminError {
+    if let AdminError::Broker(failure) = &mut error {
+        failure.earlier = Certainty::Unknown;
+    }
+    error
+}

@@ -1,0 +1,44 @@
+//! The consumer groups that were created with settings.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use crate::{embedded::refusal::RequestRefusal, protocol::admin::group_config::SubscriptionGroup};
+
+/// The settings by the index of the broker.
+#[derive(Debug, Default)]
+pub(crate) struct GroupSettings(Mutex<BTreeMap<usize, ByName>>);
+
+type ByName = BTreeMap<String, SubscriptionGroup>;
+
+impl GroupSettings {
+    pub(crate) fn is_disabled(&self, broker: usize, group: &str) -> bool {
+        self.lock().get(&broker).and_then(|groups| groups.get(group)).is_some_and(|it| !it.consume_enable)
+    }
+
+    pub(crate) fn all(&self, broker: usize) -> ByName {
+        self.lock().get(&broker).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn insert(&self, broker: usize, group: SubscriptionGroup) -> Result<(), RequestRefusal> {
+        let mut table = self.lock();
+        let groups = table.entry(broker).or_default();
+        if groups.len() >= MAX_GROUPS && !groups.contains_key(&group.group_name) {
+            return Err(RequestRefusal::full(format!(
+                "{MAX_GROUPS} groups have settings, which is the limit"
+            )));
+        }
+        groups.insert(group.group_name.clone(), group);
+        Ok(())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, ByName>> {
+        // Each change is one call on a map.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A limit of the embedded broker: it bounds the memory that invented groups can take.
+const MAX_GROUPS: usize = 10_000;
