@@ -47,6 +47,12 @@ impl AttemptLimit {
         }
     }
 
+    /// Forgets a message that was moved and acked. If it comes again, an operator has resent it.
+    pub(super) fn forget(&self, message: &ReceivedMessage) {
+        let hash = self.hash(message);
+        self.exhausted().retain(|known| *known != hash);
+    }
+
     /// Whether an earlier delivery of this message has failed as the last attempt.
     pub(super) fn is_exhausted(&self, message: &ReceivedMessage) -> bool {
         let hash = (message.attempt() > self.max).then(|| self.hash(message));

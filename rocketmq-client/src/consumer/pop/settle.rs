@@ -123,7 +123,9 @@ impl Settler {
             tracing::warn!(message_id, %error, "a dead letter was not acked, and is moved again");
             // The copy is stored, whatever has become of the ack.
             SettleError::new(error.error().clone(), Certainty::Unknown)
-        })
+        })?;
+        self.state.attempts.forget(message);
+        Ok(())
     }
 
     /// Makes a record invisible for `duration` from now on.
