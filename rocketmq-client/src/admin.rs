@@ -1,15 +1,19 @@
 //! Managing brokers, topics and consumer groups.
 
 mod brokers;
+mod dead_letters;
 mod delete_topic;
 mod describe_cluster;
 mod describe_group;
 mod error;
+mod find_messages;
 mod group_description;
 mod group_options;
 mod groups;
 mod listing;
 mod outcome;
+mod read_queue;
+mod resend;
 mod reset;
 mod topic_broker;
 mod topic_options;
@@ -23,9 +27,11 @@ use tokio::{task::JoinSet, time::Instant};
 use self::error::has_status;
 pub use self::{
     brokers::BrokerSelection,
+    dead_letters::DeadLetterFilter,
     delete_topic::{QueueRange, TopicDeletion},
     describe_cluster::{BrokerDescription, BrokerRuntimeInfo},
     error::AdminError,
+    find_messages::FoundMessages,
     group_description::{
         GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription, MemberReport,
     },
@@ -33,6 +39,8 @@ pub use self::{
     groups::GroupListing,
     listing::Listing,
     outcome::BrokerOutcome,
+    read_queue::QueuePage,
+    resend::{ResendMode, ResentLetters},
     reset::{QueueReset, ResetPoint},
     topic_broker::TopicBroker,
     topic_options::{TopicMessageType, TopicOptions, TopicPermission},

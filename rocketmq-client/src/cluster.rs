@@ -1,5 +1,6 @@
 //! Reaching the servers: name servers, routes, and repeated requests to a broker.
 
+pub(crate) mod key_query;
 pub(crate) mod name_server_list;
 pub(crate) mod name_server_queries;
 pub(crate) mod read_limits;

@@ -82,10 +82,11 @@ pub use self::core::{
 };
 pub use address::AddressMapError;
 pub use admin::{
-    Admin, AdminError, BrokerDescription, BrokerOutcome, BrokerRuntimeInfo, BrokerSelection, GroupAtBroker,
-    GroupDescription, GroupListing, GroupOptions, GroupQueue, GroupSubscription, Listing, MemberDescription,
-    MemberReport, QueueRange, QueueReset, ResetPoint, TopicBroker, TopicDeletion, TopicMessageType,
-    TopicOptions, TopicPermission,
+    Admin, AdminError, BrokerDescription, BrokerOutcome, BrokerRuntimeInfo, BrokerSelection,
+    DeadLetterFilter, FoundMessages, GroupAtBroker, GroupDescription, GroupListing, GroupOptions, GroupQueue,
+    GroupSubscription, Listing, MemberDescription, MemberReport, QueuePage, QueueRange, QueueReset,
+    ResendMode, ResentLetters, ResetPoint, TopicBroker, TopicDeletion, TopicMessageType, TopicOptions,
+    TopicPermission,
 };
 pub use client::{Client, ClientBuilder};
 pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};

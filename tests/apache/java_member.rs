@@ -48,7 +48,7 @@ async fn java_serves_all_its_topics_and_retries_in_a_group_that_our_consumer_was
 }
 
 /// Starts a Java member with pairs of topic and tags.
-fn java_member(cluster: &Cluster, group: &str, subscriptions: &[&str]) -> Process {
+pub(crate) fn java_member(cluster: &Cluster, group: &str, subscriptions: &[&str]) -> Process {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/GroupMember.java");
     let namesrv = cluster.namesrv().to_string();
     let java = cluster.start_java(group, &source, &[&[&*namesrv, group], subscriptions].concat());

@@ -52,6 +52,7 @@ mod rmq;
 mod round_trip;
 mod setup;
 mod static_topics;
+mod stored_messages;
 mod tls;
 mod topics;
 mod traces;

@@ -7,6 +7,7 @@ use std::{fmt, sync::Arc};
 
 use rocketmq_transport::{Certainty, Excerpt, RequestDeadline};
 use tokio::{task::JoinSet, time::Instant};
+use tokio_util::sync::CancellationToken;
 
 pub use self::error::{ResolveError, ResolveErrorKind};
 use self::{broker_query::BrokerQuery, error::ResolveReport};
@@ -16,9 +17,10 @@ use super::{
 };
 use crate::{
     address::broker::BrokerAddress,
-    cluster::routes::LookupError,
+    cluster::{key_query::KeyQuery, routes::LookupError},
     error::operation::{OperationError, PeerFailure},
     message::validate,
+    protocol::admin::query::KeyKind,
     runtime::tasks::joined,
 };
 
@@ -134,16 +136,17 @@ impl ResolveState<'_> {
         self.check()?;
         let client = &self.producer.client;
         let mut queries = JoinSet::new();
+        let query = KeyQuery {
+            transport: client.transport.clone(),
+            routes: client.routes.clone(),
+            topic: self.message.topic.clone(),
+            key: self.message.message_id.clone(),
+            key_kind: KeyKind::Unique,
+            deadline: self.deadline,
+            found: CancellationToken::new(),
+        };
         for broker in self.candidates().await? {
-            let query = BrokerQuery {
-                transport: client.transport.clone(),
-                routes: client.routes.clone(),
-                topic: self.message.topic.clone(),
-                message_id: self.message.message_id.clone(),
-                deadline: self.deadline,
-                broker,
-            };
-            queries.spawn(query.run());
+            queries.spawn(BrokerQuery { query: query.clone(), broker }.run());
         }
         let (mut not_found, mut failures) = (Vec::new(), Vec::new());
         while let Some(ended) = queries.join_next().await {

@@ -12,3 +12,4 @@ pub(crate) mod running_info;
 pub(crate) mod runtime_info;
 pub(crate) mod topic_list;
 pub(crate) mod topic_stats;
+pub(crate) mod view_message;

@@ -22,6 +22,8 @@ pub(crate) const SEARCH_OFFSET_BY_TIMESTAMP: Code = Code(29);
 pub(crate) const GET_MAX_OFFSET: Code = Code(30);
 /// Returns the first offset of a queue.
 pub(crate) const GET_MIN_OFFSET: Code = Code(31);
+/// Returns a message by its position in the broker's log.
+pub(crate) const VIEW_MESSAGE_BY_ID: Code = Code(33);
 /// Registers the groups of a client with a broker.
 pub(crate) const HEART_BEAT: Code = Code(34);
 /// Unregisters a group of a client.

@@ -8,6 +8,7 @@ mod fault;
 mod in_flight;
 mod interrupt;
 mod log;
+mod message;
 mod name_servers;
 mod network;
 mod offsets;

@@ -3,6 +3,7 @@
 mod client;
 mod consume;
 mod group;
+mod message;
 mod network;
 mod offsets;
 mod produce;
@@ -24,6 +25,10 @@ pub(crate) use self::{
     consume::{AckArg, BodyFormat, ConsumeArgs, ModeArg},
     group::{
         AdminArgs, ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs, ResetGroupArgs,
+    },
+    message::{
+        DeadLetterArgs, DlqCommand, GetMessageArgs, MessageCommand, MessageFormatArgs, PeriodArgs,
+        ReadMessagesArgs, ResendArgs, ResendModeArg,
     },
     network::NetworkArgs,
     offsets::OffsetsArgs,
@@ -111,6 +116,9 @@ pub(crate) enum Subcommand {
     /// Exit code: 0 success, 1 fewer messages than --count, an ack failed, a broker or the route could not be read when
     /// --idle-timeout or Ctrl-C ended the run, or an error, 2 invalid arguments.
     Consume(Box<ConsumeArgs>),
+    /// Lists and resends the dead letters of a consumer group
+    #[command(subcommand)]
+    Dlq(DlqCommand),
     /// Lists, describes, creates, deletes and resets consumer groups
     #[command(subcommand)]
     Group(GroupCommand),
@@ -118,6 +126,9 @@ pub(crate) enum Subcommand {
     ///
     /// The month of the time is the current one, or the one before. Java clients count in their local time.
     Id(IdArgs),
+    /// Finds and reads stored messages, without a consumer group
+    #[command(subcommand)]
+    Message(MessageCommand),
     /// Prints the offset of each queue of a topic, or the lag of a consumer group
     ///
     /// Exit code: 0 all printed, 1 some missing, 2 invalid arguments.

@@ -16,6 +16,7 @@ use rocketmq_transport::ErrorChain;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::message_line::MessageObject;
 use self::{
     ack_line::AckWriter,
     group::GroupSource,

@@ -8,6 +8,7 @@
 //! | file | purpose |
 //! |---|---|
 //! | `produce`, `produce/…` | `rmq produce` |
+//! | `message`, `message/…` | `rmq message` and `rmq dlq` |
 //! | `consume`, `consume/…` | `rmq consume` |
 //! | `broker`, `cluster`, `completions`, `group`, `group/…`, `id`, `offsets`, `recall`, `request`, `route`, `topic` | `rmq broker` and so on |
 //! | `printer`, `report`, `summary`, `stats`, `event` | the report of `rmq produce`, from its output down to one send |
@@ -35,6 +36,7 @@ mod input;
 mod json;
 mod lines;
 mod log;
+mod message;
 mod network;
 mod offsets;
 mod outcomes;
@@ -108,6 +110,8 @@ fn run(cli: Cli) -> Result<ExitCode, CommandError> {
             Subcommand::Consume(args) => consume::run(*args).await,
             Subcommand::Group(command) => group::run(command).await,
             Subcommand::Id(args) => id::run(&args),
+            Subcommand::Message(command) => message::run(command).await,
+            Subcommand::Dlq(command) => message::dlq::run(command).await,
             Subcommand::Offsets(args) => offsets::run(args).await,
             Subcommand::Produce(args) => produce::run(*args, log).await,
             Subcommand::Recall(args) => recall::run(args).await,

@@ -23,7 +23,8 @@ pub(super) fn query_message(
     request: &Command,
 ) -> Result<Response, RequestRefusal> {
     let header = QueryMessage::decode(request)?;
-    let max_messages = usize::try_from(header.max).unwrap_or(0).clamp(1, MAX_MESSAGES);
+    let max_messages =
+        usize::try_from(header.max).unwrap_or(0).clamp(1, header.key_kind.max_records().into());
     let last = broker.state.store.last_message(broker.index);
     let index = IndexState { last_timestamp: last.store_timestamp_ms, last_log_offset: last.log_offset };
     let messages = broker.state.store.find(broker.index, &header.topic, max_messages, |content| {
@@ -58,6 +59,3 @@ fn has_key(content: &MessageContent, key: &str, kind: KeyKind) -> bool {
                     .property(properties::KEYS)
                     .is_some_and(|keys| keys.split_whitespace().any(|known| known == key)))
 }
-
-/// The limit of brokers for a query by unique key (`defaultQueryMaxNum`).
-const MAX_MESSAGES: usize = 32;

@@ -115,6 +115,12 @@ impl ReceivedMessage {
         })
     }
 
+    /// The id from the broker, which tells where this copy is stored. Each retry has another one.
+    #[must_use]
+    pub fn offset_message_id(&self) -> OffsetMessageId {
+        OffsetMessageId::new(self.0.store_host, self.0.log_offset)
+    }
+
     /// The queue that the message was read from.
     #[must_use]
     pub fn queue(&self) -> &MessageQueue {

@@ -2,21 +2,19 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::{
-    message::stored::{StoredRecord, StoredRecords},
-    protocol::{
-        code,
-        operation::{DecodeHeader, Operation},
-    },
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
 };
 
-/// The header of a query by unique key (`QueryMessageRequestHeader`).
+/// The header of a query by key (`QueryMessageRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct QueryMessage<'a> {
     pub(crate) topic: Cow<'a, str>,
-    /// The unique key. The broker's index has only the hashes of keys, of all kinds together.
+    /// The broker's index has only the hashes of keys, of all kinds together.
     pub(crate) key: Cow<'a, str>,
     pub(crate) max: i32,
     /// The range of store timestamps, in milliseconds since the Unix epoch.
@@ -33,6 +31,16 @@ pub(crate) enum KeyKind {
     /// The field is left out. Brokers before 5.0 do not include it in the content whose signature they check, so they
     /// reject a client that signs every field.
     Unspecified,
+}
+
+impl KeyKind {
+    /// The most records that a broker returns by default (`defaultQueryMaxNum`, `maxMsgsNumBatch`). They are the latest ones.
+    pub(crate) const fn max_records(self) -> u8 {
+        match self {
+            Self::Unique => 32,
+            Self::Unspecified => 64,
+        }
+    }
 }
 
 impl Header for QueryMessage<'_> {
@@ -66,13 +74,13 @@ impl DecodeHeader for QueryMessage<'static> {
 
 impl Operation for QueryMessage<'_> {
     const CODE: Code = code::QUERY_MESSAGE;
-    /// No record if the broker has not found the key.
-    type Response = StoredRecords;
+    /// Stored records. Empty if the broker has not found the key.
+    type Response = Bytes;
 
-    fn decode_response(response: &Command) -> Option<StoredRecords> {
+    fn decode_response(response: &Command) -> Option<Bytes> {
         match response.code() {
-            Code::SUCCESS => Some(StoredRecord::decode_all(response.body_bytes())),
-            code::QUERY_NOT_FOUND => Some(StoredRecords::default()),
+            Code::SUCCESS => Some(response.body_bytes()),
+            code::QUERY_NOT_FOUND => Some(Bytes::new()),
             _ => None,
         }
     }

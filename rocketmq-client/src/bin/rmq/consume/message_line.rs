@@ -33,7 +33,7 @@ impl LineFormat {
 
 /// A message in JSON output.
 #[derive(Serialize)]
-struct MessageObject<'a> {
+pub(crate) struct MessageObject<'a> {
     msg_id: &'a str,
     topic: &'a str,
     broker: &'a str,
@@ -65,7 +65,7 @@ enum BodyMember<'a> {
 }
 
 impl<'a> MessageObject<'a> {
-    fn new(message: &'a ReceivedMessage, body: BodyFormat) -> Self {
+    pub(crate) fn new(message: &'a ReceivedMessage, body: BodyFormat) -> Self {
         let queue = message.queue();
         let text = str::from_utf8(message.body()).ok().filter(|_| body == BodyFormat::Text);
         Self {

@@ -1,0 +1,201 @@
+//! Finding stored messages by their id or key.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use rocketmq_transport::RequestDeadline;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Admin,
+    error::AdminError,
+    outcome::{BrokerCaller, BrokerOutcome, Target},
+    read_queue::MAX_BYTES,
+    topic_broker::TopicBroker,
+};
+use crate::{
+    cluster::{key_query::KeyQuery, retry::BrokerRetry},
+    message::{
+        OffsetMessageId,
+        received::{CorruptMessage, ReceivedMessage},
+        stored::RecordSlices,
+    },
+    protocol::admin::{query::KeyKind, view_message::ViewMessage},
+};
+
+/// The messages that one broker has returned.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct FoundMessages {
+    /// The messages, the oldest first.
+    pub messages: Vec<ReceivedMessage>,
+    /// Records that cannot be read, and may be among those that were asked for. A body may have 32 MiB.
+    pub unreadable: Vec<CorruptMessage>,
+    /// Whether the broker may have more. The result has reached the limit of its call, or 64 MiB of bodies.
+    pub is_truncated: bool,
+    bytes: usize,
+}
+
+impl FoundMessages {
+    /// Adds `message` if it may be wanted. If there are `max` already, the result is truncated instead.
+    pub(super) fn offer(
+        &mut self,
+        message: Result<ReceivedMessage, CorruptMessage>,
+        max: usize,
+        is_wanted: impl Fn(&ReceivedMessage) -> bool,
+    ) {
+        if !message.as_ref().map_or_else(CorruptMessage::header, Some).is_none_or(is_wanted) {
+            return;
+        }
+        match message {
+            _ if self.len() >= max || self.bytes >= MAX_BYTES => self.is_truncated = true,
+            Ok(message) => {
+                self.bytes += message.body().len();
+                self.messages.push(message);
+            }
+            Err(error) => self.unreadable.push(error),
+        }
+    }
+
+    const fn len(&self) -> usize {
+        self.messages.len() + self.unreadable.len()
+    }
+}
+
+impl Admin {
+    /// Returns the copies of the message with `id`, the latest 32 of each broker of `topic`. The id is that of the producer, as in
+    /// [`SendError::message_id`](crate::SendError::message_id), or an [`OffsetMessageId`] with the address of one of these brokers. Then
+    /// only that broker is asked.
+    ///
+    /// Brokers index a message shortly after they have stored it, so they are asked for up to a second until one has it.
+    ///
+    /// **An empty result does not prove that the message is not stored.** A broker that hung may still store it, and one that is down may
+    /// have left the route. The index may lag or be turned off. It has a delayed message only once that is due, and that of a transaction
+    /// only after the commit. Old messages are deleted.
+    ///
+    /// # Errors
+    ///
+    /// As for [`route`](Self::route). The failure of a broker is in its outcome.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn messages_by_id(
+        &self,
+        topic: &str,
+        id: &str,
+    ) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
+        let deadline = RequestDeadline::after(self.timeout);
+        let brokers = self.route_until(topic, deadline).await?.into_entries();
+        // Both kinds of ids have the same form. An address in an id is never dialled, since ids come from anywhere.
+        if let Ok(id) = id.parse::<OffsetMessageId>()
+            && let Some(broker) = brokers.iter().find(|broker| announces(broker, id.store_host))
+        {
+            return Ok(self.fan_out(vec![broker.into()], deadline, |broker| view(broker, topic, id)).await);
+        }
+        let query = self.key_query(topic, id, KeyKind::Unique, deadline);
+        Ok(self
+            .fan_out(brokers.iter().map(Target::from).collect(), deadline, |broker| search(broker, &query))
+            .await)
+    }
+
+    /// Returns the messages with `key`, the latest 64 of each broker of `topic`. An empty result proves as little as that of
+    /// [`messages_by_id`](Self::messages_by_id).
+    ///
+    /// # Errors
+    ///
+    /// As for [`route`](Self::route). The failure of a broker is in its outcome.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn messages_by_key(
+        &self,
+        topic: &str,
+        key: &str,
+    ) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
+        let deadline = RequestDeadline::after(self.timeout);
+        let targets = self.targets_of_topic(topic, deadline).await?;
+        let query = self.key_query(topic, key, KeyKind::Unspecified, deadline);
+        Ok(self.fan_out(targets, deadline, |broker| search(broker, &query)).await)
+    }
+
+    /// Returns the message with `id` from `broker`, which may have moved since it issued the id, or announce a host name. The message has
+    /// the topic under which it is stored, which is one of the broker's own if it was sent with a delay or in a transaction.
+    ///
+    /// # Errors
+    ///
+    /// As for [`route`](Self::route). The failure of the broker is in its outcome.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn message_by_offset_id(
+        &self,
+        topic: &str,
+        broker: &str,
+        id: OffsetMessageId,
+    ) -> Result<BrokerOutcome<FoundMessages>, AdminError> {
+        let deadline = RequestDeadline::after(self.timeout);
+        let mut targets = self.targets_of_topic(topic, deadline).await?;
+        targets.retain(|target| *target.name == *broker);
+        let outcome = self.fan_out(targets, deadline, |broker| view(broker, topic, id)).await.pop();
+        outcome.ok_or_else(|| AdminError::NoMaster(format!("broker {broker}")))
+    }
+
+    fn key_query(&self, topic: &str, key: &str, key_kind: KeyKind, deadline: RequestDeadline) -> KeyQuery {
+        KeyQuery {
+            transport: self.client.transport.clone(),
+            routes: self.client.routes.clone(),
+            topic: topic.into(),
+            key: key.into(),
+            key_kind,
+            deadline,
+            found: CancellationToken::new(),
+        }
+    }
+}
+
+/// A replica counts, too: it may have been the master, and the logs have the same positions.
+fn announces(broker: &TopicBroker, address: SocketAddr) -> bool {
+    // Java writes an IPv6 address with or without brackets.
+    let mut announced = broker.master.iter().chain(&broker.replicas).filter_map(|text| text.rsplit_once(':'));
+    announced.any(|(host, port)| {
+        host.trim_matches(['[', ']']).parse() == Ok(address.ip()) && port.parse() == Ok(address.port())
+    })
+}
+
+async fn view(broker: BrokerCaller, topic: &str, id: OffsetMessageId) -> Result<FoundMessages, AdminError> {
+    let body =
+        broker.call(&ViewMessage { topic: &broker.admin.qualify(topic), log_offset: id.log_offset }).await?;
+    Ok(select(&broker, body, |message| message.offset_message_id() == id))
+}
+
+async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages, AdminError> {
+    let topic = broker.admin.qualify(&query.topic);
+    // The index has one hash for the topic and the key together.
+    let is_wanted = |message: &ReceivedMessage| {
+        broker.admin.qualify(message.queue().topic()) == topic
+            && match query.key_kind {
+                KeyKind::Unique => *message.message_id() == *query.key,
+                KeyKind::Unspecified => message.keys().any(|key| *key == *query.key),
+            }
+    };
+    let mut retry =
+        BrokerRetry::new(&query.routes, &query.topic, &broker.name, broker.peer.clone(), query.deadline);
+    let found = query.find(&mut retry, |body| {
+        let mut found = select(&broker, body.clone(), is_wanted);
+        found.is_truncated |= RecordSlices::new(body).count() >= query.key_kind.max_records().into();
+        Ok((found.len() > 0 || found.is_truncated).then_some(found))
+    });
+    Ok(found.await.map_err(|failure| AdminError::Broker(Box::new(failure)))?.unwrap_or_default())
+}
+
+fn select(broker: &BrokerCaller, body: Bytes, is_wanted: impl Fn(&ReceivedMessage) -> bool) -> FoundMessages {
+    let mut found = FoundMessages::default();
+    broker.decode(body).for_each(|message| found.offer(message, usize::MAX, &is_wanted));
+    found.messages.sort_by_key(|message| (message.log_offset(), message.queue_offset()));
+    // A message is returned once for each of its keys with that hash.
+    found.messages.dedup_by_key(|message| (message.log_offset(), message.queue_offset()));
+    found
+}

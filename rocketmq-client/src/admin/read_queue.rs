@@ -1,0 +1,173 @@
+//! Reading a queue without a consumer group.
+
+use std::{error::Error, ops::Range, sync::Arc};
+
+use bytes::Bytes;
+use rocketmq_transport::RequestDeadline;
+
+use super::{Admin, error::AdminError, outcome::BrokerCaller};
+use crate::{
+    cluster::routes::RouteErrorKind,
+    error::operation::OperationError,
+    message::{
+        queue::MessageQueue,
+        received::{CorruptMessage, DecodeLimits, ReceivedMessage, decode},
+        validate,
+    },
+    protocol::{
+        consume::pull::{PullRequest, PullStatus},
+        route::TopicRoute,
+    },
+};
+
+/// Consecutive messages of a queue, from [`Admin::read_queue`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct QueuePage {
+    /// The messages, in their order. Empty if the requested offset is outside of `offsets`.
+    pub messages: Vec<Result<ReceivedMessage, CorruptMessage>>,
+    /// The offset of the next page. It is above the requested offset, unless that is at or past the end of the queue.
+    pub next_offset: i64,
+    /// The offsets that the queue has now. The broker has deleted earlier messages.
+    pub offsets: Range<i64>,
+}
+
+impl Admin {
+    /// Reads messages of `queue` from `offset` on, and does not wait for new ones. A page has up to 32 stored records, and ends early at
+    /// 64 MiB of bodies. A body may have 32 MiB.
+    ///
+    /// No group is joined or created, and no offset is committed. The request names `TOOLS_CONSUMER`, the group that every broker has for
+    /// `mqadmin`, so access control must allow that group.
+    ///
+    /// # Errors
+    ///
+    /// The queue does not exist or is closed for reading, or its master has not responded within the timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn read_queue(&self, queue: &MessageQueue, offset: i64) -> Result<QueuePage, AdminError> {
+        validate::existing_topic(queue.topic()).map_err(AdminError::InvalidTopic)?;
+        let (routes, deadline) = (&self.client.routes, RequestDeadline::after(self.timeout));
+        let (topic, name) = (Arc::from(queue.topic()), Arc::clone(queue.shared_broker()));
+        // The route is cached, since a reader calls this for each page.
+        let has_master = |_: &TopicRoute| routes.master(&topic, &name).is_some();
+        if let Err(error) = routes.whole(&topic, deadline, has_master).await {
+            let error = error.into_route_error(&topic);
+            match error.kind() {
+                RouteErrorKind::TopicNotFound => return Err(AdminError::TopicNotFound(topic.to_string())),
+                RouteErrorKind::Unavailable => {
+                    return Err(AdminError::NameServers(error.failures().to_vec()));
+                }
+                RouteErrorKind::NoUsableBroker => {}
+            }
+        }
+        let peer =
+            routes.master(&topic, &name).ok_or_else(|| AdminError::NoMaster(format!("broker {name}")))?;
+        let broker = BrokerCaller { admin: self.clone(), name, peer, deadline };
+        broker.page(queue, offset).await.inspect_err(|_| routes.request_refresh(&topic))
+    }
+}
+
+impl BrokerCaller {
+    pub(super) async fn page(&self, queue: &MessageQueue, offset: i64) -> Result<QueuePage, AdminError> {
+        let pulled = self.call(&self.page_request(queue, offset)).await?;
+        let (status, response) = pulled.map_err(|error| self.unreadable(error))?;
+        let offsets = response.min_offset..response.max_offset;
+        let mut page = QueuePage { messages: Vec::new(), next_offset: offset, offsets };
+        if let PullStatus::Found(body) = &status {
+            let delta = response.offset_delta.unwrap_or(0);
+            page.fill(self.decode(body.clone()).map(|message| Ok(message?.located(queue, delta))));
+        }
+        if page.messages.is_empty() && offset < page.offsets.end {
+            // A reset of the tools' group names an offset that has nothing to do with this request.
+            if response.next_offset <= offset || status == PullStatus::OffsetReset {
+                return Err(
+                    self.unreadable(format!("it has no message, though the queue has offset {offset}"))
+                );
+            }
+            page.next_offset = response.next_offset;
+        }
+        Ok(page)
+    }
+
+    fn page_request(&self, queue: &MessageQueue, queue_offset: i64) -> PullRequest<'_> {
+        PullRequest {
+            group: TOOLS_GROUP.into(),
+            topic: self.admin.qualify(queue.topic()),
+            queue_id: queue.id().cast_signed(),
+            queue_offset,
+            max_messages: PAGE_RECORDS,
+            sys_flag: PullRequest::WITH_SUBSCRIPTION,
+            commit_offset: 0,
+            suspend_ms: 0,
+            subscription: "*".into(),
+            subscription_version: 0,
+            expression_type: "TAG".into(),
+            broker: (*self.name).into(),
+        }
+    }
+
+    /// The messages of a response, with the names of the client's namespace.
+    pub(super) fn decode(
+        &self,
+        body: Bytes,
+    ) -> impl Iterator<Item = Result<ReceivedMessage, CorruptMessage>> {
+        decode(body, &self.name, DecodeLimits::default()).map(|message| {
+            let mut message = message?;
+            message.strip_namespace(self.admin.client.routes.namespace());
+            Ok(message)
+        })
+    }
+
+    fn unreadable(&self, reason: impl Into<Box<dyn Error + Send + Sync>>) -> AdminError {
+        self.failure(OperationError::Unreadable { content: "response", reason: reason.into().into() })
+    }
+}
+
+impl QueuePage {
+    /// Takes the messages from `next_offset` on. A corrupt one ends the page, since it may hide those behind it.
+    fn fill(&mut self, messages: impl Iterator<Item = Result<ReceivedMessage, CorruptMessage>>) {
+        let mut bytes = 0;
+        for message in messages {
+            let (offset, size) = message.as_ref().map_or((self.next_offset, MAX_BYTES), |message| {
+                (message.queue_offset(), message.body().len())
+            });
+            // A batch that is one record is returned whole.
+            if offset >= self.next_offset {
+                self.next_offset = offset.saturating_add(1);
+                self.messages.push(message);
+                bytes += size;
+            }
+            if bytes >= MAX_BYTES {
+                return;
+            }
+        }
+    }
+}
+
+/// The group of Apache's tools, which every broker has (`MixAll.TOOLS_CONSUMER_GROUP`).
+const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
+/// Brokers return no more by default (`maxTransferCountOnMessageInMemory`).
+const PAGE_RECORDS: i32 = 32;
+/// The result of one broker ends with the message that takes its bodies to this size.
+pub(super) const MAX_BYTES: usize = 64 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::Message;
+
+    #[test]
+    fn a_page_begins_within_a_batch_and_ends_with_a_corrupt_message() {
+        let queue = MessageQueue::new("t", "a", 0);
+        let at =
+            |offset| Ok(ReceivedMessage::builder(Message::new("t", "x")).build().located(&queue, offset));
+        let corrupt = decode(Bytes::from_static(b"?"), &"a".into(), DecodeLimits::default()).next().unwrap();
+        let mut page = QueuePage { messages: Vec::new(), next_offset: 5, offsets: 0..20 };
+        page.fill([at(4), at(5), corrupt, at(9)].into_iter());
+        let read =
+            page.messages.iter().map(|message| message.as_ref().ok().map(ReceivedMessage::queue_offset));
+        assert_eq!((Vec::from_iter(read), page.next_offset), (vec![Some(5), None], 7));
+    }
+}

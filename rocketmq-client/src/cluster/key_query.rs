@@ -1,0 +1,96 @@
+//! Querying the index of one broker for a key, until the response is final.
+
+use std::{borrow::Cow, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use rocketmq_transport::{Code, Peer, RequestDeadline, Transport};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    retry::{BrokerRetry, RETRY_PAUSES, call_options},
+    routes::Routes,
+};
+use crate::{
+    error::operation::{OperationError, PeerFailure},
+    protocol::{
+        admin::query::{KeyKind, QueryMessage},
+        operation,
+        status::StatusClass,
+    },
+};
+
+/// A query for one key. Its clones ask the other brokers.
+#[derive(Clone)]
+pub(crate) struct KeyQuery {
+    pub(crate) transport: Transport,
+    pub(crate) routes: Routes,
+    pub(crate) topic: Arc<str>,
+    pub(crate) key: Arc<str>,
+    pub(crate) key_kind: KeyKind,
+    pub(crate) deadline: RequestDeadline,
+    /// Cancelled once a broker has the key. The others then do not wait for their index.
+    pub(crate) found: CancellationToken,
+}
+
+impl KeyQuery {
+    /// Sends requests until `select` takes something from the records of a response, the broker has had nothing for [`INDEX_DELAY`] or has
+    /// refused the query, or there is no time for another request. Records may have other keys, because the index has only hashes.
+    pub(crate) async fn find<T>(
+        &self,
+        retry: &mut BrokerRetry<'_>,
+        select: impl Fn(Bytes) -> Result<Option<T>, OperationError>,
+    ) -> Result<Option<T>, PeerFailure> {
+        let (mut key_kind, mut pauses, mut final_at, select) = (self.key_kind, RETRY_PAUSES, None, &select);
+        loop {
+            match retry.run(|peer| async move { select(self.send(&peer, key_kind).await?) }).await {
+                Ok(None) => {
+                    let now = Instant::now();
+                    let final_at = *final_at.get_or_insert(now + INDEX_DELAY);
+                    let wait = pauses.next().min(final_at.saturating_duration_since(now));
+                    let is_final = wait.is_zero() || self.deadline.remaining(now + wait) < MIN_REMAINING;
+                    if is_final || self.found.run_until_cancelled(sleep(wait)).await.is_none() {
+                        return Ok(None);
+                    }
+                }
+                Err(failure) if key_kind == KeyKind::Unique && is_signature_refused(failure.error()) => {
+                    key_kind = KeyKind::Unspecified;
+                }
+                outcome => return outcome.inspect(|_| self.found.cancel()),
+            }
+        }
+    }
+
+    /// Sends one request. It gets a share of the remaining time, so that another one can follow if the connection is dead.
+    async fn send(&self, peer: &Peer, key_kind: KeyKind) -> Result<Bytes, OperationError> {
+        let now = Instant::now();
+        let share = (self.deadline.remaining(now) / 2).clamp(MIN_SHARE, MAX_SHARE);
+        let options = call_options(self.deadline.capped_at(now + share));
+        let query = QueryMessage {
+            topic: self.routes.namespace().qualify(&self.topic),
+            key: Cow::Borrowed(&self.key),
+            max: self.key_kind.max_records().into(),
+            // The whole store: the clocks of the broker and the client may differ.
+            begin: 0,
+            end: i64::MAX,
+            key_kind,
+        };
+        operation::call(&self.transport, peer, &query, Bytes::new(), options).await
+    }
+}
+
+/// Whether a broker has refused the signature of the query. Brokers before 5.0 do so if the query has an extension
+/// field, see [`KeyKind::Unspecified`].
+fn is_signature_refused(error: &OperationError) -> bool {
+    matches!(error, OperationError::Answer { code: Code::SYSTEM_ERROR, remark }
+        if StatusClass::of(Code::SYSTEM_ERROR, remark) == StatusClass::Rejected)
+}
+
+/// How long a broker may take to index a message that it has stored.
+const INDEX_DELAY: Duration = Duration::from_secs(1);
+/// The minimum time for a request, if there is as much.
+const MIN_SHARE: Duration = Duration::from_millis(500);
+/// The maximum time for a request.
+const MAX_SHARE: Duration = Duration::from_secs(3);
+/// With less time than this, the broker is not asked again.
+const MIN_REMAINING: Duration = Duration::from_millis(50);
