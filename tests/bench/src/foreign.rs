@@ -64,6 +64,17 @@ pub(crate) fn members() -> Result<ClientProgram> {
     java_class("java", "BenchMembers", None)
 }
 
+/// Apache's `mqadmin`, without its shell script.
+pub(crate) fn mqadmin() -> Result<ClientProgram> {
+    let home = output().join("mqadmin");
+    let mut arguments = java_program("5.5.0", &sources().join("../java/MqAdmin.java"), &home)?;
+    // Apache's own main class takes the place of that of the tests.
+    arguments.pop();
+    arguments.push(format!("-Drocketmq.home.dir={}", home.display()));
+    arguments.push("org.apache.rocketmq.tools.command.MQAdminStartup".to_owned());
+    Ok(ClientProgram::new("mqadmin", "java", &Vec::from_iter(arguments.iter().map(String::as_str))))
+}
+
 fn built(client: &str, program: Result<ClientProgram>) -> Option<ClientProgram> {
     program.inspect_err(|error| eprintln!("bench: {client} is not measured: {error}")).ok()
 }

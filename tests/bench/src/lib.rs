@@ -3,6 +3,7 @@
 //! `bench serve` runs a server. `bench client` loads it with one client and prints one [`Measurement`]. The other
 //! commands start such processes in turn and compare their output, so a client may be written in any language.
 
+mod admin;
 mod clients;
 mod codec;
 mod comparison;
@@ -47,7 +48,7 @@ enum Command {
     Members { namesrv: String },
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
     Run {
-        /// The sections. All by default. Those of producers, consumers and groups need a JDK, Maven and a few minutes.
+        /// The sections. All by default. Those of producers, consumers, groups and admin need a JDK, Maven and a few minutes.
         sections: Vec<Section>,
         /// Measures only the targets, in up to three short rounds, and writes nothing.
         #[arg(long)]

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use indicatif::{HumanDuration, ProgressBar, ProgressFinish, ProgressStyle};
 
 use crate::{
-    Load, Result,
+    Load, Result, admin,
     clients::call_future_bytes,
     codec,
     comparison::{ComparedClient, Comparison, Part, Rounds, find},
@@ -26,6 +26,7 @@ pub(crate) enum Section {
     Producers,
     Consumers,
     Groups,
+    Admin,
 }
 
 /// Measures `sections`, or all of them if there are none, and prints their pages. Writes them and the plot
@@ -70,6 +71,7 @@ fn measure(section: Section, quick: bool) -> Result<String> {
             let rounds = run_all(plan::consumers(), quick)?;
             (targets::of_consumers(&rounds), report::consumers(&rounds))
         }
+        Section::Admin => return admin::measure(if quick { 1 } else { 5 }),
         Section::Groups => return groups::measure(if quick { 1 } else { 5 }),
     };
     let title = match section {
