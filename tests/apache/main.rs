@@ -49,6 +49,7 @@ mod replaced;
 mod requests;
 mod restarted;
 mod rmq;
+mod rmq_input;
 mod round_trip;
 mod setup;
 mod static_topics;
