@@ -6,7 +6,7 @@ use std::{net::SocketAddr, num::NonZeroU16, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_client::{BrokerSelection, Client, Message, Producer, ReceiveError, SendErrorKind};
-use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec};
+use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, wait_for};
 use rocketmq_transport::{
     AclSigner, CallOptions, Certainty, Code, Fields, Header, Request, RequestDeadline, Transport,
     TransportConfig,
@@ -14,6 +14,7 @@ use rocketmq_transport::{
 
 use crate::{
     consumer::{from_start, next, refusal},
+    explain::LoggedProducer,
     setup::{BUDGET, producer, serving_consumers, start, started, wait_until_idle},
 };
 
@@ -56,6 +57,7 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     let remark = "User:alice has no permission to access Group:others";
     assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");
     group::on_one_thread(assert_members_of_version_five(&cluster));
+    assert_logs_are_explained(&cluster, "root", "alice").await;
 }
 
 async fn assert_members_of_version_five(cluster: &Cluster) {
@@ -94,6 +96,24 @@ async fn version_four_refuses_unauthorised_sends_at_once() {
         let error = group::refusal(alice(), "missing").await;
         assert!(error.contains("group [missing] does not exist"), "{error}");
     });
+    assert_logs_are_explained(&cluster, "rootuser", "alice01").await;
+}
+
+/// Checks `rmq explain` for each refusal. It leaves the brokers read-only.
+async fn assert_logs_are_explained(cluster: &Cluster, root: &str, alice: &str) {
+    let log = |who| LoggedProducer::signed(cluster, "closed", who).send_last();
+    log(None).assert_explained(&["credentials"], "credentials");
+    log(Some((root, "guess"))).assert_explained(&["credentials"], "credentials");
+    log(Some(("nobody01", "secret"))).assert_explained(&["credentials", "unknown-user"], "credentials");
+    log(Some((alice, "alicesecret"))).assert_explained(&["no-permission"], "permission");
+    for broker in cluster.brokers() {
+        call_as(root, broker, UPDATE_BROKER_CONFIG, ("", ""), "brokerPermission=4").await;
+    }
+    // The brokers store messages until the name server has the new permission.
+    let refused =
+        || Some(log(Some((root, "rootsecret")))).filter(|log| log.has_failed).ok_or("stored".to_owned());
+    let log = wait_for("a refused send", 3 * BUDGET, refused).unwrap_or_else(|error| panic!("{error}"));
+    log.assert_explained(&["read-only"], "read-only");
 }
 
 async fn stop_creating_groups(cluster: &Cluster, root: &str) {

@@ -7,6 +7,7 @@ use rocketmq_tests::apache::{Cluster, Member, wait_for};
 use rocketmq_transport::{Certainty, Stage};
 
 use crate::{
+    explain::LoggedProducer,
     setup::{BUDGET, pair, started, wait_until_idle},
     traffic::{SendResult, Traffic, compare_with_store},
 };
@@ -24,12 +25,15 @@ async fn a_broker_that_shuts_down_fails_no_send_that_another_one_could_take() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_broker_fails_no_send_that_another_one_could_take() {
     let mut cluster = pair().lock().await;
+    let logged = LoggedProducer::connected(&cluster, "frozen-logged");
     let runs = Runs::start(&cluster, ["frozen-once", "frozen-again"]).await;
     cluster.freeze(FAILING).expect("a running process");
     runs.wait_for_unknown();
     let outcomes = runs.end().await;
+    let log = logged.send_last();
     cluster.thaw(FAILING).expect("a frozen process");
     outcomes.check(&cluster);
+    log.assert_explained(&["peer-silent", "connection-silent"], "frozen");
     let repeated = outcomes.again.outcomes.values().flatten().find(|receipt| receipt.attempts().len() > 1);
     let repeated = repeated.expect("some sends meet the frozen broker");
     assert!(repeated.elapsed() < repeated.budget(), "{repeated:?}");
@@ -38,11 +42,14 @@ async fn a_frozen_broker_fails_no_send_that_another_one_could_take() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_broker_fails_no_send_that_another_one_could_take() {
     let mut cluster = pair().lock().await;
+    let logged = LoggedProducer::connected(&cluster, "killed-logged");
     let runs = Runs::start(&cluster, ["killed-once", "killed-again"]).await;
     cluster.kill(FAILING).expect("a running process");
+    let log = logged.send_last();
     let outcomes = runs.end().await;
     cluster.restart(FAILING).unwrap_or_else(|error| panic!("{error}"));
     outcomes.check(&cluster);
+    log.assert_explained(&["connection-refused", "connection-lost", "no-such-queue"], "killed");
 }
 
 /// Two producers that send at the same time.

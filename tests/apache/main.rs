@@ -18,6 +18,7 @@ mod consumer_restart;
 mod consumer_status;
 mod dead_letters;
 mod embedded;
+mod explain;
 mod failing;
 #[cfg(feature = "slow")]
 mod failover;

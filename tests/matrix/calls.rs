@@ -77,9 +77,18 @@ async fn each_call_over_tls_ends_as_its_row_says_or_is_unknown() {
     }
 }
 
-/// Runs a row, and checks that everything is released.
+/// Runs a row, and captures its lines.
 async fn run<S: Wire>(row: &Row) -> CallResult {
     let log = LogSink::install();
+    let ended = end::<S>(row).await;
+    let is_of_call = |line: &LogLine| {
+        line.target == "rocketmq::request" && line.fields.get("request").is_some_and(|code| code == "310")
+    };
+    CallResult { ended, lines: log.lines().into_iter().filter(is_of_call).collect() }
+}
+
+/// Runs a row, and checks that everything is released. `None` if the future was dropped.
+pub(crate) async fn end<S: Wire>(row: &Row) -> Option<Result<Completed, TransportError>> {
     let (mut blocked, call) = BlockedCall::<S>::new(row).await;
     blocked.inject_fault(row).await;
     let ended = match row.expect {
@@ -95,10 +104,7 @@ async fn run<S: Wire>(row: &Row) -> CallResult {
     } else {
         blocked.check_released(row).await;
     }
-    let is_of_call = |line: &LogLine| {
-        line.target == "rocketmq::request" && line.fields.get("request").is_some_and(|code| code == "310")
-    };
-    CallResult { ended, lines: log.lines().into_iter().filter(is_of_call).collect() }
+    ended
 }
 
 impl<S: Wire> BlockedCall<S> {

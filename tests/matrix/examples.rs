@@ -111,7 +111,7 @@ pub(crate) async fn line(row: &Row) -> String {
     line.trim().to_owned()
 }
 
-struct Printed(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct Printed(pub(crate) Arc<Mutex<Vec<u8>>>);
 
 impl io::Write for Printed {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

@@ -2,10 +2,15 @@
 
 #[cfg(test)]
 mod calls;
+#[path = "../../rocketmq-client/src/bin/rmq/explain/causes.rs"]
+mod causes;
 mod check;
+#[path = "../../rocketmq-client/src/bin/rmq/explain/codes.rs"]
 mod codes;
 #[cfg(test)]
 mod examples;
+#[cfg(test)]
+mod explain;
 mod page;
 mod responses;
 #[cfg(test)]

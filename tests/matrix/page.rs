@@ -10,6 +10,7 @@ use rocketmq_client::{RequestError, ResolveErrorKind, RouteErrorKind, SendErrorK
 use rocketmq_transport::{Stage, TransportErrorKind};
 
 use crate::{
+    causes::{CAUSES, Cause, Sign},
     codes::{CODES, CodeText},
     examples::{self, EXAMPLES, Example},
     responses::{RESPONSES, ResponseRow},
@@ -30,7 +31,7 @@ async fn the_page_of_errors_is_up_to_date() {
     assert!(
         page == found,
         "docs/errors.md differs from the table, first in {first:?}; check the difference, then update it with \
-         `UPDATE_DOCS=1 cargo test -p rocketmq-tests --test matrix`"
+         `UPDATE_DOCS=1 cargo test -p rocketmq-tests --test matrix page`"
     );
 }
 
@@ -93,6 +94,8 @@ fn write(page: &mut String, rows: &[Row], lines: &[String]) -> Result {
     for text in &CODES {
         write_code(page, text, rows)?;
     }
+    page.push_str(CAUSES_HEAD);
+    CAUSES.iter().try_for_each(|cause| write_cause(page, cause))?;
     page.push_str(RESPONSES_HEAD);
     for ResponseRow { codes, meaning, certainty, next, .. } in &RESPONSES {
         writeln!(page, "| {codes} | {meaning} | `{certainty}` | {} |", next.text())?;
@@ -116,6 +119,23 @@ fn write_code(page: &mut String, text: &CodeText, rows: &[Row]) -> Result {
     }
     writeln!(page, "- **In the program:** {developer}")?;
     writeln!(page, "- **On call:** {operator}")
+}
+
+fn write_cause(page: &mut String, cause: &Cause) -> Result {
+    fn any(items: &[impl ToString], or: &str) -> String {
+        items.iter().map(ToString::to_string).collect::<Vec<_>>().join(or)
+    }
+    let Cause { id, codes, signs, text, candidates, remedy, command } = cause;
+    assert!(codes.iter().all(|code| CODES.iter().any(|text| text.code == *code)), "{id}");
+    let signs = signs.iter().map(|sign| match sign {
+        Sign::Text(texts) => format!("; `{}`", any(texts, "` or `")),
+        Sign::Status(codes) => format!("; response {}", any(codes, " or ")),
+        Sign::WaitedIn(stages) => format!("; time in {}", any(stages, " or ")),
+        Sign::Received(value) => format!("; `received_since_written={value}`"),
+        Sign::Stalled => "; `client_stalled_ms` is a quarter of `elapsed_ms` or more".to_owned(),
+    });
+    let signs = codes.join(", ").replace("RMQ-", "") + &signs.collect::<String>();
+    writeln!(page, "| `{id}` | {signs} | {text} | {} | {remedy} `{command}` |", candidates.join("; "))
 }
 
 fn write_row(page: &mut String, row: &Row) -> Result {
@@ -154,6 +174,10 @@ const fn at_the_end(tombstones: u64) -> &'static str {
 
 const HEAD: &str = include_str!("head.md");
 const TOMBSTONE: &str = "one tombstone, until the late response or the end of `late_window`; then zero";
+const CAUSES_HEAD: &str = "\n## Causes\n
+`rmq explain` names the first cause whose code and signs a line has, or else its code. Texts match in any case. The time is in the
+last stage, unless another took more than twice as long.\n
+| cause | codes and signs | meaning | the log cannot tell apart | remedy and next command |\n|---|---|---|---|---|\n";
 const RESPONSES_HEAD: &str = "\n## The responses of a broker to a send\n
 0, 10, 11 and 12 mean that the message is stored. After 10 to 12 it is not flushed or replicated yet, which is the status in
 the receipt. The first row that matches applies.\n

@@ -109,7 +109,7 @@ pub(crate) fn lines_of_sends(log: &LogSink) -> Vec<LogLine> {
 }
 
 /// Whether a send can end like this.
-fn reaches_a_send(row: &Row) -> bool {
+pub(crate) fn reaches_a_send(row: &Row) -> bool {
     match &row.expect {
         Expect::Fails(failure) => !matches!(failure.next, Next::Never(_)),
         Expect::Abandoned { .. } => row.stage != Stage::Admission,
@@ -119,7 +119,7 @@ fn reaches_a_send(row: &Row) -> bool {
 
 /// Whether a send with one broker and one attempt can end like this. It has no start-by time, and it waits for the end of a
 /// backoff.
-fn possible_with_one_broker(row: &Row) -> bool {
+pub(crate) fn possible_with_one_broker(row: &Row) -> bool {
     row.fault != Fault::StartBy && (row.stage, row.fault) != (Stage::Connect, Fault::Lost)
 }
 

@@ -39,7 +39,10 @@ fn sources() -> String {
 }
 
 fn read(path: &Path) -> String {
-    if path.is_dir() {
+    // The tables there would find their own codes.
+    if path.ends_with("rmq/explain") {
+        String::new()
+    } else if path.is_dir() {
         fs::read_dir(path).unwrap().map(|entry| read(&entry.unwrap().path())).collect()
     } else if path.extension().is_some_and(|extension| extension == "rs") {
         fs::read_to_string(path).unwrap()

@@ -4,6 +4,8 @@ mod broker;
 mod consume;
 mod consume_group;
 mod consume_limits;
+mod explain;
+mod explain_page;
 mod fault;
 mod in_flight;
 mod interrupt;

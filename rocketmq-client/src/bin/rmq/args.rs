@@ -2,6 +2,7 @@
 
 mod client;
 mod consume;
+mod explain;
 mod group;
 mod message;
 mod network;
@@ -23,6 +24,7 @@ use rocketmq_transport::Excerpt;
 pub(crate) use self::{
     client::{AccessArgs, ClientArgs, ConnectArgs, NameServerArgs, OutputFormat, TlsArgs},
     consume::{AckArg, BodyFormat, ConsumeArgs, ModeArg},
+    explain::ExplainArgs,
     group::{
         AdminArgs, ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs, ResetGroupArgs,
     },
@@ -119,6 +121,15 @@ pub(crate) enum Subcommand {
     /// Lists and resends the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DlqCommand),
+    /// Explains the failures in a log, or a code: cause, time per stage, whether the message may be stored, next command
+    ///
+    /// Reads the client's lines in tracing's text and JSON formats, and the texts of its errors, also with colours,
+    /// with prefixes of kubectl, journald or Docker, and among other lines. Failures are grouped by cause, broker and
+    /// stage. Ctrl-C ends an endless input and prints the report. Makes no request.
+    ///
+    /// Exit code: 0 explained, whatever the log says, 1 a file was not read to its end or the page was not written, 2
+    /// invalid arguments.
+    Explain(ExplainArgs),
     /// Lists, describes, creates, deletes and resets consumer groups
     #[command(subcommand)]
     Group(GroupCommand),

@@ -7,6 +7,7 @@
 //!
 //! | file | purpose |
 //! |---|---|
+//! | `explain`, `explain/…` | `rmq explain` |
 //! | `produce`, `produce/…` | `rmq produce` |
 //! | `message`, `message/…` | `rmq message` and `rmq dlq` |
 //! | `consume`, `consume/…` | `rmq consume` |
@@ -28,6 +29,7 @@ mod completions;
 mod consume;
 mod error;
 mod event;
+mod explain;
 mod fault;
 mod group;
 mod id;
@@ -109,6 +111,7 @@ fn run(cli: Cli) -> Result<ExitCode, CommandError> {
             Subcommand::Completions { shell } => completions::run(shell),
             Subcommand::Consume(args) => consume::run(*args).await,
             Subcommand::Group(command) => group::run(command).await,
+            Subcommand::Explain(args) => explain::run(args).await,
             Subcommand::Id(args) => id::run(&args),
             Subcommand::Message(command) => message::run(command).await,
             Subcommand::Dlq(command) => message::dlq::run(command).await,

@@ -1,4 +1,4 @@
-//! The texts for the codes of failures.
+//! The texts for the codes of failures. `tests/matrix` includes this file to make `docs/errors.md`.
 
 #[derive(Debug)]
 pub(crate) struct CodeText {

@@ -1,0 +1,195 @@
+//! Finds the failure in a line, inside the colours, prefixes and JSON that log collectors put around it.
+
+use std::borrow::Cow;
+
+use serde_json::{Map, Value};
+
+use super::{
+    error_text,
+    failure::{Failure, TIMES},
+    fields::Fields,
+    time,
+};
+
+/// What a line of a log is.
+#[derive(Debug)]
+pub(super) enum Line {
+    Failure(Box<Failure>),
+    /// It looks like a failure but cannot be parsed, or it is too long.
+    Unreadable,
+    /// A warning of the client that names no failed request.
+    Warning,
+    Other,
+}
+
+pub(super) fn parse(line: &str) -> Line {
+    parse_nested(line, 0)
+}
+
+fn parse_nested(line: &str, depth: usize) -> Line {
+    // journald exports a line with colours as an array of bytes.
+    if !(line.contains("rocketmq") || error_text::is_possible(line) || line.contains("\"MESSAGE\"")) {
+        return Line::Other;
+    }
+    let line = without_colours(line);
+    // A line that was copied from a web page has no-break spaces.
+    let line = if line.contains('\u{a0}') { line.replace('\u{a0}', " ").into() } else { line };
+    let line = line.trim_matches(|c: char| c.is_whitespace() || c.is_control() || c == '\u{feff}');
+    if let Some((prefix, json)) = line.find('{').map(|at| line.split_at(at))
+        && !(error_text::is_possible(prefix) || prefix.contains(REQUEST_TARGET))
+        && let Ok(object) = serde_json::from_str(json)
+    {
+        return of_json(&object, depth)
+            .with(|failure| failure.time = failure.time.or_else(|| time::find(prefix)));
+    }
+    of_text(line)
+}
+
+fn of_text(line: &str) -> Line {
+    let level =
+        line.split([' ', '[', ']']).find(|word| ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"].contains(word));
+    let is_ours =
+        ["rocketmq::", "rocketmq_client", "rocketmq_transport"].iter().any(|name| line.contains(name));
+    if is_detail(level) && (is_ours || line.contains(" code_id")) {
+        return Line::Other;
+    }
+    if let Some(failure) = refused_notice(line) {
+        return Line::Failure(Box::new(failure));
+    }
+    // The fields follow the message, which may quote a peer. Quotes inside fields are escaped.
+    let starts = [(" code_id=\"RMQ-", '='), (", code_id: \"RMQ-", ':')];
+    let start = starts.into_iter().filter(|(start, _)| line.contains(start));
+    let start = start.filter_map(|(start, separator)| Some((line.rfind(start)?, separator))).max();
+    if let Some((at, separator)) = start.or_else(|| Some((line.rfind(" code_id=RMQ-")?, '=')))
+        && let (head, fields) = line.split_at(at)
+        // Fields inside an error text are the remark of a peer.
+        && (head.contains(REQUEST_TARGET) || !line.contains(" ended in "))
+        && let Some(failure) = Fields::of_text(fields, separator).and_then(|fields| fields.failure(head))
+    {
+        let prefix = head.split_once(" failed").map_or(head, |(prefix, _)| prefix);
+        return Line::Failure(Box::new(Failure { time: time::find(prefix), ..failure }));
+    }
+    if line.contains("rocketmq::request:") || line.contains("\"code_id\":") {
+        return Line::Unreadable;
+    }
+    match error_text::parse(line) {
+        Some((mut failure, prefix)) => {
+            if let Some(fields) = Fields::of_text(prefix, '=') {
+                fields.add_names(&mut failure);
+            }
+            Line::Failure(Box::new(Failure { time: time::find(prefix), ..failure }))
+        }
+        None if line.contains("RMQ-") => Line::Unreadable,
+        None if is_ours && is_warning(level) => Line::Warning,
+        None => Line::Other,
+    }
+}
+
+fn refused_notice(line: &str) -> Option<Failure> {
+    // After a failure, the same words are the remark of a peer.
+    let (prefix, fields) =
+        line.split_once(REFUSED_NOTICE).filter(|(prefix, _)| !error_text::is_possible(prefix))?;
+    let (fields, remark) = fields.split_once(" remark")?;
+    let fields = Fields::of_text(fields, remark.chars().next()?)?;
+    Some(Failure { time: time::find(prefix), ..fields.refusal(remark.get(1..)?.trim_start())? })
+}
+
+fn of_json(object: &Map<String, Value>, depth: usize) -> Line {
+    let [level, target] = ["level", "target"].map(|name| object.get(name).and_then(Value::as_str));
+    let is_ours = target.is_some_and(|target| target.starts_with("rocketmq"));
+    let event = object.get("fields").and_then(Value::as_object).unwrap_or(object);
+    if is_detail(level) && (is_ours || event.contains_key("code_id")) {
+        return Line::Other;
+    }
+    let fields = Fields::of_json(event);
+    let message = fields.get("message").or_else(|| fields.get("msg"));
+    let failure = message.and_then(|message| match message {
+        REFUSED_NOTICE => fields.refusal(fields.get("remark")?),
+        _ => fields.failure(message),
+    });
+    let line = match failure {
+        Some(failure) => Line::Failure(Box::new(failure)),
+        None if target == Some(REQUEST_TARGET) || depth == MAX_DEPTH => Line::Unreadable,
+        None => match of_values(event, depth + 1) {
+            // Some error texts are recognised only next to the target.
+            Line::Other if is_ours => {
+                match fields.get("error").map(|error| of_text(&format!("rocketmq: {error}"))) {
+                    Some(line @ Line::Failure(_)) => line,
+                    _ if is_warning(level) => Line::Warning,
+                    _ => Line::Other,
+                }
+            }
+            line => line,
+        },
+    };
+    line.with(|failure| {
+        fields.add_names(failure);
+        failure.time = failure.time.or_else(|| time::of_json(object));
+        // The report of `rmq produce`.
+        if let Some(stages) = object.get("stages_us") {
+            let micros = |name| if name == "Pause" { object.get("pause_us") } else { stages.get(name) };
+            failure.times = TIMES.map(|(name, _)| Some(micros(name)?.as_u64()? / 1000));
+        }
+    })
+}
+
+/// The first failure in the values: the line that a collector has wrapped, or an error that a program has logged.
+fn of_values(object: &Map<String, Value>, depth: usize) -> Line {
+    let mut found = Line::Other;
+    for (name, value) in object {
+        let line = match value {
+            Value::String(text) => parse_nested(text, depth),
+            Value::Object(inner) if depth < MAX_DEPTH => of_json(inner, depth),
+            Value::Array(bytes) if name == "MESSAGE" => {
+                let bytes: Vec<u8> = bytes.iter().filter_map(|byte| byte.as_u64()?.try_into().ok()).collect();
+                parse_nested(&String::from_utf8_lossy(&bytes), depth)
+            }
+            _ => Line::Other,
+        };
+        match line {
+            Line::Failure(_) => return line,
+            Line::Unreadable | Line::Warning => found = line,
+            Line::Other => {}
+        }
+    }
+    found
+}
+
+impl Line {
+    fn with(mut self, change: impl FnOnce(&mut Failure)) -> Self {
+        if let Self::Failure(failure) = &mut self {
+            change(failure);
+        }
+        self
+    }
+}
+
+/// At these levels the client logs attempts and lookups, which are parts of a failure or of a success.
+fn is_detail(level: Option<&str>) -> bool {
+    matches!(level, Some("TRACE" | "DEBUG"))
+}
+
+fn is_warning(level: Option<&str>) -> bool {
+    matches!(level, Some("WARN" | "ERROR"))
+}
+
+/// Removes the sequences for colours, also as rsyslog escapes them.
+fn without_colours(line: &str) -> Cow<'_, str> {
+    let Some(start) = ["\x1b[", "#033["].into_iter().find(|start| line.contains(start)) else {
+        return line.into();
+    };
+    let mut parts = line.split(start);
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix(['m', 'K']) {
+            Some(text) => plain.push_str(text),
+            None => plain.extend([start, part]),
+        }
+    }
+    plain.into()
+}
+
+const REFUSED_NOTICE: &str = "a broker has refused a notice";
+const REQUEST_TARGET: &str = "rocketmq::request";
+/// The maximum number of JSON objects around a line.
+const MAX_DEPTH: usize = 4;

@@ -1,0 +1,152 @@
+//! The lines of a log, whatever its compression, encoding and line ends.
+
+use std::{
+    borrow::Cow,
+    collections::VecDeque,
+    fs::File,
+    io::{self, BufRead, BufReader, Cursor, Read},
+    iter, mem,
+    path::Path,
+};
+
+use flate2::read::MultiGzDecoder;
+use rocketmq_transport::Excerpt;
+
+/// Reads lines that end with LF, CRLF or CR, and keeps at most [`MAX_LINE_BYTES`] of each.
+pub(super) struct LogLines {
+    reader: BufReader<Box<dyn Read>>,
+    line: Vec<u8>,
+    after_cr: bool,
+}
+
+impl LogLines {
+    pub(super) fn open(input: &Path) -> io::Result<Self> {
+        let reader: Box<dyn Read> = match pasted(input) {
+            Some(line) => Box::new(Cursor::new(line.to_owned())),
+            None if input == Path::new(STDIN) => Box::new(io::stdin()),
+            None => Box::new(File::open(input)?),
+        };
+        let reader = BufReader::with_capacity(64 << 10, decoded(decompressed(reader)?)?);
+        Ok(Self { reader, line: Vec::new(), after_cr: false })
+    }
+
+    /// Moves to the next line. Returns whether there is one.
+    pub(super) fn advance(&mut self) -> io::Result<bool> {
+        self.line.clear();
+        if mem::take(&mut self.after_cr) && self.reader.fill_buf()?.starts_with(b"\n") {
+            self.reader.consume(1);
+        }
+        loop {
+            let bytes = self.reader.fill_buf()?;
+            if bytes.is_empty() {
+                return Ok(!self.line.is_empty());
+            }
+            let end = bytes.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
+            let length = end.unwrap_or(bytes.len());
+            let room = MAX_LINE_BYTES + 1 - self.line.len();
+            self.line.extend_from_slice(&bytes[..length.min(room)]);
+            self.after_cr = bytes.get(length) == Some(&b'\r');
+            self.reader.consume(length + usize::from(end.is_some()));
+            if end.is_some() {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// The current line; `None` if it is too long.
+    pub(super) fn text(&self) -> Option<Cow<'_, str>> {
+        // The strict check is several times as fast as the lossy one.
+        let text =
+            || str::from_utf8(&self.line).map_or_else(|_| String::from_utf8_lossy(&self.line), Cow::from);
+        (self.line.len() <= MAX_LINE_BYTES).then(text)
+    }
+}
+
+/// Checks that `input` exists, without opening it: it may be a pipe.
+pub(super) fn check(input: &Path) -> io::Result<()> {
+    if input != Path::new(STDIN) && pasted(input).is_none() && input.metadata()?.is_dir() {
+        return Err(io::ErrorKind::IsADirectory.into());
+    }
+    Ok(())
+}
+
+/// The name of `input` in messages.
+pub(super) fn name(input: &Path) -> String {
+    match pasted(input) {
+        Some(_) => "the argument".to_owned(),
+        None if input == Path::new(STDIN) => "standard input".to_owned(),
+        None => Excerpt::text(input.display()).to_string(),
+    }
+}
+
+/// The argument, if it is itself a line of a log.
+fn pasted(input: &Path) -> Option<&str> {
+    input.to_str().filter(|text| text.contains("RMQ-") && text.contains(' ') && !input.exists())
+}
+
+fn decompressed(reader: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
+    let (start, reader) = peek(reader)?;
+    let format = match start[..] {
+        [0x1f, 0x8b, ..] => return Ok(Box::new(MultiGzDecoder::new(reader))),
+        [0x28, 0xb5, 0x2f, 0xfd] => "zstd",
+        [0xfd, b'7', b'z', b'X'] => "xz",
+        [b'B', b'Z', b'h', b'1'..=b'9'] => "bzip2",
+        [b'P', b'K', 3, 4] => "zip",
+        _ => return Ok(reader),
+    };
+    Err(io::Error::other(format!("it is compressed with {format}: unpack it to standard input")))
+}
+
+fn decoded(reader: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
+    let (start, reader) = peek(reader)?;
+    let unit = match start[..] {
+        [0xff, 0xfe, ..] | [1..=127, 0, 1..=127, 0] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] | [0, 1..=127, 0, 1..=127] => u16::from_be_bytes,
+        _ => return Ok(reader),
+    };
+    Ok(Box::new(Utf16 { reader: BufReader::new(reader), unit, decoded: VecDeque::new() }))
+}
+
+/// The first four bytes, and a reader that still has them.
+fn peek(mut reader: Box<dyn Read>) -> io::Result<(Vec<u8>, Box<dyn Read>)> {
+    let mut start = Vec::new();
+    reader.by_ref().take(4).read_to_end(&mut start)?;
+    Ok((start.clone(), Box::new(Cursor::new(start).chain(reader))))
+}
+
+/// Turns UTF-16, which a redirection in Windows PowerShell writes, into UTF-8.
+struct Utf16 {
+    reader: BufReader<Box<dyn Read>>,
+    unit: fn([u8; 2]) -> u16,
+    decoded: VecDeque<u8>,
+}
+
+impl Utf16 {
+    fn next_unit(&mut self) -> io::Result<u16> {
+        let mut bytes = [0; 2];
+        self.reader.read_exact(&mut bytes).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => io::Error::other("it ends inside a character of UTF-16"),
+            _ => error,
+        })?;
+        Ok((self.unit)(bytes))
+    }
+}
+
+impl Read for Utf16 {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.decoded.is_empty() && !self.reader.fill_buf()?.is_empty() {
+            let first = self.next_unit()?;
+            let second = (0xd800..0xdc00).contains(&first).then(|| self.next_unit()).transpose()?;
+            for character in char::decode_utf16(iter::once(first).chain(second)) {
+                let character = character.unwrap_or(char::REPLACEMENT_CHARACTER);
+                self.decoded.extend(character.encode_utf8(&mut [0; 4]).as_bytes());
+            }
+        }
+        self.decoded.read(buffer)
+    }
+}
+
+/// The file name of standard input.
+pub(super) const STDIN: &str = "-";
+/// Several times the longest line of the client, whose message has at most 8,000 characters.
+const MAX_LINE_BYTES: usize = 128 << 10;

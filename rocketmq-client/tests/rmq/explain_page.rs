@@ -1,0 +1,86 @@
+//! The page of `rmq explain --html`, in the `chromium` on PATH.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+    process::{self, Stdio},
+    time::Duration,
+};
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use tokio::{process::Command, time::timeout};
+
+use crate::{
+    explain::LINE,
+    process::{ProcessOutput, command},
+};
+
+#[tokio::test]
+async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("explain-page-{}", process::id()));
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join("app.log"), log()).unwrap();
+    let output = command(["explain", "app.log", "--html", "page.html"]).current_dir(&folder).output().await;
+    assert!(output.unwrap().status.success());
+    let mut found = operate(&folder).await;
+    println!("{}", found["drawMs"].take());
+    let expected = json!({
+        "all": "100,001 failures, 75,001 with an unknown outcome",
+        "lanes": ["broker-a75,000", "broker-b25,000"],
+        "notes": "Not drawn: 1 without a time.",
+        "broker": "25,000", "cause": "75,001", "stage": "25,000", "certainty": "75,001", "topic": "100,000",
+        "both": "0", "dragged": "10,000", "reset": "100,001",
+        "bar": ["AwaitingResponse2,250 ms", "25%", "75%"],
+        "markup": [format!("{MARKUP} · a:10911"), true, 0, "Failures · rmq explain"],
+        "isSmall": true, "requests": 0, "drawMs": null,
+    });
+    assert_eq!(found, expected);
+    fs::remove_dir_all(folder).unwrap();
+}
+
+#[tokio::test]
+async fn a_log_after_the_option_is_read_and_not_overwritten() {
+    let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("explain-{}.log", process::id()));
+    fs::write(&log, LINE).unwrap();
+    let output = ProcessOutput::from(command(["explain", "--html"]).arg(&log).output().await.unwrap());
+    assert!(output.out.starts_with("<!doctype html>") && output.out.contains("peer-silent"), "{output:?}");
+    assert_eq!(fs::read_to_string(&log).unwrap(), LINE);
+    fs::remove_file(log).unwrap();
+}
+
+/// A line each millisecond, and one with markup.
+fn log() -> String {
+    let refused = "send failed: connection refused code_id=\"RMQ-T06\" stage=\"Connect\" certainty=\"NotSent\" \
+                   elapsed_ms=1 connect_ms=1 broker=\"broker-b\" topic=\"orders\"";
+    let lines = (0..100_000).map(|number| {
+        let time = Timestamp::from_millisecond(1_796_119_200_000 + number).expect("it is in 2026");
+        format!("{time} {}\n", if number % 4 == 0 { refused } else { LINE })
+    });
+    lines
+        .chain([LINE.replace("broker-a", MARKUP).replace("orders", MARKUP).replace("expired", MARKUP)])
+        .collect()
+}
+
+/// Appends `explain_page.js` to the page in `folder`, and returns what it has seen in the browser.
+async fn operate(folder: &Path) -> Value {
+    let page = folder.join("page.html");
+    let html = fs::read_to_string(&page).expect("a page");
+    fs::write(&page, format!("{html}<script>{}</script>", include_str!("explain_page.js"))).expect("a page");
+    let mut chromium = Command::new("chromium");
+    chromium.args(FLAGS.split(' ')).arg("--host-resolver-rules=MAP * ~NOTFOUND");
+    // Chromium has no sandbox for root.
+    if page.metadata().expect("a page").uid() == 0 {
+        chromium.arg("--no-sandbox");
+    }
+    chromium.arg(format!("--user-data-dir={}", folder.join("profile").display())).arg(&page);
+    let output = timeout(Duration::from_secs(300), chromium.stdin(Stdio::null()).kill_on_drop(true).output());
+    let output = ProcessOutput::from(output.await.expect("chromium ends").expect("chromium is on PATH"));
+    let seen = output.out.split('\n').find_map(|line| line.strip_prefix("seen "));
+    serde_json::from_str(seen.expect(&output.err)).expect("JSON")
+}
+
+const MARKUP: &str = "</script><img src=x onerror=document.title=1><!--<script>&amp;";
+const FLAGS: &str = "--headless --dump-dom --disable-gpu --disable-quic --no-first-run --disable-sync \
+                     --disable-background-networking --disable-component-update --disable-dev-shm-usage";
