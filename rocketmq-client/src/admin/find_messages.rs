@@ -67,7 +67,8 @@ impl Admin {
     /// [`SendError::message_id`](crate::SendError::message_id), or an [`OffsetMessageId`] with the address of one of these brokers. Then
     /// only that broker is asked.
     ///
-    /// Brokers index a message shortly after they have stored it, so they are asked for up to a second until one has it.
+    /// Brokers index a message shortly after they have stored it, so they are asked for up to a second until one has it. Unlike other requests of
+    /// `Admin`, this query is also repeated if a broker is busy or cannot be reached.
     ///
     /// **An empty result does not prove that the message is not stored.** A broker that hung may still store it, and one that is down may
     /// have left the route. The index may lag or be turned off. It has a delayed message only once that is due, and that of a transaction
