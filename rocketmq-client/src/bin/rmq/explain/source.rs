@@ -2,19 +2,18 @@
 
 use std::{
     borrow::Cow,
-    collections::VecDeque,
     fs::File,
     io::{self, BufRead, BufReader, Cursor, Read},
-    iter, mem,
+    mem,
     path::Path,
 };
 
 use flate2::read::MultiGzDecoder;
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Excerpt, text};
 
 /// Reads lines that end with LF, CRLF or CR, and keeps at most [`MAX_LINE_BYTES`] of each.
 pub(super) struct LogLines {
-    reader: BufReader<Box<dyn Read>>,
+    reader: Box<dyn BufRead>,
     line: Vec<u8>,
     after_cr: bool,
 }
@@ -26,7 +25,7 @@ impl LogLines {
             None if input == Path::new(STDIN) => Box::new(io::stdin()),
             None => Box::new(File::open(input)?),
         };
-        let reader = BufReader::with_capacity(64 << 10, decoded(decompressed(reader)?)?);
+        let reader = decoded(decompressed(reader)?)?;
         Ok(Self { reader, line: Vec::new(), after_cr: false })
     }
 
@@ -97,53 +96,25 @@ fn decompressed(reader: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
     Err(io::Error::other(format!("it is compressed with {format}: unpack it to standard input")))
 }
 
-fn decoded(reader: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
+fn decoded(reader: Box<dyn Read>) -> io::Result<Box<dyn BufRead>> {
     let (start, reader) = peek(reader)?;
-    let unit = match start[..] {
-        [0xff, 0xfe, ..] | [1..=127, 0, 1..=127, 0] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, 1..=127, 0, 1..=127] => u16::from_be_bytes,
-        _ => return Ok(reader),
+    // A part of a log in UTF-16 lacks the byte order mark.
+    let mark: &'static [u8] = match start[..] {
+        [1..=127, 0, 1..=127, 0] => b"\xff\xfe",
+        [0, 1..=127, 0, 1..=127] => b"\xfe\xff",
+        _ => b"",
     };
-    Ok(Box::new(Utf16 { reader: BufReader::new(reader), unit, decoded: VecDeque::new() }))
+    text::reader(BufReader::with_capacity(64 << 10, mark.chain(reader)))
 }
 
 /// The first four bytes, and a reader that still has them.
 fn peek(mut reader: Box<dyn Read>) -> io::Result<(Vec<u8>, Box<dyn Read>)> {
     let mut start = Vec::new();
-    reader.by_ref().take(4).read_to_end(&mut start)?;
+    if reader.by_ref().take(4).read_to_end(&mut start)? < 4 {
+        // A terminal reports its end only once.
+        reader = Box::new(io::empty());
+    }
     Ok((start.clone(), Box::new(Cursor::new(start).chain(reader))))
-}
-
-/// Turns UTF-16, which a redirection in Windows PowerShell writes, into UTF-8.
-struct Utf16 {
-    reader: BufReader<Box<dyn Read>>,
-    unit: fn([u8; 2]) -> u16,
-    decoded: VecDeque<u8>,
-}
-
-impl Utf16 {
-    fn next_unit(&mut self) -> io::Result<u16> {
-        let mut bytes = [0; 2];
-        self.reader.read_exact(&mut bytes).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => io::Error::other("it ends inside a character of UTF-16"),
-            _ => error,
-        })?;
-        Ok((self.unit)(bytes))
-    }
-}
-
-impl Read for Utf16 {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.decoded.is_empty() && !self.reader.fill_buf()?.is_empty() {
-            let first = self.next_unit()?;
-            let second = (0xd800..0xdc00).contains(&first).then(|| self.next_unit()).transpose()?;
-            for character in char::decode_utf16(iter::once(first).chain(second)) {
-                let character = character.unwrap_or(char::REPLACEMENT_CHARACTER);
-                self.decoded.extend(character.encode_utf8(&mut [0; 4]).as_bytes());
-            }
-        }
-        self.decoded.read(buffer)
-    }
 }
 
 /// The file name of standard input.
