@@ -143,7 +143,7 @@ impl fmt::Debug for Client {
 /// The settings of a [`Client`], returned by [`Client::builder`].
 #[derive(Clone)]
 #[must_use]
-pub struct ClientBuilder(ClientSettings);
+pub struct ClientBuilder(pub(crate) ClientSettings);
 
 impl ClientBuilder {
     /// Sets the name servers from a list such as `10.0.0.1:9876;10.0.0.2:9876`. Commas and line breaks are separators, too. At least

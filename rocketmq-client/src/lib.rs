@@ -64,6 +64,9 @@ mod config;
 mod consumer;
 mod core;
 mod deprecated;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod doctor;
 #[cfg(feature = "embedded-broker")]
 mod embedded;
 mod error;

@@ -14,6 +14,7 @@ use rocketmq_transport::{
 
 use crate::{
     consumer::{from_start, next, refusal},
+    doctor::assert_access_findings,
     explain::LoggedProducer,
     setup::{BUDGET, producer, serving_consumers, start, started, wait_until_idle},
 };
@@ -57,6 +58,7 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     let remark = "User:alice has no permission to access Group:others";
     assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");
     group::on_one_thread(assert_members_of_version_five(&cluster));
+    assert_access_findings(&cluster, "root", "alice", &["forbidden"; 2]).await;
     assert_logs_are_explained(&cluster, "root", "alice").await;
 }
 
@@ -96,6 +98,8 @@ async fn version_four_refuses_unauthorised_sends_at_once() {
         let error = group::refusal(alice(), "missing").await;
         assert!(error.contains("group [missing] does not exist"), "{error}");
     });
+    // Only a send shows the right to send.
+    assert_access_findings(&cluster, "rootuser", "alice01", &[]).await;
     assert_logs_are_explained(&cluster, "rootuser", "alice01").await;
 }
 

@@ -17,6 +17,7 @@ mod consumer_order;
 mod consumer_restart;
 mod consumer_status;
 mod dead_letters;
+mod doctor;
 mod embedded;
 mod explain;
 mod failing;

@@ -107,7 +107,7 @@ impl ClientSettings {
 
     /// The connector without TLS.
     #[cfg(any(feature = "http-discovery", feature = "tls"))]
-    fn plain_connector(&self) -> Arc<dyn Connector> {
+    pub(crate) fn plain_connector(&self) -> Arc<dyn Connector> {
         self.connector.clone().unwrap_or_else(|| Arc::new(TcpConnector::new()))
     }
 

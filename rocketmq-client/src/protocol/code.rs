@@ -16,6 +16,9 @@ pub(crate) const QUERY_CONSUMER_OFFSET: Code = Code(14);
 pub(crate) const UPDATE_CONSUMER_OFFSET: Code = Code(15);
 /// Creates a topic or changes its settings.
 pub(crate) const UPDATE_AND_CREATE_TOPIC: Code = Code(17);
+/// The settings of a broker.
+#[cfg(feature = "cli")]
+pub(crate) const GET_BROKER_CONFIG: Code = Code(26);
 /// Returns the first offset of a queue whose message was stored at a given time or later.
 pub(crate) const SEARCH_OFFSET_BY_TIMESTAMP: Code = Code(29);
 /// Returns the offset that the next message of a queue will have.

@@ -1,6 +1,6 @@
 //! Registering the groups of a client with a broker, and unregistering them.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 use serde::{Deserialize, Serialize};
@@ -150,6 +150,17 @@ impl Operation for Unregister<'_> {
 
     fn decode_response(response: &Command) -> Option<()> {
         (response.code() == Code::SUCCESS).then_some(())
+    }
+}
+
+/// The language and the terms of a filter. The order of tags and the blanks around them do not count.
+pub(crate) fn filter_meaning<'a>(language: &'a str, expression: &'a str) -> (&'a str, BTreeSet<&'a str>) {
+    match (language, expression.trim()) {
+        ("" | "TAG", "" | "*") => ("TAG", BTreeSet::new()),
+        ("" | "TAG", tags) => {
+            ("TAG", tags.split("||").map(str::trim).filter(|tag| !tag.is_empty()).collect())
+        }
+        (language, expression) => (language, [expression].into()),
     }
 }
 

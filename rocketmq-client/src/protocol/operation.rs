@@ -87,7 +87,7 @@ impl<C: RequestFuture, F: FnMut(LateAnswer)> Drop for PendingCall<C, F> {
 }
 
 #[cold]
-fn error_status(response: &Command) -> ErrorStatus {
+pub(crate) fn error_status(response: &Command) -> ErrorStatus {
     let code = response.code();
     let remark: Arc<str> = Excerpt::text(&*response.remark().unwrap_or_default()).into_cow().into();
     ErrorStatus { code, remark }

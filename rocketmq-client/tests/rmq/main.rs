@@ -4,6 +4,7 @@ mod broker;
 mod consume;
 mod consume_group;
 mod consume_limits;
+mod doctor;
 mod explain;
 mod explain_page;
 mod fault;

@@ -2,6 +2,7 @@
 
 mod client;
 mod consume;
+mod doctor;
 mod explain;
 mod group;
 mod message;
@@ -24,6 +25,7 @@ use rocketmq_transport::Excerpt;
 pub(crate) use self::{
     client::{AccessArgs, ClientArgs, ConnectArgs, NameServerArgs, OutputFormat, TlsArgs},
     consume::{AckArg, BodyFormat, ConsumeArgs, ModeArg},
+    doctor::DoctorArgs,
     explain::ExplainArgs,
     group::{
         AdminArgs, ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs, ResetGroupArgs,
@@ -121,6 +123,13 @@ pub(crate) enum Subcommand {
     /// Lists and resends the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DlqCommand),
+    /// Checks each step of a request, and prints its time, what is wrong, and the remedy
+    ///
+    /// Run it where the application runs, with the same connection options. It changes nothing and joins no group. What a
+    /// server does not tell is listed as skipped.
+    ///
+    /// Exit code: 0 no finding, 1 a finding, 2 invalid arguments.
+    Doctor(DoctorArgs),
     /// Explains the failures in a log, or a code: cause, time per stage, whether the message may be stored, next command
     ///
     /// Reads the client's lines in tracing's text and JSON formats, and the texts of its errors, also with colours,

@@ -61,8 +61,13 @@ pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError>
 
 /// Builds a client. An error is one of the arguments.
 pub(crate) fn build(builder: ClientBuilder) -> Result<Client, CommandError> {
-    builder.build().map_err(|error| match error {
+    builder.build().map_err(invalid)
+}
+
+/// The error for settings that the library refuses.
+pub(crate) fn invalid(error: BuildError) -> CommandError {
+    match error {
         BuildError::NoVariable(_) => CommandError::usage(format_args!("--namesrv is missing, and {error}")),
         error => CommandError::usage(ErrorChain::new(&error)),
-    })
+    }
 }

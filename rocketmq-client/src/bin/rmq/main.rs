@@ -11,7 +11,7 @@
 //! | `produce`, `produce/…` | `rmq produce` |
 //! | `message`, `message/…` | `rmq message` and `rmq dlq` |
 //! | `consume`, `consume/…` | `rmq consume` |
-//! | `broker`, `cluster`, `completions`, `group`, `group/…`, `id`, `offsets`, `recall`, `request`, `route`, `topic` | `rmq broker` and so on |
+//! | `broker`, `cluster`, `completions`, `group`, `group/…`, `doctor`, `id`, `offsets`, `recall`, `request`, `route`, `topic` | `rmq broker` and so on |
 //! | `printer`, `report`, `summary`, `stats`, `event` | the report of `rmq produce`, from its output down to one send |
 //! | `input`, `lines`; `in_flight`; `signals` | the bodies to be sent; the requests in flight; interrupts |
 //! | `outcomes` | the report of a call to several brokers |
@@ -27,6 +27,7 @@ mod client;
 mod cluster;
 mod completions;
 mod consume;
+mod doctor;
 mod error;
 mod event;
 mod explain;
@@ -111,6 +112,7 @@ fn run(cli: Cli) -> Result<ExitCode, CommandError> {
             Subcommand::Completions { shell } => completions::run(shell),
             Subcommand::Consume(args) => consume::run(*args).await,
             Subcommand::Group(command) => group::run(command).await,
+            Subcommand::Doctor(args) => doctor::run(args).await,
             Subcommand::Explain(args) => explain::run(args).await,
             Subcommand::Id(args) => id::run(&args),
             Subcommand::Message(command) => message::run(command).await,

@@ -14,7 +14,7 @@ use crate::{
     message::queue::RETRY_PREFIX,
     protocol::{
         admin::consumer_connections::{ConsumerConnections, GetConsumerConnections},
-        heartbeat::{ConsumerData, SubscriptionData},
+        heartbeat::{ConsumerData, SubscriptionData, filter_meaning},
         operation,
         status::is_rejection,
     },
@@ -107,15 +107,8 @@ fn differences(own: &ConsumerData, stored: &ConsumerConnections) -> Vec<String> 
     found
 }
 
-/// The language and the terms of a filter. The order of tags and the blanks around them do not count.
 fn meaning(filter: &SubscriptionData) -> (&str, BTreeSet<&str>) {
-    match (filter.expression_type.as_str(), filter.sub_string.trim()) {
-        ("" | "TAG", "" | "*") => ("TAG", BTreeSet::new()),
-        ("" | "TAG", tags) => {
-            ("TAG", tags.split("||").map(str::trim).filter(|tag| !tag.is_empty()).collect())
-        }
-        (language, expression) => (language, [expression].into()),
-    }
+    filter_meaning(&filter.expression_type, &filter.sub_string)
 }
 
 fn describe(filter: &SubscriptionData) -> String {

@@ -1,0 +1,44 @@
+//! The checks of `rmq doctor`. They are in the library because they use its requests, and are no part of its stable API.
+//!
+//! No request here may change a broker. Heartbeats, pulls, POP and the request for the settings of one group create the group, and a send
+//! creates its topic, so none of them is used.
+
+mod access;
+mod broker;
+mod check;
+mod connect;
+mod group;
+mod name_servers;
+mod probe;
+
+use futures_util::{StreamExt as _, stream};
+
+use self::probe::Probe;
+pub use self::{
+    check::{Check, CheckStatus},
+    probe::DoctorOptions,
+};
+use crate::{client::ClientBuilder, error::build::BuildError};
+
+/// Goes the way of a request of `client`, and returns the checks in that order. A server gets no further checks once it cannot be used.
+///
+/// # Errors
+///
+/// A setting or a name is invalid.
+///
+/// # Cancel safety
+///
+/// Cancel safe.
+pub async fn diagnose(client: ClientBuilder, options: DoctorOptions) -> Result<Vec<Check>, BuildError> {
+    let probe = Probe::new(client.0, options)?;
+    let (mut checks, servers) = name_servers::check(&probe).await;
+    let brokers = stream::iter(&servers).map(|server| broker::check(&probe, server));
+    checks.extend(brokers.buffered(MAX_BROKERS_AT_ONCE).concat().await);
+    if let Some(name) = &probe.options.group {
+        checks.extend(group::check(&probe, name, &servers).await);
+    }
+    Ok(checks)
+}
+
+/// Keeps the sockets below the usual limit of open files.
+const MAX_BROKERS_AT_ONCE: usize = 64;

@@ -1,0 +1,98 @@
+//! Credentials, and what access control allows them.
+
+use rocketmq_transport::{Code, Peer};
+
+use super::{check::Checklist, connect, probe::Probe};
+use crate::{
+    error::operation::OperationError,
+    protocol::{
+        admin::query::{KeyKind, QueryMessage},
+        code,
+        consume::consumer_list::ConsumerGroup,
+        produce::recall::RecallMessage,
+    },
+};
+
+/// Records the finding for a failed request, which access control may have refused.
+pub(super) fn failed(probe: &Probe, list: &mut Checklist, step: &'static str, error: &OperationError) {
+    if is_forbidden(error) {
+        return list.finding("access", "forbidden", error, GRANT);
+    }
+    let (name, remedy) = match refusal(error) {
+        None => return connect::failed(list, step, error),
+        Some(_) if !probe.has_credentials => (
+            "no-credentials",
+            "Pass --access-key, and the secret key in --secret-key-file or RMQ_SECRET_KEY.",
+        ),
+        Some(remark) if remark.contains("signature failed") => {
+            ("wrong-secret-key", "The access key is known. Correct the secret key.")
+        }
+        Some(_) => ("wrong-access-key", "Correct --access-key, or create or enable the user at this broker."),
+    };
+    list.finding("credentials", name, error, remedy);
+}
+
+/// The remark of a refusal by access control. Brokers before 5.3 report it as an exception.
+pub(super) fn refusal(error: &OperationError) -> Option<&str> {
+    let OperationError::Answer { code, remark } = error else { return None };
+    (*code == code::NO_PERMISSION || remark.contains("AclException")).then_some(remark)
+}
+
+/// Whether the credentials are valid, but lack a right.
+pub(super) fn is_forbidden(error: &OperationError) -> bool {
+    refusal(error).is_some_and(|remark| remark.contains(" permission "))
+}
+
+/// Checks the rights with requests that need them and have no effect. With a group the user must be able to read, and otherwise to send.
+pub(super) async fn check(probe: &Probe, list: &mut Checklist, peer: &Peer, broker: &str, version: i32) {
+    let group = probe.group();
+    if let Some(group) = &group {
+        let members = probe.call(peer, &ConsumerGroup { group: group.into() }).await;
+        record(list, "use the group", members.err());
+    }
+    let Some(topic) = probe.topic() else { return };
+    let topic = topic.into();
+    if group.is_some() {
+        let query = QueryMessage {
+            topic,
+            key: NAME.into(),
+            max: 1,
+            begin: 0,
+            end: 1,
+            key_kind: KeyKind::Unspecified,
+        };
+        record(list, "read the topic", probe.call(peer, &query).await.err());
+    } else if version >= FIRST_WITH_RECALL {
+        // A recall needs the right to send. This one is then refused, because its handle is none (`RecallMessageProcessor`).
+        let recall = RecallMessage { group: NAME.into(), topic, handle: NAME.into(), broker: broker.into() };
+        record(list, "send to the topic", probe.call(peer, &recall).await.err());
+    } else {
+        list.skipped("access", "before version 5.3.2, only a send shows whether the user may send");
+    }
+}
+
+fn record(list: &mut Checklist, action: &str, error: Option<OperationError>) {
+    match error {
+        Some(error) if is_forbidden(&error) => {
+            list.finding("access", "forbidden", format_args!("the user may not {action}: {error}"), GRANT);
+        }
+        Some(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => {
+            list.skipped("access", format_args!("the server does not tell whether the user may {action}"));
+        }
+        Some(error @ OperationError::Answer { code: Code::SYSTEM_ERROR | Code::SYSTEM_BUSY, .. }) => {
+            list.skipped("access", format_args!("it is unknown whether the user may {action}: {error}"));
+        }
+        // Other statuses are those of the operation, which follows access control.
+        None | Some(OperationError::Answer { .. }) => {
+            list.ok("access", format_args!("the user may {action}"))
+        }
+        Some(error) => connect::failed(list, "access", &error),
+    }
+}
+
+const GRANT: &str = "A producer needs PUB for the topic; a consumer (--group) needs SUB for the topic and the group. Grant it \
+                     with mqadmin updateAcl, or in plain_acl.yml before version 5.3.";
+/// Tells the readers of a broker's log who has asked.
+const NAME: &str = "rmq-doctor";
+/// `MQVersion.V5_3_2`.
+const FIRST_WITH_RECALL: i32 = 477;

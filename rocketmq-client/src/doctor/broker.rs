@@ -1,0 +1,210 @@
+//! Each address that a broker announces.
+
+use std::{collections::BTreeMap, fmt};
+
+use bytes::Bytes;
+use rocketmq_transport::{Code, Command, Peer};
+
+use super::{
+    access,
+    check::{Check, Checklist},
+    connect,
+    probe::Probe,
+};
+use crate::{
+    error::operation::OperationError,
+    protocol::{
+        admin::{broker_config::GetBrokerConfig, group_config::GetAllGroups, runtime_info::GetRuntimeInfo},
+        code,
+        offsets::offset::MaxOffset,
+        operation::{Operation as _, error_status},
+        route::TopicRoute,
+    },
+};
+
+/// A master or a replica, as a name server lists it.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct AnnouncedServer {
+    pub(super) broker: String,
+    pub(super) is_replica: bool,
+    pub(super) address: String,
+    /// Whether the address is that of a proxy in front of the broker.
+    pub(super) is_proxy: bool,
+}
+
+impl fmt::Display for AnnouncedServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let role = if self.is_replica { "replica" } else { "master" };
+        let place = if self.is_proxy { "behind the proxy" } else { "at" };
+        write!(f, "{role} of {} {place} {}", self.broker, self.address)
+    }
+}
+
+pub(super) async fn check(probe: &Probe, server: &AnnouncedServer) -> Vec<Check> {
+    let mut list = Checklist::new(server);
+    run(probe, &mut list, server).await;
+    list.checks
+}
+
+async fn run(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer) -> Option<()> {
+    let setting = if server.is_proxy { "remotingAccessAddr at the proxy" } else { "brokerIP1 at the broker" };
+    let Some(peer) = probe.client.routes.addresses().reachable(&server.address) else {
+        list.finding("resolve", "unresolved", "the address is not host:port", &format!("Correct {setting}."));
+        return None;
+    };
+    let remedy = format!(
+        "If the server runs, its announced address is valid only in its own network: set {setting}, or use --map {}=HOST:PORT.",
+        server.address
+    );
+    connect::check(probe, list, &peer, &remedy).await?;
+    let response = greet(probe, &peer, server).await;
+    let response = response.map_err(|error| access::failed(probe, list, "request", &error)).ok()?;
+    let version = response.version();
+    if probe.has_credentials {
+        list.ok("credentials", "the server accepts a signed request");
+        if !server.is_replica {
+            access::check(probe, list, &peer, &server.broker, version).await;
+        }
+    } else {
+        list.ok("credentials", "the server requires none");
+    }
+    check_version(list, version);
+    let settings = check_settings(probe, list, &peer, server).await;
+    check_disk(list, &response, &settings);
+    if !server.is_replica {
+        check_pop(probe, list, server, version, &settings);
+    }
+    Some(())
+}
+
+/// The response to a first request, if it shows that the server works and accepts the credentials.
+async fn greet(probe: &Probe, peer: &Peer, server: &AnnouncedServer) -> Result<Command, OperationError> {
+    let (topic, broker) = (probe.topic().unwrap_or_default().into(), server.broker.as_str().into());
+    let offset = MaxOffset { topic, queue_id: 0, timestamp: None, boundary: None, broker };
+    // A proxy forwards the first to the broker. The second needs no right.
+    let request =
+        if server.is_proxy { offset.request(Bytes::new()) } else { GetRuntimeInfo.request(Bytes::new()) };
+    let response = probe.client.transport.call_with_resend(peer, request, probe.deadline()).await?.response;
+    let error = error_status(&response).into();
+    match response.code() {
+        Code::SUCCESS | Code::REQUEST_CODE_NOT_SUPPORTED | code::NOT_LEADER_FOR_QUEUE => Ok(response),
+        // In its first seconds, a broker of version 4 fails to compute its statistics.
+        Code::SYSTEM_ERROR if !server.is_proxy && access::refusal(&error).is_none() => Ok(response),
+        _ if access::is_forbidden(&error) => Ok(response),
+        _ => Err(error),
+    }
+}
+
+/// `version` is a position in `MQVersion`, which has ten patches for each of ten minor versions, each after its snapshot.
+fn check_version(list: &mut Checklist, version: i32) {
+    if version <= 0 {
+        return list.skipped("version", "the server names none");
+    }
+    let name = match version - (V4_0_0 - 1) {
+        ..0 => "3.x".to_owned(),
+        after => format!("{}.{}.{}", 4 + after / 200, after / 20 % 10, after / 2 % 10),
+    };
+    if version < V4_9_0 {
+        list.finding("version", "old-version", name, "Upgrade the broker. This client supports 4.9 and 5.x.");
+    } else {
+        list.ok("version", name);
+    }
+}
+
+/// Returns the settings, or none if the server does not tell.
+async fn check_settings(
+    probe: &Probe,
+    list: &mut Checklist,
+    peer: &Peer,
+    server: &AnnouncedServer,
+) -> Settings {
+    let settings = match probe.call(peer, &GetBrokerConfig).await {
+        Ok(settings) => settings,
+        Err(error) => {
+            match error {
+                OperationError::Answer { .. } => list.skipped("settings", error),
+                error => connect::failed(list, "settings", &error),
+            }
+            return Settings::new();
+        }
+    };
+    if let Some(name) = settings.get("brokerName").filter(|name| **name != server.broker) {
+        let remedy = "Give each broker an address of its own (brokerIP1, listenPort), and check --map and forwarded ports.";
+        list.finding("settings", "wrong-broker", format_args!("the address leads to {name}"), remedy);
+    }
+    let permission = settings.get("brokerPermission").and_then(|bits| bits.parse::<i32>().ok());
+    for (bit, name) in [(TopicRoute::PERM_WRITE, "not-writable"), (TopicRoute::PERM_READ, "not-readable")] {
+        if let Some(bits) = permission.filter(|bits| !server.is_replica && bits & bit == 0) {
+            let remedy = "Unless the broker is being drained, set brokerPermission=6.";
+            list.finding("settings", name, format_args!("brokerPermission is {bits}"), remedy);
+        }
+    }
+    if let Some(group) = probe.group().filter(|_| !server.is_replica)
+        && flag(&settings, "autoCreateSubscriptionGroup") == Some(false)
+    {
+        match probe.call(peer, &GetAllGroups).await {
+            Ok(groups) if groups.contains_key(&group) => {}
+            Ok(_) => {
+                let detail = "the broker lacks the group, and autoCreateSubscriptionGroup is false";
+                list.finding("settings", "no-group", detail, "Create it with `rmq group create`.");
+            }
+            Err(error) => {
+                list.skipped("settings", format_args!("it is unknown whether the group exists: {error}"))
+            }
+        }
+    }
+    list.otherwise_ok("settings", "the name and the permission of the broker are in order");
+    settings
+}
+
+fn check_disk(list: &mut Checklist, runtime_info: &Command, settings: &Settings) {
+    let info = GetRuntimeInfo::decode_response(runtime_info).and_then(Result::ok);
+    let ratios = ["commitLogDiskRatio", "consumeQueueDiskRatio"].into_iter();
+    let ratios = ratios.filter_map(|name| info.as_ref()?.table.get(name)?.parse::<f64>().ok());
+    let Some(used) = ratios.filter(|ratio| *ratio >= 0.0).reduce(f64::max) else {
+        return list.skipped("disk", "the server does not tell how full it is");
+    };
+    // The default and the bounds are those of `DefaultMessageStore`.
+    let limit = settings.get("diskSpaceWarningLevelRatio").and_then(|percent| percent.parse().ok());
+    let limit: u32 = limit.unwrap_or(90).clamp(35, 90);
+    let detail = format!("{:.0}% used; sends are refused above {limit}%", used * 100.0);
+    if used > f64::from(limit) / 100.0 {
+        list.finding("disk", "disk-full", detail, "Free or add disk space, or lower fileReservedTime.");
+    } else {
+        list.ok("disk", detail);
+    }
+}
+
+fn check_pop(
+    probe: &Probe,
+    list: &mut Checklist,
+    server: &AnnouncedServer,
+    version: i32,
+    settings: &Settings,
+) {
+    let (reason, remedy) = match flag(settings, "timerWheelEnable") {
+        _ if server.is_proxy => ("the proxy does not forward POP", "Connect to the name servers"),
+        _ if (1..V5_0_0).contains(&version) => ("POP needs version 5", "Upgrade the broker"),
+        Some(false) => {
+            ("POP is off, because timerWheelEnable is false", "Set it to true and restart the broker")
+        }
+        Some(true) => return list.ok("pop", "the broker serves POP"),
+        None => return list.skipped("pop", "the server does not tell whether POP is on"),
+    };
+    if probe.options.needs_pop {
+        list.finding("pop", "no-pop", reason, &format!("{remedy}, or use a group consumer."));
+    } else {
+        list.note("pop", format_args!("{reason}; group and pull consumers do not need it"));
+    }
+}
+
+fn flag(settings: &Settings, name: &str) -> Option<bool> {
+    settings.get(name)?.parse().ok()
+}
+
+type Settings = BTreeMap<String, String>;
+
+// Positions in `MQVersion`.
+const V4_0_0: i32 = 213;
+const V4_9_0: i32 = 393;
+const V5_0_0: i32 = 413;

@@ -1,0 +1,280 @@
+//! `rmq doctor` at broken and healthy set-ups. Groups and access rights are tested at Apache's brokers.
+
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+
+use rocketmq_client::{
+    Client, EmbeddedBroker, EmbeddedBrokerBuilder, FaultSite, MessageQueue,
+    doctor::{CheckStatus, DoctorOptions, diagnose},
+};
+use rocketmq_transport::{
+    Code, Command, Handler, Peer, Resolver, Resolving, Response, Server, ServerConfig,
+    test_support::{Authority, TlsServer},
+};
+use serde_json::{Value, json};
+use tokio::{
+    io::AsyncWriteExt as _,
+    net::{TcpListener, TcpSocket},
+};
+
+use crate::process::{ProcessOutput, command, rmq};
+
+#[tokio::test]
+async fn a_healthy_cluster_has_no_finding_and_stays_as_it_is() {
+    let cluster = start(EmbeddedBroker::builder().brokers(2).replicas(1)).await;
+    let namesrv = format!("localhost:{}", cluster.namesrv().port());
+    let list = format!("topic list --namesrv {namesrv}");
+    let topics = rmq(&list).await.out;
+    for arguments in ["", "-t t", "-g g", "-t t -g g --pop"] {
+        let steps = finds(&format!("{namesrv} {arguments}"), &[]).await;
+        let count = |name| steps.iter().filter(|step| step["step"] == name && step["status"] == "ok").count();
+        assert_eq!(["resolve", "dial", "credentials", "version"].map(count), [1, 5, 4, 4], "{steps:#?}");
+    }
+    finds(&format!("{namesrv} -t new -g g"), &["no-topic"]).await;
+    finds(&format!("{namesrv} -t t --namespace other"), &["no-topic"]).await;
+    assert_eq!((rmq(&list).await.out, cluster.clients().len(), cluster.stored_count("t")), (topics, 0, 0));
+}
+
+#[tokio::test]
+async fn a_name_that_does_not_resolve_is_not_dialled() {
+    #[derive(Debug)]
+    struct NoNames;
+    impl Resolver for NoNames {
+        fn resolve<'a>(&'a self, _: &'a Peer) -> Resolving<'a> {
+            Box::pin(async { Err(io::Error::other("unknown name")) })
+        }
+    }
+    let (_socket, closed) = closed_port();
+    let time = Duration::from_secs(5);
+    let options = DoctorOptions {
+        topic: None,
+        group: None,
+        needs_pop: false,
+        timeout: time,
+        stuck_after: time,
+        watch: time,
+        resolver: Some(Arc::new(NoNames)),
+    };
+    let checks =
+        diagnose(Client::builder().namesrv(&format!("localhost:{}", closed.port())), options).await.unwrap();
+    assert!(matches!(checks[0].status, CheckStatus::Finding { name: "unresolved", .. }), "{checks:?}");
+    assert_eq!((checks.len(), checks[0].detail.as_str()), (1, "localhost: unknown name"));
+}
+
+#[tokio::test]
+async fn each_name_server_is_checked() {
+    let (cluster, other) = (start(EmbeddedBroker::builder()).await, start(EmbeddedBroker::builder()).await);
+    let (good, (_socket, closed)) = (cluster.namesrv(), closed_port());
+    let steps = finds(&format!("{closed},{good} -t t"), &["unreachable"]).await;
+    assert_eq!(steps[0]["subject"], format!("name server {closed}"));
+    assert_eq!(steps.last().unwrap()["step"], "pop");
+    let both = format!("{good},{}", other.namesrv());
+    finds(&both, &["name-servers-disagree"; 2]).await;
+    other.stop(FaultSite::EveryBroker).await.unwrap();
+    finds(&both, &["no-brokers"]).await;
+    finds(cluster.brokers().next().unwrap().1.as_str(), &["not-a-name-server"]).await;
+    let output = rmq(&format!("doctor --namesrv-url http://{closed}/secret")).await;
+    assert!(output.out.contains("no-name-servers") && !output.out.contains("secret"), "{output:?}");
+}
+
+#[tokio::test]
+async fn ports_of_other_protocols_are_found() {
+    // The settings frame of the proxy's gRPC port, and the silence of a server that enforces TLS.
+    let grpc = b"\0\0\x12\x04\0\0\0\0\0\0\x03\x7f\xff\xff\xff\0\x04\0\x10\0\0\0\x06\0\0\x20\0";
+    for (greeting, finding) in [(&grpc[..], "wrong-protocol"), (b"", "closed")] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                // The dial closes its connection without a request.
+                if stream.peek(&mut [0]).await.is_ok_and(|bytes| bytes > 0) {
+                    stream.write_all(greeting).await.unwrap();
+                    stream.shutdown().await.unwrap();
+                    drop(tokio::io::copy(&mut stream, &mut tokio::io::sink()).await);
+                }
+            }
+        });
+        finds(&address.to_string(), &[finding]).await;
+    }
+}
+
+#[tokio::test]
+async fn each_mistake_with_tls_has_its_own_finding() {
+    let (authority, other, cluster) =
+        (Authority::new(), Authority::new(), start(EmbeddedBroker::builder()).await);
+    let server = TlsServer::new(&authority.issue(&["broker.example"]), Some(&authority));
+    let relay = async |peer: &Peer| server.relay(peer.as_str().parse().unwrap()).await.unwrap();
+    let broker = cluster.brokers().next().unwrap().1;
+    let (namesrv, map) = (relay(cluster.namesrv()).await, format!("--map {broker}={}", relay(broker).await));
+    let [ca, wrong_ca] = [&authority, &other].map(|issuer| format!("--tls-ca {}", issuer.root().display()));
+    let issued = authority.issue(&["client"]);
+    let client = format!("--tls-cert {} --tls-key {}", issued.certificate.display(), issued.key.display());
+    let name = "--tls-server-name broker.example";
+    finds(&format!("{namesrv} {ca} {client} {name} {map}"), &[]).await;
+    finds(&format!("{namesrv} {ca} {client} {name}"), &["tls-not-served"]).await;
+    finds(&format!("{namesrv} {ca} {client}"), &["tls-name"]).await;
+    finds(&format!("{namesrv} {ca} {name}"), &["tls-client-certificate"]).await;
+    finds(&format!("{namesrv} {wrong_ca} {client} {name}"), &["tls-issuer"]).await;
+}
+
+#[tokio::test]
+async fn an_announced_address_that_leads_nowhere_is_cured_by_its_remedy() {
+    let ((_socket, closed), cluster) = (closed_port(), start(EmbeddedBroker::builder()).await);
+    let namesrv = name_server("broker-0", closed, (4, 6)).await;
+    let arguments = format!("{} -t t", namesrv.local_addr());
+    let steps = finds(&arguments, &["unreachable"]).await;
+    assert!(steps.last().unwrap()["remedy"].as_str().unwrap().contains(&format!("--map {closed}=")));
+    finds(&format!("{arguments} --map {closed}={}", cluster.brokers().next().unwrap().1), &[]).await;
+}
+
+#[tokio::test]
+async fn a_dead_master_and_a_frozen_one_are_found_in_one_run() {
+    let cluster = start(EmbeddedBroker::builder().brokers(2).replicas(1)).await;
+    cluster.stop(FaultSite::Broker(0)).await.unwrap();
+    cluster.freeze(FaultSite::Broker(1)).unwrap();
+    let steps = finds(&format!("{} -t t --timeout 3s", cluster.namesrv()), &["no-master", "silent"]).await;
+    let silent = steps.iter().find(|step| step["finding"] == "silent").unwrap();
+    assert!(silent["subject"].as_str().unwrap().starts_with("master of broker-1"), "{silent}");
+    assert!(silent["elapsed_us"].as_u64() >= Some(3_000_000), "{silent}");
+}
+
+#[tokio::test]
+async fn missing_and_wrong_keys_are_told_apart() {
+    let cluster = start(EmbeddedBroker::builder().credentials("alice", SECRET)).await;
+    let namesrv = cluster.namesrv();
+    finds(&format!("{namesrv} -t t --access-key alice"), &[]).await;
+    finds(&format!("{namesrv} -t t -g g --access-key alice"), &[]).await;
+    finds(&format!("{namesrv}"), &["no-credentials"]).await;
+    finds(&format!("{namesrv} --access-key bob"), &["wrong-access-key"]).await;
+    let other = start(EmbeddedBroker::builder().credentials("alice", "another")).await;
+    finds(&format!("{} --access-key alice", other.namesrv()), &["wrong-secret-key"]).await;
+}
+
+#[tokio::test]
+async fn routes_versions_settings_and_disks_are_checked() {
+    for (queues, version, setting, disk, expected) in [
+        ((4, 6), 513, "timerWheelEnable=true", "0.9", &[][..]),
+        ((4, 4), 513, "", "0.5", &["not-writable"]),
+        ((4, 2), 513, "", "0.5", &["not-readable"]),
+        ((2, 6), 513, "", "0.5", &["unread-queues"]),
+        ((4, 6), 373, "", "0.5", &["old-version", "no-pop"]),
+        ((4, 6), 513, "timerWheelEnable=false", "0.5", &["no-pop"]),
+        ((4, 6), 513, "brokerPermission=4", "0.5", &["not-writable"]),
+        ((4, 6), 513, "brokerName=b", "0.5", &["wrong-broker"]),
+        ((4, 6), 513, "", "0.91", &["disk-full"]),
+    ] {
+        let info = json!({"table": {"commitLogDiskRatio": disk}}).to_string();
+        let broker = stub(version, [(26, format!("password={SECRET}\n{setting}\n")), (28, info)]).await;
+        let namesrv = name_server("a", broker.local_addr(), queues).await;
+        finds(&format!("{} -t t --pop", namesrv.local_addr()), expected).await;
+    }
+}
+
+#[tokio::test]
+async fn a_lag_is_a_finding_only_while_the_offset_stands_still() {
+    let cluster = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    let namesrv = cluster.namesrv().as_str();
+    assert_eq!(rmq(&format!("produce --namesrv {namesrv} --topic t --count 1000")).await.code, Some(0));
+    let offsets = Client::builder().namesrv(namesrv).build().unwrap().offsets();
+    let commit = async |offset| {
+        offsets.commit("g", [(MessageQueue::new("t", "broker-0", 0), offset)]).await.into_complete().unwrap();
+    };
+    commit(1).await;
+    finds(&format!("{namesrv} -g g --watch 1ms"), &["no-members"]).await;
+    let catch_up = async {
+        for offset in 2..1000 {
+            commit(offset).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let arguments = format!("{namesrv} -g g --watch 2s");
+    tokio::select! {
+        _ = finds(&arguments, &[]) => {}
+        () = catch_up => panic!("the check has not ended"),
+    }
+}
+
+#[tokio::test]
+async fn a_broker_that_has_no_statistics_yet_is_healthy() {
+    let broker = stub(407, [(26, "brokerName=a".into()), (28, String::new())]).await;
+    let namesrv = name_server("a", broker.local_addr(), (4, 6)).await;
+    let steps = finds(&namesrv.local_addr().to_string(), &[]).await;
+    assert!(steps.iter().any(|step| step["step"] == "disk" && step["status"] == "skipped"), "{steps:?}");
+}
+
+#[tokio::test]
+async fn the_text_has_the_remedy_and_no_control_characters_of_a_peer() {
+    let (_socket, closed) = closed_port();
+    let namesrv = name_server("a\u{1b}[2J\nforged", closed, (4, 6)).await;
+    let ProcessOutput { code, out, .. } =
+        rmq(&format!("doctor --namesrv {} -t t", namesrv.local_addr())).await;
+    assert_eq!(code, Some(1));
+    assert!(
+        out.contains("  FINDING  dial ") && out.contains(" remedy: ") && out.ends_with("findings: 1\n"),
+        "{out}"
+    );
+    assert!(out.contains("forged") && !out.contains("\nforged") && !out.contains('\u{1b}'), "{out}");
+}
+
+#[tokio::test]
+async fn invalid_arguments_are_no_findings() {
+    let (_socket, closed) = closed_port();
+    for arguments in ["-t a/b", "-g a/b", "--timeout 0", "--watch 1s"] {
+        let output = rmq(&format!("doctor --namesrv {closed} {arguments}")).await;
+        assert_eq!((output.code, output.out.as_str()), (Some(2), ""), "{output:?}");
+    }
+}
+
+/// Asserts that there are exactly these findings, and returns the steps. `arguments` begins with the name servers.
+async fn finds(arguments: &str, expected: &[&str]) -> Vec<Value> {
+    let line = format!("doctor --output json --namesrv {arguments}");
+    let output = command(line.split_whitespace()).env("RMQ_SECRET_KEY", SECRET).output().await;
+    let output = ProcessOutput::from(output.expect("the program starts"));
+    let report: Value = serde_json::from_str(&output.out).unwrap_or_else(|_| panic!("{output:?}"));
+    let steps = report["steps"].as_array().expect("a list");
+    let found: Vec<_> = steps.iter().filter_map(|step| step["finding"].as_str()).collect();
+    assert_eq!(found, expected, "{line}: {report}");
+    assert_eq!((output.code, &report["findings"]), (Some((!found.is_empty()).into()), &json!(found.len())));
+    assert!(steps.iter().all(|step| step["finding"].is_string() == step["remedy"].is_string()), "{report}");
+    assert!(!output.out.contains(SECRET) && output.err.is_empty(), "{output:?}");
+    steps.clone()
+}
+
+async fn start(builder: EmbeddedBrokerBuilder) -> EmbeddedBroker {
+    builder.topic("t", 2).start().await.expect("free ports")
+}
+
+/// A port that refuses connections as long as the socket exists.
+fn closed_port() -> (TcpSocket, SocketAddr) {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    let address = socket.local_addr().expect("it is bound");
+    (socket, address)
+}
+
+/// A name server with one broker, which has four write queues of each topic.
+async fn name_server(name: &str, address: SocketAddr, (read_queues, perm): (u32, u32)) -> Server {
+    let broker = json!({"brokerName": name, "brokerAddrs": {"0": address}});
+    let queues = json!({"brokerName": name, "readQueueNums": read_queues, "writeQueueNums": 4, "perm": perm});
+    let route = json!({"brokerDatas": [broker], "queueDatas": [queues]});
+    stub(513, [(105, route.to_string()), (106, json!({"brokerAddrTable": {name: broker}}).to_string())]).await
+}
+
+async fn stub(version: i16, bodies: [(i32, String); 2]) -> Server {
+    let mut config = ServerConfig::default();
+    config.version = version;
+    Server::bind(([127, 0, 0, 1], 0).into(), Arc::new(Bodies(bodies)), config).await.expect("a free port")
+}
+
+/// The body of the response, by request code. An empty one stands for an exception.
+#[derive(Debug)]
+struct Bodies([(i32, String); 2]);
+
+impl Handler for Bodies {
+    async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
+        let (_, body) = self.0.iter().find(|(code, _)| Code(*code) == request.code())?;
+        let code = if body.is_empty() { Code::SYSTEM_ERROR } else { Code::SUCCESS };
+        Some(Response { code, remark: None, header: Box::new(()), body: body.clone().into() })
+    }
+}
+
+const SECRET: &str = "open-sesame";
