@@ -210,23 +210,33 @@ impl GroupConsumer {
         Ok(delivery)
     }
 
+    fn try_next(&self) -> Option<GroupDelivery> {
+        while let Some((queue, ticket, packed)) = self.0.member.turns.next() {
+            match packed.unpack() {
+                Ok(message) => {
+                    queue.topic.fetcher.observer.consumed();
+                    return Some(GroupDelivery::new(message, queue, ticket));
+                }
+                Err(error) => queue.topic.fetcher.report_unreadable(&error),
+            }
+            queue.finish(ticket);
+        }
+        None
+    }
+
     /// A closed consumer is waited for while one of its queues `is_awaited`.
     async fn next_delivery(
         &self,
         is_awaited: fn(&OwnedQueue) -> bool,
     ) -> Result<GroupDelivery, ReceiveError> {
+        if let Some(delivery) = self.try_next() {
+            return Ok(delivery);
+        }
         let member = self.ensure_running();
         loop {
             let (arrived, released) = (member.window.arrived(), member.released.notified());
-            while let Some((queue, ticket, packed)) = member.turns.next() {
-                match packed.unpack() {
-                    Ok(message) => {
-                        queue.topic.fetcher.observer.consumed();
-                        return Ok(GroupDelivery::new(message, queue, ticket));
-                    }
-                    Err(error) => queue.topic.fetcher.report_unreadable(&error),
-                }
-                queue.finish(ticket);
+            if let Some(delivery) = self.try_next() {
+                return Ok(delivery);
             }
             let is_closed = member.closing.is_cancelled();
             if is_closed && !member.state().owned.values().any(|queue| is_awaited(queue)) {
@@ -262,7 +272,7 @@ impl GroupConsumer {
     /// [`Consumer::run`](crate::Consumer::run), and leads to a [retry](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError)
     /// chooses otherwise. A future is dropped if the member loses its queue, or after the [`GroupConsumerBuilder::handover_timeout`].
     ///
-    /// Each future gets a task. But after 64 in a row have ended within 20 µs without waiting, the next one begins in the task of this call. So a
+    /// Each future gets a task. But after 64 in a row have ended within 20 µs without waiting, the next ones begin in the task of this call. So a
     /// handler that blocks its thread can delay all others: use `tokio::task::spawn_blocking`.
     ///
     /// # Errors

@@ -49,7 +49,7 @@ impl Iterator for StoredRecords {
     type Item = Result<StoredRecord, RecordError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(self.0.next()?.and_then(StoredRecord::decode))
+        Some(self.0.next()?.and_then(|record| StoredRecord::decode(&record)))
     }
 }
 
@@ -78,7 +78,8 @@ impl StoredRecord {
         OffsetMessageId::new(self.store_host, self.log_offset).to_string()
     }
 
-    pub(crate) fn decode(mut record: Bytes) -> Result<Self, RecordError> {
+    pub(crate) fn decode(bytes: &Bytes) -> Result<Self, RecordError> {
+        let mut record = &bytes[..];
         record.try_get_i32()?;
         let topic_length = match record.try_get_u32()? {
             MAGIC_V1 => TopicLength::Byte,
@@ -105,11 +106,11 @@ impl StoredRecord {
             prepared_offset: record.try_get_i64()?,
             body: {
                 let length = record.try_get_i32()?.into();
-                counted(&mut record, "the body's length", length)?
+                bytes.slice_ref(counted(&mut record, "the body's length", length)?)
             },
             topic: {
                 let length = topic_length.read(&mut record)?;
-                text(&counted(&mut record, "the topic's length", length)?, "the topic")?
+                text(counted(&mut record, "the topic's length", length)?, "the topic")?
             },
             properties: encoded_properties(&mut record)?,
         })
@@ -182,7 +183,7 @@ enum TopicLength {
 }
 
 impl TopicLength {
-    fn read(self, record: &mut Bytes) -> Result<i64, TryGetError> {
+    fn read(self, record: &mut &[u8]) -> Result<i64, TryGetError> {
         match self {
             Self::Byte => record.try_get_i8().map(i64::from),
             Self::Short => record.try_get_i16().map(i64::from),

@@ -7,63 +7,87 @@ use tokio::time::Instant;
 /// A set of offsets. Adjacent ones are stored as a range, so that an application that never acks needs no memory for each message.
 #[derive(Debug)]
 pub(super) struct UnackedOffsets {
-    /// The first offset of each range, the offset after its last one, and when it began.
-    ranges: BTreeMap<i64, (i64, Instant)>,
+    /// By their first offset, without the last range.
+    earlier: BTreeMap<i64, OffsetRange>,
+    /// The one that grows. If messages are acked in order, it is usually the only one.
+    last: Option<OffsetRange>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct OffsetRange {
+    first: i64,
+    /// The offset after its last one.
+    end: i64,
+    began: Instant,
 }
 
 impl UnackedOffsets {
     pub(super) const fn new() -> Self {
-        Self { ranges: BTreeMap::new() }
+        Self { earlier: BTreeMap::new(), last: None }
     }
 
     /// Adds an offset that is higher than all others.
     pub(super) fn push(&mut self, offset: i64, now: Instant) {
-        let is_full = self.ranges.len() >= MAX_TIMED_RANGES;
-        let continues =
-            |&(end, began): &(i64, Instant)| end == offset && (is_full || now - began < TIME_RESOLUTION);
-        let next = offset.saturating_add(1);
-        match self.ranges.last_entry() {
-            Some(mut last) if continues(last.get()) => last.get_mut().0 = next,
-            _ => drop(self.ranges.insert(offset, (next, now))),
+        let (is_full, end) = (self.earlier.len() + 1 >= MAX_TIMED_RANGES, offset.saturating_add(1));
+        match &mut self.last {
+            Some(last) if last.end == offset && (is_full || now - last.began < TIME_RESOLUTION) => {
+                last.end = end
+            }
+            last => {
+                let previous = last.replace(OffsetRange { first: offset, end, began: now });
+                self.keep(previous);
+            }
         }
     }
 
     /// Removes `offset` if it is in the set.
     pub(super) fn remove(&mut self, offset: i64) {
-        let below = self.ranges.range(..=offset).next_back();
-        let Some((&first, &(end, began))) = below.filter(|(_, (end, _))| offset < *end) else { return };
-        self.ranges.remove(&first);
-        for (first, end) in [(first, offset), (offset + 1, end)] {
-            if first < end {
-                self.ranges.insert(first, (end, began));
-            }
+        let last = self.last.filter(|last| last.first <= offset);
+        let below = last.or_else(|| self.earlier.range(..=offset).next_back().map(|(_, range)| *range));
+        let Some(range) = below.filter(|range| offset < range.end) else { return };
+        let part = |first, end| (first < end).then_some(OffsetRange { first, end, ..range });
+        if last.is_some() {
+            self.last = part(offset + 1, range.end);
+        } else {
+            self.earlier.remove(&range.first);
+            self.keep(part(offset + 1, range.end));
         }
+        self.keep(part(range.first, offset));
+    }
+
+    fn keep(&mut self, range: Option<OffsetRange>) {
+        self.earlier.extend(range.map(|range| (range.first, range)));
     }
 
     /// Removes `offset` and all higher ones.
     pub(super) fn truncate(&mut self, offset: i64) {
         self.remove(offset);
-        drop(self.ranges.split_off(&offset));
+        self.last.take_if(|last| last.first >= offset);
+        drop(self.earlier.split_off(&offset));
+    }
+
+    fn ranges(&self) -> impl Iterator<Item = &OffsetRange> {
+        self.earlier.values().chain(&self.last)
     }
 
     /// The lowest offset.
     pub(super) fn first(&self) -> Option<i64> {
-        self.ranges.first_key_value().map(|(first, _)| *first)
+        self.ranges().next().map(|range| range.first)
     }
 
     /// The highest offset.
     pub(super) fn last(&self) -> Option<i64> {
-        self.ranges.last_key_value().map(|(_, (end, _))| end - 1)
+        self.ranges().last().map(|range| range.end - 1)
     }
 
     /// About when the lowest offset was added, and never later.
     pub(super) fn first_received(&self) -> Option<Instant> {
-        self.ranges.first_key_value().map(|(_, (_, began))| *began)
+        self.ranges().next().map(|range| range.began)
     }
 
     /// The number of offsets.
     pub(super) fn len(&self) -> u64 {
-        self.ranges.iter().map(|(first, (end, _))| end.abs_diff(*first)).sum()
+        self.ranges().map(|range| range.end.abs_diff(range.first)).sum()
     }
 }
 
@@ -99,6 +123,8 @@ mod tests {
                 prop_assert_eq!(unacked.first(), expected.first().copied());
                 prop_assert_eq!(unacked.len(), expected.len() as u64);
             }
+            unacked.truncate(next / 2);
+            prop_assert_eq!(unacked.len(), expected.range(..next / 2).count() as u64);
         }
     }
 
@@ -107,8 +133,8 @@ mod tests {
         let mut unacked = UnackedOffsets::new();
         let now = Instant::now();
         (0..100_000).for_each(|offset| unacked.push(offset, now));
-        assert_eq!((unacked.ranges.len(), unacked.len()), (1, 100_000));
+        assert_eq!((unacked.ranges().count(), unacked.len()), (1, 100_000));
         (100_000..110_000u32).for_each(|offset| unacked.push(offset.into(), now + TIME_RESOLUTION * offset));
-        assert_eq!(unacked.ranges.len(), MAX_TIMED_RANGES);
+        assert_eq!(unacked.ranges().count(), MAX_TIMED_RANGES);
     }
 }

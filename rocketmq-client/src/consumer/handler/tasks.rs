@@ -46,7 +46,12 @@ impl HandlerTasks {
     /// After many quick futures, polls this one here, and gives it a task only if it waits. Never waits itself.
     pub(super) async fn start(&mut self, mut handler: Handler) {
         if self.quick >= QUICK_SERIES {
-            let ended = first_poll(&mut handler).await;
+            // A sample is enough to notice slow ones, and the clock costs as much as a quick one.
+            let ended = if self.quick.is_multiple_of(SAMPLE) {
+                first_poll(&mut handler).await
+            } else {
+                poll_immediate(&mut handler).await.map(|()| true)
+            };
             self.count(ended == Some(true));
             match ended {
                 Some(_) => self.spare = Some(handler),
@@ -63,7 +68,7 @@ impl HandlerTasks {
     }
 
     const fn count(&mut self, was_quick: bool) {
-        self.quick = if was_quick { self.quick.saturating_add(1) } else { 0 };
+        self.quick = if was_quick { self.quick.wrapping_add(1) } else { 0 };
     }
 }
 
@@ -76,6 +81,7 @@ async fn first_poll(handler: &mut Handler) -> Option<bool> {
 /// About the time that it takes to wake another thread.
 const QUICK: Duration = Duration::from_micros(20);
 const QUICK_SERIES: u32 = 64;
+const SAMPLE: u32 = 8;
 
 #[cfg(test)]
 mod tests {

@@ -115,7 +115,7 @@ impl Iterator for ReceivedMessages {
 
 impl ReceivedMessages {
     fn check_and_read(&mut self, bytes: &Bytes) -> Result<Option<PackedMessage>, CorruptMessage> {
-        let record = StoredRecord::decode(bytes.clone())
+        let record = StoredRecord::decode(bytes)
             .map_err(|error| CorruptMessage::new(&self.broker, RecordPosition::read(bytes), error.into()))?;
         match record.check(bytes) {
             Ok(()) => self.read(record),

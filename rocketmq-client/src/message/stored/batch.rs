@@ -21,13 +21,14 @@ impl BatchEntry {
     /// Where an entry has its body.
     pub(crate) const BODY_AT: usize = 20;
 
-    pub(crate) fn decode(mut entry: Bytes) -> Result<Self, RecordError> {
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, RecordError> {
+        let mut entry = &bytes[..];
         // The length, and a magic and a checksum that are always 0.
         entry.try_get_i32()?;
         entry.try_get_i64()?;
         let flag = entry.try_get_i32()?;
         let length = entry.try_get_i32()?.into();
-        let body = counted(&mut entry, "the body's length", length)?;
+        let body = bytes.slice_ref(counted(&mut entry, "the body's length", length)?);
         let properties = encoded_properties(&mut entry)?;
         Ok(Self { flag, body, properties })
     }

@@ -5,12 +5,12 @@ use std::{
     str::{self, Utf8Error},
 };
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut};
 
 use super::error::RecordError;
 
 /// Reads an address, of IPv6 if `v6_bit` is set.
-pub(super) fn host(record: &mut Bytes, v6_bit: i32) -> Result<SocketAddr, RecordError> {
+pub(super) fn host(record: &mut &[u8], v6_bit: i32) -> Result<SocketAddr, RecordError> {
     let address: IpAddr = match v6_bit {
         0 => Ipv4Addr::from_bits(record.try_get_u32()?).into(),
         _ => Ipv6Addr::from_bits(record.try_get_u128()?).into(),
@@ -28,9 +28,12 @@ pub(super) fn put_host(out: &mut Vec<u8>, host: SocketAddr) {
 }
 
 /// Reads the next `length` bytes.
-pub(super) fn counted(record: &mut Bytes, name: &'static str, length: i64) -> Result<Bytes, RecordError> {
-    let length = value(name, length)?;
-    if length > record.len() { Err(RecordError::CutShort) } else { Ok(record.split_to(length)) }
+pub(super) fn counted<'a>(
+    record: &mut &'a [u8],
+    name: &'static str,
+    length: i64,
+) -> Result<&'a [u8], RecordError> {
+    record.split_off(..value::<usize>(name, length)?).ok_or(RecordError::CutShort)
 }
 
 pub(super) fn value<T: TryFrom<i64>>(name: &'static str, value: i64) -> Result<T, RecordError> {
@@ -43,11 +46,11 @@ pub(super) fn text(bytes: &[u8], name: &'static str) -> Result<String, RecordErr
 }
 
 /// Reads properties. Brokers store those of a batch as their producer has encoded them, so they may not be UTF-8.
-pub(super) fn encoded_properties(record: &mut Bytes) -> Result<String, RecordError> {
+pub(super) fn encoded_properties(record: &mut &[u8]) -> Result<String, RecordError> {
     let length = record.try_get_i16()?.into();
     let bytes = counted(record, "the properties' length", length)?;
     // The strict check is several times faster.
-    Ok(str::from_utf8(&bytes).map_or_else(|_| String::from_utf8_lossy(&bytes).into_owned(), str::to_owned))
+    Ok(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), str::to_owned))
 }
 
 /// The position of a record at its broker. It can be read even if the rest of the record is corrupt.

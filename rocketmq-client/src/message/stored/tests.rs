@@ -68,8 +68,7 @@ fn the_properties_of_a_message_without_a_body_do_not_keep_its_response() {
 
 #[test]
 fn a_body_is_checked_against_a_checksum_that_is_not_zero() {
-    let checked =
-        |bytes: Bytes| StoredRecord::decode(bytes.clone()).and_then(|it| it.check(&bytes).map(|()| it));
+    let checked = |bytes: Bytes| StoredRecord::decode(&bytes).and_then(|it| it.check(&bytes).map(|()| it));
     let mut changed = java().to_vec();
     changed[88] = b'H';
     let error = checked(changed.clone().into()).unwrap_err();
