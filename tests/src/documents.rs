@@ -34,6 +34,8 @@ documents! {
     Offsets = "docs/offsets.md",
     Performance = "docs/performance.md",
     ConsumerFigures = "docs/performance/consumers.md",
+    AdminFigures = "docs/performance/admin.md",
+    GroupFigures = "docs/performance/groups.md",
     OffsetFigures = "docs/performance/offsets.md",
     ProducerFigures = "docs/performance/producers.md",
     TlsFigures = "docs/performance/tls.md",
@@ -48,6 +50,7 @@ documents! {
     ClientReadme = "rocketmq-client/README.md",
     TransportReadme = "rocketmq-transport/README.md",
     Benchmark = "tests/bench/README.md",
+    GroupMethod = "tests/bench/src/groups/method.md",
     Golden = "tests/golden/README.md",
 }
 
