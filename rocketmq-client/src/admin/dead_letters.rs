@@ -8,9 +8,9 @@ use std::{
 use rocketmq_transport::RequestDeadline;
 
 use super::{
-    Admin,
     error::AdminError,
     find_messages::FoundMessages,
+    handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
 };
 use crate::{

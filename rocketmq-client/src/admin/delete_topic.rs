@@ -5,7 +5,11 @@ use std::ops::Range;
 use futures_util::future::join_all;
 use rocketmq_transport::{Code, RequestDeadline};
 
-use super::{Admin, AdminError, BrokerOutcome, outcome::BrokerCaller};
+use super::{
+    error::AdminError,
+    handle::Admin,
+    outcome::{BrokerCaller, BrokerOutcome},
+};
 use crate::{
     error::operation::PeerFailure,
     message::{queue::MessageQueue, validate},

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use rocketmq_transport::RequestDeadline;
 
 use super::{
-    Admin, AdminError, Listing,
+    error::AdminError,
+    handle::Admin,
+    listing::Listing,
     outcome::{BrokerCaller, Target},
 };
 use crate::protocol::admin::runtime_info::GetRuntimeInfo;

@@ -11,8 +11,13 @@ use rocketmq_transport::RequestDeadline;
 use tokio::sync::OnceCell;
 
 use super::{
-    Admin, AdminError, BrokerSelection, GroupAtBroker, GroupDescription, GroupOptions, GroupQueue,
-    GroupSubscription, MemberDescription, MemberReport,
+    brokers::BrokerSelection,
+    error::AdminError,
+    group_description::{
+        GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription, MemberReport,
+    },
+    group_options::GroupOptions,
+    handle::Admin,
     outcome::{BrokerCaller, try_all},
 };
 use crate::protocol::{

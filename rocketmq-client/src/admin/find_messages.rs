@@ -7,8 +7,8 @@ use rocketmq_transport::RequestDeadline;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Admin,
     error::AdminError,
+    handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
     read_queue::MAX_BYTES,
     topic_broker::TopicBroker,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{AdminError, BrokerOutcome, GroupOptions};
+use super::{error::AdminError, group_options::GroupOptions, outcome::BrokerOutcome};
 use crate::message::queue::MessageQueue;
 
 /// The members and the progress of a consumer group: the result of [`Admin::describe_group`](super::Admin::describe_group).

@@ -3,8 +3,11 @@
 use rocketmq_transport::RequestDeadline;
 
 use super::{
-    Admin, AdminError, BrokerOutcome, BrokerSelection, GroupOptions,
-    outcome::{BrokerCaller, try_all},
+    brokers::BrokerSelection,
+    error::AdminError,
+    group_options::GroupOptions,
+    handle::Admin,
+    outcome::{BrokerCaller, BrokerOutcome, try_all},
 };
 use crate::protocol::{
     admin::{

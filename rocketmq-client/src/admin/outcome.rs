@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use rocketmq_transport::{Admission, CallOptions, Peer, RequestDeadline};
 
-use super::{Admin, AdminError, BrokerSelection, TopicBroker};
+use super::{brokers::BrokerSelection, error::AdminError, handle::Admin, topic_broker::TopicBroker};
 use crate::{
     error::operation::{OperationError, PeerFailure},
     protocol::{

@@ -5,7 +5,7 @@ use std::{error::Error, ops::Range, sync::Arc};
 use bytes::Bytes;
 use rocketmq_transport::RequestDeadline;
 
-use super::{Admin, error::AdminError, outcome::BrokerCaller};
+use super::{error::AdminError, handle::Admin, outcome::BrokerCaller};
 use crate::{
     cluster::routes::RouteErrorKind,
     error::operation::OperationError,

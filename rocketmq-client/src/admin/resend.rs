@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use rocketmq_transport::{Code, RequestDeadline};
 
 use super::{
-    Admin,
     dead_letters::original_topic,
     error::AdminError,
+    handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
 };
 use crate::{

@@ -5,8 +5,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rocketmq_transport::{Certainty, Code, Excerpt, RequestDeadline};
 
 use super::{
-    Admin, AdminError, BrokerOutcome, BrokerSelection, QueueRange,
-    outcome::{BrokerCaller, Target, try_all},
+    brokers::BrokerSelection,
+    delete_topic::QueueRange,
+    error::AdminError,
+    handle::Admin,
+    outcome::{BrokerCaller, BrokerOutcome, Target, try_all},
 };
 use crate::{
     message::queue::MessageQueue,

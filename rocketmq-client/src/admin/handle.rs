@@ -1,0 +1,343 @@
+//! The handle, its calls about topics, and the requests to name servers that all calls share.
+
+use std::{borrow::Cow, cmp::Reverse, fmt, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use rocketmq_transport::{Admission, CallOptions, Peer, RequestDeadline};
+use tokio::{task::JoinSet, time::Instant};
+
+use super::{
+    brokers::BrokerSelection,
+    error::{AdminError, has_status},
+    listing::Listing,
+    topic_broker::TopicBroker,
+    topic_options::TopicOptions,
+};
+use crate::{
+    cluster::name_server_list::NameServerPeers,
+    core::ClientCore,
+    error::operation::{OperationError, PeerFailure},
+    message::{queue::MessageQueue, validate},
+    protocol::{
+        admin::{
+            cluster_info::{ClusterInfo, ListBrokers},
+            create_topic::CreateTopic,
+            topic_list::ListTopics,
+        },
+        code,
+        json::QueueName,
+        operation::{self, Operation},
+        route::{DEFAULT_TOPIC, RouteRequest},
+    },
+    runtime::{tasks::joined, time::until},
+};
+
+/// Inspects brokers and manages topics and consumer groups, each call under one deadline. A handle is cheap to clone.
+///
+/// Name servers are asked at the same time, and their responses are merged, because one that has restarted may lack brokers. After the
+/// first response that is not empty, the others get a second. Those that fail are logged. Requests are not repeated.
+///
+/// # Examples
+///
+/// ```no_run
+/// use std::num::NonZeroU16;
+/// use rocketmq_client::{BrokerSelection, Client};
+///
+/// # async fn doc() -> Result<(), Box<dyn std::error::Error>> {
+/// let admin = Client::builder().namesrv("127.0.0.1:9876").build()?.admin();
+/// let queues = NonZeroU16::new(8).expect("not zero");
+/// admin.create_topic("orders", queues, &BrokerSelection::All).await?;
+/// for broker in admin.route("orders").await? {
+///     println!("{} has {} queues", broker.name, broker.read_queues);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Admin {
+    pub(super) client: Arc<ClientCore>,
+    pub(super) timeout: Duration,
+}
+
+impl Admin {
+    pub(crate) const fn new(client: Arc<ClientCore>) -> Self {
+        Self { client, timeout: DEFAULT_TIMEOUT }
+    }
+
+    /// Sets the time limit of a call. Default 5 s. [`Duration::MAX`] means no limit.
+    #[must_use]
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Returns the names of all topics in alphabetical order, including those that brokers create for themselves. With a namespace, those
+    /// of the client's namespace.
+    ///
+    /// # Errors
+    ///
+    /// No name server has returned them within the timeout, or those that responded know no broker. A proxy does not serve the request.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn topics(&self) -> Result<Vec<String>, AdminError> {
+        self.topic_listing().await.map(Listing::into_entries)
+    }
+
+    /// As [`topics`](Self::topics), with the name servers that could not be asked.
+    ///
+    /// # Errors
+    ///
+    /// As for [`topics`](Self::topics).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn topic_listing(&self) -> Result<Listing<String>, AdminError> {
+        let deadline = RequestDeadline::after(self.timeout);
+        let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
+        let requests = self.send_to_all(&servers, ListTopics, deadline);
+        let Listing { entries: lists, failures, response_time } =
+            Listing::collect(requests, "topic list", deadline, |list| !list.topic_list.is_empty()).await;
+        let all: Vec<_> = lists.into_iter().flat_map(|list| list.topic_list).collect();
+        if all.is_empty() {
+            if !failures.is_empty() {
+                return Err(AdminError::of_list(failures));
+            }
+            if knows_no_broker(&self.brokers(&servers, deadline).await) {
+                return Err(AdminError::NoMaster("any broker".into()));
+            }
+        }
+        let own = |topic: &String| self.client.routes.namespace().strip(topic).map(Cow::into_owned);
+        let mut entries: Vec<_> = all.iter().filter_map(own).collect();
+        entries.sort_unstable();
+        entries.dedup();
+        Ok(Listing { entries, failures, response_time })
+    }
+
+    /// Returns the brokers that serve `topic`, ordered by name, as the name servers have them now. The addresses are those that the
+    /// brokers announce, before any translation.
+    ///
+    /// # Errors
+    ///
+    /// The topic does not exist, its name is invalid, or no name server has responded within the timeout.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn route(&self, topic: &str) -> Result<Vec<TopicBroker>, AdminError> {
+        self.route_listing(topic).await.map(Listing::into_entries)
+    }
+
+    /// As [`route`](Self::route), with the name servers that could not be asked.
+    ///
+    /// # Errors
+    ///
+    /// As for [`route`](Self::route).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn route_listing(&self, topic: &str) -> Result<Listing<TopicBroker>, AdminError> {
+        self.route_until(topic, RequestDeadline::after(self.timeout)).await
+    }
+
+    pub(super) async fn route_until(
+        &self,
+        topic: &str,
+        deadline: RequestDeadline,
+    ) -> Result<Listing<TopicBroker>, AdminError> {
+        validate::existing_topic(topic).map_err(AdminError::InvalidTopic)?;
+        let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
+        let requests = self.send_to_all(&servers, RouteRequest { topic: self.qualify(topic) }, deadline);
+        // At the same time, because a silent name server leaves no time for it afterwards.
+        let are_empty =
+            async { servers.all().len() > 1 && knows_no_broker(&self.brokers(&servers, deadline).await) };
+        let (Listing { entries: routes, mut failures, response_time }, are_empty) =
+            tokio::join!(Listing::collect(requests, "route", deadline, |_| true), are_empty);
+        let is_failure = |failure: &PeerFailure| !has_status(failure, code::TOPIC_NOT_EXIST);
+        if routes.is_empty() {
+            let may_exist = are_empty && failures.iter().any(is_failure);
+            return Err(if may_exist {
+                AdminError::NameServers(failures)
+            } else {
+                AdminError::of_route(topic, failures)
+            });
+        }
+        failures.retain(is_failure);
+        let mut entries: Vec<_> = routes.into_iter().flat_map(TopicBroker::all_of).collect();
+        // Of several entries for a broker, the most complete one is kept.
+        entries.sort_by_cached_key(|broker| {
+            (broker.name.clone(), broker.master.is_none(), Reverse(broker.replicas.len()))
+        });
+        entries.dedup_by(|later, first| later.name == first.name);
+        Ok(Listing { entries, failures, response_time })
+    }
+
+    /// Creates `topic` at the masters of `brokers`. `options` is a number of queues, or [`TopicOptions`]. Returns the names of the brokers.
+    /// Clients find the topic once the brokers have told the name servers, usually within a second.
+    ///
+    /// If the topic exists, its settings are replaced. Messages in queues that it no longer has cannot be read.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError::Incomplete`] if some brokers have not confirmed the topic; [`PeerFailure::certainty`] says whether one may have
+    /// created it all the same. Other errors mean that no broker was asked.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, some of the brokers may create the topic.
+    pub async fn create_topic(
+        &self,
+        topic: &str,
+        options: impl Into<TopicOptions>,
+        brokers: &BrokerSelection,
+    ) -> Result<Vec<Arc<str>>, AdminError> {
+        let TopicOptions { queues, permission, message_type } = options.into();
+        validate::topic(topic).map_err(AdminError::InvalidTopic)?;
+        let deadline = RequestDeadline::after(self.timeout);
+        let info = self.cluster(deadline).await?;
+        let addresses = self.client.routes.addresses();
+        let masters = brokers.masters(&info, addresses)?;
+        let queues = i32::from(queues.get());
+        let request = Arc::new(CreateTopic {
+            topic: self.qualify(topic),
+            default_topic: DEFAULT_TOPIC.into(),
+            read_queue_nums: queues,
+            write_queue_nums: queues,
+            perm: permission.bits(),
+            sys_flag: 0,
+            order: false,
+            attributes: message_type.map(|message_type| message_type.attribute().into()),
+        });
+        let mut requests = JoinSet::new();
+        for master in masters {
+            let response = self.send(&master.peer, &request, deadline);
+            requests.spawn(async move { (response.await, master) });
+        }
+        let (mut created, mut failures) = (Vec::new(), Vec::new());
+        while let Some(ended) = requests.join_next().await {
+            match joined(ended) {
+                Some((Ok(()), master)) => created.push(master.name),
+                Some((Err(error), master)) => {
+                    let failure = PeerFailure::broker_named(&master.name, master.peer, error);
+                    failures.push(failure.with_addresses(addresses));
+                }
+                None => {}
+            }
+        }
+        created.sort_unstable();
+        if failures.is_empty() { Ok(created) } else { Err(AdminError::Incomplete { created, failures }) }
+    }
+
+    /// The name servers. A list from a URL is fetched, and the last one is used if that fails.
+    pub(super) async fn name_servers(
+        &self,
+        deadline: RequestDeadline,
+    ) -> Result<Arc<NameServerPeers>, Vec<PeerFailure>> {
+        let list = self.client.routes.name_servers();
+        let Some(server) = list.server() else { return Ok(list.current()) };
+        let began = Instant::now();
+        let fetched = until(deadline.at(), list.fetch()).await;
+        let error = match fetched {
+            Some(Ok(peers)) => return Ok(peers),
+            Some(Err(error)) => error,
+            None => OperationError::Silent { elapsed: began.elapsed() },
+        };
+        let last = list.current();
+        if last.all().is_empty() {
+            Err(vec![PeerFailure::name_server(server.clone(), error)])
+        } else {
+            Ok(last)
+        }
+    }
+
+    /// The name of `topic` as brokers know it.
+    pub(super) fn qualify(&self, topic: &str) -> Cow<'static, str> {
+        self.client.routes.namespace().qualify(topic).into_owned().into()
+    }
+
+    /// The name of `group` as brokers know it, if it is valid.
+    pub(super) fn qualify_group(&self, group: &str) -> Result<String, AdminError> {
+        let qualified = self.qualify(group).into_owned();
+        if validate::is_group(&qualified) { Ok(qualified) } else { Err(AdminError::InvalidGroup) }
+    }
+
+    /// The name of a broker's `topic` as the application knows it. A topic of another namespace keeps its name.
+    pub(super) fn strip(&self, topic: &str) -> String {
+        self.client.routes.namespace().strip(topic).unwrap_or(topic.into()).into_owned()
+    }
+
+    /// The same for a queue.
+    pub(super) fn queue(&self, queue: &QueueName) -> MessageQueue {
+        MessageQueue::new(self.strip(&queue.topic), &*queue.broker_name, queue.queue_id.cast_unsigned())
+    }
+
+    /// The brokers that the name servers have together.
+    pub(super) async fn cluster(&self, deadline: RequestDeadline) -> Result<ClusterInfo, AdminError> {
+        let lists = self.broker_lists(deadline).await?;
+        Ok(lists.into_entries().into_iter().fold(ClusterInfo::default(), ClusterInfo::merge))
+    }
+
+    /// The brokers of each name server. An error if some have failed, and the others know no broker.
+    pub(super) async fn broker_lists(
+        &self,
+        deadline: RequestDeadline,
+    ) -> Result<Listing<ClusterInfo>, AdminError> {
+        let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
+        let lists = self.brokers(&servers, deadline).await;
+        if !lists.failures.is_empty() && !lists.entries.iter().any(ClusterInfo::has_brokers) {
+            return Err(AdminError::of_list(lists.failures));
+        }
+        Ok(lists)
+    }
+
+    /// The brokers of each name server.
+    pub(super) async fn brokers(
+        &self,
+        servers: &NameServerPeers,
+        deadline: RequestDeadline,
+    ) -> Listing<ClusterInfo> {
+        let requests = self.send_to_all(servers, ListBrokers, deadline);
+        Listing::collect(requests, "list of brokers", deadline, ClusterInfo::has_brokers).await
+    }
+
+    /// Sends `operation` to each name server when its future is polled.
+    pub(super) fn send_to_all<O: Operation + Send + Sync + 'static>(
+        &self,
+        servers: &NameServerPeers,
+        operation: O,
+        deadline: RequestDeadline,
+    ) -> Vec<(Peer, impl Future<Output = Result<O::Response, OperationError>> + Send + use<O>)> {
+        let operation = Arc::new(operation);
+        servers.all().iter().map(|peer| (peer.clone(), self.send(peer, &operation, deadline))).collect()
+    }
+
+    /// Sends `operation` to `peer` when the future is polled.
+    pub(super) fn send<O: Operation + Send + Sync + 'static>(
+        &self,
+        peer: &Peer,
+        operation: &Arc<O>,
+        deadline: RequestDeadline,
+    ) -> impl Future<Output = Result<O::Response, OperationError>> + Send + use<O> {
+        let (transport, peer, operation) =
+            (self.client.transport.clone(), peer.clone(), Arc::clone(operation));
+        let mut options = CallOptions::from(deadline);
+        options.admission = Admission::Wait;
+        async move { operation::call(&transport, &peer, &*operation, Bytes::new(), options).await }
+    }
+}
+
+/// Whether name servers have responded, and none of them has a broker.
+fn knows_no_broker(lists: &Listing<ClusterInfo>) -> bool {
+    !lists.entries.is_empty() && !lists.entries.iter().any(ClusterInfo::has_brokers)
+}
+
+impl fmt::Debug for Admin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admin").field("timeout", &self.timeout).finish_non_exhaustive()
+    }
+}
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
