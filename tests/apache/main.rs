@@ -3,6 +3,7 @@
 mod access;
 mod acks;
 mod admin;
+mod admin_commands;
 mod allocations;
 mod applications;
 mod as_java;

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod admin;
+mod admin_outcomes;
 mod application_tests;
 mod attempts;
 mod auto_batch;

@@ -1,0 +1,98 @@
+//! `rmq cluster`, `rmq group`, and the plan of `rmq topic delete`.
+
+use rocketmq_client::{Client, EmbeddedBroker, FaultSite, MessageFilter, MessageQueue};
+use serde_json::{Value, json};
+
+use crate::process::{ProcessOutput, rmq};
+
+#[tokio::test]
+async fn the_cluster_has_masters_and_replicas_and_marks_one_that_is_silent() {
+    let broker = EmbeddedBroker::builder().replicas(1).start().await.unwrap();
+    let master = broker.brokers().next().unwrap().1;
+    let out = run(&broker, "cluster", 0).await.out;
+    assert!(out.contains(&format!("DefaultCluster  broker-0  master     {master}  embedded")), "{out}");
+    assert!(out.contains("broker-0  replica 1"), "{out}");
+    broker.freeze(FaultSite::Replica { broker: 0, id: 1 }).unwrap();
+    let out = run(&broker, "cluster --output json --timeout 2000", 1).await.out;
+    let codes = out.lines().map(|line| line.parse::<Value>().unwrap()["code_id"].take());
+    assert_eq!(Value::from_iter(codes), json!([null, "RMQ-T01"]));
+}
+
+#[tokio::test]
+async fn a_created_group_is_listed_in_its_namespace_and_changes_only_on_request() {
+    let broker = EmbeddedBroker::builder().brokers(2).start().await.unwrap();
+    assert_eq!(
+        run(&broker, "group create -g g", 0).await.out,
+        "g created at broker-0\ng created at broker-1\n"
+    );
+    assert!(run(&broker, "group create -g g --disabled", 1).await.err.contains("exists already; --update"));
+    run(&broker, "group create -g g --disabled --update --brokers broker-1", 0).await;
+    let out = run(&broker, "group describe -g g", 0).await.out;
+    assert!(out.contains("broker-0  yes") && out.contains("broker-1  no"), "{out}");
+    run(&broker, "group create -g h --namespace shop --brokers broker-1", 0).await;
+    let all = "GROUP   MEMBERS  BROKERS\ng       0        broker-0, broker-1\nshop%h  0        broker-1\n";
+    assert_eq!(run(&broker, "group list", 0).await.out, all);
+    let own: Value = run(&broker, "group list --namespace shop --output json", 0).await.out.parse().unwrap();
+    assert_eq!(own, json!({ "group": "h", "members": [], "brokers": ["broker-1"] }));
+}
+
+#[tokio::test]
+async fn plans_show_what_is_at_stake_and_need_a_yes() {
+    let broker = EmbeddedBroker::builder().topic("shop%t", 1).start().await.unwrap();
+    run(&broker, "produce --topic shop%t --count 3", 0).await;
+    let offsets = [(MessageQueue::new("shop%t", "broker-0", 0), 1)];
+    client(&broker).offsets().commit("shop%g", offsets).await.into_complete().unwrap();
+    for (line, row) in [
+        ("group reset -g g -t t --to earliest", "broker-0  0      1     0   repeats 1\n"),
+        ("group reset -g g -t t --to latest", "broker-0  0      1     3   skips 2\n"),
+        ("group delete -g g --brokers broker-0", "broker-0  2    t\n"),
+        ("topic delete -t t", "broker-0  1       3\n"),
+    ] {
+        let ended = run(&broker, &format!("{line} --namespace shop"), 1).await;
+        assert!(ended.out.starts_with("plan: ") && ended.out.ends_with(row), "{ended:?}");
+        assert_eq!(ended.err, "error: nothing was changed; --yes carries out this plan\n");
+    }
+    let out = run(&broker, "group describe -g g --namespace shop", 0).await.out;
+    assert!(
+        out.contains("\nt      broker-0  0      1          3       2 ") && out.ends_with("total lag: 2\n"),
+        "{out}"
+    );
+}
+
+#[tokio::test]
+async fn a_wrong_name_is_an_error_without_a_plan() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    run(&broker, "group create -g g", 0).await;
+    for (line, code, error) in [
+        ("group describe -g a.b", 2, "the consumer group is invalid"),
+        ("group describe -g typo", 1, "consumer group not found: typo"),
+        ("group delete -g g --brokers typo --yes", 1, "broker typo"),
+        ("group reset -g typo -t t --to latest --yes", 1, "nothing was changed: consumer group not found"),
+        ("group reset -g g -t typo --to latest --yes", 1, "topic not found: typo"),
+        ("topic delete -t typo --yes", 1, "topic not found: typo"),
+    ] {
+        let ended = run(&broker, line, code).await;
+        assert!(ended.out.is_empty() && ended.err.contains(error), "{line}: {ended:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_filter_of_a_member_stays_text_and_its_group_is_not_deleted() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    let filter = MessageFilter::TagExpression("a\x1b[2Jb".into());
+    let member = client(&broker).group_consumer("g").subscribe("t", filter).build().unwrap();
+    member.start().await.unwrap();
+    let out = run(&broker, "group describe -g g", 0).await.out;
+    assert!(out.contains(member.member_id()) && out.contains("[2Jb") && !out.contains('\x1b'), "{out}");
+    assert!(run(&broker, "group delete -g g --yes", 1).await.err.contains("has members; stop them first"));
+}
+
+fn client(broker: &EmbeddedBroker) -> Client {
+    Client::builder().namesrv(&broker.namesrv().to_string()).build().expect("the settings are valid")
+}
+
+async fn run(broker: &EmbeddedBroker, line: &str, code: i32) -> ProcessOutput {
+    let ended = rmq(&format!("{line} --namesrv {}", broker.namesrv())).await;
+    assert_eq!(ended.code, Some(code), "{line}: {ended:?}");
+    ended
+}
