@@ -6,7 +6,7 @@ use std::{
 };
 
 use rocketmq_client::{GroupConsumer, Message, MessageFilter, MessageQueue, SendOptions};
-use rocketmq_tests::apache::Cluster;
+use rocketmq_tests::apache::{Cluster, wait_for};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -15,7 +15,7 @@ use crate::{
     group_settings::{eventually, next},
     mqadmin::MqAdmin,
     rmq,
-    setup::{BUDGET, client, cluster, cluster_for_consumers, cluster_of_version_four},
+    setup::{BUDGET, RESTART, client, cluster, cluster_for_consumers, cluster_of_version_four},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,6 +67,9 @@ async fn a_topic_that_the_members_do_not_read_is_reset() {
 async fn compare(cluster: &Cluster, version: &'static str) {
     let admin = &mut MqAdmin::start(version, cluster.namesrv());
     cluster.create_topic(NAME, 2).expect("a running broker");
+    // Version 4 fails until it has taken its first sample.
+    let statistics = || cluster.request(0, 28, &[], "").map_err(|error| error.to_string());
+    wait_for("statistics of the broker", RESTART, statistics).unwrap_or_else(|error| panic!("{error}"));
     let broker = &run(cluster, "cluster", 0)[0];
     let row = format!(
         "{} {} {} {} V{}",

@@ -228,7 +228,7 @@ pub(crate) const CODES: [CodeText; 35] = [
         code: "RMQ-C16",
         meaning: "An argument is invalid: a group, an offset, a message id or a recall handle.",
         developer: "Correct the argument.",
-        operator: "Nothing. No request was sent.",
+        operator: "Nothing, unless the group should exist.",
     },
     CodeText {
         code: "RMQ-C17",
