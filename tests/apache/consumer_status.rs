@@ -111,8 +111,10 @@ async fn assert_outlived(client: Client) {
     };
     enable(false).await;
     readers.send(&queues).await;
-    let refused =
-        |mode| format!("broker {}: answered 16: subscription group no permission, closed-{mode}", first.name);
+    let hint = "(the group is disabled: it has consumeEnable=false)";
+    let refused = |mode| {
+        format!("broker {}: answered 16: subscription group no permission, closed-{mode} {hint}", first.name)
+    };
     assert_eq!(readers.receive_until(5, 1).await, ["pop", "pull"].map(refused).concat());
     enable(true).await;
     readers.receive_until(0, 0).await;
