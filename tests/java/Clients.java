@@ -237,7 +237,7 @@ public class Clients {
     }
 
     private void whatIsNotServedIsNamed() throws Exception {
-        expectUnsupported("28", () -> admin().fetchBrokerRuntimeStats(broker));
+        expectUnsupported("26", () -> admin().getBrokerConfig(broker));
     }
 
     private DefaultMQPullConsumer pullConsumer(String group) throws Exception {
