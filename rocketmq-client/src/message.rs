@@ -162,7 +162,8 @@ impl Message {
     }
 
     /// Sets the key that selects the queue: messages with the same key are sent to the same queue, and so can be received in
-    /// their order, if each send has succeeded before the next one begins. Concurrent sends are stored in any order.
+    /// their order, if each send has succeeded before the next one begins, or if they are [submitted](crate::Producer::submit).
+    /// Concurrent sends are stored in any order.
     ///
     /// The queue is the one that `SelectMessageQueueByHash` of the Java client selects. It can be another one after the
     /// number of queues or brokers has changed. A message with a key is sent to the broker of its queue only.

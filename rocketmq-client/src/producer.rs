@@ -11,6 +11,7 @@ mod request;
 mod resolve;
 mod send;
 mod state;
+mod submit;
 mod transaction;
 
 use std::{sync::Arc, time::Duration};
@@ -40,6 +41,7 @@ pub use self::{
     request::error::{MissingReply, RequestError},
     resolve::{Resolution, ResolveError, ResolveErrorKind, UnknownMessage},
     state::open_batches::AutoBatch,
+    submit::PendingSend,
     transaction::Transaction,
 };
 use crate::{
@@ -143,7 +145,8 @@ impl Producer {
 
     /// Sends `message` and waits until a broker has stored it.
     ///
-    /// Concurrent sends are stored in any order, also in one queue. To keep an order, wait for each receipt before the next send.
+    /// Concurrent sends are stored in any order, also in one queue. To keep an order, wait for each receipt before the next send,
+    /// or use [`submit`](Self::submit).
     ///
     /// # Errors
     ///

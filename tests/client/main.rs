@@ -52,6 +52,7 @@ mod namespaces;
 mod network;
 mod offsets;
 mod offsets_guarantees;
+mod ordered_sends;
 mod own_code;
 mod pop_choices;
 mod pop_handlers;

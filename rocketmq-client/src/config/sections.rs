@@ -114,6 +114,9 @@ pub struct ProducerConfig {
     /// A table with `max_delay` (`0s`), `max_bytes` (`128KiB`) and `max_messages` (256). See [`ProducerBuilder::auto_batch`].
     #[serde(deserialize_with = "values::auto_batch")]
     pub auto_batch: Option<AutoBatch>,
+    /// A table with `requests` (messages) and `bytes`, beyond which `submit` waits. See [`ProducerBuilder::max_submitted`].
+    #[serde(deserialize_with = "values::limit")]
+    pub max_submitted: Option<Limit>,
 }
 
 impl ProducerBuilder {
@@ -127,6 +130,7 @@ impl ProducerBuilder {
         let builder = set(builder, config.when_unreachable, Self::when_unreachable);
         let builder = set(builder, config.max_message_size, Self::max_message_size);
         let builder = set(builder, config.max_in_flight, Self::max_in_flight);
+        let builder = set(builder, config.max_submitted, Self::max_submitted);
         let builder = set(builder, config.compression, Self::compression);
         set(builder, config.auto_batch, Self::auto_batch)
     }

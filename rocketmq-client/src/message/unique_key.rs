@@ -80,10 +80,20 @@ impl UniqueKeys {
     /// Generates an id at `now`.
     pub(crate) fn next(&self, now: Instant) -> UniqueKey {
         // Relaxed: the counter synchronises no other memory; each value is taken once.
-        let count = self.counter.fetch_add(1, Ordering::Relaxed);
+        self.key(self.time(now), self.counter.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Generates `count` ids at `now`.
+    pub(crate) fn several(&self, count: usize, now: Instant) -> Vec<UniqueKey> {
+        // The counter wraps around.
+        let (time, first) = (self.time(now), self.counter.fetch_add(count as u16, Ordering::Relaxed));
+        (0..count).map(|index| self.key(time, first.wrapping_add(index as u16))).collect()
+    }
+
+    fn key(&self, time: u32, count: u16) -> UniqueKey {
         let mut key = self.pattern;
         let digits = &mut key.0[VARYING..DIGITS + UniqueKey::LENGTH];
-        let mut rest = u64::from(self.time(now)) << 16 | u64::from(count);
+        let mut rest = u64::from(time) << 16 | u64::from(count);
         for digit in digits.iter_mut().rev() {
             *digit = HEX[(rest & 0xF) as usize];
             rest >>= 4;

@@ -117,6 +117,9 @@ pub enum MessageError {
         /// The limit.
         limit: usize,
     },
+    /// A message without a sharding key was [submitted](crate::Producer::submit).
+    #[error("a submitted message needs a sharding key")]
+    ShardingKeyMissing,
 }
 
 impl MessageError {

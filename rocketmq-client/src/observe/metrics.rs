@@ -38,10 +38,12 @@ impl ProducerMetrics {
 
     /// A send of `messages` to `topic` has succeeded.
     pub(crate) fn sent(&self, topic: &str, messages: usize, elapsed: Duration) {
-        let known = self.topics.read().unwrap_or_else(PoisonError::into_inner).get(topic).cloned();
-        let metrics = known.unwrap_or_else(|| self.register(topic));
-        metrics.duration.record(elapsed);
-        metrics.messages.increment(messages as u64);
+        let record = |metrics: &Arc<SendMetrics>| {
+            metrics.duration.record(elapsed);
+            metrics.messages.increment(messages as u64);
+        };
+        let recorded = self.topics.read().unwrap_or_else(PoisonError::into_inner).get(topic).map(record);
+        recorded.unwrap_or_else(|| record(&self.register(topic)));
     }
 
     /// A send has failed. Without a `topic`, there was no attempt.

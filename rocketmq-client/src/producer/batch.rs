@@ -1,4 +1,6 @@
 //! Sending several messages in one request.
 
 pub(super) mod auto;
+pub(super) mod ordered;
 pub(super) mod split;
+mod together;

@@ -12,6 +12,7 @@ use super::{
     state::{
         BeforeSend, ProducerState, SendSettings,
         compressor::Compressor,
+        lines::Lines,
         open_batches::{AutoBatch, OpenBatches},
         permits::SendPermits,
     },
@@ -55,6 +56,7 @@ pub struct ProducerBuilder {
     transaction_checker: Option<CheckFunction>,
     auto_batch: Option<AutoBatch>,
     pub(super) max_in_flight: Option<Limit>,
+    max_submitted: Limit,
     pub(super) before_send: Option<BeforeSend>,
 }
 
@@ -96,6 +98,7 @@ impl ProducerBuilder {
             transaction_checker: None,
             auto_batch: None,
             max_in_flight: None,
+            max_submitted: Limit { requests: 16_384, bytes: 32 << 20 },
             before_send: None,
         }
     }
@@ -349,6 +352,16 @@ impl ProducerBuilder {
         self
     }
 
+    /// Limits the messages that were [submitted](crate::Producer::submit) and have not finished, by their number (`requests`) and their
+    /// bytes with properties. Further calls wait for room, first come, first served. Default 16,384 messages and 32 MiB, minimum 1.
+    ///
+    /// A larger message is accepted when no other is left. The brokers should store this much well within the [`timeout`](Self::timeout).
+    /// If not, messages expire behind the others.
+    pub const fn max_submitted(mut self, limit: Limit) -> Self {
+        self.max_submitted = limit;
+        self
+    }
+
     fn set_client(mut self, setting: &'static str, set: impl FnOnce(&mut ClientSettings)) -> Self {
         match &mut self.client {
             ClientSource::New(settings) => set(settings),
@@ -370,12 +383,15 @@ impl ProducerBuilder {
         let settings = self.checked_settings(&client.config)?;
         let member = client.join(self.group.into());
         let transactions = client.add_transaction_checker(&member, self.transaction_checker);
+        let mut limits = self.auto_batch.unwrap_or_default();
+        limits.max_bytes = limits.max_bytes.min(settings.max_message_size);
         Ok(ProducerState {
             member,
             transactions,
             keys: UniqueKeys::at(client.address),
             client,
-            batches: self.auto_batch.map(|limits| OpenBatches::new(limits, settings.max_message_size)),
+            batches: self.auto_batch.map(|_| OpenBatches::new(limits)),
+            lines: Lines::new(limits, self.max_submitted),
             compressor: self.compression.map(Compressor::new),
             permits: self.max_in_flight.map(SendPermits::new),
             settings,
@@ -398,6 +414,11 @@ impl ProducerBuilder {
             ("max_message_size", self.max_message_size > 0, "must be at least 1"),
             ("max_message_size", self.max_message_size < max, "must be less than max_frame_bytes"),
             ("max_in_flight", has_places, "must be at least 1"),
+            (
+                "max_submitted",
+                self.max_submitted.requests.min(self.max_submitted.bytes) > 0,
+                "must be at least 1",
+            ),
             ("max_messages", batch.max_messages > 0, "must be at least 1"),
             ("max_bytes", batch.max_bytes > 0, "must be at least 1"),
             ("max_delay", batch.max_delay < self.timeout, "must be less than timeout"),

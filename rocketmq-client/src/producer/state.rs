@@ -1,12 +1,13 @@
 //! The state that all handles of a producer share.
 
 pub(super) mod compressor;
+pub(super) mod lines;
 pub(super) mod open_batches;
 pub(super) mod permits;
 
 use std::{sync::Arc, time::Duration};
 
-use self::{compressor::Compressor, open_batches::OpenBatches, permits::SendPermits};
+use self::{compressor::Compressor, lines::Lines, open_batches::OpenBatches, permits::SendPermits};
 use super::policy::retry::{Duplicates, RetryPauses, WhenUnreachable};
 use crate::{
     core::{ClientCore, Shutdown, members::ClientMember, transaction_checks::TransactionChecker},
@@ -28,6 +29,8 @@ pub(crate) struct ProducerState {
     pub(super) transactions: Arc<TransactionChecker>,
     /// The batches that messages can still join. `None` if each message has a request of its own.
     pub(super) batches: Option<OpenBatches>,
+    /// The messages that were submitted.
+    pub(super) lines: Lines,
     /// `None` if bodies are sent as they are.
     pub(super) compressor: Option<Compressor>,
     /// `None` if no send waits for others.

@@ -1,162 +1,182 @@
 //! Sending a message in an automatic batch with others.
+//!
+//! With thousands of callers, the cost of a message is the memory that it touches. So the usual path has a small future without a timer,
+//! and all others are in boxes.
 
-use std::{pin::Pin, sync::Arc};
+use std::{future::poll_fn, pin::Pin, sync::Arc};
 
 use rocketmq_transport::{Certainty, RequestDeadline, Stage, StageClock};
 use tokio::{runtime::Handle, time::Instant};
-use tokio_util::task::AbortOnDropHandle;
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
+use super::together::{may_share, send_together};
 use crate::{
     message::Message,
     producer::{
-        outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
+        outcome::{error::SendError, receipt::SendReceipt},
         policy::{options::SendOptions, plan},
-        send::state::{MessageKind, SendState},
+        send::state::SendState,
         state::{
             ProducerState,
-            open_batches::{Batch, BatchEnd, GatheredMessage, OpenBatches},
+            open_batches::{Batch, BatchEnd, BatchOutcome, GatheredMessage, Membership, OpenBatches},
         },
     },
-    protocol::{produce::batch::EncodedBatch, status::StatusClass},
-    runtime::tasks::joined,
 };
 
-/// Sends a message in a batch, if that is possible.
-pub(crate) async fn send_with_others(
-    producer: &Arc<ProducerState>,
-    batches: &OpenBatches,
-    message: Message,
-    mut options: SendOptions,
-) -> Result<SendReceipt, SendError> {
-    let began = Instant::now();
-    let deadline =
-        options.deadline.unwrap_or_else(|| RequestDeadline::from(began, producer.settings.timeout));
-    options.deadline = Some(deadline);
-    // Taken before the check, so that a later shutdown waits for this send.
-    let in_progress = producer.member.begin();
-    let has_options = options != SendOptions { deadline: options.deadline, ..SendOptions::default() };
-    let is_accepted =
-        !has_options && batches.accepts(&message, deadline.remaining(began)) && may_share(producer, &message);
-    let runtime = Handle::try_current().ok().filter(|_| is_accepted);
-    let Some(runtime) = runtime else {
-        drop(in_progress);
-        return send_alone(SendState::new(producer, message, options)).await;
-    };
-    let message = GatheredMessage { number: 0, message, deadline, in_progress };
-    let (membership, sending) = batches.join(message, runtime.id(), |batch| {
-        // The attempts of a batch are part of the span of its first message.
-        let sending = send_batch(producer.clone(), batch).in_current_span();
-        Box::pin(async move {
-            let task = AbortOnDropHandle::new(runtime.spawn(sending));
-            joined(task.await).flatten()
-        })
-    });
-    if let Some((GatheredMessage { message, in_progress, .. }, _turn)) = membership.alone().await {
-        let send = continue_alone(producer, message, options, began);
-        drop(in_progress);
-        return send_alone(send).await;
-    }
-    let end = sending.await.expect("the batch has a message, and the runtime of its callers runs");
-    let index =
-        end.numbers.binary_search(&membership.number).expect("the message is in its batch until its end");
-    let part = BatchPart {
-        index,
-        message_id: end.keys[index],
-        bytes: end.messages[index].body().len(),
-        budget: deadline.budget(),
-        began,
-        batch_began: end.began,
-    };
-    match &end.result {
-        Ok(receipt) => Ok(receipt.of_message(&part)),
-        Err(error) if may_continue_alone(&end, error, deadline) => {
-            let mut send = continue_alone(producer, end.messages[index].clone(), options, began);
-            send.message_id = part.message_id;
-            send_alone(send).await
+/// The send of a message with a request of its own.
+type BoxedSend<'p> = Pin<Box<dyn Future<Output = Result<SendReceipt, SendError>> + Send + 'p>>;
+
+/// The send of a message by a producer with automatic batches.
+pub(crate) enum AutoSend<'p> {
+    Joined(JoinedSend<'p>),
+    Alone(BoxedSend<'p>),
+}
+
+/// The send of a message that has joined a batch.
+pub(crate) struct JoinedSend<'p> {
+    producer: &'p Arc<ProducerState>,
+    membership: Membership,
+    began: Instant,
+    deadline: RequestDeadline,
+    /// The size of the body.
+    bytes: usize,
+}
+
+impl<'p> AutoSend<'p> {
+    /// Adds `message` to a batch, if that is possible.
+    pub(crate) fn begin(
+        producer: &'p Arc<ProducerState>,
+        batches: &OpenBatches,
+        message: Message,
+        options: SendOptions,
+    ) -> Self {
+        let began = Instant::now();
+        let deadline =
+            options.deadline.unwrap_or_else(|| RequestDeadline::from(began, producer.settings.timeout));
+        // Taken before the check, so that a later shutdown waits for this send.
+        let in_progress = Some(producer.member.begin());
+        let is_accepted = options == SendOptions { deadline: options.deadline, ..SendOptions::default() }
+            && !producer.member.is_closed()
+            && batches.accepts(&message, deadline.remaining(began))
+            && may_share(producer, &message)
+            && message.check_content(producer.settings.max_message_size).is_ok();
+        let alone = |message| Self::Alone(send_alone(SendState::new(producer, message, options)));
+        let Some(runtime) = Handle::try_current().ok().filter(|_| is_accepted).map(|it| it.id()) else {
+            return alone(message);
+        };
+        let bytes = message.body().len();
+        match batches.join(GatheredMessage { message, deadline, in_progress, caller: 0 }, runtime, began) {
+            Ok(membership) => Self::Joined(JoinedSend { producer, membership, began, deadline, bytes }),
+            Err(invalid) => alone(*invalid),
         }
-        Err(error) => Err(error.of_message(&part)),
+    }
+
+    /// Waits until a broker has stored the message.
+    pub(crate) async fn confirmed(&mut self) -> Result<SendReceipt, SendError> {
+        let send = match self {
+            Self::Joined(send) => &*send,
+            Self::Alone(sending) => return sending.await,
+        };
+        if send.membership.is_first() {
+            let alone = send.try_alone();
+            if let Some(result) = alone.await {
+                return result;
+            }
+        }
+        if let Some((batch, span)) = send.membership.start() {
+            send.spawn(batch, span);
+        }
+        let outcome = poll_fn(|context| send.membership.poll_outcome(context)).await;
+        let outcome = outcome.expect("the send of the batch has not panicked, and its runtime runs");
+        let index = send.membership.index_in(outcome);
+        if may_continue_alone(&outcome.end, send.deadline) {
+            let alone = send.repeat_alone(outcome, index);
+            return alone.await;
+        }
+        outcome.end.of_message(index, send.bytes, send.began, send.deadline)
+    }
+}
+
+impl<'p> JoinedSend<'p> {
+    /// Sends the first message of a batch, unless others join it or it has to wait.
+    #[inline(never)]
+    fn try_alone(&self) -> Pin<Box<impl Future<Output = Option<Result<SendReceipt, SendError>>>>> {
+        Box::pin(async move {
+            let (GatheredMessage { message, in_progress, .. }, _turn) = self.membership.alone().await?;
+            let sending = send_alone(self.continue_alone(message));
+            drop(in_progress);
+            Some(sending.await)
+        })
+    }
+
+    #[inline(never)]
+    fn spawn(&self, batch: Arc<Batch>, span: Span) {
+        tokio::spawn(send_batch(self.producer.clone(), EndOnDrop(batch)).instrument(span));
+    }
+
+    #[cold]
+    fn repeat_alone(&self, outcome: &BatchOutcome, index: usize) -> BoxedSend<'p> {
+        let mut send = self.continue_alone(outcome.failed[index].clone());
+        send.message_id = outcome.end.keys[index];
+        send_alone(send)
+    }
+
+    /// The send of the message after it has left its batch.
+    fn continue_alone(&self, message: Message) -> SendState<'p> {
+        let options = SendOptions { deadline: Some(self.deadline), ..SendOptions::default() };
+        let mut send = SendState::new(self.producer, message, options);
+        send.is_accepted = true;
+        send.clock = StageClock::start(Stage::Admission, self.began);
+        send.clock.enter(Stage::Route, send.now);
+        send
     }
 }
 
 /// The future is in a box, so that those of messages that share a request are small.
-pub(crate) fn send_alone(
-    mut send: SendState<'_>,
-) -> Pin<Box<dyn Future<Output = Result<SendReceipt, SendError>> + Send + '_>> {
+pub(crate) fn send_alone(mut send: SendState<'_>) -> BoxedSend<'_> {
     Box::pin(async move { send.confirmed().await })
 }
 
-/// Whether the producer can send `message` as a part of a batch.
-fn may_share(producer: &ProducerState, message: &Message) -> bool {
-    !producer.member.is_closed()
-        && !producer.compressor.as_ref().is_some_and(|compressor| compressor.accepts(message))
-        && message.check(producer.settings.max_message_size).is_ok()
-}
-
-/// The send of a message that was accepted at `began`, and has left its batch.
-fn continue_alone(
-    producer: &ProducerState,
-    message: Message,
-    options: SendOptions,
-    began: Instant,
-) -> SendState<'_> {
-    let mut send = SendState::new(producer, message, options);
-    send.is_accepted = true;
-    send.clock = StageClock::start(Stage::Admission, began);
-    send.clock.enter(Stage::Route, send.now);
-    send
-}
-
-/// Whether a message with this `deadline` is not stored after the failure of its batch, and may succeed alone.
-fn may_continue_alone(batch: &BatchEnd, error: &SendError, deadline: RequestDeadline) -> bool {
+/// Whether a message with this `deadline` is not stored because its batch has failed, and may succeed alone.
+fn may_continue_alone(batch: &BatchEnd, deadline: RequestDeadline) -> bool {
+    let Err(error) = &batch.result else { return false };
     let now = Instant::now();
-    let is_rejected = match error.kind() {
-        SendErrorKind::Answer { code, remark } => StatusClass::of(*code, remark) == StatusClass::Rejected,
-        _ => false,
-    };
-    let is_stored_nowhere = match error.certainty() {
-        Certainty::NotSent => !plan::is_worth_starting(batch.deadline.remaining(now)),
-        Certainty::Refused => is_rejected,
-        Certainty::Unknown => false,
-    };
-    batch.keys.len() > 1 && is_stored_nowhere && plan::is_worth_starting(deadline.remaining(now))
+    let has_expired_unsent =
+        error.certainty() == Certainty::NotSent && !plan::is_worth_starting(batch.deadline.remaining(now));
+    batch.keys.len() > 1
+        && (has_expired_unsent || batch.is_rejected())
+        && plan::is_worth_starting(deadline.remaining(now))
 }
 
-/// Sends `batch` when it is complete. Returns `None` if all of its messages were withdrawn.
-async fn send_batch(producer: Arc<ProducerState>, batch: Arc<Batch>) -> Option<Arc<BatchEnd>> {
-    let _turn = batch.gather().await;
-    let began = Instant::now();
-    let gathered = batch.complete();
-    let count = gathered.len();
-    let (mut numbers, mut messages) = (Vec::with_capacity(count), Vec::with_capacity(count));
-    let mut in_progress = Vec::with_capacity(count);
-    let mut deadline = RequestDeadline::never();
-    for joined in gathered {
-        if joined.deadline.remaining(began) < deadline.remaining(began) {
-            deadline = joined.deadline;
-        }
-        numbers.push(joined.number);
-        messages.push(joined.message);
-        in_progress.push(joined.in_progress);
+/// Wakes the callers of a batch also if its task panics or is dropped.
+struct EndOnDrop(Arc<Batch>);
+
+impl Drop for EndOnDrop {
+    fn drop(&mut self) {
+        self.0.end(None);
     }
-    let (message, keys) = match &messages[..] {
-        [] => return None,
-        [message] => (message.clone(), vec![producer.keys.next(began)]),
-        messages => {
-            let batch = EncodedBatch::new(messages, &producer.keys, producer.settings.max_message_size);
-            let EncodedBatch { message, keys } = batch.expect("each message was checked before it joined");
-            (message, keys)
+}
+
+/// Sends a batch when it is complete, unless all of its callers leave.
+async fn send_batch(producer: Arc<ProducerState>, guard: EndOnDrop) {
+    let batch = &guard.0;
+    let sending = async {
+        let _turn = batch.gather().await;
+        let (mut gathered, withdrawn) = batch.complete();
+        if gathered.is_empty() {
+            return None;
         }
+        let keys = producer.keys.several(gathered.len(), Instant::now());
+        let end = send_together(&producer, &mut gathered, keys, None).await;
+        let failed = match end.result {
+            Ok(_) => Vec::new(),
+            Err(_) => gathered.into_iter().map(|it| it.message).collect(),
+        };
+        Some(BatchOutcome { end, withdrawn, failed })
     };
-    let options = SendOptions { deadline: Some(deadline), ..SendOptions::default() };
-    let mut send = SendState::new(&producer, message, options);
-    // The send counts as one of its messages.
-    in_progress.pop();
-    send.is_accepted = true;
-    if keys.len() > 1 {
-        send.kind = MessageKind::Batch;
+    tokio::select! {
+        biased;
+        () = batch.abandoned() => {}
+        outcome = sending => batch.end(outcome),
     }
-    send.message_id = keys[0];
-    let result = send.confirmed().await;
-    Some(Arc::new(BatchEnd { numbers, messages, keys, began, deadline, result }))
 }

@@ -21,6 +21,11 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
+    /// The attempts of a send whose task was dropped. They are not listed, and any may have reached its broker.
+    pub(crate) const fn interrupted() -> Self {
+        Self { list: AttemptList::Empty, count: 1, certainty: Some(Certainty::Unknown) }
+    }
+
     /// Adds the next attempt. Of more than [`MAX_LISTED`] attempts, the list keeps the first and the last ones.
     pub(crate) fn push(&mut self, attempt: Attempt) {
         if let Some(certainty) = attempt.certainty() {

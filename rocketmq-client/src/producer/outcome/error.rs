@@ -66,6 +66,11 @@ impl SendError {
         }))
     }
 
+    /// The failure of the messages that were submitted after this one with the same key.
+    pub(crate) fn pausing_key(&self) -> SendErrorKind {
+        SendErrorKind::KeyPaused { message_id: self.message_id().into(), certainty: self.certainty() }
+    }
+
     /// Why the send failed: the failure of the last attempt, or what prevented the first one.
     #[must_use]
     pub fn kind(&self) -> &SendErrorKind {

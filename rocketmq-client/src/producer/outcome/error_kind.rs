@@ -8,6 +8,7 @@ use crate::{
     cluster::routes::RouteError,
     message::{MessageError, queue::MessageQueue},
     protocol::{
+        code,
         operation::{self, ErrorStatus},
         produce::send::{SendRequest, SendResponse, SendStatus},
         status::StatusClass,
@@ -50,21 +51,33 @@ pub enum SendErrorKind {
     /// The producer was shut down.
     #[error("the producer was shut down")]
     Closed,
+    /// An earlier [submitted](crate::Producer::submit) message has failed, and this one must not overtake it. Nothing was sent.
+    /// [`Producer::resume_key`](crate::Producer::resume_key) ends the pause.
+    #[error("the sharding key is paused by the failure of {message_id}")]
+    #[non_exhaustive]
+    KeyPaused {
+        /// The id of the earlier message.
+        message_id: Arc<str>,
+        /// Whether a broker may have stored the earlier message.
+        certainty: Certainty,
+    },
 }
 
 impl SendErrorKind {
     /// The identifiers of this enum that [`code_id`](Self::code_id) returns. `docs/errors.md` explains them. The others
-    /// are [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS) and those of the transport.
+    /// are [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), those of the transport, and `RMQ-C23` for
+    /// [`KeyPaused`](Self::KeyPaused).
     pub const CODE_IDS: [&'static str; 7] =
         ["RMQ-C01", "RMQ-C02", "RMQ-C06", "RMQ-C07", "RMQ-C08", "RMQ-C09", "RMQ-C10"];
 
     /// The stable identifier of the kind. If the transport or the route lookup failed, that of their error.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
-        // Indexes the list, so that every identifier is in it.
         Self::CODE_IDS[match self {
             Self::Route(error) => return error.code_id(),
             Self::Transport(error) => return error.code_id(),
+            // The length of the list is a part of its type.
+            Self::KeyPaused { .. } => return "RMQ-C23",
             Self::InvalidMessage(_) => 0,
             Self::DeadlineExpired => 1,
             Self::NoSuchQueue(_) => 2,
@@ -75,11 +88,21 @@ impl SendErrorKind {
         }]
     }
 
+    /// Whether the topic requires the property of a sharding key or refuses it, if that is the failure (`DefaultTopicMessageTypeValidator`).
+    pub(crate) fn requires_key(&self) -> Option<bool> {
+        let Self::Answer { code: code::MESSAGE_ILLEGAL, remark } = self else { return None };
+        let is_required = remark.contains("expected type is FIFO, but actual type is NORMAL");
+        (is_required || remark.contains("expected type is NORMAL, but actual type is FIFO"))
+            .then_some(is_required)
+    }
+
     /// The certainty of a send that failed before its first attempt.
     pub(crate) const fn certainty(&self) -> Certainty {
         match self {
             Self::InvalidMessage(_) | Self::QueueSaturated(_) | Self::NoSuchQueue(_) => Certainty::Refused,
-            Self::DeadlineExpired | Self::Route(_) | Self::Closed => Certainty::NotSent,
+            Self::DeadlineExpired | Self::Route(_) | Self::Closed | Self::KeyPaused { .. } => {
+                Certainty::NotSent
+            }
             // Only attempts fail in these ways, and an attempt has its own certainty.
             Self::Answer { .. } | Self::UnreadableAnswer(_) | Self::Transport(_) => Certainty::Unknown,
         }

@@ -26,7 +26,7 @@ impl BatchPart {
     pub(crate) fn clock(&self, batch: &StageClock) -> StageClock {
         let mut clock = StageClock::start(Stage::Admission, self.began);
         clock.stop(self.batch_began);
-        clock.absorb(batch, Instant::now());
+        clock.absorb(batch, self.batch_began + batch.elapsed());
         clock
     }
 }

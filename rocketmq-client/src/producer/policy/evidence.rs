@@ -30,6 +30,7 @@ pub(crate) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<E
         | SendErrorKind::Route(_)
         | SendErrorKind::NoSuchQueue(_)
         | SendErrorKind::QueueSaturated(_)
+        | SendErrorKind::KeyPaused { .. }
         | SendErrorKind::Closed => None,
     }
 }

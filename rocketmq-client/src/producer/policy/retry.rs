@@ -76,6 +76,7 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
         | SendErrorKind::Route(_)
         | SendErrorKind::NoSuchQueue(_)
         | SendErrorKind::QueueSaturated(_)
+        | SendErrorKind::KeyPaused { .. }
         | SendErrorKind::Closed => Decision::Stop,
     }
 }

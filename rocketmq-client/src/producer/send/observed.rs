@@ -64,6 +64,15 @@ impl<'p> ObservedSend<'p> {
             }
             _ => Span::none(),
         };
+        Self::in_span(producer, messages, span)
+    }
+
+    /// The send of `message` that has begun with `span`.
+    pub(crate) fn continued(producer: &'p ProducerState, message: &Message, span: Span) -> Self {
+        Self::in_span(producer, slice::from_ref(message), span)
+    }
+
+    fn in_span(producer: &'p ProducerState, messages: &[Message], span: Span) -> Self {
         let traces = |trace: &&Arc<MessageTrace>| messages.iter().all(|it| trace.includes(it.topic()));
         let trace = producer.client.trace.as_ref().filter(traces);
         let traced = trace.map(|trace| (Arc::clone(trace), messages.to_vec()));

@@ -23,7 +23,7 @@ use crate::{
 
 impl SendState<'_> {
     /// Looks up the route, which is not cached or stale.
-    pub(super) async fn look_up_route(&mut self) -> Result<Arc<PublishRoute>, SendErrorKind> {
+    pub(crate) async fn look_up_route(&mut self) -> Result<Arc<PublishRoute>, SendErrorKind> {
         let route = Box::pin(self.producer.client.routes.publish(self.message.shared_topic(), self.deadline));
         let route = tokio::select! {
             biased;

@@ -5,8 +5,7 @@ use super::state::{Prepared, SendState};
 use crate::{
     cluster::routes::PublishRoute,
     message::properties::{self, SHARDING_KEY},
-    producer::outcome::{attempts::Attempt, error_kind::SendErrorKind},
-    protocol::code,
+    producer::outcome::attempts::Attempt,
 };
 
 impl SendState<'_> {
@@ -45,10 +44,6 @@ impl Prepared {
     }
 }
 
-/// Whether the topic requires the property or refuses it, if the attempt has failed for that reason (`DefaultTopicMessageTypeValidator`).
 fn requires_key(attempt: &Attempt) -> Option<bool> {
-    let SendErrorKind::Answer { code: code::MESSAGE_ILLEGAL, remark } = attempt.error()? else { return None };
-    let is_required = remark.contains("expected type is FIFO, but actual type is NORMAL");
-    (is_required || remark.contains("expected type is NORMAL, but actual type is FIFO"))
-        .then_some(is_required)
+    attempt.error()?.requires_key()
 }

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     message::{Message, MessageError, properties},
     producer::{
-        batch::auto::{send_alone, send_with_others},
+        batch::auto::{AutoSend, send_alone},
         outcome::{
             error::SendError,
             error_kind::SendErrorKind,
@@ -29,9 +29,15 @@ pub(crate) async fn send(
     message: Message,
     options: SendOptions,
 ) -> Result<SendReceipt, SendError> {
-    if producer.batches.is_some() || producer.is_observed() {
+    if producer.is_observed() {
         let sending = Box::pin(send_observed(producer, message, options));
         return sending.await;
+    }
+    if let Some(batches) = &producer.batches {
+        let mut send = AutoSend::begin(producer, batches, message, options);
+        let result = send.confirmed().await;
+        producer.measure(1, &result);
+        return result;
     }
     let result = SendState::new(producer, message, options).confirmed().await;
     producer.measure(1, &result);
@@ -48,7 +54,10 @@ async fn send_observed(
     observed.prepare(slice::from_mut(&mut message));
     let span = observed.span.clone();
     let result = match &producer.batches {
-        Some(batches) => send_with_others(producer, batches, message, options).instrument(span).await,
+        Some(batches) => {
+            let mut send = span.in_scope(|| AutoSend::begin(producer, batches, message, options));
+            send.confirmed().instrument(span).await
+        }
         None => send_alone(SendState::new(producer, message, options)).instrument(span).await,
     };
     observed.end(&result);

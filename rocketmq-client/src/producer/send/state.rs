@@ -52,6 +52,8 @@ pub(crate) struct SendState<'p> {
     pub(crate) compressed: i32,
     /// Whether the producer had accepted the message before this send began, so that a shutdown waits for it.
     pub(crate) is_accepted: bool,
+    /// Whether it is a batch of messages with different sharding keys.
+    pub(crate) has_several_keys: bool,
     /// The requested queue.
     pub(crate) queue: Option<MessageQueue>,
     /// The name of the broker for the first attempt. Without one, it is the next in turn.
@@ -78,7 +80,7 @@ pub(crate) struct SendState<'p> {
     pub(crate) clock: StageClock,
     /// The last reading of the clock: at the start, and after each wait.
     pub(crate) now: Instant,
-    _in_progress: TaskTrackerToken,
+    pub(crate) in_progress: TaskTrackerToken,
 }
 
 /// The kind of message that a send carries.
@@ -136,6 +138,7 @@ impl<'p> SendState<'p> {
             kind: MessageKind::Single,
             compressed: 0,
             is_accepted: false,
+            has_several_keys: false,
             queue: options.queue,
             first_broker: None,
             deadline: options.deadline.unwrap_or_else(|| RequestDeadline::from(now, settings.timeout)),
@@ -154,7 +157,7 @@ impl<'p> SendState<'p> {
             now,
             // Taken before `prepare` checks whether the producer is closed, so that a later shutdown waits for this
             // send.
-            _in_progress: producer.member.begin(),
+            in_progress: producer.member.begin(),
         }
     }
 
@@ -247,7 +250,10 @@ impl<'p> SendState<'p> {
             clock: self.clock,
             budget: self.deadline.budget(),
         });
-        self.producer.client.log.record(FailedSend(error.clone()));
+        // Such a batch has only found out the type of its topic, and is repeated key by key.
+        if !(self.has_several_keys && error.kind().requires_key() == Some(true)) {
+            self.producer.client.log.record(FailedSend(error.clone()));
+        }
         error
     }
 }

@@ -3,13 +3,12 @@
 use std::{
     collections::HashMap,
     mem,
-    pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
-use futures_util::future::{FutureExt, Shared, WeakShared};
-use rocketmq_transport::RequestDeadline;
+use rocketmq_transport::{Certainty, RequestDeadline};
 use tokio::{
     runtime,
     sync::{Notify, OwnedSemaphorePermit, Semaphore},
@@ -17,11 +16,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tokio_util::task::task_tracker::TaskTrackerToken;
+use tracing::Span;
 
 use crate::{
-    message::{Message, UniqueKey, queue::RETRY_PREFIX},
-    producer::outcome::{error::SendError, receipt::SendReceipt},
-    protocol::produce::batch,
+    message::{Message, UniqueKey, validate},
+    producer::outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
+    protocol::{produce::batch, status::StatusClass},
 };
 
 /// The limits of the batches that a producer makes by itself
@@ -37,7 +37,7 @@ use crate::{
 ///
 /// These messages have a request of their own: those with a delay, a sharding key or [`SendOptions`](crate::SendOptions) other than
 /// a deadline, those for retry topics, those that are compressed, and those that are larger than [`max_bytes`](Self::max_bytes) or
-/// expire too soon to wait.
+/// expire too soon to wait. [`Producer::submit`](crate::Producer::submit) makes batches of messages with sharding keys.
 /// Messages share a batch only if their remaining times differ by at most a tenth. It ends at the first of their deadlines. If
 /// it was not sent until then, the others continue alone. So do all messages of a batch that the broker rejects.
 ///
@@ -78,12 +78,14 @@ pub(crate) struct OpenBatches {
 }
 
 struct TopicBatches {
-    open: Option<(Arc<Batch>, WeakShared<BatchSend>)>,
+    open: Weak<Batch>,
+    /// The number of messages that have joined the last batch, and so are expected for the next one.
+    joined: usize,
     /// Has a permit for each batch that may be in flight before others wait.
     turns: Arc<Semaphore>,
 }
 
-/// A batch that gathers messages.
+/// A batch, from its first message to its outcome.
 pub(crate) struct Batch {
     limits: AutoBatch,
     /// The runtime of all callers.
@@ -94,36 +96,38 @@ pub(crate) struct Batch {
     gathered: Mutex<Gathered>,
     /// Notified when no other message can join.
     is_full: Notify,
+    /// Notified when all callers have left.
+    is_abandoned: Notify,
+    /// `None` if the task has ended without an outcome.
+    outcome: OnceLock<Option<BatchOutcome>>,
 }
 
+#[derive(Default)]
 struct Gathered {
-    messages: Vec<GatheredMessage>,
+    /// Callers are numbered in the order in which they join.
+    messages: Vec<GatheredMessage<usize>>,
     bytes: usize,
-    /// The number of the next message.
-    next: usize,
+    /// The waker of each caller, by its number.
+    wakers: Vec<Option<Waker>>,
+    /// The numbers of the callers that left before the batch was complete.
+    withdrawn: Vec<usize>,
+    /// The number of callers that have not left.
+    callers: usize,
+    /// The span of the first message, until the task of the batch starts in it.
+    span: Option<Span>,
     is_complete: bool,
 }
 
 /// A message that waits for its batch.
-pub(crate) struct GatheredMessage {
-    /// The number within the batch, in ascending order. Messages that were withdrawn leave gaps.
-    pub(crate) number: usize,
+pub(crate) struct GatheredMessage<C> {
     pub(crate) message: Message,
     pub(crate) deadline: RequestDeadline,
-    pub(crate) in_progress: TaskTrackerToken,
+    pub(crate) in_progress: Option<TaskTrackerToken>,
+    pub(crate) caller: C,
 }
-
-/// The send of a batch by a task that begins with the first poll. The drop aborts it. `None` if all messages were withdrawn.
-pub(crate) type BatchSend = Pin<Box<dyn Future<Output = Option<Arc<BatchEnd>>> + Send>>;
-
-/// A batch and its send, which all of its callers wait for.
-type JoinedBatch = (Arc<Batch>, Shared<BatchSend>);
 
 /// A batch that was sent, or has failed.
 pub(crate) struct BatchEnd {
-    /// The numbers of the messages.
-    pub(crate) numbers: Vec<usize>,
-    pub(crate) messages: Vec<Message>,
     pub(crate) keys: Vec<UniqueKey>,
     pub(crate) began: Instant,
     /// The first of the deadlines, at which the batch ends.
@@ -131,97 +135,140 @@ pub(crate) struct BatchEnd {
     pub(crate) result: Result<SendReceipt, SendError>,
 }
 
+/// What the callers of a batch wait for.
+pub(crate) struct BatchOutcome {
+    pub(crate) end: BatchEnd,
+    /// The numbers of the callers whose messages are not in the batch, in ascending order.
+    pub(crate) withdrawn: Vec<usize>,
+    /// The messages, if the batch has failed.
+    pub(crate) failed: Vec<Message>,
+}
+
 /// The place of a message in a batch. Its drop withdraws the message, unless the batch is complete.
 pub(crate) struct Membership {
     batch: Arc<Batch>,
-    pub(crate) number: usize,
+    number: usize,
+}
+
+impl<C> GatheredMessage<C> {
+    /// An upper bound of its size in a batch, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        batch::size_bound(&self.message)
+    }
+}
+
+impl BatchEnd {
+    /// The result for message `index`, whose body has `bytes` bytes.
+    #[inline]
+    pub(crate) fn of_message(
+        &self,
+        index: usize,
+        bytes: usize,
+        began: Instant,
+        deadline: RequestDeadline,
+    ) -> Result<SendReceipt, SendError> {
+        let (message_id, budget) = (self.keys[index], deadline.budget());
+        let part = BatchPart { index, message_id, bytes, budget, began, batch_began: self.began };
+        match &self.result {
+            Ok(receipt) => Ok(receipt.of_message(&part)),
+            Err(error) => Err(error.of_message(&part)),
+        }
+    }
+
+    /// Whether the batch is stored nowhere, because a broker does not accept it as it is.
+    pub(crate) fn is_rejected(&self) -> bool {
+        let Err(error) = &self.result else { return false };
+        let SendErrorKind::Answer { code, remark } = error.kind() else { return false };
+        error.certainty() == Certainty::Refused && StatusClass::of(*code, remark) == StatusClass::Rejected
+    }
 }
 
 impl OpenBatches {
-    pub(crate) fn new(limits: AutoBatch, max_message_size: usize) -> Self {
-        let limits = AutoBatch { max_bytes: limits.max_bytes.min(max_message_size), ..limits };
+    pub(crate) fn new(limits: AutoBatch) -> Self {
         Self { limits, topics: Mutex::default() }
     }
 
-    /// Whether `message` may share a request.
+    /// Whether `message` fits into a batch for any queue, and has the time to wait for it.
     pub(crate) fn accepts(&self, message: &Message, remaining: Duration) -> bool {
         batch::size_bound(message) <= self.limits.max_bytes
             && remaining > self.limits.max_delay.saturating_add(MAX_TURN)
             && message.sharding_key().is_none()
-            && message.delay_property().is_none()
-            && !message.topic().starts_with(RETRY_PREFIX)
     }
 
-    /// Adds a message to the open batch of its topic. If it does not fit there, it begins a new one, which `send` sends.
+    /// Adds a message to the open batch of its topic, or to a new one if it does not fit there. Returns it if its topic is invalid.
     pub(crate) fn join(
         &self,
-        mut message: GatheredMessage,
+        message: GatheredMessage<usize>,
         runtime: runtime::Id,
-        send: impl FnOnce(Arc<Batch>) -> BatchSend,
-    ) -> (Membership, Shared<BatchSend>) {
-        let topic = message.message.shared_topic().clone();
-        let (open, turns) = self.open_batch(&topic);
-        if let Some((batch, sending)) = open {
-            match batch.add(message, runtime) {
-                Ok(number) => return (Membership { batch, number }, sending),
-                Err(refused) => message = *refused,
+        now: Instant,
+    ) -> Result<Membership, Box<Message>> {
+        let mut topics = lock(&self.topics);
+        let topic = match topics.get_mut(message.message.topic()) {
+            Some(topic) => topic,
+            None if validate::topic(message.message.topic()).is_err() => {
+                return Err(Box::new(message.message));
             }
+            None => topics.entry(message.message.shared_topic().clone()).or_insert(TopicBatches {
+                open: Weak::new(),
+                joined: 0,
+                turns: Arc::new(Semaphore::new(MAX_IN_FLIGHT)),
+            }),
+        };
+        let open = topic.open.upgrade();
+        if let Some(batch) = open {
+            let gathered = lock(&batch.gathered);
+            let is_similar = runtime == batch.runtime && are_close(batch.deadline, message.deadline, now);
+            let has_room = gathered.messages.len() < self.limits.max_messages
+                && gathered.bytes + message.size() <= self.limits.max_bytes;
+            if is_similar && has_room && !gathered.is_complete {
+                topic.joined += 1;
+                drop(topics);
+                let number = batch.add(gathered, message);
+                return Ok(Membership { batch, number });
+            }
+            drop(gathered);
+            batch.is_full.notify_one();
         }
-        let batch = Arc::new(Batch::new(self.limits, message, runtime, turns));
-        let sending = send(batch.clone()).shared();
-        let open = sending.downgrade().map(|sending| (batch.clone(), sending));
-        let mut topics = lock(&self.topics);
-        let replaced = topics.get_mut(&topic).and_then(|batches| mem::replace(&mut batches.open, open));
-        drop(topics);
-        drop(replaced);
-        (Membership { batch, number: 0 }, sending)
-    }
-
-    fn open_batch(&self, topic: &Arc<str>) -> (Option<JoinedBatch>, Arc<Semaphore>) {
-        let mut topics = lock(&self.topics);
-        let new = || TopicBatches { open: None, turns: Arc::new(Semaphore::new(MAX_IN_FLIGHT)) };
-        let batches = topics.entry(topic.clone()).or_insert_with(new);
-        let open =
-            batches.open.as_ref().and_then(|(batch, sending)| Some((batch.clone(), sending.upgrade()?)));
-        (open, batches.turns.clone())
+        let batch = Arc::new(Batch::new(self.limits, topic, message.deadline, runtime));
+        let number = batch.add(lock(&batch.gathered), message);
+        (topic.open, topic.joined) = (Arc::downgrade(&batch), 1);
+        Ok(Membership { batch, number })
     }
 }
 
 impl Batch {
-    fn new(limits: AutoBatch, first: GatheredMessage, runtime: runtime::Id, turns: Arc<Semaphore>) -> Self {
-        let (deadline, bytes) = (first.deadline, batch::size_bound(&first.message));
-        let gathered = Mutex::new(Gathered { messages: vec![first], bytes, next: 1, is_complete: false });
-        let is_full = Notify::new();
-        if limits.max_messages == 1 {
-            is_full.notify_one();
+    fn new(limits: AutoBatch, topic: &TopicBatches, deadline: RequestDeadline, runtime: runtime::Id) -> Self {
+        let gathered = Gathered {
+            messages: Vec::with_capacity(topic.joined),
+            wakers: Vec::with_capacity(topic.joined),
+            span: Some(Span::current()),
+            ..Gathered::default()
+        };
+        Self {
+            limits,
+            runtime,
+            deadline,
+            turns: topic.turns.clone(),
+            gathered: Mutex::new(gathered),
+            is_full: Notify::new(),
+            is_abandoned: Notify::new(),
+            outcome: OnceLock::new(),
         }
-        Self { limits, runtime, deadline, turns, gathered, is_full }
     }
 
-    /// Adds a message and returns its number. Returns the message if it has to join another batch.
-    fn add(&self, mut message: GatheredMessage, runtime: runtime::Id) -> Result<usize, Box<GatheredMessage>> {
-        let AutoBatch { max_bytes, max_messages, .. } = self.limits;
-        let bytes = batch::size_bound(&message.message);
-        let is_similar =
-            runtime == self.runtime && are_close(self.deadline, message.deadline, Instant::now());
-        let mut gathered = lock(&self.gathered);
-        let has_room = gathered.messages.len() < max_messages && gathered.bytes + bytes <= max_bytes;
-        if !is_similar || gathered.is_complete || !has_room {
-            drop(gathered);
-            // The next message joins the batch that this one begins.
-            self.is_full.notify_one();
-            return Err(Box::new(message));
-        }
-        message.number = gathered.next;
-        gathered.next += 1;
-        gathered.bytes += bytes;
-        gathered.messages.push(message);
-        let (number, is_full) = (gathered.next - 1, gathered.messages.len() == max_messages);
+    /// Adds a message that fits, and returns the number of its caller.
+    fn add(&self, mut gathered: MutexGuard<'_, Gathered>, message: GatheredMessage<usize>) -> usize {
+        let caller = gathered.wakers.len();
+        gathered.wakers.push(None);
+        gathered.callers += 1;
+        gathered.bytes += message.size();
+        gathered.messages.push(GatheredMessage { caller, ..message });
+        let is_full = gathered.messages.len() == self.limits.max_messages;
         drop(gathered);
         if is_full {
             self.is_full.notify_one();
         }
-        Ok(number)
+        caller
     }
 
     /// Waits until the batch is full, or its delay has passed and it is its turn.
@@ -241,24 +288,68 @@ impl Batch {
         }
     }
 
-    /// Accepts no more messages, and returns those that have joined.
-    pub(crate) fn complete(&self) -> Vec<GatheredMessage> {
+    /// Accepts no more messages. Returns those that it has, and the numbers of those that were withdrawn.
+    pub(crate) fn complete(&self) -> (Vec<GatheredMessage<usize>>, Vec<usize>) {
         let mut gathered = lock(&self.gathered);
         gathered.is_complete = true;
-        mem::take(&mut gathered.messages)
+        gathered.withdrawn.sort_unstable();
+        (mem::take(&mut gathered.messages), mem::take(&mut gathered.withdrawn))
+    }
+
+    /// Waits until all callers have left.
+    pub(crate) async fn abandoned(&self) {
+        self.is_abandoned.notified().await;
+    }
+
+    /// Sets the outcome, unless there is one, and wakes the callers.
+    pub(crate) fn end(&self, outcome: Option<BatchOutcome>) {
+        let _ = self.outcome.set(outcome);
+        let mut gathered = lock(&self.gathered);
+        gathered.is_complete = true;
+        let wakers = mem::take(&mut gathered.wakers);
+        drop(gathered);
+        wakers.into_iter().flatten().for_each(Waker::wake);
     }
 }
 
 impl Membership {
+    pub(crate) const fn is_first(&self) -> bool {
+        self.number == 0
+    }
+
+    /// The batch and its span, if this caller has to start its task. That is the first one, unless the second is faster.
+    pub(crate) fn start(&self) -> Option<(Arc<Batch>, Span)> {
+        if self.number > 1 {
+            return None;
+        }
+        lock(&self.batch.gathered).span.take().map(|span| (self.batch.clone(), span))
+    }
+
+    pub(crate) fn poll_outcome(&self, context: &Context<'_>) -> Poll<Option<&BatchOutcome>> {
+        // The wakers are taken after the outcome is set.
+        if self.batch.outcome.get().is_none()
+            && let Some(waker) = lock(&self.batch.gathered).wakers.get_mut(self.number)
+        {
+            *waker = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(self.batch.outcome.get().and_then(Option::as_ref))
+    }
+
+    /// The position of the message in the request.
+    pub(crate) fn index_in(&self, outcome: &BatchOutcome) -> usize {
+        self.number - outcome.withdrawn.partition_point(|withdrawn| *withdrawn < self.number)
+    }
+
     /// Takes the message out of the batch if it is the only one and does not have to wait. No task is needed then.
-    pub(crate) async fn alone(&self) -> Option<(GatheredMessage, OwnedSemaphorePermit)> {
-        if self.number > 0 || !self.batch.limits.max_delay.is_zero() {
+    pub(crate) async fn alone(&self) -> Option<(GatheredMessage<usize>, OwnedSemaphorePermit)> {
+        if !self.batch.limits.max_delay.is_zero() {
             return None;
         }
         // Other callers that are ready join meanwhile.
         yield_now().await;
         let mut gathered = lock(&self.batch.gathered);
-        if gathered.next > 1 {
+        if gathered.is_complete || gathered.wakers.len() > 1 {
             return None;
         }
         let turn = self.batch.turns.clone().try_acquire_owned().ok()?;
@@ -269,13 +360,23 @@ impl Membership {
 
 impl Drop for Membership {
     fn drop(&mut self) {
-        let mut gathered = lock(&self.batch.gathered);
-        let Ok(index) = gathered.messages.binary_search_by_key(&self.number, |message| message.number) else {
+        if self.batch.outcome.get().is_some() {
             return;
-        };
-        let withdrawn = gathered.messages.remove(index);
-        gathered.bytes -= batch::size_bound(&withdrawn.message);
+        }
+        let mut gathered = lock(&self.batch.gathered);
+        let index = gathered.messages.binary_search_by_key(&self.number, |message| message.caller);
+        let withdrawn = index.map(|index| gathered.messages.remove(index));
+        if let Ok(withdrawn) = &withdrawn {
+            gathered.bytes -= withdrawn.size();
+            gathered.withdrawn.push(self.number);
+        }
+        gathered.callers -= 1;
+        let is_abandoned = gathered.callers == 0;
+        gathered.is_complete |= is_abandoned;
         drop(gathered);
+        if is_abandoned {
+            self.batch.is_abandoned.notify_one();
+        }
     }
 }
 
@@ -285,7 +386,7 @@ fn are_close(one: RequestDeadline, other: RequestDeadline, now: Instant) -> bool
     one.abs_diff(other) <= one.max(other) / 10
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // No code that can panic runs under the locks while the state is inconsistent.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

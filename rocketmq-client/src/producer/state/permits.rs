@@ -13,8 +13,8 @@ pub(crate) struct SendPermits {
 
 /// The permit of a send. Its drop admits the next one.
 pub(crate) struct SendPermit<'p> {
-    _send: SemaphorePermit<'p>,
-    _bytes: SemaphorePermit<'p>,
+    send: SemaphorePermit<'p>,
+    bytes: SemaphorePermit<'p>,
 }
 
 impl SendPermits {
@@ -27,10 +27,28 @@ impl SendPermits {
 
     /// Waits in turn for a permit for a body of `bytes` bytes.
     pub(crate) async fn take(&self, bytes: usize) -> SendPermit<'_> {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.max_bytes);
+        let bytes = self.charge(bytes);
         // Nobody holds bytes and waits, so they are returned.
         let send = self.sends.acquire().await.expect(NEVER_CLOSED);
-        SendPermit { _send: send, _bytes: self.bytes.acquire_many(bytes).await.expect(NEVER_CLOSED) }
+        SendPermit { send, bytes: self.bytes.acquire_many(bytes).await.expect(NEVER_CLOSED) }
+    }
+
+    /// Returns the [forgotten](SendPermit::forget) permits for bodies of these sizes.
+    pub(crate) fn release(&self, sizes: impl ExactSizeIterator<Item = usize>) {
+        self.sends.add_permits(sizes.len());
+        self.bytes.add_permits(sizes.map(|bytes| self.charge(bytes) as usize).sum());
+    }
+
+    fn charge(&self, bytes: usize) -> u32 {
+        u32::try_from(bytes).unwrap_or(u32::MAX).min(self.max_bytes)
+    }
+}
+
+impl SendPermit<'_> {
+    /// Keeps the permit taken until [`SendPermits::release`].
+    pub(crate) fn forget(self) {
+        self.send.forget();
+        self.bytes.forget();
     }
 }
 

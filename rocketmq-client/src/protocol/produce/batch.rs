@@ -25,22 +25,34 @@ impl EncodedBatch {
         max_size: usize,
     ) -> Result<Self, MessageError> {
         let first = messages.first().ok_or(MessageError::BatchEmpty)?;
-        let bytes: usize = messages.iter().map(size_bound).sum();
-        let (mut body, now) = (BytesMut::with_capacity(bytes.min(max_size)), Instant::now());
-        let mut unique_keys = Vec::with_capacity(messages.len());
         for (index, message) in messages.iter().enumerate() {
             check(first, index, message, max_size)?;
-            let key = keys.next(now);
-            let properties = message.encode_properties(&key);
-            put_entry(&mut body, message, properties.as_deref().unwrap_or_else(|| key.as_property()));
-            unique_keys.push(key);
         }
-        let mut message = Message::new(first.shared_topic().clone(), body.freeze());
-        if let Some(key) = first.sharding_key() {
-            message.put_property(properties::SHARDING_KEY.into(), key.into());
-        }
-        Ok(Self { message, keys: unique_keys })
+        let keys = keys.several(messages.len(), Instant::now());
+        Ok(Self { message: encode(messages.iter(), &keys), keys })
     }
+}
+
+/// Encodes one or more valid messages of a topic, with the unique `keys`.
+///
+/// The batch has a sharding key only if it is that of all messages: version 4 appends it to each, where it replaces the message's own.
+pub(crate) fn encode<'m>(
+    mut messages: impl Iterator<Item = &'m Message> + Clone,
+    keys: &[UniqueKey],
+) -> Message {
+    let mut body = BytesMut::with_capacity(messages.clone().map(size_bound).sum());
+    for (message, key) in messages.clone().zip(keys) {
+        let properties = message.encode_properties(key);
+        put_entry(&mut body, message, properties.as_deref().unwrap_or_else(|| key.as_property()));
+    }
+    let first = messages.next().expect("a batch has a message");
+    let mut batch = Message::new(first.shared_topic().clone(), body.freeze());
+    if let Some(key) = first.sharding_key()
+        && messages.all(|other| other.sharding_key() == Some(key))
+    {
+        batch.put_property(properties::SHARDING_KEY.into(), key.into());
+    }
+    batch
 }
 
 /// The `encoded` properties of a batch itself, without its unique key.

@@ -82,6 +82,15 @@ pub(crate) const CAUSES: &[Cause] = &[
         command: EXPLAIN,
     },
     Cause {
+        id: "key-paused",
+        codes: &["RMQ-C23"],
+        signs: &[],
+        text: "An earlier message with the same sharding key has failed.",
+        candidates: &[],
+        remedy: "Remove the cause of the earlier failure. The program then has to call `resume_key`.",
+        command: EXPLAIN,
+    },
+    Cause {
         id: "retained-limit",
         codes: &["RMQ-C07"],
         signs: &[],

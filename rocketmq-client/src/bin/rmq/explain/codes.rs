@@ -11,7 +11,7 @@ pub(crate) struct CodeText {
 }
 
 /// All codes in order.
-pub(crate) const CODES: [CodeText; 35] = [
+pub(crate) const CODES: [CodeText; 36] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",
@@ -131,7 +131,7 @@ pub(crate) const CODES: [CodeText; 35] = [
         code: "RMQ-C02",
         meaning: "The timeout was used up before the first attempt, usually by the route lookup. The text then has \
                   the name servers, and how long each did not respond. In the stage Admission, a send waited for \
-                  `max_in_flight`.",
+                  `max_in_flight`, or a submitted message for earlier ones: lower `max_submitted` then.",
         developer: "Give the producer its topics and call `start()`, so that the routes are cached before the first \
                     send.",
         operator: "Check the name servers. If `route_ms` is near `budget_ms`, they respond too slowly or not at all.",
@@ -269,5 +269,13 @@ pub(crate) const CODES: [CodeText; 35] = [
         meaning: "The embedded broker cannot be started or changed as asked, or awaited messages have not arrived.",
         developer: "Check the setting, topic or port that the text names.",
         operator: "Nothing: it serves tests and demos.",
+    },
+    CodeText {
+        code: "RMQ-C23",
+        meaning: "A message was not sent, because it would overtake a submitted message with the same sharding key that \
+                  has failed. While 65,536 keys of a topic are paused, this applies to all of its keys.",
+        developer: "Call `resume_key`, and submit the failed messages again in their order. If the first failure is \
+                    `Unknown`, wait for its `late_outcome` before.",
+        operator: "Find the failure of a send to this topic just before. The key stays paused until the program resumes it.",
     },
 ];
