@@ -9,7 +9,7 @@ async fn lines_for_one_queue_are_stored_in_order_although_the_broker_is_busy_onc
     let lines: Vec<_> = (1..=2_000).map(|number| number.to_string()).collect();
     for target in ["--sharding-key k", "--queue broker-0:1"] {
         let broker = EmbeddedBroker::builder().topic("t", 4).start().await.unwrap();
-        let busy = "code=310,skip=100,times=1,answer=2:busy".parse().unwrap();
+        let busy = "code=310,skip=3,times=1,answer=2:busy".parse().unwrap();
         broker.set_faults(FaultSite::EveryBroker, [busy]).unwrap();
         let line = format!("produce --namesrv {} --topic t --file - {target}", broker.namesrv());
         let ended = rmq_with_input(&line, lines.join("\n").as_bytes()).await;
@@ -17,6 +17,30 @@ async fn lines_for_one_queue_are_stored_in_order_although_the_broker_is_busy_onc
         let stored = broker.stored("t");
         let misplaced = stored.iter().zip(&lines).filter(|(message, line)| message.body != **line).count();
         assert_eq!((stored.len(), misplaced), (lines.len(), 0), "{target}");
+    }
+}
+
+#[tokio::test]
+async fn a_failed_batch_is_reported_and_the_rest_follows_in_order() {
+    let broker = EmbeddedBroker::builder().topic("t", 4).start().await.unwrap();
+    broker
+        .set_faults(FaultSite::EveryBroker, ["code=310,skip=1,times=1,answer=2:busy".parse().unwrap()])
+        .unwrap();
+    // With this property, the messages that are submitted together need several batches.
+    let flags = format!("--count 300 --size 1 --property p={} --attempts 1 --output json", "x".repeat(2_000));
+    let ended =
+        rmq(&format!("produce --namesrv {} -t t --sharding-key k --timeout 60s {flags}", broker.namesrv()))
+            .await;
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    let lines = ended.out.lines().take(300).map(|line| serde_json::from_str(line).unwrap());
+    let lines: Vec<serde_json::Value> = lines.collect();
+    assert!(lines.iter().map(|line| line["seq"].as_u64().unwrap()).eq(0..300));
+    let stored = broker.stored("t");
+    let (failed, rest) = lines[1..].split_at(300 - stored.len());
+    assert!((1..64).contains(&failed.len()), "{}", failed.len());
+    assert!(failed.iter().all(|line| line.to_string().contains("RMQ-C08")));
+    for (line, message) in rest.iter().zip(&stored[1..]) {
+        assert!(line.to_string().contains(message.unique_key.as_deref().unwrap()), "{line}");
     }
 }
 

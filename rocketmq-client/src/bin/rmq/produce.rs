@@ -1,5 +1,6 @@
 //! `rmq produce`.
 
+mod ordered;
 mod settings;
 mod worker;
 
@@ -54,6 +55,7 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         transaction: settings.transaction,
         budget: settings.budget,
         mode: settings.mode,
+        submits: settings.submits,
         report: ReportBuffer::new(args.output, settings.mode),
         input,
     };
@@ -96,7 +98,10 @@ impl ProduceRun {
     fn start(worker: Arc<Worker>, concurrency: u64, printer: Printer) -> Self {
         let (started, mut tasks) = (Instant::now(), JoinSet::new());
         for _ in 0..worker.input.len().map_or(concurrency, |len| len.min(concurrency)) {
-            tasks.spawn(Arc::clone(&worker).run());
+            match worker.submits {
+                true => tasks.spawn(Arc::clone(&worker).run_in_order()),
+                false => tasks.spawn(Arc::clone(&worker).run()),
+            };
         }
         Self { started, worker, tasks, printer, stopped: None }
     }

@@ -55,7 +55,7 @@ pub(crate) struct ProduceArgs {
     #[arg(long = "property", value_name = "NAME=VALUE", value_parser = property)]
     pub(crate) properties: Vec<(String, String)>,
 
-    /// Sends all messages to the queue for this key, in their order
+    /// Sends all messages to the queue for this key, in their order. Those that are ready share a request
     #[arg(long, value_name = "KEY", conflicts_with = "queue")]
     pub(crate) sharding_key: Option<String>,
 
@@ -119,7 +119,7 @@ pub(crate) struct ContentArgs {
 #[derive(Debug, Args)]
 pub(crate) struct SendingArgs {
     /// Maximum number of sends in flight. Only 1 keeps the order of the input, and is the default with --sharding-key, --queue
-    /// or --input json
+    /// or --input json. With --sharding-key, that one send is a batch
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     #[arg(default_value_ifs = ["sharding_key", "queue"].map(|id| (id, clap::builder::ArgPredicate::IsPresent, "1")))]
     #[arg(default_value_ifs = ["json", "JSON", "Json"].map(|name| ("input", name, "1")))]
@@ -155,7 +155,7 @@ pub(crate) struct SendingArgs {
     #[arg(long, conflicts_with = "duplicates")]
     pub(crate) oneway: bool,
 
-    /// Lets messages that are ready at the same time share a request. Those with a delay or a sharding key are sent alone
+    /// Lets messages that are ready at the same time share a request. It does not apply to those with a delay or a sharding key
     #[arg(long, conflicts_with = "oneway")]
     pub(crate) auto_batch: bool,
 

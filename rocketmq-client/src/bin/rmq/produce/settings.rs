@@ -27,6 +27,7 @@ pub(super) struct ProduceSettings {
     pub(super) transaction: Option<TransactionArg>,
     pub(super) budget: Duration,
     pub(super) mode: SendMode,
+    pub(super) submits: bool,
     attempts: u32,
     attempt_timeout: Duration,
     when_unreachable: WhenUnreachable,
@@ -62,6 +63,7 @@ impl ProduceSettings {
             transaction: args.transaction,
             budget: args.sending.timeout,
             mode: if args.sending.oneway { SendMode::Oneway } else { SendMode::Acknowledged },
+            submits: submits(args),
             attempts: args.sending.attempts,
             attempt_timeout: args.sending.attempt_timeout.unwrap_or(Duration::MAX),
             when_unreachable: match args.sending.when_unreachable {
@@ -105,6 +107,13 @@ impl ProduceSettings {
         };
         builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))
     }
+}
+
+/// Whether the order of a sharding key is to be kept, and its messages can share requests.
+fn submits(args: &ProduceArgs) -> bool {
+    let is_delayed = args.delay.is_some() || args.delay_level.is_some();
+    let is_alone = is_delayed || args.compress.is_some() || args.transaction.is_some() || args.sending.oneway;
+    args.sharding_key.is_some() && args.sending.concurrency == 1 && args.sending.period.is_none() && !is_alone
 }
 
 /// The parts that all messages have in common: everything but the body.

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use rocketmq_client::{Message, Producer, SendError, SendOptions};
+use rocketmq_client::{Message, Producer, SendError, SendOptions, SendReceipt};
 
 use super::settings::MessagePattern;
 use crate::{
@@ -23,6 +23,8 @@ pub(super) struct Worker {
     pub(super) transaction: Option<TransactionArg>,
     pub(super) budget: Duration,
     pub(super) mode: SendMode,
+    /// Whether the messages are submitted, and so sent in ordered batches.
+    pub(super) submits: bool,
     pub(super) input: Input,
     pub(super) report: ReportBuffer,
 }
@@ -56,16 +58,22 @@ impl Worker {
             return report.add(&SendEvent::of_transaction(seq, &ended), bytes);
         }
         match self.mode {
-            SendMode::Acknowledged => match self.producer.send_with(message, self.options.clone()).await {
-                Ok(receipt) if !report.lists_all() => report.add_success(bytes, receipt.elapsed()),
-                ended => report.add(&SendEvent::new(seq, &ended), bytes),
-            },
+            SendMode::Acknowledged => {
+                self.report_send(seq, bytes, &self.producer.send_with(message, self.options.clone()).await);
+            }
             SendMode::Oneway => match self.producer.send_oneway(message).await {
                 Ok(receipt) if !report.lists_all() => {
                     report.add_success(bytes, receipt.stage_clock().elapsed());
                 }
                 ended => report.add(&SendEvent::oneway(seq, &ended), bytes),
             },
+        }
+    }
+
+    pub(super) fn report_send(&self, seq: u64, bytes: usize, ended: &Result<SendReceipt, SendError>) {
+        match ended {
+            Ok(receipt) if !self.report.lists_all() => self.report.add_success(bytes, receipt.elapsed()),
+            ended => self.report.add(&SendEvent::new(seq, ended), bytes),
         }
     }
 
