@@ -42,6 +42,8 @@ pub(crate) enum Kind {
     Producer,
     /// The same with `auto_batch`.
     BatchingProducer,
+    /// The same with `submit` and 1,000 sharding keys. Messages are in flight from their submission on.
+    OrderedProducer,
     /// The same with bodies of JSON, which are compressed with zlib.
     CompressingProducer,
     /// The same with a transaction for each message, which is committed at once.
@@ -102,6 +104,7 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
             let producer = producer::OurProducer::new(options, kind)?;
             closed_loop(options, probe, vec![producer; in_flight]).await
         }
+        Kind::OrderedProducer => closed_loop(options, probe, vec![producer::Submitting::new(options)?]).await,
         Kind::Transactions => {
             closed_loop(options, probe, vec![producer::Committing::new(options)?; in_flight]).await
         }

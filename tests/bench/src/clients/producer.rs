@@ -1,10 +1,10 @@
 //! The producer, as an application would use it.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_bench_client::LoadCaller;
-use rocketmq_client::{AutoBatch, Compression, Message, Producer, SendOptions};
+use rocketmq_client::{AutoBatch, Compression, Message, PendingSend, Producer, SendOptions};
 
 use crate::{ClientOptions, Result, clients::Kind, wire};
 
@@ -40,6 +40,42 @@ impl LoadCaller for OurProducer {
     async fn call(&mut self) -> Result<()> {
         self.producer.send(self.message()).await?;
         Ok(())
+    }
+}
+
+/// The only caller of a producer. It keeps messages with sharding keys submitted, and each call waits for the oldest.
+pub(crate) struct Submitting {
+    caller: OurProducer,
+    in_flight: usize,
+    pending: VecDeque<PendingSend>,
+    submitted: u64,
+    /// The time from the submission of the last finished message to its response.
+    elapsed: Duration,
+}
+
+impl Submitting {
+    const KEYS: u64 = 1_000;
+
+    pub(crate) fn new(options: &ClientOptions) -> Result<Self> {
+        let (caller, in_flight) = (OurProducer::new(options, Kind::OrderedProducer)?, options.load.in_flight);
+        Ok(Self { caller, in_flight, pending: VecDeque::new(), submitted: 0, elapsed: Duration::ZERO })
+    }
+}
+
+impl LoadCaller for Submitting {
+    async fn call(&mut self) -> Result<()> {
+        while self.pending.len() < self.in_flight {
+            let message =
+                self.caller.message().with_sharding_key(format!("key-{}", self.submitted % Self::KEYS))?;
+            self.pending.push_back(self.caller.producer.submit(message).await?);
+            self.submitted += 1;
+        }
+        self.elapsed = self.pending.pop_front().ok_or("no message is in flight")?.await?.elapsed();
+        Ok(())
+    }
+
+    fn time(&self) -> Option<Duration> {
+        Some(self.elapsed)
     }
 }
 
