@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use flate2::bufread::ZlibDecoder;
 use ruzstd::decoding::StreamingDecoder;
 
@@ -26,8 +26,8 @@ pub(crate) enum DecompressError {
 pub(crate) fn decompress(body: &[u8], sys_flag: i32, max: usize) -> Result<Bytes, DecompressError> {
     let (format, original) = match type_of(sys_flag) {
         UNNAMED_ZLIB | ZLIB => ("zlib", read_to_limit(ZlibDecoder::new(body), body.len(), max)),
-        LZ4 => ("LZ4", lz4::decompress(body, max)),
-        ZSTD => ("zstd", zstd(body, max)),
+        LZ4 => ("LZ4", frames(body, lz4::MAGIC, max, lz4::decompress)),
+        ZSTD => ("zstd", frames(body, ZSTD_MAGIC, max, zstd)),
         unknown => return Err(DecompressError::UnknownType(unknown)),
     };
     match original {
@@ -37,11 +37,44 @@ pub(crate) fn decompress(body: &[u8], sys_flag: i32, max: usize) -> Result<Bytes
     }
 }
 
-fn zstd(body: &[u8], max: usize) -> io::Result<Vec<u8>> {
+/// Joins the originals of consecutive frames, as the Java client does, until there are more than `max` bytes. A rest that does not
+/// begin as a frame is ignored, as it is with zlib.
+fn frames(
+    mut body: &[u8],
+    magic: u32,
+    max: usize,
+    read_frame: fn(&mut &[u8], usize) -> io::Result<Vec<u8>>,
+) -> io::Result<Vec<u8>> {
+    skip_metadata(&mut body)?;
+    let mut original = read_frame(&mut body, max)?;
+    while original.len() <= max {
+        skip_metadata(&mut body)?;
+        if !body.starts_with(&magic.to_le_bytes()) {
+            break;
+        }
+        original.append(&mut read_frame(&mut body, max)?);
+    }
+    Ok(original)
+}
+
+/// Skips the skippable frames, which LZ4 and zstd share (RFC 8878, 3.1.2).
+fn skip_metadata(body: &mut &[u8]) -> io::Result<()> {
+    while let [0x50..=0x5F, 0x2A, 0x4D, 0x18, ..] = body {
+        body.advance(4);
+        let length = body.try_get_u32_le()? as usize;
+        body.split_off(..length).ok_or(io::ErrorKind::UnexpectedEof)?;
+    }
+    Ok(())
+}
+
+/// Reads one frame.
+fn zstd(body: &mut &[u8], max: usize) -> io::Result<Vec<u8>> {
+    // The frame may be one of many small ones.
+    let compressed = body.len().min(16 << 10);
     // The decoder keeps a window of the output in memory.
     let window = u64::try_from(max).unwrap_or(u64::MAX).max(MIN_ZSTD_WINDOW);
     let decoder = StreamingDecoder::new_with_max_window_size(body, window).map_err(io::Error::other)?;
-    read_to_limit(decoder, body.len(), max)
+    read_to_limit(decoder, compressed, max)
 }
 
 /// Reads up to one byte more than `max`.
@@ -51,5 +84,6 @@ fn read_to_limit(decoder: impl Read, compressed: usize, max: usize) -> io::Resul
     Ok(original)
 }
 
+const ZSTD_MAGIC: u32 = 0xFD2F_B528;
 /// The window that each decoder of zstd should support (RFC 8878, 3.1.1.1.2).
 const MIN_ZSTD_WINDOW: u64 = 8 << 20;

@@ -19,12 +19,15 @@ pub(super) fn compress(body: &[u8]) -> Option<Vec<u8>> {
     encoder.finish().ok()
 }
 
-/// Returns the original of a frame. It ends before `max` bytes are exceeded by more than one block.
-pub(super) fn decompress(mut frame: &[u8], max: usize) -> io::Result<Vec<u8>> {
-    let header = Header::read(&mut frame)?;
+/// Reads one frame and returns its original. It ends before `max` bytes are exceeded by more than one block.
+pub(super) fn decompress(frame: &mut &[u8], max: usize) -> io::Result<Vec<u8>> {
+    let header = Header::read(frame)?;
     let mut original = Vec::new();
     loop {
         let length = frame.try_get_u32_le().map_err(cut_short)?;
+        if length == END_MARK && header.content_checksum {
+            frame.try_get_u32_le().map_err(cut_short)?;
+        }
         if length == END_MARK || original.len() > max {
             return Ok(original);
         }
@@ -50,6 +53,7 @@ struct Header {
     linked: bool,
     /// They are not checked, because the record has a checksum of its own.
     block_checksums: bool,
+    content_checksum: bool,
 }
 
 impl Header {
@@ -72,6 +76,7 @@ impl Header {
             max_block,
             linked: flags & INDEPENDENT_BLOCKS == 0,
             block_checksums: flags & BLOCK_CHECKSUMS != 0,
+            content_checksum: flags & CONTENT_CHECKSUM != 0,
         })
     }
 
@@ -105,12 +110,13 @@ fn invalid(reason: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
-const MAGIC: u32 = 0x184D_2204;
+pub(super) const MAGIC: u32 = 0x184D_2204;
 const VERSION: u8 = 1;
 /// The flags of a frame.
 const INDEPENDENT_BLOCKS: u8 = 0x20;
 const BLOCK_CHECKSUMS: u8 = 0x10;
 const CONTENT_SIZE: u8 = 0x08;
+const CONTENT_CHECKSUM: u8 = 0x04;
 const DICTIONARY: u8 = 0x01;
 /// The length of a block that ends the frame.
 const END_MARK: u32 = 0;

@@ -101,3 +101,24 @@ fn a_small_record_does_not_take_all_memory() {
         assert!(memory.bytes_max < 8 << 20, "{sys_flag:#X}: {} bytes", memory.bytes_max);
     }
 }
+
+#[test]
+fn a_body_of_several_frames_is_not_cut_after_the_first() {
+    let skippable = b"\x5F\x2A\x4D\x18\x02\0\0\0??";
+    let checked = lz4(b"two ", FrameInfo::new().content_checksum(true));
+    for (sys_flag, first) in [(LZ4, checked), (ZSTD, compress(b"two ", ZSTD))] {
+        let second = compress(b"apples", sys_flag);
+        let read = |parts: &[&[u8]], max_body_bytes| {
+            let stored = response([&StoredRecord { sys_flag, ..record(0, parts.concat()) }]);
+            let message = decode(stored, &"b".into(), DecodeLimits { max_body_bytes }).next().unwrap();
+            message.map(|message| message.body().clone()).map_err(|error| error.kind())
+        };
+        assert_eq!(read(&[&first, &second], 10).unwrap(), "two apples");
+        assert_eq!(read(&[skippable, &first, skippable, &second, skippable], 10).unwrap(), "two apples");
+        assert_eq!(read(&[&first, &[0; 8]], 10).unwrap(), "two ", "padding is no frame");
+        assert_eq!(read(&[&first, &second], 9), Err(CorruptMessageKind::TooLarge));
+        for cut in [&first[..first.len() - 1], &second[..8], &skippable[..9]] {
+            assert_eq!(read(&[&first, cut], 10), Err(CorruptMessageKind::Compression));
+        }
+    }
+}
