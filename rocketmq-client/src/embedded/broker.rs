@@ -271,7 +271,7 @@ impl EmbeddedBroker {
         let properties = properties::decode(&content.properties);
         let properties: BTreeMap<_, _> =
             properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let keys = properties.get(properties::KEYS).into_iter().flat_map(|keys| keys.split_whitespace());
+        let keys = properties.get(properties::KEYS).into_iter().flat_map(|keys| properties::keys(keys));
         StoredMessage {
             queue: MessageQueue::new(Arc::clone(topic), Arc::clone(name), position.queue_id),
             queue_offset: position.queue_offset,

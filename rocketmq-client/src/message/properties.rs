@@ -77,6 +77,11 @@ pub(crate) fn append(text: &mut String, name: &str, value: &str) {
     push(text, name, [value]);
 }
 
+/// The keys in the value of [`KEYS`], as brokers index them. Those of other clients may contain any white space but the separator.
+pub(crate) fn keys(value: &str) -> impl Iterator<Item = &str> {
+    value.split(KEY_SEPARATOR).filter(|key| !key.is_empty())
+}
+
 /// Reads the entries that have a name and a value, and skips the others as brokers do.
 pub(crate) fn decode(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.split(VALUE_END)

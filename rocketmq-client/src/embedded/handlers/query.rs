@@ -57,5 +57,5 @@ fn has_key(content: &MessageContent, key: &str, kind: KeyKind) -> bool {
             || kind == KeyKind::Unspecified
                 && content
                     .property(properties::KEYS)
-                    .is_some_and(|keys| keys.split_whitespace().any(|known| known == key)))
+                    .is_some_and(|keys| properties::keys(keys).any(|known| known == key)))
 }

@@ -89,7 +89,7 @@ impl ReceivedMessage {
 
     /// The keys.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
-        self.property(properties::KEYS).into_iter().flat_map(str::split_whitespace)
+        self.property(properties::KEYS).into_iter().flat_map(properties::keys)
     }
 
     /// The value of property `name`. Tag, keys and values from clients and brokers are properties too.

@@ -51,6 +51,13 @@ fn read_one(record: &StoredRecord) -> Result<ReceivedMessage, CorruptMessage> {
 }
 
 #[test]
+fn only_a_space_separates_keys_as_in_the_index_of_brokers() {
+    let properties = "KEYS\u{1} 订单\u{3000}17  a\tb ".into();
+    let message = read_one(&StoredRecord { properties, ..record(0, "") }).unwrap();
+    assert_eq!(message.keys().collect::<Vec<_>>(), ["订单\u{3000}17", "a\tb"]);
+}
+
+#[test]
 fn a_message_has_everything_that_is_stored() {
     let message = read_one(&record(77, "two apples")).unwrap();
     assert_eq!((message.topic(), &message.body()[..], message.flag()), ("orders", &b"two apples"[..], 7));
