@@ -92,7 +92,7 @@ impl StoredRecord {
         let flag = record.try_get_i32()?;
         let (queue_offset, log_offset) = (record.try_get_i64()?, record.try_get_i64()?);
         let sys_flag = record.try_get_i32()?;
-        Ok(Self {
+        let fields = Self {
             queue_id: value("queueId", queue_id.into())?,
             flag,
             queue_offset,
@@ -113,7 +113,11 @@ impl StoredRecord {
                 text(counted(&mut record, "the topic's length", length)?, "the topic")?
             },
             properties: encoded_properties(&mut record)?,
-        })
+        };
+        if !record.is_empty() && RecordPosition::read(record).is_some() {
+            return Err(RecordError::Overlap);
+        }
+        Ok(fields)
     }
 }
 

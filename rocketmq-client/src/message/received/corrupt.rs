@@ -110,11 +110,14 @@ impl CorruptMessage {
     #[must_use]
     pub fn kind(&self) -> CorruptMessageKind {
         match &*self.cause {
-            Corruption::Record(RecordError::Length { .. }) => CorruptMessageKind::Length,
+            Corruption::Record(RecordError::Length { .. } | RecordError::Overlap) => {
+                CorruptMessageKind::Length
+            }
             Corruption::Record(RecordError::Checksum { .. }) => CorruptMessageKind::Checksum,
             Corruption::Record(
                 RecordError::Magic(_)
                 | RecordError::CutShort
+                | RecordError::TooManyEntries(_)
                 | RecordError::Value { .. }
                 | RecordError::NotUtf8(_),
             ) => CorruptMessageKind::Field,

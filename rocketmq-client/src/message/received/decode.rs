@@ -115,8 +115,11 @@ impl Iterator for ReceivedMessages {
 
 impl ReceivedMessages {
     fn check_and_read(&mut self, bytes: &Bytes) -> Result<Option<PackedMessage>, CorruptMessage> {
-        let record = StoredRecord::decode(bytes)
-            .map_err(|error| CorruptMessage::new(&self.broker, RecordPosition::read(bytes), error.into()))?;
+        let record = StoredRecord::decode(bytes).map_err(|error| {
+            // An error that hides other records has no position.
+            let position = RecordPosition::read(bytes).filter(|_| error != RecordError::Overlap);
+            CorruptMessage::new(&self.broker, position, error.into())
+        })?;
         match record.check(bytes) {
             Ok(()) => self.read(record),
             Err(error) => Err(CorruptMessage::of(ReceivedMessage::new(self.content(record)), error.into())),
@@ -148,6 +151,9 @@ impl ReceivedMessages {
         let entries = entries.map_err(|error| corrupt(error.into()))?;
         if entries.is_empty() {
             return Err(corrupt(RecordError::CutShort.into()));
+        }
+        if RecordSlices::new(entries.clone()).nth(BatchEntry::MAX_COUNT).is_some() {
+            return Err(corrupt(RecordError::TooManyEntries(BatchEntry::MAX_COUNT).into()));
         }
         let shared = |body| CompressedBatch { body, original_len: entries.len(), original: OnceLock::new() };
         self.batch = Some(Batch {

@@ -8,6 +8,10 @@ pub(crate) enum RecordError {
     /// The length is impossible, so the records after it cannot be found either.
     #[error("an entry of {length} bytes where {left} are left")]
     Length { length: i64, left: usize },
+    #[error("its length includes the next record")]
+    Overlap,
+    #[error("a batch has more than {0} messages")]
+    TooManyEntries(usize),
     #[error("unknown magic {0:#010X}")]
     Magic(u32),
     #[error("it ends within a field")]

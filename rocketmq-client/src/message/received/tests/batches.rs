@@ -98,3 +98,13 @@ fn a_property_that_is_not_utf8_is_read_as_java_reads_it() {
         assert_eq!(read(body).remove(0).unwrap().property("city"), Some("K\u{FFFD}ln"));
     }
 }
+
+#[test]
+fn a_small_record_does_not_become_more_messages_than_a_batch_can_have() {
+    let errors = |entries| {
+        let body = compress(&4_u32.to_be_bytes().repeat(entries), ZLIB);
+        let stored = response([&StoredRecord { sys_flag: BATCH | ZLIB, ..record(100, body) }]);
+        decode_packed(stored, &"b".into(), DecodeLimits::default()).filter(Result::is_err).count()
+    };
+    assert_eq!((errors(32_767), errors(32_768)), (32_767, 1));
+}

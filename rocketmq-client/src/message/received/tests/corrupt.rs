@@ -47,6 +47,19 @@ fn an_error_says_which_message_and_why() {
 }
 
 #[test]
+fn a_length_that_includes_the_next_record_does_not_hide_it_in_silence() {
+    let with_rest = |rest: Vec<u8>| {
+        let mut bytes = [Vec::from(&record(77, "two apples")), rest].concat();
+        bytes.splice(..4, u32::try_from(bytes.len()).unwrap().to_be_bytes());
+        read(bytes.into()).remove(0)
+    };
+    let error = with_rest(Vec::from(&record(78, "a pear"))).unwrap_err();
+    // After this error, a pull continues with the next offset.
+    assert_eq!((error.kind(), error.queue_offset()), (CorruptMessageKind::Length, None));
+    assert_eq!(with_rest(vec![0; 100]).unwrap().body(), "two apples");
+}
+
+#[test]
 fn the_text_of_an_error_is_bounded() {
     let broker: Arc<str> = "b\n".repeat(1_000).into();
     let error = decode("?".into(), &broker, DecodeLimits::default()).next().unwrap().unwrap_err();
