@@ -15,7 +15,11 @@ pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) ->
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widths: Vec<_> = (0..columns).map(width).collect();
     let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        // The formatter panics at a width above 65,535.
+        let cells = row
+            .iter()
+            .zip(&widths)
+            .map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.chars().count()));
         format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
     };
     rows.iter().map(line).collect()
@@ -40,6 +44,12 @@ pub(crate) fn list_cell(values: impl IntoIterator<Item = impl Display>) -> Strin
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cell_may_be_wider_than_the_formatter_can_pad() {
+        let wide = "x".repeat(70_000);
+        assert_eq!(table(&["A"], iter::once(vec![wide.clone()])), format!("A\n{wide}\n"));
+    }
 
     #[test]
     fn columns_are_aligned_and_lines_do_not_end_with_spaces() {
