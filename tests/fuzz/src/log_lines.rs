@@ -1,0 +1,117 @@
+//! The log lines that `rmq explain` reads, and its reports of them.
+
+#![allow(dead_code, reason = "the rest of the program is missing")]
+
+use serde_json::json;
+
+use self::{analysis::Analysis, explanation::Explanation, line::Line};
+use crate::assert_one_short_line;
+
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/analysis.rs"]
+mod analysis;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/causes.rs"]
+mod causes;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/codes.rs"]
+mod codes;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/diagnosis.rs"]
+mod diagnosis;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/error_text.rs"]
+mod error_text;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/explanation.rs"]
+mod explanation;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/failure.rs"]
+mod failure;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/fields.rs"]
+mod fields;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/html.rs"]
+mod html;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/line.rs"]
+mod line;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/text.rs"]
+mod text;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/time.rs"]
+mod time;
+#[path = "../../../rocketmq-client/src/bin/rmq/explain/timeline.rs"]
+mod timeline;
+
+/// Every line and failure is counted. No text of a log becomes a control sequence, markup or shell syntax.
+pub fn check(input: &[u8]) {
+    let log = String::from_utf8_lossy(input);
+    let (mut analysis, mut lines, mut failures) = (Analysis::with_timeline(), 0, 0);
+    for text in log.split(['\n', '\r']).take(4) {
+        let line = line::parse(text);
+        if let Line::Failure(failure) = &line {
+            failures += u64::from(failure.count);
+            check_wrapped(text, failure);
+        }
+        lines += 1;
+        analysis.add(line, String::new);
+    }
+    let it = analysis.summary();
+    assert_eq!(
+        [it.lines, it.failure_lines + it.warning_lines + it.other_lines + it.unreadable_lines],
+        [lines; 2]
+    );
+    let groups: Vec<_> = analysis.groups.iter().map(Explanation::new).collect();
+    assert_eq!(groups.iter().map(|it| it.in_request_lines + it.in_error_texts).sum::<u64>(), failures);
+    for word in groups.iter().flat_map(|group| &group.next).flat_map(|command| command.split(' ')) {
+        let is_quoted = word.starts_with('\'') && word.ends_with('\'');
+        let name = if is_quoted { word[1..word.len() - 1].replace('|', "") } else { word.into() };
+        assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "%_-".contains(c)), "{word}");
+    }
+    if failures > 0 {
+        text::report(&analysis).split('\n').for_each(assert_one_short_line);
+        assert_eq!(tags(&analysis), tags(&Analysis::with_timeline()));
+    }
+}
+
+/// A line of text says the same inside Docker's JSON.
+fn check_wrapped(text: &str, failure: &failure::Failure) {
+    // Nesting is limited, and the colours of rsyslog would be removed twice.
+    if text.contains(['{', '#']) {
+        return;
+    }
+    let Line::Failure(wrapped) = line::parse(&json!({ "log": text }).to_string()) else {
+        panic!("no failure in JSON: {text:?}");
+    };
+    let facts =
+        |it: &failure::Failure| (it.code.code, it.count, it.stage, it.certainty, it.times, it.reason.clone());
+    assert_eq!(facts(&wrapped), facts(failure));
+}
+
+fn tags(analysis: &Analysis) -> usize {
+    let mut page = Vec::new();
+    html::write(analysis, &mut page).expect("a vector");
+    String::from_utf8(page).expect("UTF-8").matches('<').count()
+}
+
+/// The lines of `docs/errors.md` and the other kinds of lines, as programs and collectors write them.
+pub fn seeds() -> Vec<Vec<u8>> {
+    let documented = include_str!("../../../docs/errors.md").lines().filter(|line| line.starts_with("WARN "));
+    let forms = documented.chain(LINES).flat_map(|line| {
+        [
+            format!("2026-12-01T10:00:00.250Z  {line}"),
+            format!("Dec 01 10:00:00 host shop[7]: #033[33m{line}"),
+            format!("\x1b[2m9999-12-30 22:00:00,5 +08:00\x1b[0m\u{a0}{line}"),
+            json!({ "log": line, "time": "2026-12-01T10:00:00" }).to_string(),
+            json!({ "MESSAGE": line.as_bytes(), "__REALTIME_TIMESTAMP": "1796119200000000" }).to_string(),
+        ]
+    });
+    forms.chain(LINES.chunks(3).map(|lines| lines.join("\n"))).map(Vec::from).collect()
+}
+
+const LINES: [&str; 8] = [
+    "RMQ-T01 deadline expired: message to t ended in AwaitingResponse (Unknown) after 5 ms of 5 ms; attempts: a a:1 \
+     AwaitingResponse Unknown RMQ-T01 (deadline expired, heard 2 ms ago, client stalled for 3 ms) 5 ms; message id 0A",
+    "RMQ-T09 connection lost: request 310 to a:1 ended in Writing (NotSent) after 5 ms of no limit",
+    "WARN rocketmq_client: topic=\"a|\\\"b\" error=broker a: [::1]:10911 answered 17: topic orders is unknown",
+    "WARN rocketmq_client: a broker has refused a notice broker=a status=16 remark=check signature failed",
+    "WARN rocketmq::request: 3 requests failed like this one: late, code_id: \"RMQ-T01\", stage: \"Connect\", \
+     certainty: \"NotSent\", elapsed_ms: 9, connect_ms: 18446744073709551615, folded: 4294967295",
+    concat!(
+        r#"{"level":"WARN","target":"rocketmq::request","fields":{"message":"send failed: late","code_id":"RMQ-T01","#,
+        r#""stage":"Writing","certainty":"Unknown","elapsed_ms":5,"writing_ms":5,"topic":"a|b"}}"#,
+    ),
+    r#"{"level":"WARN","target":"rocketmq_client","fields":{"error":"a:1 silent for 5 ms"}}"#,
+    r#"{"error":"RMQ-C03 topic not found: orders","stages_us":{"Route":5000},"pause_us":1000}"#,
+];

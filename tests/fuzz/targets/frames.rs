@@ -1,0 +1,5 @@
+//! See `src/frames.rs`.
+
+#![cfg_attr(fuzzing, no_main)]
+
+rocketmq_fuzz::target!(frames);
