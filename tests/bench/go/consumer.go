@@ -19,6 +19,9 @@ func (b *bench) consume(options map[string]string) {
 	if _, isLimited := options["--rate"]; isLimited {
 		topic = "BenchTimedTopic"
 	}
+	if timed, isGiven := options["--timed-topic"]; isGiven {
+		topic = timed
+	}
 	client, err := rocketmq.NewPushConsumer(
 		consumer.WithNsResolver(primitive.NewPassthroughResolver([]string{options["--server"]})),
 		consumer.WithGroupName(fmt.Sprintf("bench-consumers-%d", os.Getpid())),

@@ -1,6 +1,9 @@
 import com.sun.management.OperatingSystemMXBean;
+import java.io.BufferedReader;
 import java.io.IOException;
+import java.io.InputStreamReader;
 import java.lang.management.ManagementFactory;
+import java.lang.reflect.Field;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -10,36 +13,43 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
-import java.util.function.Consumer;
+import java.util.stream.IntStream;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.impl.consumer.ConsumeMessageService;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.LocalTransactionState;
+import org.apache.rocketmq.client.producer.MessageQueueSelector;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.client.producer.SendStatus;
 import org.apache.rocketmq.client.producer.TransactionListener;
 import org.apache.rocketmq.client.producer.TransactionMQProducer;
+import org.apache.rocketmq.client.producer.selector.SelectMessageQueueByHash;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageRequestMode;
-import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
 /**
- * Apache's Java client as a client of the benchmark. The first argument is {@code producer}, {@code batching-producer},
- * {@code compressing-producer}, {@code transactions}, {@code consumer} or {@code pop-consumer}.
+ * Apache's Java client as a client of the benchmark. Each line of the input has the role and the options of one run, and
+ * gets a measurement as its response. An instance is one run.
  */
+@SuppressWarnings("deprecation")
 public abstract class BenchClient {
     private static final OperatingSystemMXBean SYSTEM =
         (OperatingSystemMXBean) ManagementFactory.getOperatingSystemMXBean();
-    /** The warm-up ends when the least cost of a message has not become lower by this part for some seconds. */
-    private static final double SETTLED = 0.03;
-    private static final int SETTLED_SECONDS = 4;
-    private static final int MAX_WARM_UP_SECONDS = 60;
+    private static final String TOPIC = "BenchTopic";
+    private static final int QUEUES = 4;
+    /** One message in this many is timed. */
+    private static final int TIMED = 7;
+
+    /** Runs with the same role and server share this producer. Consumers share its connections. */
+    private static DefaultMQProducer producer;
+    private static String roleAndServer;
+    private static int instances;
 
     /** Messages that were stored, or received. */
     final AtomicLong completed = new AtomicLong();
@@ -47,47 +57,68 @@ public abstract class BenchClient {
     private volatile boolean measuring;
     volatile boolean stopped;
 
-    /** Keeps up the load of the warm-up for the next second. */
-    abstract void loadForWarmUp() throws Exception;
+    /** Begins the load. */
+    abstract void start() throws Exception;
 
-    /** Begins the load that is measured. */
-    abstract void loadForMeasurement() throws Exception;
+    /** Waits for the end of the load, which has been stopped. */
+    abstract void finish() throws Exception;
 
     public static void main(String[] arguments) {
-        try {
-            run(arguments);
-        } catch (Exception failure) {
+        try (BufferedReader input = new BufferedReader(new InputStreamReader(System.in))) {
+            for (String line; (line = input.readLine()) != null; ) {
+                System.out.println(run(line.split(" ")));
+            }
+        } catch (Throwable failure) {
             fail(failure);
         }
-    }
-
-    private static void run(String[] arguments) throws Exception {
-        Map<String, String> options = new HashMap<>();
-        for (int i = 1; i + 1 < arguments.length; i += 2) {
-            options.put(arguments[i], arguments[i + 1]);
-        }
-        BenchClient bench = start(arguments[0], options);
-        // An empty line announces the first response.
-        System.out.println();
-        bench.warmUp();
-        bench.loadForMeasurement();
-        Thread.sleep(Long.parseLong(options.get("--warm-up-ms")));
-        System.out.println(bench.measure(Long.parseLong(options.get("--millis"))));
-        System.out.flush();
         // A regular end of the client takes seconds.
         Runtime.getRuntime().halt(0);
     }
 
-    private static BenchClient start(String role, Map<String, String> options) throws Exception {
+    private static String run(String[] words) throws Exception {
+        Map<String, String> options = new HashMap<>();
+        for (int i = 1; i + 1 < words.length; i += 2) {
+            options.put(words[i], words[i + 1]);
+        }
+        connect(words[0], options.get("--server"));
+        BenchClient bench = create(words[0], options);
+        bench.start();
+        Thread.sleep(Long.parseLong(options.get("--warm-up-ms")));
+        String measurement = bench.measure(Long.parseLong(options.get("--millis")));
+        bench.finish();
+        return measurement;
+    }
+
+    private static void connect(String role, String server) throws Exception {
+        if ((role + server).equals(roleAndServer)) {
+            return;
+        }
+        roleAndServer = role + server;
+        if (producer != null) {
+            producer.shutdown();
+        }
+        producer = role.equals("transactions") ? Committing.newProducer() : new DefaultMQProducer("bench-producers");
+        producer.setAutoBatch(role.equals("batching-producer"));
+        if (role.equals("compressing-producer")) {
+            producer.setCompressMsgBodyOverHowmuch(1);
+        }
+        producer.setNamesrvAddr(server);
+        producer.setInstanceName("bench-" + ProcessHandle.current().pid() + "-" + instances++);
+        producer.start();
+    }
+
+    private static BenchClient create(String role, Map<String, String> options) {
+        int inFlight = Integer.parseInt(options.get("--in-flight"));
         switch (role) {
             case "producer":
-                return new Producing(options, producer -> { }, body(options));
             case "batching-producer":
-                return new Producing(options, producer -> producer.setAutoBatch(true), body(options));
+                return new Producing(inFlight, body(options));
             case "compressing-producer":
-                return new Producing(options, producer -> producer.setCompressMsgBodyOverHowmuch(1), json(options));
+                return new Producing(inFlight, json(options));
+            case "ordered-producer":
+                return new Ordering(body(options));
             case "transactions":
-                return new Committing(options);
+                return new Committing(inFlight, body(options));
             case "consumer":
                 return new Consuming(options, false);
             case "pop-consumer":
@@ -95,6 +126,11 @@ public abstract class BenchClient {
             default:
                 throw new IllegalArgumentException(role);
         }
+    }
+
+    /** An empty line announces the first response. */
+    static void announce() {
+        System.out.println();
     }
 
     /** The body of each message that is sent. */
@@ -114,21 +150,6 @@ public abstract class BenchClient {
                 .append("\",\"amount\":").append(amount).append(",\"paid\":").append(amount % 3 == 0).append("},");
         }
         return text.substring(0, length).getBytes(StandardCharsets.UTF_8);
-    }
-
-    /** Runs until the costs of a message have settled. */
-    private void warmUp() throws Exception {
-        double least = Double.MAX_VALUE;
-        int settled = 0;
-        for (int second = 0; second < MAX_WARM_UP_SECONDS && settled < SETTLED_SECONDS; second++) {
-            loadForWarmUp();
-            long count = completed.get();
-            long cpu = SYSTEM.getProcessCpuTime();
-            Thread.sleep(1_000);
-            double cost = (double) (SYSTEM.getProcessCpuTime() - cpu) / (completed.get() - count);
-            settled = cost > least * (1 - SETTLED) ? settled + 1 : 0;
-            least = Math.min(least, cost);
-        }
     }
 
     private String measure(long millis) throws Exception {
@@ -171,46 +192,70 @@ public abstract class BenchClient {
         return Long.parseLong(text.substring(text.indexOf(name) + name.length()).trim().split("\\s")[0]);
     }
 
-    /** Each callback sends the next message. */
-    private static final class Producing extends BenchClient {
-        /** One message in this many is timed. */
-        private static final int TIMED = 7;
-        /** Messages in flight during the warm-up, so that the code is compiled sooner. */
-        private static final int WARM_UP_IN_FLIGHT = 256;
+    /** Senders that each have one message in flight. */
+    private abstract static class Sending extends BenchClient {
+        final byte[] body;
+        final CountDownLatch running;
+        private final int senders;
 
-        private final DefaultMQProducer producer = new DefaultMQProducer("bench-producers");
-        private final byte[] body;
-        private final int measuredInFlight;
-        private final AtomicInteger inFlight = new AtomicInteger();
-        private volatile int targetInFlight;
-
-        private Producing(Map<String, String> options, Consumer<DefaultMQProducer> settings, byte[] body)
-            throws Exception {
+        Sending(int senders, byte[] body) {
+            this.senders = senders;
             this.body = body;
-            settings.accept(producer);
-            measuredInFlight = Integer.parseInt(options.get("--in-flight"));
-            producer.setNamesrvAddr(options.get("--server"));
-            producer.start();
-            producer.send(new Message("BenchTopic", body));
+            running = new CountDownLatch(senders);
+        }
+
+        abstract void startSender(int sender);
+
+        @Override
+        void start() throws Exception {
+            producer.send(new Message(TOPIC, body));
+            announce();
+            IntStream.range(0, senders).forEach(this::startSender);
         }
 
         @Override
-        void loadForWarmUp() {
-            keepInFlight(WARM_UP_IN_FLIGHT);
+        void finish() throws InterruptedException {
+            running.await();
         }
 
-        @Override
-        void loadForMeasurement() {
-            keepInFlight(measuredInFlight);
-        }
-
-        /** Changes the number of messages in flight. */
-        private void keepInFlight(int count) {
-            targetInFlight = count;
-            while (inFlight.get() < count) {
-                inFlight.incrementAndGet();
-                send();
+        void count(SendResult result, long start) {
+            if (result.getSendStatus() != SendStatus.SEND_OK) {
+                fail(new IllegalStateException(result.toString()));
             }
+            if (completed.incrementAndGet() % TIMED == 0) {
+                record(System.nanoTime() - start);
+            }
+        }
+
+        /** Starts a thread that makes one synchronous call after the other. */
+        void startThread(Call call) {
+            new Thread(() -> {
+                try {
+                    for (int number = 0; !stopped; number++) {
+                        long start = System.nanoTime();
+                        count(call.send(number), start);
+                    }
+                    running.countDown();
+                } catch (Exception failure) {
+                    fail(failure);
+                }
+            }).start();
+        }
+    }
+
+    private interface Call {
+        SendResult send(int number) throws Exception;
+    }
+
+    /** Each callback sends the next message. */
+    private static final class Producing extends Sending {
+        Producing(int inFlight, byte[] body) {
+            super(inFlight, body);
+        }
+
+        @Override
+        void startSender(int sender) {
+            send();
         }
 
         private void send() {
@@ -218,44 +263,58 @@ public abstract class BenchClient {
             SendCallback callback = new SendCallback() {
                 @Override
                 public void onSuccess(SendResult result) {
-                    if (result.getSendStatus() != SendStatus.SEND_OK) {
-                        onException(new IllegalStateException(result.toString()));
-                    }
-                    if (completed.incrementAndGet() % TIMED == 0) {
-                        record(System.nanoTime() - start);
-                    }
-                    // A message above the target is not followed by another.
-                    int most = targetInFlight;
-                    if (!stopped && inFlight.getAndUpdate(now -> now > most ? now - 1 : now) <= most) {
+                    count(result, start);
+                    if (stopped) {
+                        running.countDown();
+                    } else {
                         send();
                     }
                 }
 
                 @Override
                 public void onException(Throwable failure) {
-                    if (!stopped) {
-                        fail(failure);
-                    }
+                    fail(failure);
                 }
             };
             try {
-                producer.send(new Message("BenchTopic", body), callback);
+                producer.send(new Message(TOPIC, body), callback);
             } catch (Exception failure) {
-                callback.onException(failure);
+                fail(failure);
             }
         }
     }
 
-    /** Each thread commits one transaction after the other, because a call returns at the end of its transaction. */
-    private static final class Committing extends BenchClient {
-        private final TransactionMQProducer producer = new TransactionMQProducer("bench-producers");
-        private final byte[] body;
+    /** One thread for each queue sends the keys of that queue in turn. */
+    private static final class Ordering extends Sending {
+        private static final int KEYS = 1_000;
+        private static final MessageQueueSelector BY_HASH = new SelectMessageQueueByHash();
 
-        private Committing(Map<String, String> options) throws Exception {
-            body = body(options);
-            int inFlight = Integer.parseInt(options.get("--in-flight"));
-            producer.setNamesrvAddr(options.get("--server"));
-            producer.setTransactionListener(new TransactionListener() {
+        Ordering(byte[] body) {
+            super(QUEUES, body);
+        }
+
+        @Override
+        void startSender(int queue) {
+            String[] keys = IntStream.range(0, KEYS).mapToObj(number -> "key-" + number)
+                .filter(key -> Math.abs(key.hashCode() % QUEUES) == queue).toArray(String[]::new);
+            startThread(number -> {
+                String key = keys[number % keys.length];
+                Message message = new Message(TOPIC, body);
+                message.getProperties().put("__SHARDINGKEY", key);
+                return producer.send(message, BY_HASH, key);
+            });
+        }
+    }
+
+    /** Each thread commits one transaction after the other, because a call returns at the end of its transaction. */
+    private static final class Committing extends Sending {
+        Committing(int inFlight, byte[] body) {
+            super(inFlight, body);
+        }
+
+        static DefaultMQProducer newProducer() {
+            TransactionMQProducer committing = new TransactionMQProducer("bench-producers");
+            committing.setTransactionListener(new TransactionListener() {
                 @Override
                 public LocalTransactionState executeLocalTransaction(Message message, Object argument) {
                     return LocalTransactionState.COMMIT_MESSAGE;
@@ -266,93 +325,45 @@ public abstract class BenchClient {
                     return LocalTransactionState.COMMIT_MESSAGE;
                 }
             });
-            producer.start();
-            commit();
-            for (int thread = 0; thread < inFlight; thread++) {
-                new Thread(this::commitAll).start();
-            }
+            return committing;
         }
 
         @Override
-        void loadForWarmUp() {
-            // The load is the same from the start to the end.
-        }
-
-        @Override
-        void loadForMeasurement() {
-            // As above.
-        }
-
-        private void commitAll() {
-            try {
-                while (!stopped) {
-                    long start = System.nanoTime();
-                    commit();
-                    completed.incrementAndGet();
-                    record(System.nanoTime() - start);
-                }
-            } catch (Exception failure) {
-                if (!stopped) {
-                    fail(failure);
-                }
-            }
-        }
-
-        private void commit() throws Exception {
-            SendResult result = producer.sendMessageInTransaction(new Message("BenchTopic", body), null);
-            if (result.getSendStatus() != SendStatus.SEND_OK) {
-                throw new IllegalStateException(result.toString());
-            }
+        void startSender(int sender) {
+            startThread(number -> producer.sendMessageInTransaction(new Message(TOPIC, body), null));
         }
     }
 
-    /** Receives the messages of a topic, each time with a new group, which begins with the first message. */
+    /** Receives the messages of a topic with a new group, which begins with the first message. */
     private static final class Consuming extends BenchClient {
-        private final String server;
+        private static final long LIMIT_MILLIS = 30_000;
+        private static int groups;
+
+        private final String group = "bench-consumers-" + ProcessHandle.current().pid() + "-" + groups++;
+        private final DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
         private final String broker;
-        private final String measuredTopic;
-        /** Sets the mode of each group. Null for the default mode, in which the client pulls. */
-        private final DefaultMQAdminExt admin;
-        private DefaultMQPushConsumer consumer;
-        private int groups;
+        private final String topic;
+        private final boolean pops;
 
-        private Consuming(Map<String, String> options, boolean pops) throws Exception {
-            server = options.get("--server");
+        Consuming(Map<String, String> options, boolean pops) {
             broker = options.get("--broker");
-            admin = pops ? new DefaultMQAdminExt() : null;
-            if (pops) {
-                admin.setNamesrvAddr(server);
-                admin.start();
-            }
-            measuredTopic = options.containsKey("--rate") ? "BenchTimedTopic" : "BenchTopic";
-            loadForMeasurement();
+            topic = options.getOrDefault("--timed-topic", TOPIC);
+            this.pops = pops;
         }
 
         @Override
-        void loadForWarmUp() throws Exception {
-            receiveFromStart("BenchTopic");
-        }
-
-        @Override
-        void loadForMeasurement() throws Exception {
-            receiveFromStart(measuredTopic);
-        }
-
-        /** Replaces the consumer, and waits for the first message. */
-        private void receiveFromStart(String topic) throws Exception {
-            DefaultMQPushConsumer previous = consumer;
+        void start() throws Exception {
             long start = now();
             CountDownLatch received = new CountDownLatch(1);
-            String group = "bench-consumers-" + ProcessHandle.current().pid() + "-" + groups++;
-            consumer = new DefaultMQPushConsumer(group);
-            if (admin != null) {
-                admin.setMessageRequestMode(broker, topic, group, MessageRequestMode.POP, 0, 30_000);
+            if (pops) {
+                producer.getDefaultMQProducerImpl().getMqClientFactory().getMQClientAPIImpl()
+                    .setMessageRequestMode(broker, topic, group, MessageRequestMode.POP, 0, LIMIT_MILLIS);
                 consumer.setClientRebalance(false);
             }
-            consumer.setNamesrvAddr(server);
-            // All consumers share their connections.
-            consumer.setInstanceName("bench");
+            consumer.setNamesrvAddr(producer.getNamesrvAddr());
+            consumer.setInstanceName(producer.getInstanceName());
             consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+            consumer.setAwaitTerminationMillisWhenShutdown(LIMIT_MILLIS);
             consumer.subscribe(topic, "*");
             consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
                 messages.forEach(message -> receive(message.getBody(), start, received));
@@ -360,9 +371,17 @@ public abstract class BenchClient {
             });
             consumer.start();
             received.await();
-            if (previous != null) {
-                previous.shutdown();
-            }
+            announce();
+        }
+
+        @Override
+        void finish() throws Exception {
+            consumer.shutdown();
+            // The client does not end the threads of the POP mode, which would add up over the runs.
+            Object inner = consumer.getDefaultMQPushConsumerImpl();
+            Field service = inner.getClass().getDeclaredField("consumeMessagePopService");
+            service.setAccessible(true);
+            ((ConsumeMessageService) service.get(inner)).shutdown(LIMIT_MILLIS);
         }
 
         private void receive(byte[] body, long start, CountDownLatch received) {

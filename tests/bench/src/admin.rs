@@ -7,10 +7,17 @@ use std::{
 };
 
 use rocketmq_client::{Client, GroupConsumer, Message, MessageFilter, QueuePosition, SendReceipt};
-use rocketmq_tests::apache::{Cluster, ClusterSpec};
-use tokio::{runtime::Builder, time::timeout};
+use tokio::time::timeout;
 
-use crate::{Result, foreign, program::ClientProgram, quartiles::Quartiles, report};
+use crate::{
+    Result,
+    broker::Broker,
+    foreign,
+    program::ClientProgram,
+    quartiles::Quartiles,
+    report,
+    targets::{PerformanceTarget, number},
+};
 
 /// The arguments of `rmq`, those of `mqadmin`, and a text that both must print. Words in capitals stand for values of one message.
 const COMMANDS: [[&str; 3]; 12] = [
@@ -32,17 +39,13 @@ const COMMANDS: [[&str; 3]; 12] = [
     ["dlq list -g billing", "printMsg -t %DLQ%billing", "ID"],
 ];
 
-/// Measures up to `max_rounds`, as many as fit into [`BUDGET`], and returns the text of the page.
-pub(crate) fn measure(max_rounds: usize) -> Result<String> {
-    eprintln!("admin: starting a broker and storing messages");
-    let began = Instant::now();
+/// Measures all commands, and returns the text of the page and the targets.
+pub(crate) fn measure(Broker { cluster, runtime, .. }: &Broker) -> Result<(String, Vec<PerformanceTarget>)> {
     let programs =
         [ClientProgram::new("rmq", env::current_exe()?.with_file_name("rmq"), &[]), foreign::mqadmin()?];
-    let cluster = Cluster::start(ClusterSpec::default())?;
     cluster.create_topic("orders", 4)?;
-    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let namesrv = cluster.namesrv().to_string();
-    let (first, _member) = runtime.block_on(async { timeout(BUDGET, populate(&namesrv)).await })??;
+    let (first, member) = runtime.block_on(async { timeout(LIMIT, populate(&namesrv)).await })??;
     cluster.wait_for_index()?;
     let run = |side: usize, row: &[&str; 3]| {
         let mut command = programs[side].command();
@@ -52,20 +55,24 @@ pub(crate) fn measure(max_rounds: usize) -> Result<String> {
     // Otherwise the side that comes first would wait for the broker to load its classes.
     COMMANDS.iter().try_for_each(|row| run(0, row).map(drop))?;
     run(1, &COMMANDS[0])?;
-    let (mut rounds, mut last) = (Vec::new(), Duration::ZERO);
-    while rounds.is_empty() || rounds.len() < max_rounds && began.elapsed() + last < BUDGET {
-        eprintln!("admin: round {}", rounds.len() + 1);
-        let round = Instant::now();
-        rounds.push(COMMANDS.iter().map(|row| Ok([run(0, row)?, run(1, row)?])).collect::<Result<Vec<_>>>()?);
-        last = round.elapsed();
+    let (mut rows, mut targets) = (Vec::new(), Vec::new());
+    for row @ [command, their_command, _] in &COMMANDS {
+        let ours = Quartiles::of((0..RUNS).map(|_| run(0, row)).collect::<Result<Vec<_>>>()?);
+        let theirs = run(1, row)?;
+        let ratio = Quartiles::of(ours.map(|ours| ours.median / theirs));
+        let [command, their_command] = [command, their_command].map(|words| format!("`{words}`"));
+        targets.push(PerformanceTarget::new((format!("{command}: time ÷ mqadmin"), 0.05, 0.05, ratio)));
+        rows.push(vec![command, report::shown(ours), their_command, number(theirs), report::shown(ratio)]);
     }
-    Ok(page(&rounds))
+    runtime.block_on(async { _ = member.shutdown(LIMIT).await });
+    let headings = ["`rmq`", "ms", "`mqadmin`", "ms", "ratio"].map(str::to_owned);
+    Ok((format!("{}\n{METHOD}", report::table(&headings, rows.into_iter())), targets))
 }
 
 /// Stores the messages, and lets a member give up every tenth. Returns the first message, which is one of those, and the member.
 async fn populate(namesrv: &str) -> Result<(SendReceipt, GroupConsumer)> {
     let client = Client::builder().namesrv(namesrv).build()?;
-    let producer = client.producer("shop").timeout(BUDGET).build()?;
+    let producer = client.producer("shop").timeout(LIMIT).build()?;
     let message = |number| {
         Message::new("orders", "x".repeat(128)).with_keys([format!("order-{number}")]).with_flag(number)
     };
@@ -102,43 +109,15 @@ fn milliseconds(mut command: Command, expected: &str) -> Result<f64> {
     Ok(elapsed.as_secs_f64() * 1e3)
 }
 
-/// Each round has our time and that of `mqadmin` for each command.
-fn page(rounds: &[Vec<[f64; 2]>]) -> String {
-    let rows = COMMANDS.iter().enumerate().map(|(index, [ours, theirs, _])| {
-        let over_rounds =
-            |of: fn([f64; 2]) -> f64| Quartiles::of(rounds.iter().map(|round| of(round[index])));
-        let ratio = over_rounds(|[ours, theirs]| ours / theirs).map_or(f64::NAN, |ratio| ratio.median);
-        vec![
-            format!("`{ours}`"),
-            report::shown(over_rounds(|[ours, _]| ours)),
-            format!("`{theirs}`"),
-            report::shown(over_rounds(|[_, theirs]| theirs)),
-            format!("{ratio:.3}"),
-            if ratio <= TARGET { "met" } else { "**not met**" }.to_owned(),
-        ]
-    });
-    let headings =
-        ["`rmq`", "ms", "`mqadmin`", "ms", "ratio", &format!("target ≤ {TARGET}")].map(str::to_owned);
-    format!(
-        "{HEAD} Rounds: {}.\n\n{}\n\n{}\n{METHOD}",
-        rounds.len(),
-        report::machine(),
-        report::table(&headings, rows)
-    )
-}
-
 const MESSAGES: i32 = 1_000;
-const TARGET: f64 = 0.05;
-const BUDGET: Duration = Duration::from_secs(110);
-
-const HEAD: &str = "# Figures: Commands for operators
-
-Written by `tests/bench/run admin`. Medians of alternating rounds, quartiles in brackets. Ratios are taken within each round.";
+/// The runs of each command of `rmq`.
+const RUNS: usize = 5;
+const LIMIT: Duration = Duration::from_secs(120);
 
 const METHOD: &str = "## Method
 
 A time is that of a whole process, from its start to its end, with its output in a pipe. That of `mqadmin` includes the start of Java. Its main class of
-version 5.5.0 is started directly, with Java's default settings and without logs.
+version 5.5.0 is started directly, with Java's default settings and without logs. Each command of `rmq` runs five times, and then that of `mqadmin` once.
 
 One name server and one broker of version 5.5.0 run on the same machine. The topic has 1,000 messages of 128 bytes in 4 queues. The group has one member and
 100 dead letters. Each output must contain an expected value.

@@ -54,6 +54,8 @@ pub(crate) enum Kind {
     Consumer,
     /// `rocketmq_client::PullConsumer`.
     PullConsumer,
+    /// `rocketmq_client::GroupConsumer`.
+    GroupConsumer,
     /// Pulls messages from a broker and reads nothing but the next offset.
     RawConsumer,
     /// `rocketmq_client::Offsets`: one call for all queues.
@@ -116,6 +118,9 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
         }
         Kind::PullConsumer => {
             closed_loop(options, probe, vec![consumer::PullCaller::new(options)?; in_flight]).await
+        }
+        Kind::GroupConsumer => {
+            closed_loop(options, probe, vec![consumer::GroupCaller::new(options)?; in_flight]).await
         }
         Kind::RawConsumer => {
             closed_loop(options, probe, raw_consumer::RawConsumer::connect(options).await?).await

@@ -1,14 +1,10 @@
 //! Alternating rounds: each client runs once, then all of them again.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
 use crate::{
-    ClientOptions, Load, Measurement, Result,
-    metric::Metric,
-    program::{ClientProgram, ServerProcess},
-    quartiles::Quartiles,
-    server::Backend,
-    syscalls::SyscallCounter,
+    ClientOptions, Load, Measurement, Result, jvm::Jvms, metric::Metric, program::ClientProgram,
+    quartiles::Quartiles, server::Backend, servers::Server, syscalls::SyscallCounter,
 };
 
 /// Clients to be compared under the same load.
@@ -33,7 +29,7 @@ pub(crate) enum Part {
     Heap,
     /// The transport with few and with many pending requests.
     Pending,
-    /// Each client at half of its own rate in [`Part::Transports`].
+    /// The transport at half of its own rate in [`Part::Transports`].
     HalfLoad,
     /// The transport and the bare pipe, each in plain text and over TLS.
     Tls,
@@ -49,6 +45,8 @@ pub(crate) enum Part {
     Batches,
     /// Producers that compress bodies of JSON at Apache's broker.
     Compression,
+    /// Producers that keep the order of sharding keys at Apache's broker.
+    Ordered,
     /// Transactions at Apache's broker.
     Transactions,
     /// The system calls of the producers there.
@@ -81,6 +79,14 @@ impl ComparedClient {
     pub(crate) fn with_pending(program: ClientProgram, pending: usize) -> Self {
         Self { name: with_pending(&program.name, pending), pending, ..program.into() }
     }
+
+    fn run(&self, jvms: &mut Jvms, options: ClientOptions) -> Result<Measurement> {
+        let measurement = match self.counter {
+            Some(counter) => counter.run(&self.program, options)?,
+            None => jvms.run(&self.program, &options)?,
+        };
+        if measurement.requests == 0 { Err("no request was completed".into()) } else { Ok(measurement) }
+    }
 }
 
 /// The name of a client with pending requests.
@@ -106,9 +112,12 @@ impl Comparison {
 
     pub(crate) const fn backend(&self) -> Backend {
         match self.part {
-            Part::Producers | Part::Batches | Part::Compression | Part::Transactions | Part::SystemCalls => {
-                Backend::Apache
-            }
+            Part::Producers
+            | Part::Batches
+            | Part::Compression
+            | Part::Ordered
+            | Part::Transactions
+            | Part::SystemCalls => Backend::Apache,
             Part::EmbeddedBroker => Backend::Embedded,
             Part::Consumers | Part::Receipts => Backend::Stored,
             Part::Offsets | Part::OffsetCounts => Backend::Delayed,
@@ -116,37 +125,69 @@ impl Comparison {
         }
     }
 
-    pub(crate) fn expected_time(&self) -> Duration {
-        let run = |client: &ComparedClient| client.program.overhead + Duration::from_millis(self.millis);
-        self.clients.iter().map(run).sum::<Duration>() * self.rounds as u32
-    }
-
-    /// Consumers first receive the messages that are stored already.
-    const fn warm_up_ms(&self) -> u64 {
-        if matches!(self.part, Part::Receipts) { 10_000 } else { 200 }
-    }
-
-    /// Runs all rounds. `rate` gives the requests per second of a client, if they are limited.
-    pub(crate) fn run(&self, server: &ServerProcess, rate: impl Fn(&str) -> Option<u64>) -> Result<Rounds> {
-        let run = |client: &ComparedClient| {
-            let options = ClientOptions {
-                server: server.addresses[0],
-                broker: server.addresses.get(1).copied(),
-                load: self.load,
-                pending: client.pending,
-                rate: rate(&client.name),
-                warm_up_ms: self.warm_up_ms(),
-                millis: self.millis,
-            };
-            match client.counter {
-                Some(counter) => counter.run(&client.program, options),
-                None => client.program.run(&options),
-            }
+    /// Warms Java up and runs all rounds. `rate` limits the requests per second.
+    ///
+    /// A run that fails is added to `failures` and has no measurement. A client that keeps failing is given up.
+    pub(crate) fn run(
+        &self,
+        server: &Server,
+        jvms: &mut Jvms,
+        rate: Option<u64>,
+        failures: &mut Vec<String>,
+    ) -> Rounds {
+        let mut report = |client: &ComparedClient, error| {
+            eprintln!("bench: {}: {error}", client.name);
+            failures.push(format!("{self}: `{}`: {error}", client.name));
         };
-        let measurements =
-            (0..self.rounds).map(|_| self.clients.iter().map(run).collect()).collect::<Result<_>>()?;
+        for client in self.clients.iter().filter(|client| client.program.java_role.is_some()) {
+            self.with_options(server, client, rate, |options| jvms.warm_up(&client.program, &options))
+                .unwrap_or_else(|error| report(client, error));
+        }
+        let mut measurements: Vec<Vec<Option<_>>> = Vec::new();
+        for _ in 0..self.rounds {
+            let round = self.clients.iter().enumerate().map(|(place, client)| {
+                if measurements.iter().filter(|round| round[place].is_none()).count() >= MAX_FAILURES {
+                    return None;
+                }
+                let measured = self.with_options(server, client, rate, |options| client.run(jvms, options));
+                measured.map_err(|error| report(client, error)).ok()
+            });
+            measurements.push(round.collect());
+        }
         let clients = self.clients.iter().map(|client| client.name.clone()).collect();
-        Ok(Rounds { part: self.part, load: self.load, clients, measurements })
+        Rounds { part: self.part, load: self.load, clients, measurements }
+    }
+
+    /// Calls `run` with the options of a client, when the server is ready for it.
+    fn with_options<T>(
+        &self,
+        server: &Server,
+        client: &ComparedClient,
+        rate: Option<u64>,
+        run: impl FnOnce(ClientOptions) -> Result<T>,
+    ) -> Result<T> {
+        let addresses = server.addresses();
+        let options = |timed_topic, warm_up_ms| ClientOptions {
+            server: addresses[0],
+            broker: addresses.get(1).copied(),
+            load: self.load,
+            pending: client.pending,
+            rate,
+            timed_topic,
+            warm_up_ms,
+            millis: self.millis,
+        };
+        match server {
+            Server::Own(_) => run(options(None, 100)),
+            Server::Apache(broker) if self.part == Part::Receipts => {
+                broker.with_timed_topic(|topic| run(options(Some(topic), 500)))
+            }
+            Server::Apache(broker) => {
+                // Otherwise this client would share the processors with the work that the previous one has left.
+                broker.cluster.wait_for_index()?;
+                run(options(None, 200))
+            }
+        }
     }
 }
 
@@ -156,21 +197,23 @@ pub(crate) struct Rounds {
     pub(crate) part: Part,
     pub(crate) load: Load,
     pub(crate) clients: Vec<String>,
-    /// The measurements of each round, in the order of `clients`.
-    pub(crate) measurements: Vec<Vec<Measurement>>,
+    /// The measurements of each round, in the order of `clients`. A run that failed has none.
+    pub(crate) measurements: Vec<Vec<Option<Measurement>>>,
 }
 
 impl Rounds {
     /// The metric of one client. `None` if it was not measured.
     pub(crate) fn metric(&self, client: &str, metric: Metric) -> Option<Quartiles> {
         let place = self.place(client)?;
-        Quartiles::of(self.measurements.iter().filter_map(|round| (metric.of)(&round[place])))
+        Quartiles::of(self.measurements.iter().filter_map(|round| (metric.of)(round[place].as_ref()?)))
     }
 
     /// The ratio of two clients' metrics, taken within each round.
     pub(crate) fn ratio(&self, client: &str, to: &str, metric: Metric) -> Option<Quartiles> {
         let (place, to) = (self.place(client)?, self.place(to)?);
-        let ratio = |round: &Vec<Measurement>| Some((metric.of)(&round[place])? / (metric.of)(&round[to])?);
+        let ratio = |round: &Vec<Option<Measurement>>| {
+            Some((metric.of)(round[place].as_ref()?)? / (metric.of)(round[to].as_ref()?)?)
+        };
         Quartiles::of(self.measurements.iter().filter_map(ratio))
     }
 
@@ -178,8 +221,8 @@ impl Rounds {
     pub(crate) fn ratio_of_ratios(&self, clients: [&str; 4], metric: Metric) -> Option<Quartiles> {
         let [client, to, other, other_to] = clients.map(|client| self.place(client));
         let (client, to, other, other_to) = (client?, to?, other?, other_to?);
-        let ratio = |round: &Vec<Measurement>| {
-            let of = |place: usize| (metric.of)(&round[place]);
+        let ratio = |round: &Vec<Option<Measurement>>| {
+            let of = |place: usize| (metric.of)(round[place].as_ref()?);
             Some(of(client)? / of(to)? / (of(other)? / of(other_to)?))
         };
         Quartiles::of(self.measurements.iter().filter_map(ratio))
@@ -193,4 +236,25 @@ impl Rounds {
 /// The measurements of a part under one load.
 pub(crate) fn find(all: &[Rounds], part: Part, load: Load) -> Option<&Rounds> {
     all.iter().find(|rounds| (rounds.part, rounds.load) == (part, load))
+}
+
+/// The failed runs after which a client is left out of the later rounds.
+const MAX_FAILURES: usize = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metric::THREADS;
+
+    #[test]
+    fn a_ratio_is_taken_within_the_rounds_that_both_clients_completed() {
+        let run = |threads| Some(Measurement { threads, ..Measurement::default() });
+        let rounds = Rounds {
+            part: Part::Producers,
+            load: Load::new(1, 1, 1),
+            clients: vec!["ours".to_owned(), "java".to_owned()],
+            measurements: vec![vec![None, run(100)], vec![run(1), run(2)], vec![run(2), run(8)]],
+        };
+        assert_eq!(rounds.ratio("ours", "java", THREADS), Quartiles::of([0.5, 0.25]));
+    }
 }

@@ -1,67 +1,52 @@
 //! Clients of other projects. Those that cannot be built here are left out.
 
 use std::{
+    cell::OnceCell,
     fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    time::Duration,
 };
 
 use rocketmq_tests::apache::java_program;
 
 use crate::{Result, program::ClientProgram};
 
-/// The published rocketmq-transport 1.0.0.
-pub(crate) fn transport() -> Option<ClientProgram> {
-    built("rocketmq-transport 1.0.0", published("published", "transport"))
+/// Builds each program when a client first needs it.
+#[derive(Default)]
+pub(crate) struct Foreign {
+    java: OnceCell<Option<ClientProgram>>,
+    go: OnceCell<Option<PathBuf>>,
+    published: OnceCell<Option<PathBuf>>,
 }
 
-/// The same over TLS, followed by the same in plain text.
-pub(crate) fn tls_transports() -> impl Iterator<Item = ClientProgram> {
-    let encrypted = built("rocketmq-transport 1.0.0 over TLS", published(PUBLISHED_TLS, "tls-transport"));
-    [encrypted, transport()].into_iter().flatten()
-}
+impl Foreign {
+    pub(crate) fn java_only() -> Self {
+        Self { java: OnceCell::new(), go: None.into(), published: None.into() }
+    }
 
-pub(crate) fn producers() -> impl Iterator<Item = ClientProgram> {
-    let clients = [
-        built("Apache's Java client", java("java", "producer")),
-        built("Apache's Go client", go("producer")),
-        built("rocketmq-client-rust 1.0.0", published("published-producer", "producer")),
-    ];
-    clients.into_iter().flatten()
-}
+    /// Apache's Java client. Roles with the same name share a JVM.
+    pub(crate) fn java(&self, name: &str, role: &'static str) -> Option<ClientProgram> {
+        let mut program =
+            self.java.get_or_init(|| built("Apache's Java client", || java("BenchClient"))).clone()?;
+        (program.name, program.java_role) = (name.to_owned(), Some(role));
+        Some(program)
+    }
 
-/// The Java producer without and with automatic batches.
-pub(crate) fn batching_producers() -> impl Iterator<Item = ClientProgram> {
-    let clients = [
-        built("Apache's Java client", java("java", "producer")),
-        built("Apache's Java client with batches", java(JAVA_BATCHES, "batching-producer")),
-    ];
-    clients.into_iter().flatten()
-}
+    pub(crate) fn go(&self, role: &str) -> Option<ClientProgram> {
+        let path = self.go.get_or_init(|| built("Apache's Go client", go)).as_ref()?;
+        Some(ClientProgram::new("go", path, &[role]))
+    }
 
-/// The Java producer that compresses its messages.
-pub(crate) fn compressing_producer() -> Option<ClientProgram> {
-    built("Apache's Java client with compression", java("java", "compressing-producer"))
-}
-
-/// The Java producer of transactions.
-pub(crate) fn transactions() -> Option<ClientProgram> {
-    built("Apache's Java client with transactions", java("java", "transactions"))
-}
-
-pub(crate) fn consumers() -> impl Iterator<Item = ClientProgram> {
-    let clients = [
-        built("Apache's Java client", java("java", "consumer")),
-        built("Apache's Java client in POP mode", java(JAVA_POP, "pop-consumer")),
-        built("Apache's Go client", go("consumer")),
-    ];
-    clients.into_iter().flatten()
+    /// A client of rocketmq-transport or rocketmq-client-rust 1.0.0.
+    pub(crate) fn published(&self, name: &str, role: &str) -> Option<ClientProgram> {
+        let path = self.published.get_or_init(|| built("the published crates", published)).as_ref()?;
+        Some(ClientProgram::new(name, path, &[role]))
+    }
 }
 
 /// Java's members of consumer groups.
 pub(crate) fn members() -> Result<ClientProgram> {
-    java_class("java", "BenchMembers", None)
+    java("BenchMembers")
 }
 
 /// Apache's `mqadmin`, without its shell script.
@@ -75,38 +60,33 @@ pub(crate) fn mqadmin() -> Result<ClientProgram> {
     Ok(ClientProgram::new("mqadmin", "java", &Vec::from_iter(arguments.iter().map(String::as_str))))
 }
 
-fn built(client: &str, program: Result<ClientProgram>) -> Option<ClientProgram> {
-    program.inspect_err(|error| eprintln!("bench: {client} is not measured: {error}")).ok()
+fn built<T>(client: &str, build: impl FnOnce() -> Result<T>) -> Option<T> {
+    eprintln!("bench: building {client}");
+    build().inspect_err(|error| eprintln!("bench: leaving out {client}: {error}")).ok()
 }
 
-fn published(name: &str, client: &str) -> Result<ClientProgram> {
+fn published() -> Result<PathBuf> {
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--release", "--locked", "--quiet"]).env_remove("CARGO_TARGET_DIR");
     build(cargo.current_dir(sources().join("published")))?;
-    let program = output().join("published/release/rocketmq-bench-published");
-    Ok(ClientProgram::new(name, program, &[client]))
+    Ok(output().join("published/release/rocketmq-bench-published"))
 }
 
-fn java(name: &str, role: &str) -> Result<ClientProgram> {
-    java_class(name, "BenchClient", Some(role))
-}
-
-fn java_class(name: &str, class: &str, role: Option<&str>) -> Result<ClientProgram> {
+fn java(class: &str) -> Result<ClientProgram> {
     let folder = output().join("java");
     fs::create_dir_all(&folder)?;
     let arguments = java_program("5.5.0", &sources().join(format!("java/{class}.java")), &folder)?;
-    let arguments = Vec::from_iter(arguments.iter().map(String::as_str).chain(role));
-    let mut client = ClientProgram::new(name, "java", &arguments);
-    // The client warms up until its code is compiled.
-    client.overhead = Duration::from_secs(20);
-    Ok(client)
+    // A compiler thread that ends would take its processor time out of the sum that tells whether the JVM is warm.
+    let arguments =
+        ["-XX:-UseDynamicNumberOfCompilerThreads"].into_iter().chain(arguments.iter().map(String::as_str));
+    Ok(ClientProgram::new("java", "java", &Vec::from_iter(arguments)))
 }
 
-fn go(role: &str) -> Result<ClientProgram> {
+fn go() -> Result<PathBuf> {
     let program = output().join("go-client");
     let mut go = Command::new("go");
     build(go.args(["build", "-mod=readonly", "-o"]).arg(&program).current_dir(sources().join("go")))?;
-    Ok(ClientProgram::new("go", program, &[role]))
+    Ok(program)
 }
 
 fn build(command: &mut Command) -> Result<()> {
@@ -120,12 +100,16 @@ fn sources() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The folder of everything that is built here.
-fn output() -> PathBuf {
-    sources().join("../../target/bench")
+/// The folder of the project.
+pub(crate) fn root() -> PathBuf {
+    sources().join("../..")
 }
 
-pub(crate) const PUBLISHED_TLS: &str = "published-tls";
+/// The folder of everything that is built or measured here.
+pub(crate) fn output() -> PathBuf {
+    root().join("target/bench")
+}
+
 /// The Java client when the broker distributes the messages, as it does for [`Consumer`](rocketmq_client::Consumer).
 pub(crate) const JAVA_POP: &str = "java-pop";
 /// The Java client with its `autoBatch`.

@@ -4,22 +4,26 @@
 //! commands start such processes in turn and compare their output, so a client may be written in any language.
 
 mod admin;
+mod broker;
 mod clients;
 mod codec;
 mod comparison;
 mod counting;
 mod foreign;
 mod groups;
+mod jvm;
 mod messages;
 mod metric;
 mod open_loop;
 mod pending;
 mod plan;
 mod plot;
+mod process;
 mod program;
 mod quartiles;
 mod report;
 mod server;
+mod servers;
 mod suite;
 mod syscalls;
 mod targets;
@@ -31,7 +35,7 @@ use clap::Parser;
 use rocketmq_bench_client::{ClientOptions, CounterProbe, Load, Measurement, Result};
 
 pub use crate::counting::socket_writes;
-use crate::{clients::Kind, server::Backend, suite::Section};
+use crate::{clients::Kind, server::Backend, suite::RunOptions};
 
 /// Measures the transport and the producer next to other clients.
 #[derive(Debug, Parser)]
@@ -47,13 +51,9 @@ enum Command {
     /// Runs members of consumer groups, as the commands on standard input say.
     Members { namesrv: String },
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
-    Run {
-        /// The sections. All by default. Those of producers, consumers, groups and admin need a JDK, Maven and a few minutes.
-        sections: Vec<Section>,
-        /// Measures only the targets, in up to three short rounds, and writes nothing.
-        #[arg(long)]
-        quick: bool,
-    },
+    ///
+    /// The pages are saved under target/bench. Only a full run of all sections also replaces those in docs/performance.
+    Run(RunOptions),
     /// Measures two clients in turn, and prints their measurements and the ratios.
     Pair {
         /// The name of a client, or the path of a program that takes the same options and prints the same line.
@@ -77,7 +77,7 @@ pub fn main(probe: Option<CounterProbe>) -> ExitCode {
         Command::Serve { backend } => server::serve(backend),
         Command::Client { kind, options } => clients::run(kind, &options, probe),
         Command::Members { namesrv } => groups::members::serve(namesrv),
-        Command::Run { sections, quick } => suite::run(&sections, quick),
+        Command::Run(options) => suite::run(options),
         Command::Pair { first, second, load, rounds } => suite::run_pair([&first, &second], load, rounds),
         Command::Codec => codec::compare().map(|operations| println!("{}", report::codec(&operations))),
     };

@@ -3,44 +3,44 @@
 use std::time::{Duration, SystemTime, SystemTimeError, UNIX_EPOCH};
 
 use bytes::Bytes;
-use rocketmq_client::{Message, Producer, SendError};
-use tokio::{task::JoinSet, time::sleep};
+use rocketmq_client::{Message, MessageQueue, Producer, SendOptions};
+use tokio::time::sleep;
 
-use crate::{
-    Result,
-    targets::CONSUMER_LOAD,
-    wire::{TOPIC, decimal},
-};
+use crate::{Result, targets::CONSUMER_LOAD, wire::decimal};
 
 /// The topic of the messages that are sent meanwhile.
 pub(crate) const TIMED_TOPIC: &str = "BenchTimedTopic";
 /// Messages per second that are sent meanwhile.
 pub(crate) const RATE: u64 = 200;
+/// More messages than a consumer receives in a run.
+pub(crate) const STORED: u32 = 1_280_000;
+/// Messages that are sent at once. The broker stores each as a record of its own.
+pub(crate) const BATCH: u32 = 160;
 
-/// Stores more messages than a consumer receives in a run.
-pub(crate) async fn store(producer: &Producer) -> Result<()> {
-    let body = Bytes::from(vec![b'.'; CONSUMER_LOAD.body]);
-    let mut senders = JoinSet::new();
-    for _ in 0..IN_FLIGHT {
-        let (producer, body) = (producer.clone(), body.clone());
-        senders.spawn(async move {
-            for _ in 0..STORED / IN_FLIGHT {
-                producer.send(Message::new(TOPIC, body.clone())).await?;
-            }
-            Ok::<_, SendError>(())
-        });
-    }
-    while let Some(ended) = senders.join_next().await {
-        ended??;
+/// Fills the queues of a topic evenly.
+pub(crate) async fn store(producer: &Producer, topic: &str, queues: u32, count: u32) -> Result<()> {
+    for queue in (0..count / BATCH).map(|batch| batch % queues) {
+        let batch = Vec::from_iter((0..BATCH).map(|_| Message::new(topic, body())));
+        producer.send_batch(&batch, to_queue(topic, queue)).await?;
     }
     Ok(())
 }
 
+pub(crate) fn body() -> Bytes {
+    Bytes::from_static(&[b'.'; CONSUMER_LOAD.body])
+}
+
+pub(crate) fn to_queue(topic: &str, queue: u32) -> SendOptions {
+    let mut options = SendOptions::default();
+    options.queue = Some(MessageQueue::new(topic, "broker-a", queue));
+    options
+}
+
 /// Sends messages whose bodies begin with the present time. Ends if there is no time.
-pub(crate) async fn send_timed(producer: Producer) -> Result<(), SystemTimeError> {
+pub(crate) async fn send_timed(producer: Producer, topic: String) -> Result<(), SystemTimeError> {
     loop {
         let body = format!("{:.<1$}", now_us()?, CONSUMER_LOAD.body);
-        if let Err(error) = producer.send(Message::new(TIMED_TOPIC, body)).await {
+        if let Err(error) = producer.send(Message::new(&*topic, body)).await {
             eprintln!("bench: a message for the consumers was not sent: {error}");
         }
         sleep(Duration::from_secs(1) / RATE as u32).await;
@@ -56,6 +56,3 @@ pub(crate) fn sent_us(body: &[u8]) -> Option<i64> {
 pub(crate) fn now_us() -> Result<i64, SystemTimeError> {
     Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros() as i64)
 }
-
-const STORED: usize = 200_000;
-const IN_FLIGHT: usize = 256;

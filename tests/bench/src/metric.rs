@@ -23,6 +23,7 @@ pub(crate) const START: Metric = metric("start to first response ms", |of| Some(
 pub(crate) const THREADS: Metric = metric("threads", |of| Some(of.threads as f64));
 pub(crate) const PEAK_MEMORY: Metric =
     metric("peak memory MiB", |of| Some(of.peak_rss_bytes as f64 / f64::from(1 << 20)));
+pub(crate) const JIT: Metric = metric("JIT % of CPU", |of| Some(of.jit_share? * 100.0));
 pub(crate) const WRITES: Metric = metric("socket writes/request", |of| Some(per_request(of, of.writes?)));
 pub(crate) const WRITES_AND_WAKES: Metric =
     metric("writes and eventfd wake-ups/request", |of| Some(per_request(of, of.writes? + of.wakes?)));

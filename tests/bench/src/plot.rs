@@ -1,5 +1,7 @@
 //! The plot: rate and processor time by requests in flight.
 
+use std::path::Path;
+
 use plotters::{
     coord::Shift,
     prelude::{
@@ -17,7 +19,7 @@ use crate::{
 };
 
 /// Draws both charts side by side.
-pub(crate) fn draw(all: &[Rounds], path: &str) -> Result<()> {
+pub(crate) fn draw(all: &[Rounds], path: &Path) -> Result<()> {
     let area = SVGBackend::new(path, (1_000, 420)).into_drawing_area();
     area.fill(&WHITE)?;
     // The legends are in the corners without lines: rates rise to the right, and costs fall.

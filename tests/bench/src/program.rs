@@ -2,35 +2,33 @@
 
 use std::{
     env,
-    io::{BufRead, BufReader, Read},
+    io::{BufRead, BufReader},
     net::SocketAddr,
     path::PathBuf,
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
 };
 
 use serde_json::Value;
 
-use crate::{ClientOptions, Measurement, Result, server::Backend};
+use crate::{ClientOptions, Measurement, Result, process::ClientProcess, server::Backend};
 
 /// A running server. It ends when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct ServerProcess {
     process: Child,
-    pub(crate) backend: Backend,
     /// The address of the server, or those of the name server and of the broker.
     pub(crate) addresses: Vec<SocketAddr>,
 }
 
 impl ServerProcess {
-    /// Starts a server and waits until it is ready. Apache's takes up to half a minute, and longer on the first run.
+    /// Starts a server and waits until it is ready.
     pub(crate) fn start(backend: Backend) -> Result<Self> {
         let name = format!("{backend:?}").to_lowercase();
         let mut command = Command::new(own_path());
         let mut process =
             command.args(["serve", &name]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let output = process.stdout.take().ok_or("no output")?;
-        let mut server = Self { process, backend, addresses: Vec::new() };
+        let mut server = Self { process, addresses: Vec::new() };
         let mut line = String::new();
         BufReader::new(output).read_line(&mut line)?;
         server.addresses = line.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
@@ -57,14 +55,14 @@ pub(crate) struct ClientProgram {
     path: PathBuf,
     /// The arguments before the options.
     arguments: Vec<String>,
-    /// Expected time outside of the measured part.
-    pub(crate) overhead: Duration,
+    /// The role of a Java client. Its JVM reads the role and the options of each run from standard input.
+    pub(crate) java_role: Option<&'static str>,
 }
 
 impl ClientProgram {
     pub(crate) fn new(name: &str, path: impl Into<PathBuf>, arguments: &[&str]) -> Self {
         let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        Self { name: name.to_owned(), path: path.into(), arguments, overhead: OVERHEAD }
+        Self { name: name.to_owned(), path: path.into(), arguments, java_role: None }
     }
 
     /// A client of this program by its name, or another program by its path.
@@ -102,32 +100,19 @@ impl ClientProgram {
 
     /// Runs the client to its end.
     pub(crate) fn run(&self, options: &ClientOptions) -> Result<Measurement> {
-        let mut command = self.command();
-        command.stdin(Stdio::null()).stdout(Stdio::piped());
-        let Value::Object(options) = serde_json::to_value(options)? else { return Err("no options".into()) };
-        for (name, value) in options.iter().filter(|(_, value)| !value.is_null()) {
-            command.arg(format!("--{name}"));
-            command.arg(value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-        }
-        let start = Instant::now();
-        let mut process = command.spawn().map_err(|error| format!("{}: {error}", self.path.display()))?;
-        let mut output = BufReader::new(process.stdout.take().ok_or("no output")?);
-        let mut text = String::new();
-        output.read_line(&mut text)?;
-        // An empty line announces the first response.
-        let first_ns = (text == "\n").then(|| start.elapsed().as_nanos() as u64);
-        output.read_to_string(&mut text)?;
-        let status = process.wait()?;
-        if !status.success() {
-            return Err(format!("{} {:?} ended with {status}", self.path.display(), self.arguments).into());
-        }
-        Ok(Measurement { first_ns, ..serde_json::from_str(&text)? })
+        ClientProcess::run(self.command().args(option_words(options)?))
     }
+}
+
+/// The options as on a command line.
+pub(crate) fn option_words(options: &ClientOptions) -> Result<Vec<String>> {
+    let Value::Object(options) = serde_json::to_value(options)? else { return Err("no options".into()) };
+    let words = options.iter().filter(|(_, value)| !value.is_null()).flat_map(|(name, value)| {
+        [format!("--{name}"), value.as_str().map_or_else(|| value.to_string(), str::to_owned)]
+    });
+    Ok(words.collect())
 }
 
 fn own_path() -> PathBuf {
     env::current_exe().expect("the path of a running program")
 }
-
-/// The default warm-up, and the start and the end of a process.
-const OVERHEAD: Duration = Duration::from_millis(220);

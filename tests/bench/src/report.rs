@@ -3,85 +3,146 @@
 use std::{fs, process::Command, thread};
 
 use crate::{
+    Load,
     codec::CodecOperation,
     comparison::{Part, Rounds},
-    foreign::{JAVA_BATCHES, JAVA_POP},
+    foreign::{self, JAVA_BATCHES, JAVA_POP},
     metric::{self, Metric},
     plan::{HANDSHAKES, OFFSET_CLIENTS, RAW_CONSUMER},
     quartiles::Quartiles,
+    suite::Section,
     syscalls::SyscallCounter,
-    targets::number,
+    targets::{MOST, OURS, number},
 };
 
 /// The page of a section.
-pub(crate) fn page(title: &str, targets: &str, tables: &str) -> String {
-    format!("# Figures: {title}\n\n{HEAD}\n{}\n\n## Targets\n\n{targets}\n{tables}", machine())
+pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[String]) -> String {
+    let title = match section {
+        Section::Tls => "TLS".to_owned(),
+        Section::Admin => "Commands for operators".to_owned(),
+        section => format!("{section:?}"),
+    };
+    let mut page = format!("# Figures: {title}\n\n{HEAD}\n{stamp}\n\n{tables}");
+    if !failures.is_empty() {
+        page += &format!("\n## Failed runs\n\nThe figures leave them out.\n\n- {}\n", failures.join("\n- "));
+    }
+    page
 }
 
 pub(crate) fn transport(all: &[Rounds], operations: &[CodecOperation]) -> String {
-    let times = [metric::RATE, metric::CPU, metric::P50, metric::P99];
+    let process = [&TIMES[..], &[metric::PEAK_MEMORY]].concat();
     let ratios = [("raw", metric::RATE), ("raw", metric::CPU), ("raw-full", metric::CPU)];
-    let sections = [
-        ("How cost grows", part(all, Part::Transports, &PROCESS, &ratios)),
-        ("At half of its own full rate", HALF_LOAD.to_owned() + &part(all, Part::HalfLoad, &times, &[])),
+    let headlines = ["raw", "raw-full", "published"].map(|to| (Part::Transports, OURS, to, metric::RATE));
+    sections([
+        ("Summary", summary(all.iter().filter(|rounds| rounds.load == MOST), &headlines)),
+        ("How cost grows", part(all, Part::Transports, &process, &ratios)),
+        ("At half of its own full rate", noted(HALF_LOAD, part(all, Part::HalfLoad, &TIMES, &[]))),
         ("Heap of pending requests", part(all, Part::Heap, &[metric::HEAP], &[])),
-        ("Requests beside pending ones", part(all, Part::Pending, &times, &[])),
+        ("Requests beside pending ones", part(all, Part::Pending, &TIMES, &[])),
         ("Counts", part(all, Part::Counts, &[metric::WRITES, metric::ALLOCATIONS], &[])),
         ("Codec against code made by hand", codec(operations)),
-    ];
-    sections.map(|(heading, text)| format!("## {heading}\n\n{text}")).join("\n")
+    ])
 }
 
 pub(crate) fn tls(all: &[Rounds]) -> String {
-    let times = [metric::RATE, metric::CPU, metric::P50, metric::P99];
-    let [_, connect] = HANDSHAKES;
-    format!(
-        "## Requests\n\n{}\n## Connections\n\n{}",
-        part(all, Part::Tls, &times, &["ours", "raw", "published"].map(|client| (client, metric::CPU))),
-        part(all, Part::Handshakes, &times, &[(connect, metric::P50)]),
-    )
+    let [resume, connect] = HANDSHAKES;
+    let headlines = [
+        (Part::Tls, "ours-tls", OURS, metric::CPU),
+        (Part::Tls, "raw-tls", "raw", metric::CPU),
+        (Part::Tls, "ours-tls", "published-tls", metric::CPU),
+        (Part::Handshakes, resume, connect, metric::P50),
+    ];
+    sections([
+        ("Summary", summary(all, &headlines)),
+        ("Requests", part(all, Part::Tls, &TIMES, &[])),
+        ("Connections", part(all, Part::Handshakes, &TIMES, &[])),
+    ])
 }
 
 pub(crate) fn offsets(all: &[Rounds]) -> String {
-    let times = [metric::DELAYS, metric::RATE, metric::CPU];
-    let [_, requests] = OFFSET_CLIENTS;
-    format!(
-        "## Times\n\n{}\n## Allocations\n\n{}",
-        part(all, Part::Offsets, &times, &[(requests, metric::CPU)]),
-        part(all, Part::OffsetCounts, &[metric::ALLOCATIONS], &[]),
-    )
+    let [call, requests] = OFFSET_CLIENTS;
+    let headlines = [metric::RATE, metric::CPU].map(|metric| (Part::Offsets, call, requests, metric));
+    sections([
+        ("Summary", summary(all, &headlines)),
+        ("Times", part(all, Part::Offsets, &[metric::DELAYS, metric::RATE, metric::CPU], &[])),
+        ("Allocations", part(all, Part::OffsetCounts, &[metric::ALLOCATIONS], &[])),
+    ])
 }
 
 pub(crate) fn producers(all: &[Rounds]) -> String {
+    let headlines = [
+        (Part::Producers, "producer", "java", metric::CPU),
+        (Part::Batches, "batching-producer", JAVA_BATCHES, metric::CPU),
+        (Part::Ordered, "ordered-producer", "java", metric::RATE),
+        (Part::Compression, "compressing-producer", "java", metric::CPU),
+        (Part::Transactions, "transactions", "java", metric::RATE),
+    ];
+    let metrics = [&TIMES[..], &[metric::PEAK_MEMORY, metric::JIT]].concat();
+    let beside_java = |compared| part(all, compared, &metrics, &[("java", metric::CPU)]);
     let ratios = [("producer", metric::CPU)];
     let calls = [metric::WRITES, metric::WRITES_AND_WAKES, metric::FUTEXES];
-    format!(
-        "## At Apache's broker\n\n{}\n## Automatic batches\n\n{}\n## Compression of JSON\n\n{}\n## Transactions\n\n{}\n\
-         ## System calls\n\nOf whole processes, counted by {}.\n\n{}\n\
-         ## At the embedded broker\n\n{}",
-        part(all, Part::Producers, &PROCESS, &ratios),
-        part(all, Part::Batches, &PROCESS, &[("java", metric::CPU), (JAVA_BATCHES, metric::CPU)]),
-        part(all, Part::Compression, &PROCESS, &[("java", metric::CPU)]),
-        part(all, Part::Transactions, &PROCESS, &[("java", metric::CPU)]),
-        SyscallCounter::find().map_or("nothing that works here", SyscallCounter::program),
-        part(all, Part::SystemCalls, &calls, &[]),
-        part(all, Part::EmbeddedBroker, &PROCESS, &ratios),
-    )
+    let counter = SyscallCounter::find().map_or("nothing that works here", SyscallCounter::program);
+    let counter = format!("Of whole processes, counted by {counter}.");
+    sections([
+        ("Summary", summary(all, &headlines)),
+        ("At Apache's broker", part(all, Part::Producers, &[TIMES, PROCESS].concat(), &ratios)),
+        ("Automatic batches", beside_java(Part::Batches)),
+        ("Ordered sends", noted(ORDERED, beside_java(Part::Ordered))),
+        ("Compression of JSON", beside_java(Part::Compression)),
+        ("Transactions", noted(TRANSACTIONS, beside_java(Part::Transactions))),
+        ("System calls", noted(&counter, part(all, Part::SystemCalls, &calls, &[]))),
+        ("At the embedded broker", part(all, Part::EmbeddedBroker, &TIMES, &ratios)),
+    ])
 }
 
 pub(crate) fn consumers(all: &[Rounds]) -> String {
-    let process = [metric::RATE, metric::CPU, metric::START, metric::THREADS, metric::PEAK_MEMORY];
-    let ratios = [
-        ("java", metric::CPU),
-        (JAVA_POP, metric::CPU),
-        (RAW_CONSUMER, metric::CPU),
-        ("java", metric::PEAK_MEMORY),
+    let headlines = [
+        ("pull-consumer", "java"),
+        ("group-consumer", "java"),
+        ("consumer", "java"),
+        ("consumer", JAVA_POP),
+        ("pull-consumer", RAW_CONSUMER),
+        ("group-consumer", RAW_CONSUMER),
     ];
-    format!(
-        "## Stored messages\n\n{}\n## From send to receipt\n\n{}",
-        part(all, Part::Consumers, &process, &ratios),
-        part(all, Part::Receipts, &[metric::P50, metric::P99], &[]),
-    )
+    let headlines = headlines.map(|(client, to)| (Part::Consumers, client, to, metric::CPU));
+    let metrics = [&[metric::RATE, metric::CPU][..], &PROCESS].concat();
+    sections([
+        ("Summary", summary(all, &headlines)),
+        ("Stored messages", part(all, Part::Consumers, &metrics, &[("java", metric::CPU)])),
+        ("From send to receipt", part(all, Part::Receipts, &[metric::P50, metric::P99], &[])),
+    ])
+}
+
+/// The texts under their headings, without those that are empty.
+fn sections<const N: usize>(sections: [(&str, String); N]) -> String {
+    let measured = sections.iter().filter(|(_, text)| !text.is_empty());
+    Vec::from_iter(measured.map(|(heading, text)| format!("## {heading}\n\n{text}"))).join("\n")
+}
+
+fn noted(note: &str, table: String) -> String {
+    if table.is_empty() { table } else { format!("{note}\n\n{table}") }
+}
+
+/// The ratio of a client to another under each load of a part, beside the figures that it is taken from.
+fn summary<'a>(
+    all: impl IntoIterator<Item = &'a Rounds> + Clone,
+    ratios: &[(Part, &str, &str, Metric)],
+) -> String {
+    let rows = ratios.iter().flat_map(|&(part, client, to, metric)| {
+        by_load(all.clone(), part).into_iter().filter_map(move |rounds| {
+            let ratio = shown(Some(rounds.ratio(client, to, metric)?));
+            let [first, second] = [client, to].map(|name| shown(rounds.metric(name, metric)));
+            Some(vec![
+                format!("{client} ÷ {to}"),
+                load(rounds.load),
+                metric.heading.to_owned(),
+                first,
+                second,
+                ratio,
+            ])
+        })
+    });
+    table(&["clients", "load", "figure", "first", "second", "ratio"].map(str::to_owned), rows)
 }
 
 pub(crate) fn codec(operations: &[CodecOperation]) -> String {
@@ -94,9 +155,23 @@ pub(crate) fn codec(operations: &[CodecOperation]) -> String {
 }
 
 fn part(all: &[Rounds], part: Part, metrics: &[Metric], ratios: &[(&str, Metric)]) -> String {
-    let mut rounds = Vec::from_iter(all.iter().filter(|rounds| rounds.part == part));
+    clients(by_load(all, part), metrics, ratios)
+}
+
+fn by_load<'a>(all: impl IntoIterator<Item = &'a Rounds>, part: Part) -> Vec<&'a Rounds> {
+    let mut rounds = Vec::from_iter(all.into_iter().filter(|rounds| rounds.part == part));
     rounds.sort_by_key(|rounds| rounds.load);
-    clients(rounds, metrics, ratios)
+    rounds
+}
+
+/// A load, without its workers and connections if there is one.
+fn load(Load { workers, connections, body, in_flight }: Load) -> String {
+    let several = |count, name| if count > 1 { format!(", {count} {name}") } else { String::new() };
+    format!(
+        "{in_flight} in flight, {body} bytes{}{}",
+        several(workers, "workers"),
+        several(connections, "connections")
+    )
 }
 
 /// A table with one row for each client under each load. A ratio is that of the client's metric to another client's.
@@ -111,52 +186,65 @@ pub(crate) fn clients<'a>(
     let row = |rounds: &Rounds, client: &str| {
         let metrics = metrics.iter().map(|metric| rounds.metric(client, *metric));
         let values = metrics.chain(ratios.iter().map(|(to, metric)| rounds.ratio(client, to, *metric)));
-        [rounds.load.to_string(), client.to_owned()].into_iter().chain(values.map(shown)).collect()
+        [load(rounds.load), client.to_owned()].into_iter().chain(values.map(shown)).collect()
     };
     let rows =
         all.into_iter().flat_map(|rounds| rounds.clients.iter().map(move |client| row(rounds, client)));
     table(&headings, rows)
 }
 
+/// Empty if there are no rows.
 pub(crate) fn table(headings: &[String], rows: impl Iterator<Item = Vec<String>>) -> String {
     let line = |cells: &[String]| format!("| {} |\n", cells.join(" | "));
     let rows = rows.map(|row| line(&row)).collect::<String>();
+    if rows.is_empty() {
+        return rows;
+    }
     format!("{}|{}\n{rows}", line(headings), "---|".repeat(headings.len()))
 }
 
-/// The median and the quartiles. Empty if it was not measured.
+/// The median and the quartiles, if they differ. Empty if it was not measured.
 pub(crate) fn shown(value: Option<Quartiles>) -> String {
     value.map_or_else(String::new, |Quartiles { lower, median, upper, .. }| {
-        format!("{} [{}, {}]", number(median), number(lower), number(upper))
+        let [lower, median, upper] = [lower, median, upper].map(number);
+        if lower == upper { median } else { format!("{median} [{lower}, {upper}]") }
     })
 }
 
-pub(crate) fn machine() -> String {
+/// The time, commit and machine of a run.
+pub(crate) fn stamp() -> String {
     let cores = thread::available_parallelism().map_or(0, usize::from);
     let cpus = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = cpus.lines().find(|line| line.starts_with("model name"));
     let (_, model) = model.and_then(|line| line.split_once(": ")).unwrap_or_default();
-    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let rustc =
-        Command::new("rustc").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
-    let rustc = String::from_utf8_lossy(&rustc);
-    format!("Machine: {cores} cores ({model}), Linux {}, {}.", kernel.trim(), rustc.trim())
+    let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let kib = memory.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0);
+    let changes = first_line("git status --porcelain --untracked-files=no -- :!docs :!*.md");
+    let changes = if changes.is_some() { " with uncommitted changes" } else { "" };
+    let commands =
+        ["date -u +%FT%RZ", "git rev-parse --short HEAD", "uname -sr", "rustc --version", "java --version"];
+    let [time, commit, kernel, rustc, java] =
+        commands.map(|command| first_line(command).unwrap_or_else(|| "unknown".to_owned()));
+    format!(
+        "Run of {time} at commit {commit}{changes}. Machine: {cores} cores ({model}), {} GiB, {kernel}, {rustc}, {java}.",
+        kib >> 20
+    )
 }
 
-/// The metrics of a whole process.
-const PROCESS: [Metric; 7] = [
-    metric::RATE,
-    metric::CPU,
-    metric::P50,
-    metric::P99,
-    metric::START,
-    metric::THREADS,
-    metric::PEAK_MEMORY,
-];
-const HEAD: &str = "Written by `tests/bench`; what is measured and how is in [performance.md](../performance.md).
+fn first_line(command: &str) -> Option<String> {
+    let mut words = command.split(' ');
+    let output = Command::new(words.next()?).args(words).current_dir(foreign::root()).output().ok()?;
+    String::from_utf8_lossy(&output.stdout).lines().next().map(str::to_owned)
+}
 
-Medians of alternating rounds, quartiles in brackets. Ratios are taken within each round. A target is judged by the median
-as it is shown.
+const TIMES: [Metric; 4] = [metric::RATE, metric::CPU, metric::P50, metric::P99];
+/// The metrics of a whole process.
+const PROCESS: [Metric; 4] = [metric::START, metric::THREADS, metric::PEAK_MEMORY, metric::JIT];
+const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](../performance.md#reading-the-figures), and [the clients and the method](../../tests/bench/README.md).
+Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.
 ";
 const HALF_LOAD: &str =
-    "Times are taken from when a request was due; the pacing itself adds up to 0.2 ms to each.\n\n";
+    "Times are taken from when a request was due; the pacing itself adds up to 0.2 ms to each.";
+const ORDERED: &str = "1,000 sharding keys in 4 queues. Java keeps the order with one thread per queue that sends synchronously, so it has 4 messages in flight.";
+const TRANSACTIONS: &str =
+    "`Transaction::commit` waits for the broker's response. Java sends its commit one-way.";

@@ -8,8 +8,7 @@ use std::{
 
 use clap::ValueEnum;
 use memchr::memmem::Finder;
-use rocketmq_client::{EmbeddedBroker, EmbeddedBrokerBuilder, FaultSite, Producer};
-use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec};
+use rocketmq_client::{EmbeddedBroker, EmbeddedBrokerBuilder, FaultSite};
 use rocketmq_transport::{
     fault::{Fault, RequestFault},
     test_support::{Authority, TlsServer},
@@ -19,9 +18,10 @@ use tokio::runtime::Builder;
 
 use crate::{
     Result,
+    broker::Broker,
     clients::offsets,
     messages,
-    wire::{GROUP, TOPIC, TOPIC_QUEUES, decimal, read},
+    wire::{TOPIC, TOPIC_QUEUES, decimal, read},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -44,7 +44,7 @@ pub(crate) fn serve(backend: Backend) -> Result<()> {
         Backend::Neutral => serve_neutral(),
         Backend::Embedded => serve_embedded(EmbeddedBroker::builder().topic(TOPIC, TOPIC_QUEUES)),
         Backend::Delayed => serve_delayed(),
-        Backend::Apache => serve_apache(&start_apache(BrokerSpec::new("broker-a"))?),
+        Backend::Apache => serve_apache(&Broker::start(backend)?),
         Backend::Stored => serve_messages(),
     }
 }
@@ -56,26 +56,15 @@ fn announce(addresses: &[String]) -> Result<()> {
     Ok(())
 }
 
-fn start_apache(broker: BrokerSpec) -> Result<Cluster> {
-    let cluster = Cluster::start(ClusterSpec { brokers: vec![broker], ..ClusterSpec::default() })?;
-    cluster.create_topic(TOPIC, TOPIC_QUEUES)?;
-    Ok(cluster)
-}
-
 /// Stores messages first, and sends others meanwhile.
 fn serve_messages() -> Result<()> {
-    // A broker needs its timer wheel to serve consumers.
-    let cluster = start_apache(BrokerSpec::new("broker-a").with("timerWheelEnable", "true"))?;
-    cluster.create_topic(messages::TIMED_TOPIC, TOPIC_QUEUES)?;
-    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let producer = Producer::builder(GROUP).namesrv(&cluster.namesrv().to_string()).build()?;
-    runtime.block_on(messages::store(&producer))?;
-    runtime.spawn(messages::send_timed(producer));
-    serve_apache(&cluster)
+    let broker = Broker::start(Backend::Stored)?;
+    broker.fill(TOPIC, TOPIC_QUEUES, messages::STORED)?;
+    broker.with_timed_topic(|_| serve_apache(&broker))
 }
 
-fn serve_apache(cluster: &Cluster) -> Result<()> {
-    announce(&[cluster.namesrv().to_string(), cluster.brokers()[0].to_string()])
+fn serve_apache(broker: &Broker) -> Result<()> {
+    announce(&Vec::from_iter(broker.addresses().iter().map(ToString::to_string)))
 }
 
 fn serve_delayed() -> Result<()> {

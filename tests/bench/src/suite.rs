@@ -1,84 +1,133 @@
-//! Runs comparisons and reports on them.
+//! Runs the sections and saves their pages.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    num::NonZeroUsize,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
 
-use clap::ValueEnum;
-use indicatif::{HumanDuration, ProgressBar, ProgressFinish, ProgressStyle};
+use clap::{Args, ValueEnum};
 
 use crate::{
     Load, Result, admin,
     clients::call_future_bytes,
     codec,
     comparison::{ComparedClient, Comparison, Part, Rounds, find},
-    groups, messages, metric, plan, plot,
-    program::{ClientProgram, ServerProcess},
+    foreign::{self, Foreign},
+    groups,
+    jvm::Jvms,
+    messages, metric, plan, plot,
+    program::ClientProgram,
     report,
     server::Backend,
-    targets::{self, LOADS},
+    servers::Servers,
+    targets::{self, PerformanceTarget},
 };
 
-/// The sections of the benchmark. Each has a page of figures in `docs/performance/`.
-#[derive(Clone, Copy, Debug, ValueEnum)]
+/// The sections of the benchmark, each with a page of figures. They run in this order, in which they can share servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Section {
     Transport,
     Tls,
     Offsets,
     Producers,
-    Consumers,
-    Groups,
     Admin,
+    Groups,
+    Consumers,
 }
 
-/// Measures `sections`, or all of them if there are none, and prints their pages. Writes them and the plot
-/// unless the run is quick.
-pub(crate) fn run(sections: &[Section], quick: bool) -> Result<()> {
-    let sections = if sections.is_empty() { Section::value_variants() } else { sections };
-    for section in sections {
-        let page = measure(*section, quick)?;
-        println!("{page}");
-        if !quick {
-            fs::write(format!("docs/performance/{section:?}.md").to_lowercase(), page)?;
+impl Section {
+    fn file(self) -> String {
+        format!("{self:?}.md").to_lowercase()
+    }
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct RunOptions {
+    /// The sections. All by default. Those of producers, consumers, groups and admin need a JDK, Maven and a few minutes.
+    sections: Vec<Section>,
+    /// Measures only the targets, in up to three short rounds, without Go and the published crates.
+    #[arg(long)]
+    quick: bool,
+    /// The most rounds of each comparison.
+    #[arg(long)]
+    rounds: Option<NonZeroUsize>,
+    /// The longest warm-up of a new JVM in seconds: 50 by default, and 20 with --quick.
+    #[arg(long, value_name = "SECONDS")]
+    warm_up: Option<u64>,
+}
+
+impl RunOptions {
+    fn sections(&self) -> impl Iterator<Item = Section> {
+        let all = Section::value_variants().iter().copied();
+        all.filter(|section| self.sections.is_empty() || self.sections.contains(section))
+    }
+
+    /// Whether the run measures everything in full, so that its figures may replace those of the documentation.
+    fn is_full(&self) -> bool {
+        let is_shortened = self.quick || self.rounds.is_some() || self.warm_up.is_some();
+        !is_shortened && self.sections().count() == Section::value_variants().len()
+    }
+
+    fn max_rounds(&self, if_quick: usize) -> usize {
+        self.rounds.map_or(if self.quick { if_quick } else { usize::MAX }, usize::from)
+    }
+
+    fn warm_up_limit(&self) -> Duration {
+        Duration::from_secs(self.warm_up.unwrap_or(if self.quick { 20 } else { 50 }))
+    }
+}
+
+/// Measures the sections, and saves the page of each as it ends. A failure does not stop the later ones.
+pub(crate) fn run(options: RunOptions) -> Result<()> {
+    let (stamp, building) = (report::stamp(), Instant::now());
+    let foreign = if options.quick { Foreign::java_only() } else { Foreign::default() };
+    let plans = Vec::from_iter(options.sections().map(|section| (section, plan::of(section, &foreign))));
+    eprintln!("bench: built the other clients in {} s", building.elapsed().as_secs());
+    let mut suite = Suite::new(options);
+    let folder = suite.folder();
+    if folder.exists() {
+        fs::remove_dir_all(&folder)?;
+    }
+    fs::create_dir_all(&folder)?;
+    let mut all_targets = format!("# Targets\n\n{stamp}\n");
+    for (section, comparisons) in plans {
+        let earlier = suite.failures.len();
+        match suite.measure(section, comparisons) {
+            Ok((tables, targets)) => {
+                let page = report::page(section, &stamp, &tables, &suite.failures[earlier..]);
+                all_targets += &format!("\n## {section:?}\n\n{}", targets::table(&targets));
+                fs::write(folder.join(section.file()), &page)?;
+                fs::write(folder.join("targets.md"), &all_targets)?;
+                println!("{page}");
+            }
+            Err(error) => {
+                eprintln!("bench: {section:?}: {error}");
+                suite.failures.push(format!("{section:?}: {error}"));
+                suite.servers.stop();
+            }
         }
     }
-    Ok(())
+    println!("{all_targets}");
+    suite.progress(&format!("the pages and the targets are in {}", folder.canonicalize()?.display()));
+    if suite.options.is_full() {
+        publish(&folder, &foreign::root().join("docs/performance"))?;
+        suite.progress("the pages are copied to docs/performance");
+    }
+    suite.finish()
 }
 
-/// Returns the page of a section.
-fn measure(section: Section, quick: bool) -> Result<String> {
-    let (targets, tables) = match section {
-        Section::Transport => {
-            let rounds = run_all(plan::transports(), quick)?;
-            let codec = codec::compare()?;
-            if !quick {
-                plot::draw(&rounds, "docs/performance/throughput.svg")?;
-            }
-            let targets = targets::of_transport(&rounds, &codec, call_future_bytes()?);
-            (targets, report::transport(&rounds, &codec))
-        }
-        Section::Tls => {
-            let rounds = run_all(plan::tls(), quick)?;
-            (targets::of_tls(&rounds), report::tls(&rounds))
-        }
-        Section::Offsets => {
-            let rounds = run_all(plan::offsets(), quick)?;
-            (targets::of_offsets(&rounds), report::offsets(&rounds))
-        }
-        Section::Producers => {
-            let rounds = run_all(plan::producers(), quick)?;
-            (targets::of_producer(&rounds), report::producers(&rounds))
-        }
-        Section::Consumers => {
-            let rounds = run_all(plan::consumers(), quick)?;
-            (targets::of_consumers(&rounds), report::consumers(&rounds))
-        }
-        Section::Admin => return admin::measure(if quick { 1 } else { 5 }),
-        Section::Groups => return groups::measure(if quick { 1 } else { 5 }),
-    };
-    let title = match section {
-        Section::Tls => "TLS".to_owned(),
-        section => format!("{section:?}"),
-    };
-    Ok(report::page(&title, &targets::table(&targets), &tables))
+/// Copies all pages and the plot, or nothing if one is missing.
+fn publish(from: &Path, to: &Path) -> Result<()> {
+    if let Some(missing) = published_files().find(|file| !from.join(file).exists()) {
+        return Err(format!("the documentation is unchanged, because {missing} is missing").into());
+    }
+    Ok(published_files().try_for_each(|file| fs::copy(from.join(&file), to.join(&file)).map(drop))?)
+}
+
+fn published_files() -> impl Iterator<Item = String> {
+    Section::value_variants().iter().map(|section| section.file()).chain([PLOT.to_owned()])
 }
 
 /// Measures two clients, which may be the same.
@@ -89,72 +138,130 @@ pub(crate) fn run_pair(names: [&str; 2], load: Load, rounds: usize) -> Result<()
     };
     let clients = [0, 1].map(client);
     let second = clients[1].name.clone();
-    let rounds = run_all(vec![Comparison::new(Part::Transports, load, clients, (rounds, 500))], false)?;
+    let mut suite = Suite::new(RunOptions::default());
+    let rounds = suite.compare(vec![Comparison::new(Part::Transports, load, clients, (rounds, 500))])?;
     let ratios = [(&*second, metric::RATE), (&*second, metric::CPU)];
     let metrics = [metric::RATE, metric::CPU, metric::P50, metric::P99, metric::TAIL];
     println!("{}", report::clients(&rounds, &metrics, &ratios));
-    Ok(())
+    suite.finish()
 }
 
-/// Runs the comparisons in order, and shows the progress on standard error.
-fn run_all(mut comparisons: Vec<Comparison>, quick: bool) -> Result<Vec<Rounds>> {
-    if quick {
-        shorten(&mut comparisons);
+struct Suite {
+    options: RunOptions,
+    servers: Servers,
+    start: Instant,
+    failures: Vec<String>,
+}
+
+impl Suite {
+    fn new(options: RunOptions) -> Self {
+        Self { options, servers: Servers::default(), start: Instant::now(), failures: Vec::new() }
     }
-    let expected = comparisons.iter().map(Comparison::expected_time).sum::<Duration>();
-    let style = ProgressStyle::with_template("{elapsed} of about {prefix} [{bar:30}] {msg}")?;
-    let progress = ProgressBar::new(expected.as_millis() as u64)
-        .with_style(style)
-        .with_prefix(HumanDuration(expected).to_string())
-        .with_finish(ProgressFinish::AndClear);
-    progress.enable_steady_tick(Duration::from_secs(1));
-    let mut server = None;
-    let mut done = Vec::new();
-    for comparison in comparisons {
-        progress.set_message(comparison.to_string());
-        if progress.is_hidden() {
-            let [elapsed, expected] = [progress.elapsed(), expected].map(|time| time.as_secs());
-            eprintln!("{elapsed:>4} s of about {expected} s: {comparison}");
+
+    fn folder(&self) -> PathBuf {
+        foreign::output().join(if self.options.is_full() { "full" } else { "partial" })
+    }
+
+    /// Returns the tables of a section and its targets, both from the same rounds.
+    fn measure(
+        &mut self,
+        section: Section,
+        plan: Vec<Comparison>,
+    ) -> Result<(String, Vec<PerformanceTarget>)> {
+        self.progress(&format!("{section:?}"));
+        let rounds = self.compare(plan)?;
+        Ok(match section {
+            Section::Transport => {
+                let codec = codec::compare()?;
+                plot::draw(&rounds, &self.folder().join(PLOT))?;
+                let targets = targets::of_transport(&rounds, &codec, call_future_bytes()?);
+                (report::transport(&rounds, &codec), targets)
+            }
+            Section::Tls => (report::tls(&rounds), targets::of_tls(&rounds)),
+            Section::Offsets => (report::offsets(&rounds), targets::of_offsets(&rounds)),
+            Section::Producers => (report::producers(&rounds), targets::of_producer(&rounds)),
+            Section::Consumers => (report::consumers(&rounds), targets::of_consumers(&rounds)),
+            Section::Admin => admin::measure(self.servers.get(Backend::Stored)?.broker()?)?,
+            Section::Groups => {
+                let broker = self.servers.get(Backend::Stored)?.broker()?;
+                groups::measure(broker, self.options.max_rounds(1), self.options.warm_up_limit())?
+            }
+        })
+    }
+
+    /// Runs the comparisons in order.
+    fn compare(&mut self, mut comparisons: Vec<Comparison>) -> Result<Vec<Rounds>> {
+        if self.options.quick {
+            plan::shorten(&mut comparisons);
         }
-        let server = server_for(&mut server, comparison.backend())?;
-        let half_rate = |client: &str| {
-            let rounds = find(&done, Part::Transports, comparison.load)?;
-            Some((rounds.metric(client, metric::RATE)?.median / 2.0) as u64)
-        };
-        let rate = |client: &str| match comparison.part {
-            Part::HalfLoad => half_rate(client),
-            Part::Receipts => Some(messages::RATE),
-            _ => None,
-        };
-        let rounds = comparison.run(server, rate)?;
-        progress.inc(comparison.expected_time().as_millis() as u64);
-        done.push(rounds);
-    }
-    Ok(done)
-}
-
-/// Leaves fewer and shorter rounds, and only what the targets need.
-fn shorten(comparisons: &mut Vec<Comparison>) {
-    comparisons.retain(|comparison| match comparison.part {
-        Part::Transports => LOADS.contains(&comparison.load),
-        Part::HalfLoad | Part::EmbeddedBroker | Part::Receipts => false,
-        _ => true,
-    });
-    for comparison in comparisons {
-        comparison.rounds = comparison.rounds.min(3);
-        comparison.millis = comparison.millis.min(200);
-    }
-}
-
-/// Returns the running server, or starts one if it is not the right one.
-fn server_for(running: &mut Option<ServerProcess>, backend: Backend) -> Result<&ServerProcess> {
-    let server = match running.take() {
-        // The embedded broker keeps all messages in memory, so it is not used twice.
-        Some(server) if server.backend == backend && backend != Backend::Embedded => server,
-        other => {
-            drop(other);
-            ServerProcess::start(backend)?
+        let (mut jvms, mut done) = (Jvms::new(self.options.warm_up_limit()), Vec::new());
+        let count = comparisons.len();
+        for mut comparison in comparisons {
+            comparison.rounds = comparison.rounds.min(self.options.max_rounds(3));
+            self.progress(&format!("{} of {count}: {comparison}", done.len() + 1));
+            let rate = match comparison.part {
+                Part::HalfLoad => {
+                    let full = find(&done, Part::Transports, comparison.load);
+                    let full = full.and_then(|rounds| rounds.metric(targets::OURS, metric::RATE));
+                    Some((full.ok_or("the full rate is not measured")?.median / 2.0) as u64)
+                }
+                Part::Receipts => Some(messages::RATE),
+                _ => None,
+            };
+            let server = self.servers.prepare(&comparison)?;
+            done.push(comparison.run(server, &mut jvms, rate, &mut self.failures));
         }
-    };
-    Ok(running.insert(server))
+        Ok(done)
+    }
+
+    fn progress(&self, step: &str) {
+        eprintln!("{:>4} s: {step}", self.start.elapsed().as_secs());
+    }
+
+    fn finish(self) -> Result<()> {
+        if self.failures.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("failed:\n{}", self.failures.join("\n")).into())
+        }
+    }
+}
+
+const PLOT: &str = "throughput.svg";
+
+#[cfg(test)]
+mod tests {
+    use std::{env, process};
+
+    use clap::Parser;
+
+    use super::*;
+    use crate::Command;
+
+    #[test]
+    fn only_a_run_of_everything_is_full() {
+        for arguments in ["", "producers", "--quick", "--rounds 1", "--warm-up 0"] {
+            let words = ["bench", "run"].into_iter().chain(arguments.split_whitespace());
+            let Command::Run(options) = Command::parse_from(words) else { panic!("another command") };
+            assert_eq!(options.is_full(), arguments.is_empty(), "{arguments}");
+        }
+    }
+
+    #[test]
+    fn all_pages_are_published_or_none() {
+        let from = env::temp_dir().join(format!("bench-pages-{}", process::id()));
+        let to = from.join("docs");
+        fs::create_dir_all(&to).unwrap();
+        for file in published_files() {
+            publish(&from, &to).unwrap_err();
+            assert_eq!(fs::read_dir(&to).unwrap().count(), 0);
+            fs::write(from.join(&file), &file).unwrap();
+        }
+        publish(&from, &to).unwrap();
+        for page in fs::read_dir(foreign::root().join("docs/performance")).unwrap() {
+            let file = page.unwrap().file_name();
+            assert_eq!(file, *fs::read_to_string(to.join(&file)).unwrap());
+        }
+        fs::remove_dir_all(from).unwrap();
+    }
 }

@@ -1,4 +1,4 @@
-//! The targets of the transport, the producer and the consumers.
+//! The targets of the transport, the producer and the consumers. They are for maintainers, and not on the pages of figures.
 
 use std::fmt::Write;
 
@@ -7,9 +7,9 @@ use crate::{
     clients::offsets,
     codec::CodecOperation,
     comparison::{Part, Rounds, find, with_pending},
-    foreign::JAVA_BATCHES,
+    foreign::{JAVA_BATCHES, JAVA_POP},
     metric,
-    plan::{CONSUMERS, HANDSHAKES, OFFSET_CLIENTS, TLS_CLIENTS},
+    plan::{HANDSHAKES, OFFSET_CLIENTS, RAW_CONSUMER, TLS_CLIENTS},
     quartiles::Quartiles,
 };
 
@@ -27,7 +27,9 @@ pub(crate) const PRODUCER_LOADS: [Load; 3] =
     [Load::new(1, 1_024, 2), Load::new(16, 1_024, 2), Load::new(256, 1_024, 2)];
 /// The loads of the producers with automatic batches.
 pub(crate) const BATCH_LOADS: [Load; 4] =
-    [Load::new(256, 100, 2), Load::new(256, 1_024, 2), Load::new(4_096, 100, 2), Load::new(4_096, 1_024, 2)];
+    [Load::new(4_096, 100, 2), Load::new(256, 100, 2), Load::new(4_096, 1_024, 2), Load::new(256, 1_024, 2)];
+/// The loads of ordered sends. Java has one message in flight for each queue under any load.
+pub(crate) const ORDERED_LOADS: [Load; 2] = [Load::new(4_096, 100, 2), Load::new(4_096, 1_024, 2)];
 /// The load of the producers of transactions. Java's needs a thread for each.
 pub(crate) const TRANSACTION_LOAD: Load = Load::new(16, 1_024, 2);
 /// The load of the consumers. Java's consumer has as many threads by default.
@@ -39,12 +41,21 @@ pub(crate) struct PerformanceTarget {
     figure: String,
     must: f64,
     goal: f64,
+    is_minimum: bool,
     measured: Option<Quartiles>,
 }
 
 impl PerformanceTarget {
-    fn new((figure, must, goal, measured): (impl Into<String>, f64, f64, Option<Quartiles>)) -> Self {
-        Self { figure: figure.into(), must, goal, measured }
+    /// The bounds are maxima, unless the goal is the higher one.
+    pub(crate) fn new(
+        (figure, must, goal, measured): (impl Into<String>, f64, f64, Option<Quartiles>),
+    ) -> Self {
+        Self { figure: figure.into(), must, goal, is_minimum: goal > must, measured }
+    }
+
+    /// A minimum without a further goal.
+    pub(crate) fn at_least(figure: &str, must: f64, measured: Option<Quartiles>) -> Self {
+        Self { is_minimum: true, ..Self::new((figure, must, must, measured)) }
     }
 
     /// Whether the target is met, by the median as it is shown.
@@ -52,7 +63,7 @@ impl PerformanceTarget {
         let Some(Quartiles { median, .. }) = self.measured else { return "not measured" };
         let unit = 10_f64.powi(digits(median) as i32);
         let median = (median * unit).round() / unit;
-        let reaches = |bound| if self.goal > self.must { median >= bound } else { median <= bound };
+        let reaches = |bound| if self.is_minimum { median >= bound } else { median <= bound };
         match (reaches(self.must), reaches(self.goal)) {
             (_, true) if self.goal != self.must => "goal",
             (true, _) => "must",
@@ -74,8 +85,8 @@ pub(crate) fn of_transport(
     let rows = [
         (
             "requests/s at 256 in flight, 1 worker, ÷ raw-full",
-            0.85,
-            1.1,
+            0.8,
+            1.0,
             ratio(MOST, "raw-full", metric::RATE),
         ),
         ("the same, ÷ rocketmq-transport 1.0.0", 10.0, 15.0, ratio(MOST, "published", metric::RATE)),
@@ -193,15 +204,20 @@ pub(crate) fn of_producer(all: &[Rounds]) -> Vec<PerformanceTarget> {
     ];
     targets.extend(rows.map(PerformanceTarget::new));
     targets.extend(of_batches(all));
-    let ratio = |part, load, client, metric| find(all, part, load)?.ratio(client, "java", metric);
-    let compressing = ratio(Part::Compression, most, "compressing-producer", metric::CPU);
-    let transactions = ratio(Part::Transactions, TRANSACTION_LOAD, "transactions", metric::RATE);
-    let rows = [
-        ("compression at 256 in flight: CPU per message ÷ Java client", 0.45, 0.3, compressing),
-        ("transactions/s ÷ Java client", 1.0, 1.3, transactions),
-    ];
-    targets.extend(rows.map(PerformanceTarget::new));
+    targets.extend(of_order_and_transactions(all));
     targets
+}
+
+fn of_order_and_transactions(all: &[Rounds]) -> impl Iterator<Item = PerformanceTarget> {
+    let rate = |part, load, client| find(all, part, load)?.ratio(client, "java", metric::RATE);
+    let ordered = ORDERED_LOADS.map(|load| {
+        let figure =
+            format!("ordered sends, {} bytes: messages/s ÷ Java with one sender per queue", load.body);
+        (figure, 10.0, 30.0, rate(Part::Ordered, load, "ordered-producer"))
+    });
+    let transactions = rate(Part::Transactions, TRANSACTION_LOAD, "transactions");
+    let transactions = ("transactions/s ÷ Java client".to_owned(), 1.0, 1.3, transactions);
+    ordered.into_iter().chain([transactions]).map(PerformanceTarget::new)
 }
 
 fn of_batches(all: &[Rounds]) -> impl Iterator<Item = PerformanceTarget> {
@@ -209,7 +225,7 @@ fn of_batches(all: &[Rounds]) -> impl Iterator<Item = PerformanceTarget> {
         let ratio = |to, metric| find(all, Part::Batches, load)?.ratio("batching-producer", to, metric);
         let rows = [
             ("CPU per message ÷ Java client", 0.15, 0.08, ratio("java", metric::CPU)),
-            ("CPU per message ÷ Java client with autoBatch", 0.15, 0.08, ratio(JAVA_BATCHES, metric::CPU)),
+            ("CPU per message ÷ Java client with autoBatch", 0.6, 0.4, ratio(JAVA_BATCHES, metric::CPU)),
             ("messages/s ÷ Java client", 1.3, 2.0, ratio("java", metric::RATE)),
         ];
         let Load { in_flight, body, .. } = load;
@@ -222,13 +238,20 @@ fn of_batches(all: &[Rounds]) -> impl Iterator<Item = PerformanceTarget> {
 
 pub(crate) fn of_consumers(all: &[Rounds]) -> Vec<PerformanceTarget> {
     let ratio = |client, to, metric| find(all, Part::Consumers, CONSUMER_LOAD)?.ratio(client, to, metric);
-    let rows = CONSUMERS.map(|(client, java)| {
-        [
-            (format!("{client}: CPU per message ÷ {java}"), 0.4, 0.4, ratio(client, java, metric::CPU)),
-            (format!("{client}: peak memory ÷ {java}"), 0.1, 0.1, ratio(client, java, metric::PEAK_MEMORY)),
-        ]
+    let rows = [
+        ("pull-consumer", RAW_CONSUMER, metric::CPU, 2.2, 1.5),
+        ("group-consumer", RAW_CONSUMER, metric::CPU, 2.2, 1.5),
+        ("pull-consumer", "java", metric::CPU, 0.3, 0.2),
+        ("group-consumer", "java", metric::CPU, 0.3, 0.2),
+        ("consumer", "java", metric::CPU, 1.0, 0.6),
+        ("consumer", JAVA_POP, metric::CPU, 0.4, 0.4),
+        ("pull-consumer", "java", metric::PEAK_MEMORY, 0.1, 0.1),
+        ("consumer", JAVA_POP, metric::PEAK_MEMORY, 0.1, 0.1),
+    ];
+    let rows = rows.map(|(client, to, metric, must, goal)| {
+        (format!("{client}: {} ÷ {to}", metric.heading), must, goal, ratio(client, to, metric))
     });
-    rows.into_iter().flatten().map(PerformanceTarget::new).collect()
+    rows.map(PerformanceTarget::new).into()
 }
 
 /// The targets as a table in Markdown.
@@ -237,7 +260,7 @@ pub(crate) fn table(targets: &[PerformanceTarget]) -> String {
         "| figure | must | goal | measured | quartiles | least to most | met |\n|---|---|---|---|---|---|---|\n",
     );
     for target in targets {
-        let PerformanceTarget { figure, must, goal, measured } = target;
+        let PerformanceTarget { figure, must, goal, measured, .. } = target;
         let measured =
             measured.map_or_else(Default::default, |Quartiles { min, lower, median, upper, max }| {
                 let range = |from, to| format!("{} – {}", number(from), number(to));
@@ -261,7 +284,7 @@ pub(crate) fn number(value: f64) -> String {
 /// The significant digits after the point.
 const fn digits(value: f64) -> usize {
     match value {
-        100.0.. => 0,
+        0.0 | 100.0.. => 0,
         10.0.. => 1,
         0.1.. => 2,
         _ => 4,

@@ -44,6 +44,9 @@ pub struct ClientOptions {
     /// Consumers then receive the messages that are sent at this rate, and not those that are stored.
     #[arg(long)]
     pub rate: Option<u64>,
+    /// The topic of those messages, if it is not that of `bench serve stored`.
+    #[arg(long)]
+    pub timed_topic: Option<String>,
     /// Milliseconds of load before the measured part.
     #[arg(long, default_value_t = 200)]
     pub warm_up_ms: u64,
@@ -115,6 +118,8 @@ pub struct Measurement {
     pub futexes: Option<u64>,
     /// Time from the start of the process to the first response, taken by the process that starts the client.
     pub first_ns: Option<u64>,
+    /// The part of a JVM's processor time that its JIT compiler took during the whole run, read from outside.
+    pub jit_share: Option<f64>,
 }
 
 /// Counters of the process, which only the counting program has.

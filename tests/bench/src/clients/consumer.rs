@@ -3,7 +3,7 @@
 use std::{process, time::Duration};
 
 use rocketmq_bench_client::LoadCaller;
-use rocketmq_client::{Client, Consumer, PullConsumer, QueuePosition, StartPosition};
+use rocketmq_client::{Client, Consumer, GroupConsumer, MessageFilter, PullConsumer, QueuePosition, StartPosition};
 
 use crate::{
     ClientOptions, Result,
@@ -25,6 +25,13 @@ pub(crate) struct PullCaller {
     receipts: Receipts,
 }
 
+/// The same with a [`GroupConsumer`].
+#[derive(Clone)]
+pub(crate) struct GroupCaller {
+    consumer: GroupConsumer,
+    receipts: Receipts,
+}
+
 impl PopCaller {
     pub(crate) fn new(options: &ClientOptions) -> Result<Self> {
         let (client, group, topic) = subscription(options)?;
@@ -41,10 +48,19 @@ impl PullCaller {
     }
 }
 
+impl GroupCaller {
+    pub(crate) fn new(options: &ClientOptions) -> Result<Self> {
+        let (client, group, topic) = subscription(options)?;
+        let consumer = client.group_consumer(group).subscribe(topic, MessageFilter::All);
+        Ok(Self { consumer: consumer.start(QueuePosition::Earliest).build()?, receipts: Receipts::new()? })
+    }
+}
+
 /// The client, a group that is new, and the topic.
-fn subscription(options: &ClientOptions) -> Result<(Client, String, &'static str)> {
+fn subscription(options: &ClientOptions) -> Result<(Client, String, &str)> {
     let client = Client::builder().namesrv(&options.server.to_string()).build()?;
-    let topic = if options.rate.is_some() { TIMED_TOPIC } else { TOPIC };
+    let topic =
+        if options.rate.is_some() { options.timed_topic.as_deref().unwrap_or(TIMED_TOPIC) } else { TOPIC };
     Ok((client, format!("bench-consumers-{}", process::id()), topic))
 }
 
@@ -69,6 +85,23 @@ impl LoadCaller for PullCaller {
             let message = self.consumer.receive().await?;
             message.ack();
             if self.receipts.add(message.body())? {
+                return Ok(());
+            }
+        }
+    }
+
+    fn time(&self) -> Option<Duration> {
+        self.receipts.last
+    }
+}
+
+impl LoadCaller for GroupCaller {
+    async fn call(&mut self) -> Result<()> {
+        loop {
+            let delivery = self.consumer.receive().await?;
+            let counts = self.receipts.add(delivery.body())?;
+            delivery.ack();
+            if counts {
                 return Ok(());
             }
         }

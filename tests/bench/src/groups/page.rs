@@ -1,11 +1,11 @@
-//! The figures of groups, in Markdown.
+//! The figures of groups, in Markdown, and their targets.
 
-use super::{BACKLOG_QUEUES, Figures, ORDERED_CONCURRENCY, moves::Move};
+use super::{BACKLOG_QUEUES, Figures, ORDERED_CONCURRENCY, Pairs, moves::Move};
 use crate::{
-    Measurement,
-    metric::{CPU, PEAK_MEMORY, RATE},
+    metric::{CPU, JIT, PEAK_MEMORY, RATE},
     quartiles::Quartiles,
     report,
+    targets::PerformanceTarget,
 };
 
 pub(super) fn text(figures: &Figures) -> String {
@@ -18,34 +18,64 @@ pub(super) fn text(figures: &Figures) -> String {
     let headings = ["figure", "`GroupConsumer`", "Java", "÷ Java"].map(str::to_owned);
     let tables = sections
         .map(|(title, rows)| format!("## {title}\n\n{}\n", report::table(&headings, rows.into_iter())));
-    format!("{HEAD}\n{}\n\n{}{}", report::machine(), tables.concat(), include_str!("method.md"))
+    tables.concat() + include_str!("method.md")
+}
+
+pub(super) fn targets(figures: &Figures) -> Vec<PerformanceTarget> {
+    let mut rows = Vec::new();
+    for (pairs, queues) in figures.backlogs.iter().zip(BACKLOG_QUEUES) {
+        rows.push((format!("{queues} queues: CPU per message ÷ Java"), 0.5, 0.5, ratio(pairs, CPU.of)));
+        rows.push((format!("{queues} queues: peak memory ÷ Java"), 0.05, 0.05, ratio(pairs, PEAK_MEMORY.of)));
+    }
+    let growth = Quartiles::of(growth(figures).iter().filter_map(|[ours, _]| *ours));
+    rows.push(("CPU per message, 1000 queues ÷ 100 queues".to_owned(), 1.3, 1.3, growth));
+    for (place, change) in CHANGES.into_iter().enumerate() {
+        rows.push((
+            format!("pause when a member {change} ÷ Java"),
+            1.0,
+            1.0,
+            ratio(&figures.moves, pause(place)),
+        ));
+    }
+    let ordered = ratio(&figures.ordered[1], RATE.of);
+    let ordered = PerformanceTarget::at_least("order by key, 256 handlers: messages/s ÷ Java", 20.0, ordered);
+    rows.into_iter().map(PerformanceTarget::new).chain([ordered]).collect()
 }
 
 fn backlogs(figures: &Figures) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
-    for (name, metric) in [("messages/s", RATE), ("CPU us/message", CPU)] {
+    for (name, metric) in [("messages/s", RATE), ("CPU us/message", CPU), (JIT.heading, JIT)] {
         for (pairs, queues) in figures.backlogs.iter().zip(BACKLOG_QUEUES) {
             rows.push(row(format!("{name}, {queues} queues"), pairs, metric.of));
         }
     }
-    let ([few, some, many], [at_few, at_some, at_many]) = (BACKLOG_QUEUES, &figures.backlogs);
-    let both = Vec::from_iter(
-        at_many.iter().zip(at_some).map(|(many, some)| [0, 1].map(|client| [&many[client], &some[client]])),
-    );
-    let growth = |[many, some]: &[&Measurement; 2]| Some((CPU.of)(many)? / (CPU.of)(some)?);
+    let ([few, some, many], [at_few, _, at_many]) = (BACKLOG_QUEUES, &figures.backlogs);
     rows.extend([
-        row(format!("CPU per message, {many} queues ÷ {some} queues"), &both, growth),
+        row(format!("CPU per message, {many} queues ÷ {some} queues"), &growth(figures), |growth| *growth),
         row(format!("peak memory MiB, {few} queues"), at_few, PEAK_MEMORY.of),
         row(format!("peak memory MiB, up to {many} queues"), at_many, PEAK_MEMORY.of),
     ]);
     rows
 }
 
+/// The CPU time of each client with the most queues, divided by that with fewer.
+fn growth(figures: &Figures) -> Pairs<Option<f64>> {
+    let [_, at_some, at_many] = &figures.backlogs;
+    let rounds = at_many.iter().zip(at_some);
+    rounds
+        .map(|(many, some)| [0, 1].map(|client| Some((CPU.of)(&many[client])? / (CPU.of)(&some[client])?)))
+        .collect()
+}
+
+/// The milliseconds of one of [`CHANGES`].
+fn pause(place: usize) -> impl Fn(&[Move; 2]) -> Option<f64> {
+    move |moves| Some(moves[place].pause.as_secs_f64() * 1e3)
+}
+
 fn moves(figures: &Figures) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
-    for (place, change) in ["joins", "leaves"].into_iter().enumerate() {
-        let pause = |moves: &[Move; 2]| Some(moves[place].pause.as_secs_f64() * 1e3);
-        rows.push(row(format!("pause ms, a member {change}"), &figures.moves, pause));
+    for (place, change) in CHANGES.into_iter().enumerate() {
+        rows.push(row(format!("pause ms, a member {change}"), &figures.moves, pause(place)));
     }
     let duplicates = |client: usize| {
         figures
@@ -62,11 +92,11 @@ fn moves(figures: &Figures) -> Vec<Vec<String>> {
 
 fn row<T>(name: String, pairs: &[[T; 2]], of: impl Fn(&T) -> Option<f64>) -> Vec<String> {
     let client = |place: usize| Quartiles::of(pairs.iter().filter_map(|pair| of(&pair[place])));
-    let ratio = Quartiles::of(pairs.iter().filter_map(|[ours, java]| Some(of(ours)? / of(java)?)));
-    [name].into_iter().chain([client(0), client(1), ratio].map(report::shown)).collect()
+    [name].into_iter().chain([client(0), client(1), ratio(pairs, &of)].map(report::shown)).collect()
 }
 
-const HEAD: &str = "# Figures: Groups
+fn ratio<T>(pairs: &[[T; 2]], of: impl Fn(&T) -> Option<f64>) -> Option<Quartiles> {
+    Quartiles::of(pairs.iter().filter_map(|[ours, java]| Some(of(ours)? / of(java)?)))
+}
 
-Written by `tests/bench/run groups`. Medians of alternating rounds, quartiles in brackets. Ratios are taken within each round.
-";
+const CHANGES: [&str; 2] = ["joins", "leaves"];

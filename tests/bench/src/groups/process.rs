@@ -10,16 +10,11 @@
 //! | `leave` | shuts the newest such member down | `null` |
 //! | `deliveries` | takes the records | a list of [`Delivery`] |
 
-use std::{
-    io::{BufRead, BufReader, Write},
-    net::SocketAddr,
-    process::{Child, ChildStdout, Stdio},
-};
+use std::net::SocketAddr;
 
 use rocketmq_bench_client::threads_and_peak;
-use serde_json::Value;
 
-use crate::{Measurement, Result, program::ClientProgram};
+use crate::{Measurement, Result, process::ClientProcess, program::ClientProgram};
 
 /// The start of a handler: the number of older members, the queue, the offset, and nanoseconds since the start of the process.
 pub(super) type Delivery = (usize, u32, i64, u64);
@@ -27,21 +22,14 @@ pub(super) type Delivery = (usize, u32, i64, u64);
 /// The process ends when this value is dropped.
 pub(super) struct MemberProcess {
     pub(super) name: String,
-    process: Child,
-    output: BufReader<ChildStdout>,
+    process: ClientProcess,
     groups: usize,
 }
 
 impl MemberProcess {
     pub(super) fn start(program: ClientProgram, namesrv: SocketAddr) -> Result<Self> {
-        let mut process = program
-            .command()
-            .arg(namesrv.to_string())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let output = BufReader::new(process.stdout.take().ok_or("no output")?);
-        Ok(Self { name: program.name, process, output, groups: 0 })
+        let process = ClientProcess::start(program.command().arg(namesrv.to_string()))?;
+        Ok(Self { name: program.name, process, groups: 0 })
     }
 
     /// Measures the only member of a new group. `mode` is `concurrent` or `ordered`.
@@ -53,10 +41,10 @@ impl MemberProcess {
         messages: u32,
     ) -> Result<Measurement> {
         self.groups += 1;
-        let response =
-            self.call(&format!("{mode} {}-{} {topic} {concurrency} {messages}", self.name, self.groups))?;
+        let command = format!("{mode} {}-{} {topic} {concurrency} {messages}", self.name, self.groups);
+        let measurement = self.process.measure(&command).map_err(|error| format!("`{command}`: {error}"))?;
         let (threads, peak_rss_bytes) = threads_and_peak(&self.process.id().to_string())?;
-        Ok(Measurement { threads, peak_rss_bytes, ..serde_json::from_value(response)? })
+        Ok(Measurement { threads, peak_rss_bytes, ..measurement })
     }
 
     pub(super) fn join(&mut self, topic: &str, concurrency: usize) -> Result<()> {
@@ -68,22 +56,10 @@ impl MemberProcess {
     }
 
     pub(super) fn deliveries(&mut self) -> Result<Vec<Delivery>> {
-        Ok(serde_json::from_value(self.call("deliveries")?)?)
+        Ok(serde_json::from_str(&self.call("deliveries")?)?)
     }
 
-    fn call(&mut self, command: &str) -> Result<Value> {
-        writeln!(self.process.stdin.as_mut().ok_or("no input")?, "{command}")?;
-        let mut line = String::new();
-        if self.output.read_line(&mut line)? == 0 {
-            return Err(format!("{} ended during `{command}`", self.name).into());
-        }
-        Ok(serde_json::from_str(&line)?)
-    }
-}
-
-impl Drop for MemberProcess {
-    fn drop(&mut self) {
-        // This closes its input first. Nothing depends on how it ended.
-        _ = self.process.wait();
+    fn call(&mut self, command: &str) -> Result<String> {
+        self.process.call(command).map_err(|error| format!("`{command}` of {}: {error}", self.name).into())
     }
 }

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use rocketmq_client::{Message, MessageQueue, Producer, SendOptions};
+use rocketmq_client::{Message, Producer};
 use tokio::{
     task::JoinSet,
     time::{MissedTickBehavior, interval},
 };
 
-use crate::{Result, targets::CONSUMER_LOAD};
+use crate::{
+    Result,
+    messages::{BATCH, body, to_queue},
+};
 
 /// The messages in each topic with a backlog.
 pub(super) const STORED: u32 = 320_000;
@@ -21,16 +23,6 @@ pub(super) const LIVE: &str = "BenchLive";
 /// The name of the topic with a backlog in that many queues.
 pub(super) fn backlog(queues: u32) -> String {
     format!("BenchBacklog{queues}")
-}
-
-/// Fills the queues of a backlog evenly.
-pub(super) async fn store(producer: &Producer, queues: u32) -> Result<()> {
-    let topic = backlog(queues);
-    for queue in (0..STORED / BATCH).map(|batch| batch % queues) {
-        let batch = Vec::from_iter((0..BATCH).map(|_| Message::new(&*topic, body())));
-        producer.send_batch(&batch, to_queue(&topic, queue)).await?;
-    }
-    Ok(())
 }
 
 /// Fills [`KEYED`] with messages whose keys follow each other at random.
@@ -59,19 +51,7 @@ pub(super) async fn send_steadily(producer: Producer, queue: u32) -> Result<()> 
     }
 }
 
-fn body() -> Bytes {
-    Bytes::from_static(&[b'.'; CONSUMER_LOAD.body])
-}
-
-fn to_queue(topic: &str, queue: u32) -> SendOptions {
-    let mut options = SendOptions::default();
-    options.queue = Some(MessageQueue::new(topic, "broker-a", queue));
-    options
-}
-
 /// More messages than a run handles.
-const STORED_KEYED: u32 = 64_000;
+const STORED_KEYED: u32 = 40_000;
 const KEYS: u32 = 1_000;
-/// Messages that are sent at once. The broker stores each as a record of its own.
-const BATCH: u32 = 160;
 const SEND_INTERVAL: Duration = Duration::from_millis(10);
