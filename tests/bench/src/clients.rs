@@ -96,8 +96,7 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
         }
         Kind::Connect => closed_loop(options, probe, vec![tls::Reconnecting::new(options, None)?]).await,
         Kind::Resume => {
-            let sessions = Some(tls::connector()?);
-            closed_loop(options, probe, vec![tls::Reconnecting::new(options, sessions)?]).await
+            closed_loop(options, probe, vec![tls::Reconnecting::new(options, Some(tls::connector()?))?]).await
         }
         Kind::PingPong => {
             closed_loop(options, probe, vec![ping_pong::PingPong::connect(options).await?]).await

@@ -182,6 +182,7 @@ impl Comparison {
             Server::Apache(broker) if self.part == Part::Receipts => {
                 broker.with_timed_topic(|topic| run(options(Some(topic), 500)))
             }
+            Server::Apache(_) if self.part == Part::Consumers => run(options(None, 200)),
             Server::Apache(broker) => {
                 // Otherwise this client would share the processors with the work that the previous one has left.
                 broker.cluster.wait_for_index()?;

@@ -9,7 +9,7 @@ use std::{
 
 use rocketmq_tests::apache::java_program;
 
-use crate::{Result, program::ClientProgram};
+use crate::{Result, jvm, program::ClientProgram};
 
 /// Builds each program when a client first needs it.
 #[derive(Default)]
@@ -76,9 +76,7 @@ fn java(class: &str) -> Result<ClientProgram> {
     let folder = output().join("java");
     fs::create_dir_all(&folder)?;
     let arguments = java_program("5.5.0", &sources().join(format!("java/{class}.java")), &folder)?;
-    // A compiler thread that ends would take its processor time out of the sum that tells whether the JVM is warm.
-    let arguments =
-        ["-XX:-UseDynamicNumberOfCompilerThreads"].into_iter().chain(arguments.iter().map(String::as_str));
+    let arguments = jvm::OPTIONS.into_iter().chain(arguments.iter().map(String::as_str));
     Ok(ClientProgram::new("java", "java", &Vec::from_iter(arguments)))
 }
 

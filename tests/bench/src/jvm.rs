@@ -2,13 +2,13 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    fs,
     time::{Duration, Instant},
 };
 
 use crate::{
     ClientOptions, Measurement, Result,
-    process::{ClientProcess, cpu_ns, stat_cpu_ns},
+    metric::JIT,
+    process::ClientProcess,
     program::{ClientProgram, option_words},
 };
 
@@ -38,9 +38,9 @@ impl Jvms {
         };
         // Another role shares most of its code with the first, and another load nearly all.
         let (limit, settled_runs, millis) = match (jvm.roles.is_empty(), jvm.roles.insert(role)) {
-            (true, _) => (self.warm_up_limit, SETTLED_RUNS, 2_000),
-            (false, true) => (self.warm_up_limit / 3, SETTLED_RUNS, 1_000),
-            (false, false) => (self.warm_up_limit / 10, 1, 1_000),
+            (true, _) => (self.warm_up_limit, SETTLED_RUNS, 1_500),
+            (false, true) => (self.warm_up_limit / 4, SETTLED_RUNS, 1_000),
+            (false, false) => (self.warm_up_limit / 20, 1, 1_000),
         };
         let command = command(role, &ClientOptions { warm_up_ms: 0, millis, ..options.clone() })?;
         warm_up(&program.name, limit, settled_runs, || jvm.process.measure(&command))?;
@@ -74,45 +74,21 @@ pub(crate) fn warm_up(
 ) -> Result<()> {
     let (start, mut settled, mut shares) = (Instant::now(), 0, Vec::new());
     while shares.is_empty() || settled < settled_runs && start.elapsed() < limit {
-        let share = run()?.jit_share.ok_or("the JVM has no compiler threads of HotSpot")?;
-        settled = if share <= SETTLED_SHARE { settled + 1 } else { 0 };
-        shares.push(share * 100.0);
+        let share = (JIT.of)(&run()?).ok_or("no time of the JIT compiler")?;
+        settled = if share <= SETTLED_PERCENT { settled + 1 } else { 0 };
+        shares.push(share);
     }
     let end = if settled < settled_runs { "has reached the limit of its warm-up" } else { "is warm" };
     eprintln!("  {name} {end} after {} s; JIT % of CPU: {shares:.0?}", start.elapsed().as_secs());
     Ok(())
 }
 
-/// The processor time of a process so far.
-#[derive(Clone, Copy)]
-pub(crate) struct CpuTime {
-    all_ns: u64,
-    /// That of the JIT compiler's threads, if there are any.
-    jit_ns: Option<u64>,
-}
-
-impl CpuTime {
-    pub(crate) fn of(process: u32) -> Result<Self> {
-        let mut jit_ns = None;
-        for thread in fs::read_dir(format!("/proc/{process}/task"))? {
-            // A thread may end meanwhile.
-            let stat = fs::read_to_string(thread?.path().join("stat")).unwrap_or_default();
-            if stat.contains(" CompilerThre") {
-                *jit_ns.get_or_insert(0) += stat_cpu_ns(&stat)?;
-            }
-        }
-        Ok(Self { all_ns: cpu_ns(process)?, jit_ns })
-    }
-
-    pub(crate) fn jit_share_since(self, before: Self) -> Option<f64> {
-        let jit_ns = self.jit_ns?.saturating_sub(before.jit_ns.unwrap_or(0));
-        Some(jit_ns as f64 / (self.all_ns - before.all_ns).max(1) as f64)
-    }
-}
-
-/// The compiler's part of the processor time in a run of a warm JVM, at most.
-const SETTLED_SHARE: f64 = 0.03;
-pub(crate) const SETTLED_RUNS: usize = 2;
+/// Options with which a JVM is warm sooner. On two cores it would have one optimizing compiler thread, which gets little time
+/// beside those of the client and the broker. The threads must last, since their processor time is read.
+pub(crate) const OPTIONS: [&str; 2] = ["-XX:CICompilerCount=6", "-XX:-UseDynamicNumberOfCompilerThreads"];
+/// The compiler's part of the processor time in a run of a warm JVM, at most. It is above half while the hot code is compiled.
+const SETTLED_PERCENT: f64 = 10.0;
+pub(crate) const SETTLED_RUNS: usize = 3;
 
 #[cfg(test)]
 mod tests {
@@ -121,8 +97,8 @@ mod tests {
     #[test]
     fn a_warm_up_ends_when_the_compiler_stays_idle_or_at_its_limit() {
         for (limit, left) in [(Duration::MAX, 1), (Duration::ZERO, 5)] {
-            let mut shares = [0.6, 0.01, 0.2, 0.02, 0.0, 0.0].into_iter();
-            let run = || Ok(Measurement { jit_share: shares.next(), ..Measurement::default() });
+            let mut shares = [60, 1, 20, 2, 0, 0].into_iter();
+            let run = || Ok(Measurement { cpu_ns: 100, jit_ns: shares.next(), ..Measurement::default() });
             warm_up("java", limit, 2, run).unwrap();
             assert_eq!(shares.len(), left);
         }

@@ -13,7 +13,7 @@ pub(crate) const TIMED_TOPIC: &str = "BenchTimedTopic";
 /// Messages per second that are sent meanwhile.
 pub(crate) const RATE: u64 = 200;
 /// More messages than a consumer receives in a run.
-pub(crate) const STORED: u32 = 1_280_000;
+pub(crate) const STORED: u32 = 960_000;
 /// Messages that are sent at once. The broker stores each as a record of its own.
 pub(crate) const BATCH: u32 = 160;
 

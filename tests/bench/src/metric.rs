@@ -15,7 +15,10 @@ const fn metric(heading: &'static str, of: fn(&Measurement) -> Option<f64>) -> M
 }
 
 pub(crate) const RATE: Metric = metric("requests/s", |of| Some(of.requests as f64 * 1e9 / of.wall_ns as f64));
-pub(crate) const CPU: Metric = metric("CPU us/request", |of| Some(per_request(of, of.cpu_ns) / 1e3));
+/// Without the JIT compiler, which a long-running JVM hardly needs.
+pub(crate) const CPU: Metric = metric("CPU us/request", |of| {
+    Some(per_request(of, of.cpu_ns.saturating_sub(of.jit_ns.unwrap_or(0))) / 1e3)
+});
 pub(crate) const P50: Metric = metric("p50 us", |of| Some(of.p50_ns as f64 / 1e3));
 pub(crate) const P99: Metric = metric("p99 us", |of| Some(of.p99_ns as f64 / 1e3));
 pub(crate) const TAIL: Metric = metric("p99 ÷ p50", |of| Some(of.p99_ns as f64 / of.p50_ns as f64));
@@ -23,7 +26,8 @@ pub(crate) const START: Metric = metric("start to first response ms", |of| Some(
 pub(crate) const THREADS: Metric = metric("threads", |of| Some(of.threads as f64));
 pub(crate) const PEAK_MEMORY: Metric =
     metric("peak memory MiB", |of| Some(of.peak_rss_bytes as f64 / f64::from(1 << 20)));
-pub(crate) const JIT: Metric = metric("JIT % of CPU", |of| Some(of.jit_share? * 100.0));
+pub(crate) const JIT: Metric =
+    metric("JIT % of CPU", |of| Some(of.jit_ns? as f64 * 100.0 / of.cpu_ns.max(1) as f64));
 pub(crate) const WRITES: Metric = metric("socket writes/request", |of| Some(per_request(of, of.writes?)));
 pub(crate) const WRITES_AND_WAKES: Metric =
     metric("writes and eventfd wake-ups/request", |of| Some(per_request(of, of.writes? + of.wakes?)));

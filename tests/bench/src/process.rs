@@ -1,7 +1,6 @@
 //! A running client, and the lines that it prints.
 
 use std::{
-    fs,
     io::{BufRead, BufReader, Write},
     os::unix::process::CommandExt,
     process::{Child, Command, Stdio},
@@ -12,7 +11,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{Measurement, Result, jvm};
+use crate::{Measurement, Result};
 
 /// The process is killed when this value is dropped.
 #[derive(Debug)]
@@ -56,11 +55,10 @@ impl ClientProcess {
 
     /// Sends a command that measures. The process is then suspended, so that it takes no processor time from other clients.
     pub(crate) fn measure(&mut self, command: &str) -> Result<Measurement> {
-        let before = jvm::CpuTime::of(self.id())?;
         self.send(command)?;
         let measurement = self.read_measurement()?;
         kill_process(Pid::from_child(&self.child), Signal::STOP)?;
-        Ok(Measurement { jit_share: jvm::CpuTime::of(self.id())?.jit_share_since(before), ..measurement })
+        Ok(measurement)
     }
 
     /// Sends another command and returns the response. The process keeps running.
@@ -102,21 +100,6 @@ impl Drop for ClientProcess {
     }
 }
 
-/// Processor time of all threads of a process so far, in steps of ten milliseconds.
-pub(crate) fn cpu_ns(process: u32) -> Result<u64> {
-    stat_cpu_ns(&fs::read_to_string(format!("/proc/{process}/stat"))?)
-}
-
-/// The processor time in the file `stat` of a process or thread.
-pub(crate) fn stat_cpu_ns(stat: &str) -> Result<u64> {
-    // The second field is the name, in brackets; the 14th and 15th are user and system time.
-    let (_, fields) = stat.rsplit_once(')').ok_or("an unknown format of /proc")?;
-    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
-    Ok(ticks * NANOS_PER_TICK)
-}
-
-/// `/proc` counts in hundredths of a second on every machine.
-const NANOS_PER_TICK: u64 = 10_000_000;
 /// The time limit of each line.
 const LIMIT: Duration = Duration::from_secs(90);
 

@@ -31,9 +31,9 @@ pub(crate) enum Section {
     Transport,
     Tls,
     Offsets,
-    Producers,
     Admin,
     Groups,
+    Producers,
     Consumers,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct RunOptions {
     /// The most rounds of each comparison.
     #[arg(long)]
     rounds: Option<NonZeroUsize>,
-    /// The longest warm-up of a new JVM in seconds: 50 by default, and 20 with --quick.
+    /// The longest warm-up of a new JVM in seconds: 40 by default, and 20 with --quick.
     #[arg(long, value_name = "SECONDS")]
     warm_up: Option<u64>,
 }
@@ -75,7 +75,7 @@ impl RunOptions {
     }
 
     fn warm_up_limit(&self) -> Duration {
-        Duration::from_secs(self.warm_up.unwrap_or(if self.quick { 20 } else { 50 }))
+        Duration::from_secs(self.warm_up.unwrap_or(if self.quick { 20 } else { 40 }))
     }
 }
 
@@ -181,9 +181,9 @@ impl Suite {
             Section::Offsets => (report::offsets(&rounds), targets::of_offsets(&rounds)),
             Section::Producers => (report::producers(&rounds), targets::of_producer(&rounds)),
             Section::Consumers => (report::consumers(&rounds), targets::of_consumers(&rounds)),
-            Section::Admin => admin::measure(self.servers.get(Backend::Stored)?.broker()?)?,
+            Section::Admin => admin::measure(self.servers.get(Backend::Apache)?.broker()?)?,
             Section::Groups => {
-                let broker = self.servers.get(Backend::Stored)?.broker()?;
+                let broker = self.servers.get(Backend::Apache)?.broker()?;
                 groups::measure(broker, self.options.max_rounds(1), self.options.warm_up_limit())?
             }
         })

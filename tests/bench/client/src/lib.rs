@@ -118,8 +118,8 @@ pub struct Measurement {
     pub futexes: Option<u64>,
     /// Time from the start of the process to the first response, taken by the process that starts the client.
     pub first_ns: Option<u64>,
-    /// The part of a JVM's processor time that its JIT compiler took during the whole run, read from outside.
-    pub jit_share: Option<f64>,
+    /// The part of `cpu_ns` that the JIT compiler of a JVM took.
+    pub jit_ns: Option<u64>,
 }
 
 /// Counters of the process, which only the counting program has.

@@ -3,7 +3,9 @@
 use std::{process, time::Duration};
 
 use rocketmq_bench_client::LoadCaller;
-use rocketmq_client::{Client, Consumer, GroupConsumer, MessageFilter, PullConsumer, QueuePosition, StartPosition};
+use rocketmq_client::{
+    Client, Consumer, GroupConsumer, MessageFilter, PullConsumer, QueuePosition, StartPosition,
+};
 
 use crate::{
     ClientOptions, Result,

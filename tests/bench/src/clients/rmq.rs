@@ -3,7 +3,7 @@
 //! Its start and its warm-up are measured too, which is about a hundredth of a run of one second.
 
 use std::{
-    env,
+    env, fs,
     process::{Command, Stdio},
     thread,
     time::Duration,
@@ -12,7 +12,7 @@ use std::{
 use rocketmq_bench_client::threads_and_peak;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{ClientOptions, Measurement, Result, process::cpu_ns, wire::TOPIC};
+use crate::{ClientOptions, Measurement, Result, wire::TOPIC};
 
 /// Runs `rmq produce` for the warm-up and the measured part.
 pub(super) fn measure(options: &ClientOptions) -> Result<Measurement> {
@@ -30,11 +30,20 @@ pub(super) fn measure(options: &ClientOptions) -> Result<Measurement> {
         .map_err(|error| format!("{}: {error}", program.display()))?;
     thread::sleep(Duration::from_millis(options.warm_up_ms + options.millis));
     let process = child.id().to_string();
-    let (cpu_ns, (threads, peak_rss_bytes)) = (cpu_ns(child.id())?, threads_and_peak(&process)?);
+    let (cpu_ns, (threads, peak_rss_bytes)) = (cpu_ns(&process)?, threads_and_peak(&process)?);
     kill_process(Pid::from_raw(child.id().cast_signed()).ok_or("no process")?, Signal::INT)?;
     let output = String::from_utf8(child.wait_with_output()?.stdout)?;
     let sent = read_summary(&output).ok_or_else(|| format!("no summary: {output:?}"))?;
     Ok(Measurement { cpu_ns, threads, peak_rss_bytes, ..sent })
+}
+
+/// Processor time of all threads so far, in steps of ten milliseconds.
+fn cpu_ns(process: &str) -> Result<u64> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    // The second field is the name of the program, in brackets; the 14th and 15th are user and system time.
+    let (_, fields) = stat.rsplit_once(')').ok_or("an unknown format of /proc")?;
+    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
+    Ok(ticks * NANOS_PER_TICK)
 }
 
 fn read_summary(text: &str) -> Option<Measurement> {
@@ -45,6 +54,9 @@ fn read_summary(text: &str) -> Option<Measurement> {
         [after("in")? * 1e9, after("p50")? * 1e6, after("p99")? * 1e6].map(|nanos| nanos.round() as u64);
     Some(Measurement { requests, wall_ns, p50_ns, p99_ns, ..Measurement::default() })
 }
+
+/// `/proc` counts in hundredths of a second on every machine.
+const NANOS_PER_TICK: u64 = 10_000_000;
 
 #[cfg(test)]
 mod tests {
