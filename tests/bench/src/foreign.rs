@@ -24,6 +24,10 @@ impl Foreign {
         Self { java: OnceCell::new(), go: None.into(), published: None.into() }
     }
 
+    pub(crate) fn without_published() -> Self {
+        Self { published: None.into(), ..Self::default() }
+    }
+
     /// Apache's Java client. Roles with the same name share a JVM.
     pub(crate) fn java(&self, name: &str, role: &'static str) -> Option<ClientProgram> {
         let mut program =

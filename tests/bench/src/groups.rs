@@ -52,9 +52,8 @@ pub(crate) fn measure(
     let start = |program| MemberProcess::start(program, cluster.namesrv());
     let mut clients = [start(ClientProgram::members())?, start(foreign::members()?)?];
     let mut figures = Figures::default();
-    figures.measure_backlogs(&mut clients, max_rounds.min(5), warm_up_limit)?;
-    // Timers set the other figures, so they hardly vary.
     let rounds = max_rounds.min(3);
+    figures.measure_backlogs(&mut clients, rounds, warm_up_limit)?;
     figures.measure_order(&mut clients, rounds)?;
     let mut senders = JoinSet::new();
     for queue in 0..QUEUES {

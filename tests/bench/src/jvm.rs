@@ -1,7 +1,8 @@
 //! Java's processes. Each serves all rounds and loads of a section, so that its code is compiled only once.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
+    net::SocketAddr,
     time::{Duration, Instant},
 };
 
@@ -20,8 +21,8 @@ pub(crate) struct Jvms {
 
 struct Jvm {
     process: ClientProcess,
-    /// The roles that it has been warmed up in.
-    roles: HashSet<&'static str>,
+    /// The role and the server of its last warm-up.
+    client: Option<(&'static str, SocketAddr)>,
 }
 
 impl Jvms {
@@ -34,13 +35,14 @@ impl Jvms {
         let Some(role) = program.java_role else { return Ok(()) };
         let mut jvm = match self.running.remove(&program.name) {
             Some(jvm) => jvm,
-            None => Jvm { process: ClientProcess::start(&mut program.command())?, roles: HashSet::new() },
+            None => Jvm { process: ClientProcess::start(&mut program.command())?, client: None },
         };
-        // Another role shares most of its code with the first, and another load nearly all.
-        let (limit, settled_runs, millis) = match (jvm.roles.is_empty(), jvm.roles.insert(role)) {
-            (true, _) => (self.warm_up_limit, SETTLED_RUNS, 1_500),
-            (false, true) => (self.warm_up_limit / 4, SETTLED_RUNS, 1_000),
-            (false, false) => (self.warm_up_limit / 20, 1, 1_000),
+        // Another role or connection needs little new code, and another load hardly any.
+        let client = (role, options.server);
+        let (limit, settled_runs, millis) = match jvm.client.replace(client) {
+            None => (self.warm_up_limit, SETTLED_RUNS, 1_500),
+            Some(last) if last != client => (self.warm_up_limit / 4, SETTLED_RUNS, 1_000),
+            Some(_) => (self.warm_up_limit / 10, 1, 1_000),
         };
         let command = command(role, &ClientOptions { warm_up_ms: 0, millis, ..options.clone() })?;
         warm_up(&program.name, limit, settled_runs, || jvm.process.measure(&command))?;

@@ -113,7 +113,7 @@ fn producers(foreign: &Foreign) -> Vec<Comparison> {
     let [one, few, most] = PRODUCER_LOADS;
     // A JVM warms up under its first load, so that is the one with the highest rate. Transactions leave work at the broker.
     let parts = [
-        (Part::Producers, &[most, few, one][..], all, (5, 600)),
+        (Part::Producers, &[most, few, one][..], all, AT_BROKER),
         (Part::SystemCalls, &PRODUCER_LOADS, counted, (1, 1_000)),
         (Part::Batches, &BATCH_LOADS, batching, AT_BROKER),
         (Part::Compression, &[most], compressing, (3, 800)),
@@ -134,7 +134,7 @@ fn consumers(foreign: &Foreign) -> Vec<Comparison> {
     let ours = [RAW_CONSUMER, "pull-consumer", "group-consumer", "consumer"];
     let one = Load { in_flight: 1, ..CONSUMER_LOAD };
     vec![
-        Comparison::new(Part::Consumers, CONSUMER_LOAD, programs(&ours, others.clone()), (7, 800)),
+        Comparison::new(Part::Consumers, CONSUMER_LOAD, programs(&ours, others.clone()), (5, 800)),
         Comparison::new(Part::Receipts, one, programs(&ours[1..], others), (3, 2_000)),
     ]
 }
@@ -164,4 +164,4 @@ const CLIENTS: [&str; 3] = ["raw", "raw-full", OURS];
 const JUDGED: (usize, u64) = (5, 300);
 const INFORMATIVE: (usize, u64) = (3, 300);
 /// A broker is less regular than the neutral server, so each run takes longer.
-const AT_BROKER: (usize, u64) = (5, 800);
+const AT_BROKER: (usize, u64) = (5, 600);

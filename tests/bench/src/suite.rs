@@ -50,6 +50,9 @@ pub(crate) struct RunOptions {
     /// Measures only the targets, in up to three short rounds, without Go and the published crates.
     #[arg(long)]
     quick: bool,
+    /// Leaves out the published crates, which take long to build. The run still counts as full.
+    #[arg(long)]
+    no_published: bool,
     /// The most rounds of each comparison.
     #[arg(long)]
     rounds: Option<NonZeroUsize>,
@@ -82,7 +85,13 @@ impl RunOptions {
 /// Measures the sections, and saves the page of each as it ends. A failure does not stop the later ones.
 pub(crate) fn run(options: RunOptions) -> Result<()> {
     let (stamp, building) = (report::stamp(), Instant::now());
-    let foreign = if options.quick { Foreign::java_only() } else { Foreign::default() };
+    let foreign = if options.quick {
+        Foreign::java_only()
+    } else if options.no_published {
+        Foreign::without_published()
+    } else {
+        Foreign::default()
+    };
     let plans = Vec::from_iter(options.sections().map(|section| (section, plan::of(section, &foreign))));
     eprintln!("bench: built the other clients in {} s", building.elapsed().as_secs());
     let mut suite = Suite::new(options);
