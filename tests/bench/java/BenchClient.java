@@ -48,6 +48,7 @@ public abstract class BenchClient {
         .filter(thread -> read(thread, "comm").contains(" CompilerThre")).collect(Collectors.toList());
     private static final String TOPIC = "BenchTopic";
     private static final int QUEUES = 4;
+    private static final int LIMIT_MILLIS = 30_000;
     /** One message in this many is timed. */
     private static final int TIMED = 7;
 
@@ -108,6 +109,9 @@ public abstract class BenchClient {
             producer.setCompressMsgBodyOverHowmuch(1);
         }
         producer.setNamesrvAddr(server);
+        // A cold JVM can exceed the default of three seconds.
+        producer.setSendMsgTimeout(LIMIT_MILLIS);
+        producer.setMqClientApiTimeout(LIMIT_MILLIS);
         producer.setInstanceName("bench-" + ProcessHandle.current().pid() + "-" + instances++);
         producer.start();
     }
@@ -354,7 +358,6 @@ public abstract class BenchClient {
 
     /** Receives the messages of a topic with a new group, which begins with the first message. */
     private static final class Consuming extends BenchClient {
-        private static final long LIMIT_MILLIS = 30_000;
         private static int groups;
 
         private final String group = "bench-consumers-" + ProcessHandle.current().pid() + "-" + groups++;
