@@ -186,7 +186,8 @@ impl Comparison {
             Server::Apache(broker) => {
                 // Otherwise this client would share the processors with the work that the previous one has left.
                 broker.cluster.wait_for_index()?;
-                run(options(None, 200))
+                // The first responses to thousands of single sends take that long.
+                run(options(None, if self.load.in_flight > 1_000 { 400 } else { 200 }))
             }
         }
     }

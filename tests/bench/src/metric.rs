@@ -19,9 +19,9 @@ pub(crate) const RATE: Metric = metric("requests/s", |of| Some(of.requests as f6
 pub(crate) const CPU: Metric = metric("CPU us/request", |of| {
     Some(per_request(of, of.cpu_ns.saturating_sub(of.jit_ns.unwrap_or(0))) / 1e3)
 });
-pub(crate) const P50: Metric = metric("p50 us", |of| Some(of.p50_ns as f64 / 1e3));
-pub(crate) const P99: Metric = metric("p99 us", |of| Some(of.p99_ns as f64 / 1e3));
-pub(crate) const TAIL: Metric = metric("p99 ÷ p50", |of| Some(of.p99_ns as f64 / of.p50_ns as f64));
+pub(crate) const P50: Metric = metric("p50 us", |of| micros(of.p50_ns));
+pub(crate) const P99: Metric = metric("p99 us", |of| micros(of.p99_ns));
+pub(crate) const TAIL: Metric = metric("p99 ÷ p50", |of| Some(micros(of.p99_ns)? / micros(of.p50_ns)?));
 pub(crate) const START: Metric = metric("start to first response ms", |of| Some(of.first_ns? as f64 / 1e6));
 pub(crate) const THREADS: Metric = metric("threads", |of| Some(of.threads as f64));
 pub(crate) const PEAK_MEMORY: Metric =
@@ -43,4 +43,9 @@ pub(crate) const HEAP: Metric = metric("heap bytes/pending request", |of| of.hea
 
 fn per_request(measurement: &Measurement, count: u64) -> f64 {
     count as f64 / measurement.requests as f64
+}
+
+/// A percentile is zero if no request was timed.
+fn micros(percentile_ns: u64) -> Option<f64> {
+    (percentile_ns > 0).then_some(percentile_ns as f64 / 1e3)
 }

@@ -74,7 +74,7 @@ fn tls(foreign: &Foreign) -> Vec<Comparison> {
     let clients = programs(&TLS_CLIENTS, published);
     let pairs = [few, MOST].map(|load| Comparison::new(Part::Tls, load, clients.clone(), JUDGED));
     let one = Load { in_flight: 1, ..MOST };
-    let handshakes = Comparison::new(Part::Handshakes, one, HANDSHAKES.map(ClientProgram::find), JUDGED);
+    let handshakes = Comparison::new(Part::Handshakes, one, HANDSHAKES.map(ClientProgram::find), (5, 700));
     pairs.into_iter().chain([handshakes]).collect()
 }
 

@@ -103,20 +103,12 @@ pub(crate) fn run(options: RunOptions) -> Result<()> {
     let mut all_targets = format!("# Targets\n\n{stamp}\n");
     for (section, comparisons) in plans {
         let earlier = suite.failures.len();
-        match suite.measure(section, comparisons) {
-            Ok((tables, targets)) => {
-                let page = report::page(section, &stamp, &tables, &suite.failures[earlier..]);
-                all_targets += &format!("\n## {section:?}\n\n{}", targets::table(&targets));
-                fs::write(folder.join(section.file()), &page)?;
-                fs::write(folder.join("targets.md"), &all_targets)?;
-                println!("{page}");
-            }
-            Err(error) => {
-                eprintln!("bench: {section:?}: {error}");
-                suite.failures.push(format!("{section:?}: {error}"));
-                suite.servers.stop();
-            }
-        }
+        let Some((tables, targets)) = suite.measure_or_repeat(section, &comparisons) else { continue };
+        let page = report::page(section, &stamp, &tables, &suite.failures[earlier..]);
+        all_targets += &format!("\n## {section:?}\n\n{}", targets::table(&targets));
+        fs::write(folder.join(section.file()), &page)?;
+        fs::write(folder.join("targets.md"), &all_targets)?;
+        println!("{page}");
     }
     println!("{all_targets}");
     suite.progress(&format!("the pages and the targets are in {}", folder.canonicalize()?.display()));
@@ -169,6 +161,23 @@ impl Suite {
 
     fn folder(&self) -> PathBuf {
         foreign::output().join(if self.options.is_full() { "full" } else { "partial" })
+    }
+
+    /// A section that fails is tried once more, with new servers.
+    fn measure_or_repeat(
+        &mut self,
+        section: Section,
+        plan: &[Comparison],
+    ) -> Option<(String, Vec<PerformanceTarget>)> {
+        for _ in 0..2 {
+            match self.measure(section, plan.to_vec()) {
+                Ok(measured) => return Some(measured),
+                Err(error) => eprintln!("bench: {section:?}: {error}"),
+            }
+            self.failures.push(format!("{section:?}: an attempt at the whole section"));
+            self.servers.stop();
+        }
+        None
     }
 
     /// Returns the tables of a section and its targets, both from the same rounds.
