@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{Duplicates, Producer, SendReceipt};
+use rocketmq_client::{Duplicates, Producer, SendReceipt, Stage};
 use rocketmq_transport::Certainty;
 use tokio::time::{sleep, timeout};
 
@@ -116,13 +116,16 @@ async fn every_send_tries_all_brokers_if_all_are_frozen() {
     let brokers = network.brokers([STORED]);
     let producer = network.producer().build().unwrap();
     brokers.iter().for_each(Scripted::freeze);
-    for _ in 0..10 {
+    for number in 0..10 {
         let error = producer.send(message()).await.unwrap_err();
         let mut asked: Vec<_> = error.attempts().iter().map(|attempt| attempt.broker()).collect();
         asked.sort();
         // A broker that is backing off gets another attempt later.
         asked.dedup();
-        assert_eq!((asked, error.certainty()), (vec!["a", "b"], Certainty::Unknown));
+        // Once their silent connections were closed, both may back off for the whole of a send.
+        let is_written = error.attempts().iter().any(|attempt| attempt.stage() == Stage::AwaitingResponse);
+        let certainty = if number == 0 || is_written { Certainty::Unknown } else { Certainty::NotSent };
+        assert_eq!((asked, error.certainty()), (vec!["a", "b"], certainty), "{error}");
         // No attempt begins in the last 50 ms.
         assert!((2_950 * MS..=3_000 * MS).contains(&error.elapsed()), "{error}");
     }

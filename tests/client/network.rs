@@ -44,8 +44,16 @@ pub(crate) const CHANGE_TIME: i32 = 200_053;
 pub(crate) const BATCH_ACK: i32 = 200_151;
 
 /// The peers by address. Other addresses refuse connections.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Network(Arc<Mutex<HashMap<Peer, Line>>>);
+
+impl Default for Network {
+    /// The first network of a test also seeds the jitter and the first queues of its clients, so that each run has the same.
+    fn default() -> Self {
+        thread_local!(static SEEDED: () = fastrand::seed(1));
+        SEEDED.with(|()| Self(Arc::default()))
+    }
+}
 
 /// The behaviour of an address.
 #[derive(Clone, Debug)]
