@@ -17,6 +17,8 @@ mod peer;
 mod plan;
 mod rng;
 mod run;
+#[cfg(feature = "tls")]
+mod storm;
 
 use std::str::FromStr;
 

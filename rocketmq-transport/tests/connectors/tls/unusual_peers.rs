@@ -16,7 +16,8 @@ use rustls::{
 use tokio::io::AsyncWriteExt as _;
 use tokio_rustls::TlsAcceptor;
 
-use crate::{PATIENCE, call, transport, trusting, version_1};
+use super::{PATIENCE, call, transport, trusting};
+use crate::version_1;
 
 #[tokio::test(start_paused = true)]
 async fn a_server_with_a_version_1_certificate_is_accepted_with_any_other_if_it_has_the_key() {

@@ -1,17 +1,15 @@
 //! The memory of ten thousand peers that are called once.
 
-#[path = "support/responder.rs"]
-mod responder;
-
 use std::{io, sync::Arc, time::Duration};
 
 use allocation_counter::{AllocationInfo, measure};
 use bytes::Bytes;
-use responder::Responder;
 use rocketmq_transport::{
     Code, Command, Connecting, Connector, DialOptions, Peer, Request, Response, Transport, TransportConfig,
 };
 use tokio::runtime::{Builder, Runtime};
+
+use crate::responder::Responder;
 
 /// Refuses every dial.
 #[derive(Debug)]

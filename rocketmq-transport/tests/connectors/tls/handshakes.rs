@@ -12,7 +12,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::{PATIENCE, call, connector, exchange, server::Server, transport, trusting};
+use super::{PATIENCE, call, connector, exchange, server::Server, transport, trusting};
 
 /// The TLS error that a request has failed with. The request was not sent.
 pub(crate) fn tls_error(error: &TransportError) -> TlsErrorKind {

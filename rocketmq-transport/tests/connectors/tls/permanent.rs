@@ -8,7 +8,7 @@ use rocketmq_transport::{
 };
 use tokio::{net::TcpListener, time::sleep};
 
-use crate::{PATIENCE, call, connector, handshakes::tls_error, server::Server, transport, trusting};
+use super::{PATIENCE, call, connector, handshakes::tls_error, server::Server, transport, trusting};
 
 /// Accepts every connection with the certificate that `current` has at that time, and responds to one request on each.
 fn serve(

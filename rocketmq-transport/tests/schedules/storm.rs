@@ -1,8 +1,5 @@
 //! 64 connections with a thousand callers each, through proxies that delay, stall, cut and forget connections, in paused time.
 
-#[path = "schedules/rng.rs"]
-mod rng;
-
 use std::{
     collections::HashSet,
     sync::{Arc, Mutex, MutexGuard},
@@ -11,7 +8,6 @@ use std::{
 
 use allocation_counter::measure;
 use bytes::{Bytes, BytesMut};
-use rng::Rng;
 use rocketmq_transport::{
     Certainty, Code, Connector, EncodeOptions, FrameLimits, Peer, Request, Response, TlsConfig, TlsConnector,
     Transport, TransportConfig, decode_frame,
@@ -23,6 +19,8 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
+
+use crate::rng::Rng;
 
 #[test]
 fn nothing_is_left_of_64_connections_with_a_thousand_requests_each_in_a_storm() {

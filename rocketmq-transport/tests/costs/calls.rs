@@ -2,19 +2,17 @@
 //!
 //! The peer is in memory, and its allocations are not counted. Those of the transport's tasks are.
 
-#[path = "support/responder.rs"]
-mod responder;
-
 use std::{sync::Arc, time::Duration};
 
 use allocation_counter::measure;
 use bytes::Bytes;
-use responder::Responder;
 use rocketmq_transport::{
     Code, Command, Fields, Header, HeaderEncoding, Peer, Request, RequestDeadline, Response, Transport,
     TransportConfig,
 };
 use tokio::runtime::Runtime;
+
+use crate::responder::Responder;
 
 #[test]
 fn a_call_on_an_open_connection_allocates_little_more_than_its_record() {

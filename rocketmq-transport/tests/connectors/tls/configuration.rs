@@ -4,7 +4,7 @@ use std::{fs, sync::Arc};
 
 use rocketmq_transport::{TcpConnector, TlsConfig, TlsConfigError, TlsConnector, test_support::Authority};
 
-use crate::{connector, exchange, server::Server, trusting};
+use super::{connector, exchange, server::Server, trusting};
 
 fn error(config: TlsConfig) -> TlsConfigError {
     TlsConnector::new(config, Arc::new(TcpConnector::new())).expect_err("settings that cannot be used")

@@ -1,8 +1,5 @@
 //! Connections through SOCKS5 proxies.
 
-#[path = "../support/socks5_proxy.rs"]
-mod socks5_proxy;
-
 use std::{error::Error, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;

@@ -10,7 +10,8 @@ use tokio::{
 
 use rocketmq_transport::test_support::Authority;
 
-use crate::{exchange, server::Server, socks5_proxy::serve, trusting};
+use super::{exchange, server::Server, trusting};
+use crate::socks5_proxy::serve;
 
 #[tokio::test]
 async fn the_certificate_is_checked_for_the_peer_and_not_for_the_proxy() {

@@ -12,7 +12,7 @@ use rocketmq_transport::{
 };
 use tokio::io::{BufWriter, copy_bidirectional};
 
-use crate::{PATIENCE, call, connector, server::Server, transport, trusting};
+use super::{PATIENCE, call, connector, server::Server, transport, trusting};
 
 /// Makes a call over a connection in memory, whose other end is `far`.
 async fn call_over(connector: TlsConnector, far: PipeEnd) {

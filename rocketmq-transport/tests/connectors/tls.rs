@@ -4,15 +4,9 @@ mod configuration;
 mod connections;
 mod handshakes;
 mod permanent;
-#[cfg(feature = "socks5")]
 mod proxied;
 mod server;
-#[cfg(feature = "socks5")]
-#[path = "../support/socks5_proxy.rs"]
-mod socks5_proxy;
 mod unusual_peers;
-#[path = "../support/version_1.rs"]
-mod version_1;
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,7 +18,7 @@ use rocketmq_transport::{
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-use crate::server::Server;
+use self::server::Server;
 
 /// Longer than any exchange takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -2,18 +2,16 @@
 //!
 //! All tasks run on one thread, because allocations are counted per thread. Those of the peer are not counted.
 
-#[path = "support/responder.rs"]
-mod responder;
-
 use std::{sync::Arc, time::Duration};
 
 use allocation_counter::measure;
 use bytes::Bytes;
-use responder::Responder;
 use rocketmq_transport::{
     Code, Command, Peer, Request, Response, Transport, TransportConfig, TransportError,
 };
 use tokio::{runtime::Runtime, task::JoinSet, time::sleep};
+
+use crate::responder::Responder;
 
 #[test]
 fn an_idle_connection_releases_the_memory_of_a_burst() {
