@@ -91,9 +91,7 @@ impl Writer {
                     }
                 };
                 if queued < self.shared.table.pending() {
-                    // Callers that were just answered are about to queue their next requests. Yielding once makes one batch
-                    // of many frames instead of many batches of one.
-                    tokio::task::yield_now().await;
+                    wait_for_callers(&self.shared, queued).await;
                 }
                 self.progress = Instant::now();
             }
@@ -254,6 +252,14 @@ impl fmt::Debug for Writer {
     }
 }
 
+/// Lets the callers that were just answered add their next requests to the `queued` ones, so that one write carries many frames.
+async fn wait_for_callers(shared: &ConnectionShared, queued: usize) {
+    tokio::task::yield_now().await;
+    if shared.lanes.len() >= queued + BURST_FRAMES {
+        tokio::task::yield_now().await;
+    }
+}
+
 /// Tells a record how much of its offered frame was accepted, and carries out what follows.
 #[inline]
 fn settle(shared: &ConnectionShared, record: &Arc<RequestRecord>, accepted: Accepted, now: Instant) {
@@ -290,6 +296,8 @@ fn after(start: Instant, limit: Duration) -> Instant {
 /// Limits of one batch. Its last frame may exceed the bytes, and is offered in part.
 const MAX_BATCH_FRAMES: usize = 256;
 const MAX_BATCH_BYTES: usize = 1 << 20;
+/// Tokio ends a yield after 61 other tasks. If it has brought this many frames, more callers are probably ready.
+const BURST_FRAMES: usize = 48;
 /// The least number of bytes offered, however little the socket takes.
 const MIN_WINDOW: usize = 1 << 10;
 /// The most bytes offered in one write to a stream whose write count is not exact: all of them count as accepted.
