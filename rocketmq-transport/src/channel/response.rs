@@ -112,6 +112,7 @@ impl<'a> ResponseFuture<'a> {
 impl Future for ResponseFuture<'_> {
     type Output = Result<Success, TransportError>;
 
+    #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let future = self.get_mut();
         loop {

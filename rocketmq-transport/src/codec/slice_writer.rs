@@ -95,12 +95,21 @@ impl<'a> SliceWriter<'a> {
             return self.put([b'0' + value as u8]);
         }
         if value < 0 {
+            if value == i64::from(i32::MIN) {
+                // The opaque of each draft.
+                return self.put(*b"-2147483648");
+            }
             self.put(*b"-");
         }
         self.put_digits(value.unsigned_abs());
     }
 
     fn put_digits(&mut self, value: u64) {
+        if let 100..=999 = value {
+            // Most request codes, and the version.
+            let digits = (value / 100) | (value / 10 % 10) << 8 | (value % 10) << 16;
+            return self.put_first((digits | DIGITS).to_le_bytes(), 3);
+        }
         if value >= TEN_TO_8 {
             self.put_digits(value / TEN_TO_8);
             return self.put((number_to_digits(value % TEN_TO_8) | DIGITS).to_le_bytes());
@@ -135,8 +144,10 @@ mod tests {
     fn integers_are_written_as_by_the_standard_library() {
         let powers =
             (0..19).map(|power| 10_i64.pow(power)).flat_map(|power| [power - 1, power, -power, 1 - power]);
-        let small = (0..100_000).map(|value| value * 1_000 + value % 1_000);
-        for value in powers.chain(small).chain([1_700_000_000_000, i64::MAX, i64::MIN, i64::MIN + 1]) {
+        let small = (0..100_000).map(|value| value * 1_000 + value % 1_000).chain(-1_000..1_000);
+        for value in
+            powers.chain(small).chain([i32::MIN.into(), 1_700_000_000_000, i64::MAX, i64::MIN, i64::MIN + 1])
+        {
             assert_eq!(written(|output| output.put_decimal(value)), value.to_string());
         }
     }

@@ -134,6 +134,7 @@ impl CallerTimer {
 }
 
 /// Whether anybody still holds the request. Its caller, its table and a handle to its late response do.
+#[inline]
 fn is_held(record: &Weak<RequestRecord>) -> bool {
     record.strong_count() > 0
 }

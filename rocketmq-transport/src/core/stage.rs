@@ -182,6 +182,14 @@ impl StageClock {
         Stage::ALL.into_iter().filter_map(|stage| Some((stage, self.spent(stage)?)))
     }
 
+    /// The stages in which time has passed.
+    #[cfg(feature = "metrics")]
+    #[inline]
+    pub(crate) fn measured_stages(&self) -> impl Iterator<Item = (Stage, Duration)> + '_ {
+        let measured = Stage::ALL.into_iter().zip(&self.spent).filter(|(_, nanos)| **nanos > 0);
+        measured.map(|(stage, nanos)| (stage, Duration::from_nanos(*nanos)))
+    }
+
     /// The sum of all stages and pauses up to the last mark.
     #[must_use]
     pub fn elapsed(&self) -> Duration {

@@ -184,7 +184,7 @@ impl RequestHandles {
 
     /// Records the stages in which a request has spent time.
     fn record_stages(&self, clock: &StageClock, before: Option<&StageClock>) {
-        for (stage, spent) in clock.stages() {
+        for (stage, spent) in clock.measured_stages() {
             let earlier = before.and_then(|clock| clock.spent(stage)).unwrap_or_default();
             let spent = spent.saturating_sub(earlier);
             if spent > Duration::ZERO {

@@ -34,6 +34,7 @@ pub(in crate::codec) fn decode_header(header: &[u8]) -> Result<ParsedHeader, Fra
                 }
             }
             Some(HeaderMember::ExtFields) => parsed.fields = read_fields(&mut cursor)?,
+            None if cursor.plain_string().is_some() => {}
             None => cursor.on_copy(Cursor::skip_value)?,
         }
     }
@@ -81,6 +82,7 @@ fn read_name(cursor: &mut Cursor<'_>) -> Result<Option<HeaderMember>, JsonError>
         Some(b'l') if cursor.consume(b"\"language\":") => HeaderMember::Text(TextMember::Language),
         Some(b'o') if cursor.consume(b"\"opaque\":") => HeaderMember::Int(IntMember::Opaque),
         Some(b'r') if cursor.consume(b"\"remark\":") => HeaderMember::Text(TextMember::Remark),
+        Some(b's') if cursor.consume(b"\"serializeTypeCurrentRPC\":") => return Ok(None),
         Some(b'v') if cursor.consume(b"\"version\":") => HeaderMember::Int(IntMember::Version),
         _ => return cursor.on_copy(read_name_slow),
     };
