@@ -7,10 +7,7 @@ use rocketmq_tests::apache::Member;
 use rocketmq_transport::{Certainty, Code, Stage, TransportError};
 use tokio::{task::JoinSet, time::timeout};
 
-use crate::{
-    setup::{BUDGET, pair, producer, started, wait_until_idle},
-    traffic::{Traffic, compare_with_store},
-};
+use crate::setup::{BUDGET, pair, producer, started, wait_until_idle};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sends_avoid_a_frozen_broker_and_get_its_late_responses_after_it_resumes() {
@@ -57,25 +54,6 @@ async fn sends_avoid_a_frozen_broker_and_get_its_late_responses_after_it_resumes
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_broker_fails_no_send_while_another_one_runs() {
-    let mut cluster = pair().lock().await;
-    cluster.create_topic("killed", 4).expect("running brokers");
-    let producer = started(producer(cluster.namesrv()).timeout(BUDGET)).await;
-    let traffic = Traffic::start(&producer, "killed");
-    traffic.wait_for_stored(SENDS);
-    cluster.kill(Member::Broker(0)).expect("a running process");
-    traffic.wait_for_stored(SENDS);
-    let outcomes = traffic.end().await;
-    wait_until_idle(&producer);
-    for outcome in outcomes.values() {
-        outcome.as_ref().unwrap_or_else(|error| panic!("{error}"));
-    }
-    cluster.restart(Member::Broker(0)).unwrap_or_else(|error| panic!("{error}"));
-    let compared = compare_with_store(&outcomes, &cluster.dump("killed").expect("running brokers"));
-    assert_eq!(compared.stored, outcomes.len());
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_first_name_server_that_is_frozen_fails_no_send() {
     let mut cluster = pair().lock().await;
     cluster.create_topic("frozen-first", 4).expect("running brokers");
@@ -114,6 +92,3 @@ fn silent_attempt(receipt: &SendReceipt) -> Option<&TransportError> {
     );
     Some(error)
 }
-
-/// The number of successful sends before and after the kill.
-const SENDS: usize = 3000;

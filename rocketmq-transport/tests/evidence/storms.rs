@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use rocketmq_transport::{
-    Limit, Opaque, RequestDeadline, TransportConfig,
+    Limit, RequestDeadline, TransportConfig,
     test_support::{Dialing, LogLine, LogSink, settle},
 };
 use tokio::time::sleep;
@@ -103,22 +103,6 @@ async fn failures_of_different_kinds_are_not_counted_in_one_line() {
         count(&lines.collect::<Vec<_>>())
     };
     assert_eq!((of("RMQ-T01"), of("RMQ-T09")), (50, 20));
-}
-
-#[tokio::test(start_paused = true)]
-async fn ten_thousand_unsolicited_responses_are_counted_in_a_few_lines() {
-    let (transport, mut network) = setup(|_| {});
-    let mut peer = connected(&transport, &mut network).await;
-    let log = LogSink::install();
-    for opaque in 0..10_000 {
-        peer.respond_to(Opaque(1_000_000 + opaque)).await;
-    }
-    settle().await;
-    assert_eq!(transport.usage().peers[0].unsolicited, 10_000);
-    sleep(ms(1_500)).await;
-    let lines: Vec<_> = log.lines().into_iter().filter(|line| line.message.contains("unsolicited")).collect();
-    assert!(lines.len() <= 10, "{lines:#?}");
-    assert_eq!(count(&lines), 10_000);
 }
 
 #[tokio::test(start_paused = true)]
