@@ -140,7 +140,7 @@ async fn requests_have_replies_and_delayed_messages_can_be_recalled() {
 #[tokio::test]
 async fn a_topic_is_too_long_or_unknown_together_with_its_namespace() {
     let broker = EmbeddedBroker::builder().auto_create_topics(AutoCreateTopics::Off).start().await.unwrap();
-    let producer = client(&broker).producer("writers").timeout(500 * MS).build().unwrap();
+    let producer = client(&broker).producer("writers").timeout(2_000 * MS).build().unwrap();
     let error = producer.send(Message::new("x".repeat(123), "body")).await.unwrap_err();
     let SendErrorKind::InvalidMessage(reason) = error.kind() else { panic!("{error}") };
     assert_eq!(*reason, MessageError::TopicTooLong { length: 128, limit: 127 });

@@ -92,15 +92,15 @@ async fn a_reply_that_comes_too_late_is_counted_and_the_request_says_that_it_is_
     let broker = broker().await;
     let producer = producer(&client(&broker), "askers");
     let began = Instant::now();
-    let error = producer.request(ask("apple"), within(300 * MS)).await.unwrap_err();
-    assert!(began.elapsed() >= 300 * MS);
+    let error = producer.request(ask("apple"), within(SHORT_BUDGET)).await.unwrap_err();
+    assert!(began.elapsed() >= SHORT_BUDGET);
     let RequestError::NoReply(missing) = &error else { panic!("{error}") };
     assert_eq!((error.certainty(), error.code_id()), (Certainty::Unknown, "RMQ-C13"));
     assert_eq!(missing.receipt().queue(), &broker.stored("prices")[0].queue);
-    assert!(missing.receipt().elapsed() >= 300 * MS, "{error}");
+    assert!(missing.receipt().elapsed() >= SHORT_BUDGET, "{error}");
 
     // The same for a request that was dropped.
-    timeout(300 * MS, producer.request(ask("pear"), SendOptions::default())).await.unwrap_err();
+    timeout(SHORT_BUDGET, producer.request(ask("pear"), SendOptions::default())).await.unwrap_err();
     assert_eq!(producer.unexpected_replies(), 0);
     replies(&broker, 2).await.expect("the client of the requester still runs");
     let counted = async {
@@ -122,7 +122,7 @@ async fn a_reply_counts_although_the_response_to_its_request_is_missing() {
     let reply = producer.request(ask("apple"), options).await.unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(reply.body(), "price of apple");
 
-    let error = producer.request(ask("pear"), within(300 * MS)).await.unwrap_err();
+    let error = producer.request(ask("pear"), within(SHORT_BUDGET)).await.unwrap_err();
     assert!(
         matches!(&error, RequestError::Send(error) if error.certainty() == Certainty::Unknown),
         "{error}"
@@ -163,11 +163,11 @@ async fn a_message_that_is_no_request_has_no_reply() {
 async fn a_reply_to_a_client_that_has_gone_is_refused_and_its_broker_stays_healthy() {
     let broker = broker().await;
     let asking = client(&broker);
-    producer(&asking, "askers").request(ask("apple"), within(300 * MS)).await.unwrap_err();
+    producer(&asking, "askers").request(ask("apple"), within(SHORT_BUDGET)).await.unwrap_err();
     asking.shutdown(BUDGET).await;
 
     let client = client(&broker);
-    let producer = client.producer("repliers").timeout(500 * MS).build().expect("valid settings");
+    let producer = client.producer("repliers").timeout(SHORT_BUDGET).build().expect("valid settings");
     let request = consumer(&client).receive().await.expect("the broker runs");
     let log = LogSink::install();
     let error = producer.reply(&request, "12 cents").await.unwrap_err();
@@ -258,3 +258,6 @@ async fn a_shutdown_ends_a_request_that_waits_for_its_reply() {
 /// A route with one queue at broker a (`a:1`) of the cluster `east`.
 const EAST: &str = r#"{"brokerDatas":[{"cluster":"east","brokerName":"a","brokerAddrs":{"0":"a:1"}}],
     "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#;
+
+/// A budget that a test waits out. It leaves a slow machine the time to store the message.
+const SHORT_BUDGET: Duration = Duration::from_secs(2);

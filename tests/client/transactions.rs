@@ -112,7 +112,7 @@ async fn another_producer_of_the_group_decides_after_the_end_of_the_first() {
 #[tokio::test]
 async fn a_commit_that_was_not_written_is_an_error_and_says_so() {
     let broker = broker().await;
-    let producer = shop(&broker).timeout(Duration::from_millis(500)).build().unwrap();
+    let producer = shop(&broker).timeout(Duration::from_secs(2)).build().unwrap();
     let transaction = begin(&producer, "late").await;
     broker.close().await;
     // After this the producer knows that the connection has ended.

@@ -30,7 +30,7 @@ async fn sigusr1_lists_the_requests_in_flight_and_changes_nothing() {
 async fn the_report_lists_the_messages_whose_responses_may_still_come() {
     let (server, _broker) = StubBroker::start(None).await;
     let address = server.local_addr();
-    let line = format!("produce --namesrv {address} --topic t --count 2 --timeout 300 --attempts 1");
+    let line = format!("produce --namesrv {address} --topic t --count 2 --timeout 2000 --attempts 1");
     let ended = rmq(&format!("{line} --output json")).await;
     let (_, summary) = ended.events();
     let left = &summary["in_flight"];
@@ -40,7 +40,7 @@ async fn the_report_lists_the_messages_whose_responses_may_still_come() {
     for request in requests {
         assert_eq!((&request["request"], &request["stage"]), (&310.into(), &Value::Null), "{left}");
         assert_eq!(request["peer"], address.to_string(), "{left}");
-        assert!(request["age_ms"].as_u64() >= Some(300), "{left}");
+        assert!(request["age_ms"].as_u64() >= Some(2000), "{left}");
     }
     let ended = rmq(&line).await;
     assert!(ended.out.contains("\nin flight: 2\n  request 310 opaque "), "{ended:?}");

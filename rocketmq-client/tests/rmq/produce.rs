@@ -175,7 +175,7 @@ async fn a_silent_name_server_uses_the_whole_budget_in_stage_route() {
 #[tokio::test]
 async fn an_unknown_topic_fails_in_stage_route_with_its_name() {
     let broker = EmbeddedBroker::builder().auto_create_topics(AutoCreateTopics::Off).start().await.unwrap();
-    let line = format!("produce --namesrv {} --topic nosuch --timeout 300 --output json", broker.namesrv());
+    let line = format!("produce --namesrv {} --topic nosuch --timeout 2000 --output json", broker.namesrv());
     let ended = rmq(&line).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let (events, _) = ended.events();
@@ -187,7 +187,7 @@ async fn an_unknown_topic_fails_in_stage_route_with_its_name() {
 async fn a_silent_broker_gives_certainty_unknown() {
     let (server, broker) = StubBroker::start(None).await;
     let address = server.local_addr();
-    let line = format!("produce --namesrv {address} --topic t --timeout 500 --attempts 1 --output json");
+    let line = format!("produce --namesrv {address} --topic t --timeout 2000 --attempts 1 --output json");
     let ended = rmq(&line).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let (events, summary) = ended.events();

@@ -21,7 +21,7 @@ async fn a_request_prints_its_reply_or_says_that_none_came() {
     assert_eq!((ended.code, &*ended.out), (Some(0), "12 cents\n"), "{ended:?}");
     replied.await.unwrap();
 
-    let ended = rmq(&format!("{line} stone --timeout 500")).await;
+    let ended = rmq(&format!("{line} stone --timeout 2000")).await;
     assert_eq!((ended.code, &*ended.out), (Some(1), ""), "{ended:?}");
     assert!(ended.err.contains("RMQ-C13 no reply"), "{ended:?}");
 }

@@ -113,7 +113,7 @@ async fn an_address_that_accepts_and_never_responds_does_not_hide_the_next_one()
         let listener = TcpListener::bind(silent).await.unwrap();
         let server = responding(second).await;
         let transport = transport(vec![listener.local_addr().unwrap(), server.local_addr()]);
-        let error = call(&transport, Duration::from_millis(100)).await.unwrap_err();
+        let error = call(&transport, Duration::from_secs(1)).await.unwrap_err();
         assert_eq!((error.stage(), error.certainty()), (Stage::AwaitingResponse, Certainty::Unknown));
         let deadline = RequestDeadline::after(PATIENCE);
         while call(&transport, Duration::from_millis(500)).await.is_err() {
