@@ -8,7 +8,10 @@ use std::{
 };
 
 use rocketmq_client::Message;
-use rocketmq_tests::apache::Cluster;
+use rocketmq_tests::{
+    apache::Cluster,
+    audit::{Finding, check_delivery},
+};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -28,13 +31,6 @@ struct Record {
     sent: BTreeSet<String>,
     handled: BTreeSet<String>,
     failed: BTreeSet<String>,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Finding {
-    NeverDelivered,
-    LostAfterFailure,
-    DeadWithoutFailure,
 }
 
 impl Audit {
@@ -92,13 +88,8 @@ impl Audit {
         let dead = cluster.dead_letters(&self.group).unwrap_or_else(|error| panic!("{error}"));
         let dead: BTreeSet<_> = dead.into_iter().map(|letter| letter.msg_id).collect();
         let record = self.record();
-        let finding = |id| match (record.handled.contains(id), record.failed.contains(id), dead.contains(id))
-        {
-            (_, true, true) | (true, _, false) => None,
-            (_, false, true) => Some(Finding::DeadWithoutFailure),
-            (false, true, false) => Some(Finding::LostAfterFailure),
-            (false, false, false) => Some(Finding::NeverDelivered),
-        };
+        let finding =
+            |id| check_delivery(record.handled.contains(id), record.failed.contains(id), dead.contains(id));
         record.sent.iter().filter_map(|id| Some((id.clone(), finding(id)?))).collect()
     }
 

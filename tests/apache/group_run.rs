@@ -1,13 +1,6 @@
 //! A consumer group under traffic, whose members are other processes: `consumer-process`, `GroupMembers.java` and `member.go`.
 //!
-//! All members subscribe to `<group>-orders` with `paid || sent` and to `<group>-refunds` with `open`. Concurrent ones make three attempts. A body
-//! has four numbers: a key, the milliseconds that the handler takes, how many attempts fail, and the delay level of the retry.
-//!
-//! Each line that a member prints has the time in microseconds since 1970, its name, and one of:
-//!
-//! - `owns <topic>/<queue>...`
-//! - `handled` or `failed`, with message id, topic, attempt, and the time at which the handler began
-//! - `left`
+//! [`rocketmq_tests::member`] describes what they do and print.
 
 mod history;
 mod traffic;
@@ -17,10 +10,13 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     thread,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
-use rocketmq_tests::apache::{Cluster, Process, wait_for};
+use rocketmq_tests::{
+    apache::{Cluster, Process, wait_for},
+    member::{MAX_ATTEMPTS, now},
+};
 use tokio::runtime::Runtime;
 
 pub(crate) use self::{history::Counts, traffic::Load};
@@ -201,14 +197,9 @@ fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-fn now() -> u128 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is right").as_micros()
-}
-
 /// The process of all Java members.
 const JVM: &str = "java";
 /// The queues of both topics together.
 const QUEUES: u32 = 12;
-const MAX_ATTEMPTS: u32 = 3;
 /// A broker drops a silent member after 120 to 130 s.
 const LIMIT: Duration = Duration::from_secs(240);

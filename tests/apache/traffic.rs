@@ -8,8 +8,11 @@ use std::{
     },
 };
 
-use rocketmq_client::{Attempt, Message, Producer, Resolution, SendError, SendReceipt, SendStatus};
-use rocketmq_tests::apache::{Dumped, wait_for};
+use rocketmq_client::{Message, Producer, Resolution, SendError, SendReceipt, SendStatus};
+use rocketmq_tests::{
+    apache::{Dumped, wait_for},
+    audit::max_copies,
+};
 use rocketmq_transport::Certainty;
 use tokio::task::JoinSet;
 
@@ -69,7 +72,7 @@ async fn send_all(producer: Producer, topic: &'static str, shared: Arc<Shared>) 
         let outcome = producer.send(message).await;
         match &outcome {
             Ok(_) => shared.stored.fetch_add(1, Relaxed),
-            Err(error) => shared.unknown.fetch_add(unknown_attempts(error.attempts()).min(1), Relaxed),
+            Err(_) => shared.unknown.fetch_add(max_copies(&outcome).min(1), Relaxed),
         };
         outcomes.push((number, outcome));
     }
@@ -105,6 +108,7 @@ pub(crate) fn compare_with_store(outcomes: &HashMap<i32, SendResult>, store: &[D
     let mut compared = ComparedSends::default();
     for (number, outcome) in outcomes {
         let records = records.remove(number).unwrap_or_default();
+        assert!(records.len() <= max_copies(outcome), "{outcome:?}: {records:?}");
         compared.repeated += records.len().saturating_sub(1);
         match outcome {
             Ok(receipt) => {
@@ -113,9 +117,8 @@ pub(crate) fn compare_with_store(outcomes: &HashMap<i32, SendResult>, store: &[D
             }
             Err(error) => match (error.certainty(), records.len()) {
                 (Certainty::Unknown, 0) => compared.unknown_lost += 1,
-                (Certainty::Unknown, times) => {
+                (Certainty::Unknown, _) => {
                     assert!(records.iter().all(|record| record.msg_id == error.message_id()), "{error}");
-                    assert!(times <= unknown_attempts(error.attempts()), "stored {times} times: {error}");
                     compared.unknown_stored += 1;
                 }
                 (Certainty::NotSent, 0) => compared.not_sent += 1,
@@ -158,7 +161,6 @@ fn assert_stored(receipt: &SendReceipt, records: &[&Dumped]) {
     assert_eq!(receipt.status(), SendStatus::Stored);
     assert_eq!(records.iter().filter(same).count(), 1, "{receipt:?} is not among {records:?}");
     assert!(records.iter().all(|record| record.msg_id == receipt.message_id()), "{receipt:?}: {records:?}");
-    assert!(records.len() <= 1 + unknown_attempts(receipt.attempts()), "{receipt:?}: {records:?}");
 }
 
 /// The body length of a message. Both short and long ones, so that a killed broker has some written, some read and some
@@ -166,11 +168,6 @@ fn assert_stored(receipt: &SendReceipt, records: &[&Dumped]) {
 fn size(number: i32) -> usize {
     let number = usize::try_from(number).expect("they are counted from 0");
     1 + number * 7919 % 30_000
-}
-
-/// The number of attempts that may have stored the message without a response.
-fn unknown_attempts(attempts: &[Attempt]) -> usize {
-    attempts.iter().filter(|attempt| attempt.certainty() == Some(Certainty::Unknown)).count()
 }
 
 const SENDERS: usize = 64;

@@ -1,4 +1,4 @@
-// Apache's Go client as a concurrent member, as tests/apache/group_run.rs describes it. It is built in the module of the benchmark.
+// Apache's Go client as a concurrent member, as tests/src/member.rs describes it. It is built in the module of the benchmark.
 package main
 
 import (

@@ -1,8 +1,10 @@
+import java.io.BufferedOutputStream;
 import java.io.FileDescriptor;
 import java.io.FileOutputStream;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.security.MessageDigest;
+import java.util.Arrays;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.concurrent.Callable;
@@ -13,20 +15,22 @@ import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.remoting.exception.RemotingException;
 
 /**
- * Dump NAME_SERVERS TOPIC: reads every queue of the topic from its first to its last offset with Apache's consumer, and
- * prints each message as one line of JSON.
+ * Dump NAME_SERVERS (json | brief) TOPIC...: reads every queue of the topics from its first to its last offset with Apache's
+ * consumer, and prints each message as one line.
  */
 public class Dump {
     private static final PrintStream OUT = new PrintStream(
-        new FileOutputStream(FileDescriptor.out), false, StandardCharsets.UTF_8);
+        new BufferedOutputStream(new FileOutputStream(FileDescriptor.out)), false, StandardCharsets.UTF_8);
 
     public static void main(String[] args) {
         try {
             DefaultMQPullConsumer consumer = new DefaultMQPullConsumer("dump");
             consumer.setNamesrvAddr(args[0]);
             consumer.start();
-            for (MessageQueue queue : retried(() -> consumer.fetchSubscribeMessageQueues(args[1]))) {
-                dump(consumer, queue);
+            for (String topic : Arrays.copyOfRange(args, 2, args.length)) {
+                for (MessageQueue queue : retried(() -> consumer.fetchSubscribeMessageQueues(topic))) {
+                    dump(consumer, queue, args[1]);
+                }
             }
         } catch (Throwable failure) {
             // The threads of the client would keep the process running.
@@ -38,7 +42,7 @@ public class Dump {
         Runtime.getRuntime().halt(OUT.checkError() ? 1 : 0);
     }
 
-    private static void dump(DefaultMQPullConsumer consumer, MessageQueue queue) throws Exception {
+    private static void dump(DefaultMQPullConsumer consumer, MessageQueue queue, String format) throws Exception {
         long end = retried(() -> consumer.maxOffset(queue));
         for (long offset = retried(() -> consumer.minOffset(queue)); offset < end; ) {
             long from = offset;
@@ -48,7 +52,7 @@ public class Dump {
             }
             if (result.getMsgFoundList() != null) {
                 for (MessageExt message : result.getMsgFoundList()) {
-                    OUT.println(json(message));
+                    OUT.println(format.equals("brief") ? brief(message) : json(message));
                 }
             }
             offset = result.getNextBeginOffset();
@@ -66,6 +70,11 @@ public class Dump {
                 }
             }
         }
+    }
+
+    private static String brief(MessageExt message) {
+        return "stored " + message.getMsgId() + " " + message.getTopic() + " " + message.getBody().length + " "
+            + message.getBrokerName() + " " + message.getQueueId() + " " + message.getQueueOffset();
     }
 
     private static String json(MessageExt message) throws Exception {

@@ -5,6 +5,7 @@ import java.time.Instant;
 import java.time.temporal.ChronoUnit;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
@@ -15,7 +16,7 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
 
 /**
- * GroupMembers NAME_SERVER GROUP MODE: push consumers with connections of their own, as tests/apache/group_run.rs describes them. Follows the lines
+ * GroupMembers NAME_SERVER GROUP MODE: push consumers with connections of their own, as tests/src/member.rs describes them. Follows the lines
  * "join NAME IP" and "leave NAME" in the file $COMMANDS. The IP only begins the member's id.
  */
 public class GroupMembers {
@@ -82,7 +83,7 @@ public class GroupMembers {
     static boolean handle(String name, MessageExt message) {
         long began = now();
         try {
-            Thread.sleep(field(message, 1));
+            TimeUnit.MILLISECONDS.sleep(field(message, 1));
         } catch (InterruptedException interrupted) {
             throw new IllegalStateException(interrupted);
         }

@@ -317,6 +317,28 @@ impl Cluster {
         dump::dump(&self.distribution, self.folder.path(), self.namesrv(), topic)
     }
 
+    /// The same for large topics: a line `stored <id> <topic> <body length> <broker> <queue> <offset>` for each message.
+    ///
+    /// # Errors
+    ///
+    /// As [`dump`](Self::dump).
+    pub fn list(&self, topics: &[&str]) -> Result<String, HarnessError> {
+        self.wait_for_index()?;
+        let lines = dump::read(&self.distribution, self.folder.path(), self.namesrv(), "brief", topics)?;
+        Ok(String::from_utf8_lossy(&lines).into_owned())
+    }
+
+    /// Kills the cluster, and moves its files and those of its clients to `folder`.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if `folder` has files, or is on another file system.
+    pub fn keep(self, folder: &Path) -> Result<(), HarnessError> {
+        drop((self.brokers, self.name_servers));
+        let moved = fs::create_dir_all(folder).and_then(|()| fs::rename(self.folder.path(), folder));
+        moved.map_err(HarnessError::io(|| format!("move the files of the cluster to {folder:?}")))
+    }
+
     /// Reads the dead letters of the consumer group `name`.
     ///
     /// # Errors

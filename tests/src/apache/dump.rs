@@ -50,12 +50,7 @@ pub(crate) fn dump(
     name_server: SocketAddr,
     topic: &str,
 ) -> Result<Vec<Dumped>, HarnessError> {
-    let home = folder.join(format!("dump-{topic}"));
-    let machine = jvm::arguments(&home, &distribution.class_path());
-    let mut java = watched("java");
-    java.arg("-Xmx256m").args(machine.map_err(HarnessError::io(|| format!("write to {home:?}")))?);
-    java.args(["Dump", &name_server.to_string(), topic]);
-    let lines = run("java", java, &home, LIMIT)?;
+    let lines = read(distribution, folder, name_server, "json", &[topic])?;
     let parse = |line| {
         serde_json::from_slice(line).map_err(|source| HarnessError::Json {
             what: "a line of Dump",
@@ -74,4 +69,21 @@ pub(crate) fn dump(
     Ok(messages)
 }
 
-const LIMIT: Duration = Duration::from_secs(300);
+/// The output of `Dump.java` in `format`.
+pub(crate) fn read(
+    distribution: &Distribution,
+    folder: &Path,
+    name_server: SocketAddr,
+    format: &str,
+    topics: &[&str],
+) -> Result<Vec<u8>, HarnessError> {
+    let home = folder.join(format!("dump-{}", topics.join("-")));
+    let machine = jvm::arguments(&home, &distribution.class_path());
+    let mut java = watched("java");
+    java.arg("-Xmx256m").args(machine.map_err(HarnessError::io(|| format!("write to {home:?}")))?);
+    java.args(["Dump", &name_server.to_string(), format]).args(topics);
+    run("java", java, &home, LIMIT)
+}
+
+/// Enough for millions of messages.
+const LIMIT: Duration = Duration::from_secs(900);

@@ -81,7 +81,7 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended, or is not stopped within 10 seconds.
+    /// [`HarnessError`] if it has ended, or is not stopped within a minute.
     pub fn freeze(&mut self) -> Result<(), HarnessError> {
         self.signal("STOP")?;
         // The signal takes effect later.
@@ -169,7 +169,8 @@ impl Process {
         let threads = Path::new("/proc").join(self.id().to_string()).join("task");
         let stopped = fs::read_dir(&threads).and_then(|threads| {
             for thread in threads {
-                let state = fs::read_to_string(thread?.path().join("stat"))?;
+                // A thread may have ended since it was listed.
+                let Ok(state) = fs::read_to_string(thread?.path().join("stat")) else { return Ok(false) };
                 // The state follows the name, which may contain any character.
                 if state.rsplit(')').next().is_none_or(|rest| !rest.starts_with(" T ")) {
                     return Ok(false);
@@ -226,11 +227,13 @@ pub(crate) fn run(
     limit: Duration,
 ) -> Result<Vec<u8>, HarnessError> {
     let mut process = Process::spawn(name, command, folder)?;
-    let status = wait_until(
-        || format!("end of {name}"),
-        limit,
-        || process.try_wait()?.ok_or_else(|| CheckFailed::NotYet(process.output())),
-    )?;
+    // The output can be large, so it is read only at the end.
+    let ended = || process.try_wait()?.ok_or_else(|| CheckFailed::NotYet(String::new()));
+    let mut status = wait_until(|| format!("end of {name}"), limit, ended);
+    if let Err(HarnessError::NotInTime { state, .. }) = &mut status {
+        *state = process.output();
+    }
+    let status = status?;
     if status.success() { Ok(process.printed(STDOUT)) } else { Err(process.ended(status)) }
 }
 
@@ -245,7 +248,7 @@ exec "$@" </dev/null 3<&-
 const NOT_FOUND: i32 = 127;
 
 /// The time until all threads are stopped.
-const STOP_LIMIT: Duration = Duration::from_secs(10);
+const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 /// The time until a program has ended that was asked to. A broker takes up to 20 seconds.
 const EXIT_LIMIT: Duration = Duration::from_secs(60);

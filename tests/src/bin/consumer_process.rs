@@ -3,18 +3,16 @@
 //! The arguments are a name server, a consumer group, a topic and the invisible time in seconds. Each received message and each ack is a line
 //! on standard output. It begins with the time in microseconds since 1970.
 //!
-//! With a name server, a consumer group, `--member`, a mode and a name, it is a member as `tests/apache/group_run.rs` describes it.
-
-#[path = "consumer_process/member.rs"]
-mod member;
+//! With a name server, a consumer group, `--member`, a mode and a name, it is a [`member`].
 
 use std::{
-    env,
+    env, io,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use rocketmq_client::{Client, Consumer, StartPosition};
+use rocketmq_tests::member::{self, now};
 use tokio::task::JoinSet;
 
 #[tokio::main]
@@ -25,7 +23,11 @@ async fn main() {
             pop(name_server, group, topic, invisible_seconds).await
         }
         [name_server, group, flag, mode, name] if flag == "--member" => {
-            member::run(name_server, group, mode, name).await
+            tracing_subscriber::fmt().with_writer(io::stderr).init();
+            let client = Client::builder().namesrv(name_server).build().expect("the address is valid");
+            let report = member::run(&client, group, mode, name).await;
+            assert!(report.left && report.uncommitted == 0, "{report:?}");
+            println!("{} {name} left", now());
         }
         _ => panic!("usage: NAME_SERVER GROUP (TOPIC INVISIBLE_SECONDS | --member MODE NAME)"),
     }
@@ -56,10 +58,6 @@ async fn receive_and_ack(consumer: Consumer) {
             Err(error) => println!("{} {} {id}", now(), error.certainty()),
         }
     }
-}
-
-fn now() -> u128 {
-    SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is right").as_micros()
 }
 
 /// The number of acks that were confirmed within the invisible time.

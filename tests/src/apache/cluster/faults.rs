@@ -77,7 +77,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`HarnessError`] if it has ended, or is not suspended within 10 seconds.
+    /// [`HarnessError`] if it has ended, or is not suspended within a minute.
     ///
     /// # Panics
     ///

@@ -1,0 +1,308 @@
+//! The brokers and applications of a run, and the ledger of their output. All methods block.
+
+use std::{
+    collections::BTreeMap,
+    env, fs,
+    path::Path,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use rocketmq_tests::{
+    apache::{BrokerSpec, Cluster, ClusterSpec, Process, wait_for},
+    audit::{Ledger, Resources},
+    member::now,
+};
+use serde_json::json;
+
+use crate::{BROKERS, SHARED_GROUPS, TOPICS, producers::UNIT, relay::Relay, service::LONG_LIVED};
+
+pub(crate) struct Deployment {
+    processes: BTreeMap<Application, Process>,
+    pub(crate) relays: Vec<Relay>,
+    pub(crate) cluster: Cluster,
+    pub(crate) ledger: Ledger,
+    pub(crate) patience: Duration,
+    /// Whether the log of an ended process has a panic, which a process survives in a task.
+    pub(crate) has_panicked: bool,
+    /// The receipts that the producers were told to get.
+    due: usize,
+    launched: usize,
+    started: Instant,
+    journal: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Application {
+    LongLived,
+    /// The service that is killed and redeployed.
+    Replaced,
+    /// The member in one of the [`SHARED_GROUPS`].
+    Java(usize),
+}
+
+impl Deployment {
+    /// Starts the cluster.
+    pub(crate) fn start(patience: Duration) -> Result<Self> {
+        let started = Instant::now();
+        let broker = |name| {
+            let spec = BrokerSpec::new(name).with_file("conf/logback_broker.xml", BROKER_LOG);
+            BROKER_SETTINGS.iter().fold(spec, |spec, &(key, value)| spec.with(key, value))
+        };
+        let cluster =
+            Cluster::start(ClusterSpec { brokers: BROKERS.map(broker).into(), ..ClusterSpec::default() })?;
+        Ok(Self {
+            processes: BTreeMap::new(),
+            relays: cluster.brokers().into_iter().map(Relay::open).collect::<Result<_, _>>()?,
+            cluster,
+            ledger: Ledger::new(&TOPICS, &BROKERS),
+            patience,
+            has_panicked: false,
+            due: 0,
+            launched: 0,
+            started,
+            journal: String::new(),
+        })
+    }
+
+    /// Creates topics and groups, and starts the applications.
+    pub(crate) fn deploy(&mut self) -> Result<()> {
+        self.set_groups_enabled(true)?;
+        (0..2).try_for_each(|broker| self.set_topics(broker, [QUEUES / 2; 2], READ_WRITE))?;
+        // A member keeps a task for each broker at which it has had a queue. So it begins alone, and gets queues at both.
+        self.launch(Application::LongLived)?;
+        let has_both = |share: &&usize| **share > QUEUES + RETRY_QUEUES;
+        self.wait("groups without queues", |it| Ok(2 - it.ledger.shares.values().filter(has_both).count()))?;
+        for application in [Application::Java(0), Application::Java(1), Application::Replaced] {
+            self.launch(application)?;
+        }
+        self.wait_for_members()
+    }
+
+    /// Waits until all six members have started.
+    pub(crate) fn wait_for_members(&mut self) -> Result<()> {
+        self.wait("members that have not started", |it| Ok(6 - it.ledger.shares.len()))
+    }
+
+    /// Prints `text`, and adds it to the journal with the clock of the applications.
+    pub(crate) fn note(&mut self, text: impl AsRef<str>) {
+        println!("{:4} s  {}", self.started.elapsed().as_secs(), text.as_ref());
+        self.journal += &format!("{} {}\n", now(), text.as_ref());
+    }
+
+    /// Ends all processes, and moves their files to `folder`.
+    pub(crate) fn keep(mut self, folder: &Path) -> Result<()> {
+        self.processes.clear();
+        self.cluster.keep(folder)?;
+        Ok(fs::write(folder.join("journal"), self.journal)?)
+    }
+
+    /// Starts an application, in the place of its previous process.
+    pub(crate) fn launch(&mut self, application: Application) -> Result<()> {
+        self.kill(application)?;
+        self.launched += 1;
+        let (name_server, number) = (self.cluster.namesrv().to_string(), self.launched);
+        let process = if let Application::Java(index) = application {
+            let (group, mode) = SHARED_GROUPS[index];
+            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/GroupMembers.java");
+            let mut java = self.cluster.start_java(
+                &format!("java-{group}-{number}"),
+                &source,
+                &[&name_server, group, mode],
+            )?;
+            self.ledger.shares.remove(&format!("{group}.java"));
+            java.tell(&format!("join {group}.java 0.0.0.0"))?;
+            java
+        } else {
+            let name = if application == Application::LongLived { LONG_LIVED } else { "replaced" };
+            let map = Vec::from_iter(
+                self.cluster.brokers().into_iter().map(|it| format!("{it}={}", Relay::address(it))),
+            );
+            let arguments = ["--service", name, &name_server, &map.join(";")];
+            let program = env::args().next().context("the program has no name")?;
+            self.cluster.start_program(&format!("{name}-{number}"), program.as_ref(), &arguments)?
+        };
+        self.processes.insert(application, process);
+        Ok(())
+    }
+
+    pub(crate) fn kill(&mut self, application: Application) -> Result<()> {
+        let Some(mut process) = self.processes.remove(&application) else { return Ok(()) };
+        process.kill()?;
+        self.has_panicked |= process.log().contains("panicked at");
+        record(&mut self.ledger, &process.new_lines())
+    }
+
+    pub(crate) fn process(&mut self, application: Application) -> &mut Process {
+        self.processes.get_mut(&application).expect("each step restarts what it has killed")
+    }
+
+    /// Closes the connections of the services to `broker`, and refuses new ones during `outage`.
+    pub(crate) fn disconnected(
+        &mut self,
+        broker: usize,
+        outage: impl FnOnce(&mut Cluster) -> Result<()>,
+    ) -> Result<()> {
+        self.relays.remove(broker);
+        outage(&mut self.cluster)?;
+        self.relays.insert(broker, Relay::open(self.cluster.brokers()[broker])?);
+        Ok(())
+    }
+
+    /// Creates or changes the topics of `broker`. `queues` are for reading and writing; the topic with keys keeps its number.
+    pub(crate) fn set_topics(&self, broker: usize, queues: [usize; 2], permission: &str) -> Result<()> {
+        for (topic, queues) in [(0, queues), (1, queues), (2 + broker, [QUEUES; 2])] {
+            let [read, write] = queues.map(|count| count.to_string());
+            let fields = [
+                ("topic", TOPICS[topic].0),
+                ("defaultTopic", "TBW102"),
+                ("readQueueNums", &read),
+                ("writeQueueNums", &write),
+                ("perm", permission),
+                ("topicFilterType", "SINGLE_TAG"),
+                ("order", "false"),
+            ];
+            self.request(broker, UPDATE_AND_CREATE_TOPIC, &fields, "")?;
+        }
+        Ok(())
+    }
+
+    /// Creates or changes all groups.
+    pub(crate) fn set_groups_enabled(&self, is_enabled: bool) -> Result<()> {
+        for name in [TOPICS[0].1, TOPICS[2].1].concat() {
+            let group =
+                json!({ "groupName": name, "retryQueueNums": RETRY_QUEUES, "consumeEnable": is_enabled })
+                    .to_string();
+            (0..2).try_for_each(|broker| {
+                self.request(broker, UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &[], &group)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Moves a group to `offset` of queue 0, or without one to the end of all queues.
+    pub(crate) fn reset_offset(
+        &self,
+        broker: usize,
+        (group, topic): (&str, &str),
+        offset: Option<i64>,
+    ) -> Result<()> {
+        let (queue, offset) = (if offset.is_some() { "0" } else { "-1" }, offset.unwrap_or(-1).to_string());
+        let place = [("queueId", queue), ("offset", &offset), ("timestamp", "-1")];
+        let fields = [[("group", group), ("topic", topic), ("isForce", "true")], place].concat();
+        self.request(broker, INVOKE_BROKER_TO_RESET_OFFSET, &fields, "")
+    }
+
+    /// Lets the producers send more, and returns at once.
+    pub(crate) fn send(&mut self, units: usize) -> Result<()> {
+        self.due += units * UNIT;
+        Ok(self.process(Application::LongLived).tell(&units.to_string())?)
+    }
+
+    pub(crate) fn wait_for_receipts(&mut self) -> Result<()> {
+        self.wait("missing receipts", |it| Ok(it.due - it.ledger.receipts))
+    }
+
+    pub(crate) fn drain(&mut self) -> Result<()> {
+        let unfinished = self.ledger.unfinished();
+        self.note(format!("waiting for {unfinished} unfinished messages"));
+        self.wait("unfinished messages", |it| Ok(it.ledger.unfinished()))
+    }
+
+    /// What the long-lived service holds over five seconds, once it has a third of the queues of each group.
+    pub(crate) fn measure(&mut self) -> Result<Resources> {
+        let shares = [("mixed", 4 * QUEUES), ("keyed", 2 * QUEUES)]
+            .map(|(group, queues)| (group, (queues + 2 * RETRY_QUEUES) / 3));
+        self.ledger.samples.clear();
+        self.wait("missing samples at an even division", |Self { ledger, .. }| {
+            if shares.iter().any(|(group, share)| ledger.shares[&format!("{group}.{LONG_LIVED}")] != *share) {
+                ledger.samples.clear();
+            }
+            Ok(SAMPLES.saturating_sub(ledger.samples.len()))
+        })?;
+        let resources = Resources::median(&self.ledger.samples);
+        self.note(format!("the service holds: {resources}"));
+        Ok(resources)
+    }
+
+    pub(crate) fn read_store(&mut self) -> Result<()> {
+        self.note("reading the store");
+        record(&mut self.ledger, &self.cluster.list(&TOPICS.map(|(topic, _)| topic))?)
+    }
+
+    /// Only the groups without an order give messages up.
+    pub(crate) fn read_dead_letters(&mut self) -> Result<()> {
+        self.wait("missing dead letters", |it| {
+            for group in TOPICS[0].1 {
+                for letter in it.cluster.dead_letters(group)? {
+                    record(&mut it.ledger, &format!("dead {} {group}", letter.msg_id))?;
+                }
+            }
+            Ok(it.ledger.missing_dead_letters())
+        })
+    }
+
+    /// Follows the applications until `count` is zero. Only a lack of progress is an error, so a slow machine just takes longer.
+    fn wait(&mut self, what: &str, count: impl Fn(&mut Self) -> Result<usize>) -> Result<()> {
+        let (mut least, mut since) = (usize::MAX, Instant::now());
+        loop {
+            self.processes
+                .values_mut()
+                .try_for_each(|process| record(&mut self.ledger, &process.new_lines()))?;
+            match count(self)? {
+                0 => return Ok(()),
+                left if left < least => (least, since) = (left, Instant::now()),
+                left => ensure!(since.elapsed() < self.patience, "no progress with {left} {what}"),
+            }
+            for (application, process) in &mut self.processes {
+                // The error would have all of its output.
+                ensure!(process.check_running().is_ok(), "{application:?} has ended");
+            }
+            sleep(Duration::from_millis(250));
+        }
+    }
+
+    fn request(&self, broker: usize, code: i32, fields: &[(&str, &str)], body: &str) -> Result<()> {
+        let request = || self.cluster.request(broker, code, fields, body).map_err(|error| error.to_string());
+        wait_for("a request of the operator", self.patience, request)?;
+        Ok(())
+    }
+}
+
+fn record(ledger: &mut Ledger, lines: &str) -> Result<()> {
+    lines.lines().try_for_each(|line| ledger.record(line).with_context(|| format!("cannot record {line:?}")))
+}
+
+/// The queues of a topic at a broker.
+pub(crate) const QUEUES: usize = 6;
+/// One for each member, so that the size of a share does not depend on its id.
+const RETRY_QUEUES: usize = 3;
+pub(crate) const READ: &str = "4";
+pub(crate) const READ_WRITE: &str = "6";
+const SAMPLES: usize = 21;
+
+// Names from Apache's `RequestCode`.
+const UPDATE_AND_CREATE_TOPIC: i32 = 17;
+const UPDATE_AND_CREATE_SUBSCRIPTIONGROUP: i32 = 200;
+const INVOKE_BROKER_TO_RESET_OFFSET: i32 = 222;
+
+const BROKER_SETTINGS: [(&str, &str); 6] = [
+    ("flushDiskType", "SYNC_FLUSH"),
+    // A topic with keys would otherwise spread to the other broker while its own is down.
+    ("autoCreateTopicEnable", "false"),
+    ("timerWheelEnable", "true"),
+    // After a kill, the broker replays the POP records since the last flush.
+    ("timerFlushIntervalMs", "5000"),
+    ("registerNameServerPeriod", "10000"),
+    ("mappedFileSizeConsumeQueue", "6000000"),
+];
+
+const BROKER_LOG: &str = r#"<configuration>
+  <appender name="file" class="org.apache.rocketmq.logging.ch.qos.logback.core.FileAppender">
+    <file>${user.home}/warnings</file>
+    <encoder><pattern>%d %p %t %m%n</pattern></encoder>
+  </appender>
+  <root level="WARN"><appender-ref ref="file"/></root>
+</configuration>
+"#;

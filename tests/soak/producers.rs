@@ -1,0 +1,164 @@
+//! The senders of the long-lived service. Each line in the file `$COMMANDS` allows them a number of [`UNIT`]s. Only receipts count towards it.
+
+use std::{env, fs, sync::Arc, time::Duration};
+
+use anyhow::Result;
+use fastrand::Rng;
+use rocketmq_client::{AutoBatch, Client, Duplicates, Message, Producer, SendError, SendReceipt};
+use rocketmq_tests::{audit::max_copies, member::MAX_ATTEMPTS};
+use tokio::{
+    sync::{Mutex, Semaphore},
+    task::JoinSet,
+    time::{interval, sleep},
+};
+
+use crate::TOPICS;
+
+/// The messages that are sent with `auto_batch`, alone, and in order.
+const SHARES: [usize; 3] = [5, 1, 4];
+pub(crate) const UNIT: usize = SHARES[0] + SHARES[1] + SHARES[2];
+
+pub(crate) fn spawn(client: &Client, tasks: &mut JoinSet<Result<()>>) -> Result<()> {
+    let quotas = SHARES.map(|_| Arc::new(Quota { left: Semaphore::new(0), turn: Mutex::new(()) }));
+    let mut id = 0;
+    // A lost response gives the first kind a second copy, and the other one an `Unknown`.
+    for duplicates in [Duplicates::Allow, Duplicates::Forbid] {
+        let builder = |kind| client.producer(format!("{kind}-{duplicates:?}")).duplicates(duplicates);
+        let (plain, batching) =
+            (builder("plain").build()?, builder("batching").auto_batch(AutoBatch::default()).build()?);
+        for (topic, producer, count) in
+            [(0, &batching, 128), (1, &plain, 32), (2, &plain, 16), (3, &plain, 16)]
+        {
+            for _ in 0..count {
+                id += 1;
+                let (producer, quota) = (producer.clone(), quotas[topic.min(2)].clone());
+                let sender =
+                    Sender { producer, quota, topic: TOPICS[topic].0, key: id, rng: Rng::with_seed(id) };
+                if topic < 2 {
+                    tasks.spawn(sender.send())
+                } else {
+                    tasks.spawn(sender.submit())
+                };
+            }
+        }
+    }
+    tasks.spawn(follow_commands(quotas));
+    Ok(())
+}
+
+/// Spreads each allowance over eight seconds, so that every fault meets traffic.
+async fn follow_commands(quotas: [Arc<Quota>; 3]) -> Result<()> {
+    const TICKS: usize = 80;
+    const TICK: Duration = Duration::from_millis(100);
+    let (file, mut done) = (env::var("COMMANDS")?, 0);
+    loop {
+        sleep(TICK).await;
+        let commands = fs::read_to_string(&file)?;
+        let Some((line, _)) = commands[done..].split_once('\n') else { continue };
+        done += line.len() + 1;
+        let (units, mut ticks) = (line.parse::<usize>()?, interval(TICK));
+        for tick in 0..TICKS {
+            ticks.tick().await;
+            for (quota, share) in quotas.iter().zip(SHARES) {
+                quota.left.add_permits(share * (units * (tick + 1) / TICKS - units * tick / TICKS));
+            }
+        }
+    }
+}
+
+struct Quota {
+    left: Semaphore,
+    /// Ordered senders wait one at a time, or each would get a single message.
+    turn: Mutex<()>,
+}
+
+struct Sender {
+    producer: Producer,
+    quota: Arc<Quota>,
+    topic: &'static str,
+    key: u64,
+    rng: Rng,
+}
+
+impl Sender {
+    async fn send(mut self) -> Result<()> {
+        loop {
+            self.quota.left.acquire().await?.forget();
+            let failures = match self.rng.u32(..2_000) {
+                0 => MAX_ATTEMPTS,
+                1..5 => 1,
+                _ => 0,
+            };
+            let (message, length) = self.message(failures);
+            let result = self.producer.send(message).await;
+            self.print(length, "-", &result);
+            self.give_back(result.is_err().into()).await;
+        }
+    }
+
+    /// Submits series of messages of one key without awaiting each, and resumes the key between them.
+    async fn submit(mut self) -> Result<()> {
+        let key = self.key.to_string();
+        for series in 0_u32.. {
+            let mut left = {
+                let _turn = self.quota.turn.lock().await;
+                self.quota.left.acquire().await?.forget();
+                1 + self.quota.left.forget_permits(23)
+            };
+            let mut submitted = Vec::new();
+            for index in 0..left {
+                // A failure stops a queue at Java for a second.
+                let failures = u32::from(self.rng.u32(..5_000) == 0);
+                let ((message, length), turn) = (self.message(failures), format!("{key}/{series}/{index}"));
+                match self.producer.submit(message.with_sharding_key(&key)?).await {
+                    Ok(pending) => submitted.push((length, turn, pending)),
+                    Err(error) => {
+                        self.print(length, &turn, &Err(error));
+                        break;
+                    }
+                }
+                // Later messages of the series meet a batch in flight.
+                if self.rng.u32(..12) == 0 {
+                    sleep(Duration::from_millis(1)).await;
+                }
+            }
+            for (length, turn, pending) in submitted {
+                let result = pending.await;
+                self.print(length, &turn, &result);
+                left -= usize::from(result.is_ok());
+            }
+            self.give_back(left).await;
+            self.producer.resume_key(self.topic, &key);
+        }
+        Ok(())
+    }
+
+    /// A message as members expect it, and the length of its body. Some handlers take a while, so that later messages finish before them.
+    fn message(&mut self, failures: u32) -> (Message, usize) {
+        let millis = if self.rng.u32(..200) == 0 { 20 } else { 0 };
+        let most = if self.rng.u32(..500) == 0 { 32 << 10 } else { 128 };
+        let body = format!("{} {millis} {failures} 1 {}", self.key, "x".repeat(self.rng.usize(..most)));
+        let (length, tag) = (body.len(), if self.topic.ends_with("orders") { "paid" } else { "open" });
+        (Message::new(self.topic, body).with_tag(tag), length)
+    }
+
+    fn print(&self, length: usize, turn: &str, result: &Result<SendReceipt, SendError>) {
+        let (id, outcome) = match result {
+            Ok(it) => {
+                (it.message_id(), format!("at {} {} {}", it.broker(), it.queue().id(), it.queue_offset()))
+            }
+            Err(error) => {
+                tracing::info!(id = error.message_id(), %error, "a send has failed");
+                (error.message_id(), error.certainty().to_string())
+            }
+        };
+        println!("sent {id} {} {length} {} {turn} {outcome}", self.topic, max_copies(result));
+    }
+
+    async fn give_back(&self, failed: usize) {
+        if failed > 0 {
+            sleep(Duration::from_millis(500)).await;
+            self.quota.left.add_permits(failed);
+        }
+    }
+}

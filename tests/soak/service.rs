@@ -1,0 +1,76 @@
+//! An application with one client, and consumers of all kinds. It prints what it does and remembers none of it, so its memory is the client's.
+
+use std::{alloc::System, fs, io, num::NonZeroUsize, time::Duration};
+
+use anyhow::{Context, Result};
+use rocketmq_client::{Client, QueuePosition, StartPosition};
+use rocketmq_tests::member::{self, MAX_ATTEMPTS};
+use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
+use tokio::{runtime::Handle, task::JoinSet, time::sleep};
+
+use crate::{SHARED_GROUPS, TOPICS, producers};
+
+/// The service that has the producers, is never restarted, and is measured.
+pub(crate) const LONG_LIVED: &str = "long-lived";
+
+#[global_allocator]
+static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+
+/// Runs until SIGTERM, or until a part fails.
+#[tokio::main(worker_threads = 2)]
+pub(crate) async fn run(name: &str, name_server: &str, address_map: &str) -> Result<()> {
+    tracing_subscriber::fmt().with_writer(io::stderr).init();
+    let client = Client::builder().namesrv(name_server).address_map(address_map).build()?;
+    let mut parts = JoinSet::new();
+    for (topic, _) in &TOPICS[..2] {
+        parts.spawn(pop(client.clone(), topic, format!("pop.{name}")));
+    }
+    // Pull consumers do not share queues, so each service has one topic.
+    parts.spawn(pull(client.clone(), TOPICS[2 + usize::from(name != LONG_LIVED)].0, format!("pull.{name}")));
+    if name == LONG_LIVED {
+        producers::spawn(&client, &mut parts)?;
+        parts.spawn(print_resources());
+    }
+    let join = async |(group, mode)| member::run(&client, group, mode, &format!("{group}.{name}")).await;
+    tokio::select! {
+        Some(ended) = parts.join_next() => ended??,
+        reports = async { tokio::join!(join(SHARED_GROUPS[0]), join(SHARED_GROUPS[1])) } => eprintln!("{reports:?}"),
+    }
+    eprintln!("{:?}", client.shutdown(Duration::from_secs(10)).await);
+    Ok(())
+}
+
+async fn pop(client: Client, topic: &str, name: String) -> Result<()> {
+    let consumer = client.consumer("pop", topic).wait_for_topic().start(StartPosition::Earliest);
+    let consumer = consumer.max_attempts(MAX_ATTEMPTS).invisible_time(Duration::from_secs(20));
+    let consumer = consumer.max_buffered(POP_CONCURRENCY.get()).build()?;
+    consumer.run(POP_CONCURRENCY, |message| member::handle(name.clone(), message)).await?;
+    Ok(())
+}
+
+async fn pull(client: Client, topic: &str, name: String) -> Result<()> {
+    let consumer =
+        client.pull_consumer("pull", topic).wait_for_topic().start(QueuePosition::Earliest).build()?;
+    loop {
+        let message = consumer.receive().await?;
+        member::print_call(&name, "handled", &message, member::now());
+        message.ack();
+    }
+}
+
+async fn print_resources() -> Result<()> {
+    loop {
+        sleep(Duration::from_millis(230)).await;
+        let stats = ALLOCATOR.stats();
+        let heap = stats.bytes_allocated.saturating_sub(stats.bytes_deallocated) / 1024;
+        let status = fs::read_to_string("/proc/self/status")?;
+        let resident = status.split_whitespace().skip_while(|&word| word != "RssAnon:").nth(1);
+        let files = fs::read_dir("/proc/self/fd")?.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
+        let sockets = files.filter(|target| target.to_string_lossy().starts_with("socket:")).count();
+        let tasks = Handle::current().metrics().num_alive_tasks();
+        println!("holds {heap} {} {tasks} {sockets}", resident.context("the status has no RssAnon")?);
+    }
+}
+
+/// Each ack waits for a flush.
+const POP_CONCURRENCY: NonZeroUsize = NonZeroUsize::new(128).expect("not zero");

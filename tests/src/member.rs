@@ -1,0 +1,110 @@
+//! A member of a consumer group that prints what it does, as `GroupMembers.java` and `member.go` do.
+//!
+//! All members subscribe to `<group>-orders` with `paid || sent` and to `<group>-refunds` with `open`. Concurrent ones make three attempts. A body
+//! begins with four numbers: a key, the milliseconds that the handler takes, how many attempts fail, and the delay level of the retry.
+//!
+//! Each line that a member prints has the time in microseconds since 1970, its name, and one of:
+//!
+//! - `owns <topic>/<queue>...`
+//! - `handled` or `failed`, with message id, topic, attempt, and the time at which the handler began
+//! - `left`
+
+use std::{
+    io,
+    num::NonZeroUsize,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use rocketmq_client::{
+    Client, GroupConsumer, GroupShutdownReport, HandlerError, MessageFilter, QueuePosition, ReceivedMessage,
+};
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{sleep, timeout},
+};
+
+/// Runs a member until SIGTERM, and shuts it down.
+///
+/// # Panics
+///
+/// If `mode` is not `Concurrent`, `Ordered` or `ByKey`, or at a permanent error.
+pub async fn run(client: &Client, group: &str, mode: &str, name: &str) -> GroupShutdownReport {
+    let member = client
+        .group_consumer(group)
+        .subscribe(format!("{group}-orders"), MessageFilter::TagExpression("paid || sent".into()))
+        .subscribe(format!("{group}-refunds"), MessageFilter::tags(["open"]))
+        // A restarted broker serves its old members before it is in the routes again.
+        .wait_for_topic()
+        .start(QueuePosition::Earliest);
+    let member = match mode {
+        "Concurrent" => member.max_attempts(MAX_ATTEMPTS),
+        "Ordered" => member.ordered(),
+        "ByKey" => member.ordered_by(|message| fields(message)[0]),
+        _ => panic!("{mode} is not Concurrent, Ordered or ByKey"),
+    };
+    let member = member.build().expect("the settings are valid");
+    let process = async {
+        let ended = member.run(CONCURRENCY, |message| handle(name.to_owned(), message)).await;
+        ended.unwrap_or_else(|error| panic!("{error}"));
+    };
+    let leave = async {
+        print_assignments_until_terminated(&member, name).await;
+        member.shutdown(Duration::from_secs(30)).await
+    };
+    tokio::join!(process, leave).1
+}
+
+async fn print_assignments_until_terminated(member: &GroupConsumer, name: &str) {
+    let mut terminated = signal(SignalKind::terminate()).expect("the signal can be handled");
+    let mut printed = Vec::new();
+    while timeout(Duration::from_millis(100), terminated.recv()).await.is_err() {
+        let queues = member.assignment();
+        if queues != printed {
+            let names: Vec<_> =
+                queues.iter().map(|queue| format!("{}/{}", queue.topic(), queue.id())).collect();
+            println!("{} {name} owns {}", now(), names.join(" "));
+            printed = queues;
+        }
+    }
+}
+
+/// Does what the body of `message` says.
+///
+/// # Errors
+///
+/// In the attempts that are to fail.
+pub async fn handle(name: String, message: ReceivedMessage) -> Result<(), HandlerError> {
+    let (began, attempt, [_, millis, failures, delay_level]) = (now(), message.attempt(), fields(&message));
+    if millis > 0 {
+        sleep(Duration::from_millis(millis.into())).await;
+    }
+    let (outcome, result) = match delay_level {
+        _ if attempt > failures => ("handled", Ok(())),
+        0 => ("failed", Err(io::Error::other("as planned").into())),
+        _ => ("failed", Err(HandlerError::retry_after(Duration::from_secs(1), "as planned"))),
+    };
+    print_call(&name, outcome, &message, began);
+    result
+}
+
+/// Prints the line of a handler that ends now.
+pub fn print_call(name: &str, outcome: &str, message: &ReceivedMessage, began: u128) {
+    let (id, topic, attempt) = (message.message_id(), message.topic(), message.attempt());
+    println!("{} {name} {outcome} {id} {topic} {attempt} {began}", now());
+}
+
+/// The microseconds since 1970.
+#[must_use]
+pub fn now() -> u128 {
+    SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is right").as_micros()
+}
+
+fn fields(message: &ReceivedMessage) -> [u32; 4] {
+    let mut fields = str::from_utf8(message.body()).expect("text").split(' ');
+    std::array::from_fn(|_| fields.next().and_then(|field| field.parse().ok()).expect("four numbers"))
+}
+
+/// The attempts of a concurrent member.
+pub const MAX_ATTEMPTS: u32 = 3;
+/// As Java's default.
+const CONCURRENCY: NonZeroUsize = NonZeroUsize::new(20).expect("not zero");
