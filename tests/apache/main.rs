@@ -38,6 +38,7 @@ mod mqadmin;
 mod name_servers;
 mod namespaces;
 mod offsets;
+mod ordered_sends;
 mod pair;
 #[cfg(feature = "slow")]
 mod pop_operators;
