@@ -157,6 +157,7 @@ impl Producer {
     ///
     /// If the future is dropped, a request that is still queued is withdrawn. A request whose first byte was written is
     /// finished, so the broker may store the message. No further attempt is made.
+    #[inline]
     pub fn send(&self, message: Message) -> impl Future<Output = Result<SendReceipt, SendError>> + Send {
         send::single::send(&self.0, message, SendOptions::default())
     }
@@ -170,6 +171,7 @@ impl Producer {
     /// # Cancel safety
     ///
     /// As [`send`](Self::send).
+    #[inline]
     pub fn send_with(
         &self,
         message: Message,

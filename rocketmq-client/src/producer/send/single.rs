@@ -23,7 +23,8 @@ use crate::{
     },
 };
 
-/// Sends a message and waits until a broker has stored it.
+/// Sends a message and waits until a broker has stored it. Inlined, so that the future can be created in place.
+#[inline]
 pub(crate) async fn send(
     producer: &Arc<ProducerState>,
     message: Message,
