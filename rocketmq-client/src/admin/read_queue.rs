@@ -92,19 +92,10 @@ impl BrokerCaller {
     }
 
     fn page_request(&self, queue: &MessageQueue, queue_offset: i64) -> PullRequest<'_> {
+        let (topic, queue_id) = (self.admin.qualify(queue.topic()), queue.id().cast_signed());
         PullRequest {
-            group: TOOLS_GROUP.into(),
-            topic: self.admin.qualify(queue.topic()),
-            queue_id: queue.id().cast_signed(),
-            queue_offset,
             max_messages: PAGE_RECORDS,
-            sys_flag: PullRequest::WITH_SUBSCRIPTION,
-            commit_offset: 0,
-            suspend_ms: 0,
-            subscription: "*".into(),
-            subscription_version: 0,
-            expression_type: "TAG".into(),
-            broker: (*self.name).into(),
+            ..PullRequest::new(TOOLS_GROUP.into(), topic, &self.name, queue_id, queue_offset)
         }
     }
 

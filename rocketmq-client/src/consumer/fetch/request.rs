@@ -1,6 +1,6 @@
 //! One pull request.
 
-use std::{borrow::Cow, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, LateAnswer, Peer};
@@ -57,19 +57,12 @@ impl<'a> PullTarget<'a> {
     fn request(self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {
         let Fetcher { client, settings, .. } = self.fetcher;
         let (expression_type, subscription) = filter.expression();
+        let (namespace, queue) = (client.routes.namespace(), &self.queue.queue);
+        let (group, topic) = (namespace.qualify(&settings.group), namespace.qualify(&settings.topic));
         PullRequest {
-            group: client.routes.namespace().qualify(&settings.group),
-            topic: client.routes.namespace().qualify(&settings.topic),
-            queue_id: self.queue.queue.id().cast_signed(),
-            queue_offset: offset,
-            max_messages: 1,
-            sys_flag: PullRequest::WITH_SUBSCRIPTION,
-            commit_offset: 0,
-            suspend_ms: 0,
             subscription,
-            subscription_version: 0,
             expression_type: expression_type.into(),
-            broker: Cow::Borrowed(self.queue.queue.broker()),
+            ..PullRequest::new(group, topic, queue.broker(), queue.id().cast_signed(), offset)
         }
     }
 

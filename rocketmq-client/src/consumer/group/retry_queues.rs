@@ -112,20 +112,8 @@ impl SendBackTarget<'_> {
     /// that cannot exist has no effect, passes the proxy, and needs no further permission.
     async fn at_broker(&self) -> Result<bool, SettleError> {
         let (namespace, topic) = (self.fetcher.client.routes.namespace(), self.retry_topic());
-        let request = PullRequest {
-            group: namespace.qualify(&self.fetcher.settings.group),
-            topic: namespace.qualify(&topic),
-            queue_id: i32::MAX,
-            queue_offset: 0,
-            max_messages: 1,
-            sys_flag: PullRequest::WITH_SUBSCRIPTION,
-            commit_offset: 0,
-            suspend_ms: 0,
-            subscription: "*".into(),
-            subscription_version: 0,
-            expression_type: "TAG".into(),
-            broker: self.broker.into(),
-        };
+        let group = namespace.qualify(&self.fetcher.settings.group);
+        let request = PullRequest::new(group, namespace.qualify(&topic), self.broker, i32::MAX, 0);
         match self.call(&request).await {
             Ok(_) => Ok(true),
             Err(OperationError::Answer { code, remark }) => {

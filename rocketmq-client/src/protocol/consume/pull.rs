@@ -36,6 +36,32 @@ pub(crate) struct PullRequest<'a> {
     pub(crate) broker: Cow<'a, str>,
 }
 
+impl<'a> PullRequest<'a> {
+    /// Asks for the message at `queue_offset`, without a filter. The broker responds at once.
+    pub(crate) const fn new(
+        group: Cow<'a, str>,
+        topic: Cow<'a, str>,
+        broker: &'a str,
+        queue_id: i32,
+        queue_offset: i64,
+    ) -> Self {
+        Self {
+            group,
+            topic,
+            queue_id,
+            queue_offset,
+            max_messages: 1,
+            sys_flag: PullRequest::WITH_SUBSCRIPTION,
+            commit_offset: 0,
+            suspend_ms: 0,
+            subscription: Cow::Borrowed("*"),
+            subscription_version: 0,
+            expression_type: Cow::Borrowed("TAG"),
+            broker: Cow::Borrowed(broker),
+        }
+    }
+}
+
 impl PullRequest<'static> {
     /// The bit of `sys_flag` for a request that commits an offset (`PullSysFlag.FLAG_COMMIT_OFFSET`).
     #[cfg_attr(
