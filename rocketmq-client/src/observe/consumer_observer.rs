@@ -49,7 +49,7 @@ impl ConsumerObserver {
         message: Option<&ReceivedMessage>,
     ) -> ObservedOperation<'_> {
         let span = span::consumer(operation, &self.0.topic, &self.0.group, message);
-        ObservedOperation { observer: self, operation, span, stopwatch: Stopwatch::start() }
+        ObservedOperation { observer: self, operation, span, stopwatch: self.0.metrics.start(operation) }
     }
 
     /// Counts a message that is passed to the application.

@@ -5,13 +5,16 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, PoisonError, RwLock},
+    sync::{
+        Arc, PoisonError, RwLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use metrics::{
-    Counter, Gauge, Histogram, Label, Unit, counter, describe_counter, describe_gauge, describe_histogram,
-    gauge, histogram,
+    Counter, Gauge, Histogram, IntoF64, Label, Unit, counter, describe_counter, describe_gauge,
+    describe_histogram, gauge, histogram,
 };
 use tokio::time::Instant;
 
@@ -81,6 +84,8 @@ pub(super) struct ConsumerMetrics {
     consumed: Counter,
     /// The durations of successful operations, by [`ConsumerOperation`].
     durations: [Histogram; ConsumerOperation::ALL.len()],
+    /// Whether each of them has turned out to have no recorder, so that the clock need not be read. It synchronises nothing.
+    is_unrecorded: [AtomicBool; ConsumerOperation::ALL.len()],
 }
 
 impl ConsumerMetrics {
@@ -91,6 +96,7 @@ impl ConsumerMetrics {
             consumed: counter!(CONSUMED, labels(ConsumerOperation::Receive)),
             durations: ConsumerOperation::ALL
                 .map(|operation| histogram!(duration_of(operation), labels(operation))),
+            is_unrecorded: Default::default(),
             topic,
             group,
         }
@@ -101,6 +107,11 @@ impl ConsumerMetrics {
         self.consumed.increment(1);
     }
 
+    /// An operation begins.
+    pub(super) fn start(&self, operation: ConsumerOperation) -> Stopwatch {
+        Stopwatch((!self.is_unrecorded[operation as usize].load(Relaxed)).then(Instant::now))
+    }
+
     /// An operation has ended.
     pub(super) fn ended(
         &self,
@@ -108,8 +119,15 @@ impl ConsumerMetrics {
         Stopwatch(began): Stopwatch,
         error: Option<&'static str>,
     ) {
+        let Some(began) = began else { return };
         match error {
-            None => self.durations[operation as usize].record(began.elapsed()),
+            None => {
+                let mut is_read = false;
+                self.durations[operation as usize].record(Elapsed { began, is_read: &mut is_read });
+                if !is_read {
+                    self.is_unrecorded[operation as usize].store(true, Relaxed);
+                }
+            }
             Some(error) => {
                 let mut labels = consumer_labels(operation, &self.topic, &self.group);
                 labels.push(Label::from_static_parts(ERROR, error));
@@ -183,11 +201,18 @@ impl Drop for GaugeShare {
 
 /// The start of an operation.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stopwatch(Instant);
+pub(super) struct Stopwatch(Option<Instant>);
 
-impl Stopwatch {
-    pub(super) fn start() -> Self {
-        Self(Instant::now())
+/// The seconds since `began`. A histogram without a recorder does not read its value.
+struct Elapsed<'a> {
+    began: Instant,
+    is_read: &'a mut bool,
+}
+
+impl IntoF64 for Elapsed<'_> {
+    fn into_f64(self) -> f64 {
+        *self.is_read = true;
+        self.began.elapsed().as_secs_f64()
     }
 }
 

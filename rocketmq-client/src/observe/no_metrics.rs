@@ -38,6 +38,10 @@ impl ConsumerMetrics {
 
     pub(super) const fn consumed(&self) {}
 
+    pub(super) const fn start(&self, _: ConsumerOperation) -> Stopwatch {
+        Stopwatch
+    }
+
     pub(super) const fn ended(&self, _: ConsumerOperation, _: Stopwatch, _: Option<&'static str>) {}
 }
 
@@ -59,10 +63,4 @@ impl GroupMetrics {
 
 impl GaugeShare {
     pub(crate) const fn set(&mut self, _: u64) {}
-}
-
-impl Stopwatch {
-    pub(super) const fn start() -> Self {
-        Self
-    }
 }
