@@ -120,7 +120,7 @@ impl ConsumerBuilder {
         let subscription = client.subscribe(common.subscription(self.order.sharing()))?;
         let poller = Poller {
             log: MessageLog::new(Arc::clone(&common.group), Arc::clone(&common.topic), client.tasks.clone()),
-            settler,
+            settler: Arc::new(settler),
             monitor: common.monitor(&client, None),
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),
@@ -134,7 +134,7 @@ impl ConsumerBuilder {
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
             }),
         };
-        let Settler { observer, group, .. } = poller.settler.clone();
+        let (observer, group) = (poller.settler.observer.clone(), Arc::clone(&poller.settler.group));
         let observer = ProcessObserver::new(observer, group, self.before_process, client.trace.clone());
         let handlers = Handlers::new(poller.clone(), observer, self.on_expired, self.retry_delays);
         let state = Arc::new(ConsumerState {
@@ -162,11 +162,11 @@ impl ConsumerBuilder {
             group: Arc::clone(group),
             topic: Arc::clone(topic),
             timeout: self.ack_timeout,
-            state: Arc::new(SettlerState {
+            state: SettlerState {
                 attempts: AttemptLimit::new(self.max_attempts),
                 counters: Counters::default(),
                 has_abandoned_polls: AtomicBool::new(false),
-            }),
+            },
         }
     }
 }
@@ -467,7 +467,7 @@ impl Drop for ConsumerState {
 
 impl fmt::Debug for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Settler { group, topic, .. } = &self.0.poller.settler;
+        let Settler { group, topic, .. } = &*self.0.poller.settler;
         f.debug_struct("Consumer")
             .field("group", &Excerpt::name(group))
             .field("topic", &Excerpt::name(topic))

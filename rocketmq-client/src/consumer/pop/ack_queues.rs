@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     mem,
-    pin::pin,
+    pin::{Pin, pin},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -16,7 +16,7 @@ use rocketmq_transport::{Certainty, Code, RequestDeadline, Transport};
 use tokio::{
     sync::oneshot,
     task::yield_now,
-    time::{Instant, timeout},
+    time::{Instant, Sleep, sleep, timeout},
 };
 
 use crate::{
@@ -56,6 +56,9 @@ struct AckQueue {
     has_turn: bool,
     /// Whether the broker does not know requests with several acks. These are all before version 5.1.3.
     is_single_only: bool,
+    /// The timer of the last turn, which nobody waits for. A timer that is the earliest of its runtime wakes a thread with a system call.
+    /// While this one runs, those of the next acks and turns are not the earliest.
+    last_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl AckQueue {
@@ -98,7 +101,8 @@ impl AckQueues {
     ) -> Result<(), OperationError> {
         let began = Instant::now();
         let Some((number, mut result)) = self.enqueue(broker, handle, deadline) else {
-            return self.send_one(broker, handle, deadline).await;
+            // Boxed, so that the future of an ack that shares a request is small.
+            return Box::pin(self.send_one(broker, handle, deadline)).await;
         };
         let result = match until(deadline.at(), &mut result).await {
             Some(result) => result.ok(),
@@ -110,7 +114,7 @@ impl AckQueues {
         match result {
             Some(AckResult::Ended(result)) => result,
             Some(AckResult::Separate(earlier)) => {
-                let result = self.send_one(broker, handle, deadline).await;
+                let result = Box::pin(self.send_one(broker, handle, deadline)).await;
                 let may_be_done = |earlier: &OperationError| certainty(earlier) == Certainty::Unknown;
                 result.map_err(|error| earlier.filter(may_be_done).unwrap_or(error))
             }
@@ -170,7 +174,7 @@ impl AckQueues {
     }
 
     fn start_turn(self: &Arc<Self>, broker: BrokerAddress) {
-        let turn = Turn { queues: Arc::clone(self), broker, has_begun: false };
+        let turn = Turn { queues: Arc::clone(self), broker, has_begun: false, timer: None };
         self.tasks.spawn_to_end(turn.run());
     }
 
@@ -240,6 +244,7 @@ struct Turn {
     queues: Arc<AckQueues>,
     broker: BrokerAddress,
     has_begun: bool,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Turn {
@@ -250,10 +255,13 @@ impl Turn {
         let Some((acks, deadline)) = self.take() else { return };
         let (queues, broker) = (Arc::clone(&self.queues), self.broker.clone());
         let mut exchange = pin!(queues.send_together(&broker, acks, deadline));
-        if timeout(MAX_TURN, &mut exchange).await.is_err() {
-            drop(self);
-            exchange.await;
+        tokio::select! {
+            biased;
+            () = &mut exchange => return,
+            () = self.timer.insert(Box::pin(sleep(MAX_TURN))) => {}
         }
+        drop(self);
+        exchange.await;
     }
 
     /// Takes the acks of the next request, which ends at the first of their deadlines. The others are later by [`MAX_TURN`] at most.
@@ -276,6 +284,7 @@ impl Drop for Turn {
         let Some(queue) = brokers.get_mut(&self.broker) else { return };
         // A turn that has not begun was dropped with its runtime. The next one would be dropped as well.
         queue.has_turn = self.has_begun && !queue.waiting.is_empty();
+        mem::swap(&mut queue.last_timer, &mut self.timer);
         let has_next = queue.has_turn;
         drop(brokers);
         if has_next {

@@ -33,7 +33,7 @@ use crate::{
 pub struct Delivery {
     message: ReceivedMessage,
     lease: Lease,
-    settler: Settler,
+    settler: Arc<Settler>,
     /// If its processing is recorded in a trace topic.
     traced: Option<Box<TracedProcessing>>,
     /// `Relaxed`, because only the drop reads it.
@@ -41,7 +41,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    pub(super) const fn new(message: ReceivedMessage, lease: Lease, settler: Settler) -> Self {
+    pub(super) const fn new(message: ReceivedMessage, lease: Lease, settler: Arc<Settler>) -> Self {
         Self { message, lease, settler, traced: None, fails_on_drop: AtomicBool::new(true) }
     }
 

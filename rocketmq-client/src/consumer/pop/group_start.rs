@@ -123,7 +123,7 @@ impl GroupStart {
 /// Single requests about a group to one broker. The caller reports their failures, and repeats them.
 #[derive(Clone, Copy)]
 pub(super) struct GroupAtBroker<'a> {
-    pub(super) settler: &'a Settler,
+    pub(super) settler: &'a Arc<Settler>,
     pub(super) broker: &'a Arc<str>,
     pub(super) peer: &'a Peer,
     pub(super) connect_within: Duration,

@@ -37,7 +37,7 @@ use crate::{
 /// Receives messages from the brokers of a topic into the window of a consumer. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Poller {
-    pub(super) settler: Settler,
+    pub(super) settler: Arc<Settler>,
     pub(super) monitor: Monitor,
     pub(super) tasks: BackgroundTasks,
     /// The tasks that receive messages, or return them to their brokers.
@@ -125,7 +125,7 @@ impl Poller {
         room: &Room<'_, Leased>,
     ) -> Result<Vec<Leased>, OperationError> {
         let broker = &source.broker;
-        let Settler { acks, transport, .. } = &self.settler;
+        let Settler { acks, transport, .. } = &*self.settler;
         let PollSettings { common, invisible_time, batch_size, .. } = &*self.settings;
         let (expression_type, expression) = common.filter.expression();
         let connect_within = call_options(common.poll_time, room).connect_within;
@@ -217,14 +217,14 @@ impl Poller {
             };
             leased.push(Leased { message, lease });
         }
-        let (accepted, rejected): (Vec<_>, Vec<_>) =
-            leased.into_iter().partition(|leased| self.settings.common.accepts(&leased.message));
-        rejected.iter().for_each(|leased| self.settle(&leased.lease, Outcome::Ack));
-        accepted
+        for rejected in leased.extract_if(.., |leased| !self.settings.common.accepts(&leased.message)) {
+            self.settle(&rejected.lease, Outcome::Ack);
+        }
+        leased
     }
 
     fn decode(&self, response: &PopResponse, broker: &Arc<str>) -> Vec<PackedMessage> {
-        let mut messages = Vec::new();
+        let mut messages = Vec::with_capacity(MAX_BATCH);
         for message in self.settings.common.messages(response.body.clone(), broker) {
             match message {
                 Ok(mut message) => {
@@ -250,7 +250,7 @@ impl Poller {
             }
             Ok(message) => {
                 settler.observer.consumed();
-                return Some(Delivery::new(message, lease, settler.clone()));
+                return Some(Delivery::new(message, lease, Arc::clone(settler)));
             }
             Err(error) => {
                 let reason = self.report_unreadable(&error);
@@ -288,7 +288,8 @@ impl Poller {
         if !lease.settle(outcome) {
             return;
         }
-        let (settler, record, log) = (self.settler.clone(), Arc::clone(&lease.record), Arc::clone(&self.log));
+        let (settler, record, log) =
+            (Arc::clone(&self.settler), Arc::clone(&lease.record), Arc::clone(&self.log));
         self.tasks.spawn_to_end(self.running.track_future(async move {
             if let Err(error) = settler.finish(&record).await {
                 log.warn("a message is delivered again after its invisible time", None, &error.to_string());

@@ -30,8 +30,8 @@ use crate::{
     },
 };
 
-/// Settles deliveries at their brokers. Cheap to clone.
-#[derive(Clone, Debug)]
+/// Settles deliveries at their brokers.
+#[derive(Debug)]
 pub(super) struct Settler {
     pub(super) observer: ConsumerObserver,
     pub(super) acks: Arc<AckQueues>,
@@ -40,7 +40,7 @@ pub(super) struct Settler {
     pub(super) group: Arc<str>,
     pub(super) topic: Arc<str>,
     pub(super) timeout: Duration,
-    pub(super) state: Arc<SettlerState>,
+    pub(super) state: SettlerState,
 }
 
 #[derive(Debug)]
@@ -71,16 +71,16 @@ impl Settler {
         let (handle, outcome) = record.outcome();
         match outcome {
             Outcome::Ack => return self.ack(record, &handle).await,
-            // Boxed, so that the future of an ack stays small.
+            // The others are boxed, so that the future of an ack stays small.
             Outcome::DeadLetter(letter) => return Box::pin(self.dead_letter(record, &handle, &letter)).await,
             // The broker has taken it back. A change would make it deliver a second copy.
             Outcome::Release if !record.is_valid(Instant::now()) => {}
             Outcome::Release => {
                 let is_polled = self.state.has_abandoned_polls.load(Relaxed);
                 let delay = if is_polled { RELEASE_AFTER_EXIT } else { RELEASE_AFTER };
-                self.change(record, delay, NextAttempt::Same).await?;
+                Box::pin(self.change(record, delay, NextAttempt::Same)).await?;
             }
-            Outcome::Retry(delay) => self.change(record, delay, NextAttempt::Higher).await?,
+            Outcome::Retry(delay) => Box::pin(self.change(record, delay, NextAttempt::Higher)).await?,
         }
         record.confirm_return(&self.state.counters);
         Ok(())
