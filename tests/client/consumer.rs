@@ -128,8 +128,9 @@ async fn an_application_that_keeps_its_messages_blocks_no_ack_and_no_send_of_its
         receive(&busy).await.ack().await.unwrap();
     }
     cluster.send(["another".into()]).await;
+    assert_eq!(receive(&busy).await.body(), "another");
     let usage = cluster.client.usage();
-    assert_eq!(usage.peers.iter().filter(|peer| peer.pending > 0).count(), 1, "{usage:?}");
+    assert!(usage.peers.iter().all(|peer| peer.connections <= 1), "{usage:?}");
 }
 
 #[tokio::test]

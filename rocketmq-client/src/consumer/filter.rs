@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use crate::message::received::ReceivedMessage;
-
 /// Selects the messages of a topic that a [`Consumer`](crate::Consumer) receives. The broker applies it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -50,11 +48,11 @@ impl MessageFilter {
     }
 
     /// Checks the tag again, because brokers compare hashes of tags.
-    pub(super) fn accepts(&self, message: &ReceivedMessage) -> bool {
+    pub(super) fn accepts<'t>(&self, tag: impl FnOnce() -> Option<&'t str>) -> bool {
         match self {
-            Self::Tags(tags) => message.tag().is_some_and(|tag| tags.iter().any(|known| known == tag)),
+            Self::Tags(tags) => tag().is_some_and(|tag| tags.iter().any(|known| known == tag)),
             Self::TagExpression(tags) => {
-                message.tag().is_some_and(|tag| tags.split("||").any(|known| known.trim() == tag))
+                tag().is_some_and(|tag| tags.split("||").any(|known| known.trim() == tag))
             }
             Self::All | Self::Sql(_) => true,
         }

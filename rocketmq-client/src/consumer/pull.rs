@@ -11,7 +11,10 @@ mod start;
 use std::{fmt, num::NonZeroUsize, sync::Arc, time::Duration};
 
 use rocketmq_transport::Excerpt;
-use tokio::time::timeout;
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::DropGuard;
 use tracing::Instrument;
 
@@ -164,9 +167,9 @@ impl PullConsumer {
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive_batch(&self, max: NonZeroUsize) -> Result<Vec<PulledMessage>, ReceiveError> {
         let first = self.receive().await?;
-        let shared = &self.0.shared;
+        let (shared, now) = (&self.0.shared, Instant::now());
         let hand_out = |pulled: Pulled| {
-            let mut message = pulled.hand_out(|error| shared.fetcher.report_unreadable(error))?.ok()?;
+            let mut message = pulled.hand_out(now, |error| shared.fetcher.report_unreadable(error))?.ok()?;
             shared.fetcher.observer.consumed();
             message.trace(shared.fetcher.client.trace.as_ref(), &shared.fetcher.settings.group);
             Some(message)
@@ -185,10 +188,16 @@ impl PullConsumer {
     }
 
     async fn next(&self) -> Result<PulledMessage, ReceiveError> {
+        // A receiver that always finds a message must not keep the pulls from its thread.
+        consume_budget().await;
         let shared = self.ensure_running()?;
+        let report = |error: &_| shared.fetcher.report_unreadable(error);
+        if let Some(next) = shared.fetcher.window.try_next(report) {
+            return next;
+        }
         tokio::select! {
             biased;
-            next = shared.fetcher.window.next(|error| shared.fetcher.report_unreadable(error)) => next,
+            next = shared.fetcher.window.next(report) => next,
             () = shared.fetcher.closing.cancelled() => Err(ReceiveError::Closed),
         }
     }

@@ -23,8 +23,9 @@ use crate::{
     message::{
         MessageError,
         namespace::Namespace,
+        properties,
         queue::MessageQueue,
-        received::{CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
+        received::{BufferedMessage, CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
         validate,
     },
 };
@@ -116,9 +117,19 @@ impl ConsumerSettings {
         })
     }
 
+    /// The messages of a pull of `queue`, if the application gets all of them and they can stay in their response.
+    pub(super) fn in_response(&self, body: &Bytes, queue: &MessageQueue) -> Option<Vec<BufferedMessage>> {
+        if body.len() > (self.limits.bytes / KEPT_RESPONSE_DIVISOR).min(MAX_KEPT_RESPONSE) {
+            return None;
+        }
+        BufferedMessage::in_response(body, queue, &self.namespace.qualify(queue.topic()), |encoded| {
+            self.filter.accepts(|| properties::get(str::from_utf8(encoded).ok()?, properties::TAGS))
+        })
+    }
+
     /// Whether the application gets `message`, or is told that it cannot be read.
     pub(super) fn accepts(&self, message: &PackedMessage) -> bool {
-        message.is_corrupt() || self.filter.accepts(&message.header)
+        message.is_corrupt() || self.filter.accepts(|| message.header.tag())
     }
 
     /// Calls the function of the application. Its panic does not reach the caller, which has other messages to deliver.
@@ -145,3 +156,8 @@ pub(super) const fn check(
 ) -> Result<(), BuildError> {
     if is_valid { Ok(()) } else { Err(BuildError::Setting { setting, reason }) }
 }
+
+/// A response that is kept frees its bytes all at once. So it may only be a small part of the buffer.
+const KEPT_RESPONSE_DIVISOR: usize = 128;
+/// The cost of larger messages is that of their bytes.
+const MAX_KEPT_RESPONSE: usize = 128 << 10;

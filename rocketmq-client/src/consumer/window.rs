@@ -2,12 +2,18 @@
 
 use std::{
     collections::VecDeque,
+    convert::identity,
     num::NonZeroUsize,
     ops::Deref,
     sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
-use tokio::sync::{Notify, futures::Notified};
+use tokio::{
+    sync::{Notify, futures::Notified},
+    task::yield_now,
+    time::{Instant, timeout},
+};
 
 use super::error::ReceiveError;
 use crate::message::received::ReceivedMessage;
@@ -51,8 +57,10 @@ struct WindowState<M> {
     held: usize,
     /// The number of requesters that share the room.
     requesters: usize,
-    /// The minimum room for the next request.
-    wanted: usize,
+    /// The room that a requester waits for. `None` once it is woken.
+    wanted: Option<usize>,
+    /// When a receiver has woken another one, until that runs.
+    woken: Option<Instant>,
     is_closed: bool,
     failure: Option<ReceiveError>,
 }
@@ -86,7 +94,8 @@ impl<M: Buffered> Window<M> {
                 requested: 0,
                 held: 0,
                 requesters: 1,
-                wanted: 0,
+                wanted: None,
+                woken: None,
                 is_closed: false,
                 failure: None,
             }),
@@ -117,23 +126,52 @@ impl<M: Buffered> Window<M> {
 
     async fn wait_for_room(&self, max: usize, may_be_held: bool) -> Room<'_, M> {
         let _turn = self.turn.lock().await;
+        if let Some(room) = self.try_reserve(max, may_be_held, identity) {
+            return room;
+        }
+        if !may_be_held && self.is_busy() {
+            drop(timeout(MAX_REFILL_WAIT, self.until_free(|_| self.limits.messages / 4)).await);
+        }
+        let half = |share: usize| share.div_ceil(2);
+        loop {
+            self.until_free(|state| half(state.share(self.limits, max, may_be_held))).await;
+            if let Some(room) = self.try_reserve(max, may_be_held, identity) {
+                return room;
+            }
+            // Receivers that are ready to run make room for a larger request.
+            yield_now().await;
+            if let Some(room) = self.try_reserve(max, may_be_held, half) {
+                return room;
+            }
+        }
+    }
+
+    /// Whether so many messages are buffered or on their way that the next requests can wait for each other, and share a write.
+    fn is_busy(&self) -> bool {
+        let state = self.state();
+        state.used() - state.held >= MIN_BUSY.max(self.limits.messages / 2)
+    }
+
+    /// Only the requester with the turn may wait here.
+    async fn until_free(&self, wanted: impl Fn(&WindowState<M>) -> usize) {
         loop {
             let freed = self.freed.notified();
-            if let Some(room) = self.try_reserve(max, may_be_held) {
-                return room;
+            {
+                let mut state = self.state();
+                state.wanted = Some(wanted(&state));
+                if state.ends_wait(self.limits) {
+                    return;
+                }
             }
             freed.await;
         }
     }
 
-    fn try_reserve(&self, max: usize, may_be_held: bool) -> Option<Room<'_, M>> {
+    /// `least` gives the part of the share that has to be free.
+    fn try_reserve(&self, max: usize, may_be_held: bool, least: fn(usize) -> usize) -> Option<Room<'_, M>> {
         let mut state = self.state();
-        let limit = state.max_messages(self.limits);
-        let burst =
-            if may_be_held { 0 } else { (limit / MIN_BRIEF_REQUESTS).min(limit.saturating_sub(state.held)) };
-        let share = (limit / state.requesters).max(burst).min(max).max(1);
-        state.wanted = share.div_ceil(2);
-        if !state.has_room(self.limits) {
+        let share = state.share(self.limits, max, may_be_held);
+        if !state.has_room(self.limits, least(share)) {
             return None;
         }
         let messages = state.free(self.limits).min(share);
@@ -164,7 +202,7 @@ impl<M: Buffered> Window<M> {
         let mut state = self.state();
         (state.external, state.bytes) =
             (state.external + after.0 - before.0, state.bytes + after.1 - before.1);
-        let has_room = state.has_room(self.limits);
+        let has_room = state.ends_wait(self.limits);
         drop(state);
         if has_room {
             self.freed.notify_one();
@@ -187,6 +225,12 @@ impl<M: Buffered> Window<M> {
         self.arrived.notified()
     }
 
+    /// Waits for `arrived` as a receiver that calls [`pop`](Self::pop) next.
+    pub(super) async fn wait(&self, arrived: Notified<'_>) {
+        arrived.await;
+        self.state().woken = None;
+    }
+
     /// Adds buffered messages to `first` while they are `ready`, up to `max` messages and the limit by bytes. That counts the bodies as
     /// they are handed out, since they expand then. `ready` runs under the lock.
     pub(super) fn batch<T: Deref<Target = ReceivedMessage>>(
@@ -196,10 +240,10 @@ impl<M: Buffered> Window<M> {
         ready: impl Fn(&M) -> bool,
         hand_out: impl Fn(M) -> Option<T>,
     ) -> Vec<T> {
-        let (mut bytes, mut batch) = (first.body().len(), vec![first]);
+        let (mut bytes, mut batch, now) = (first.body().len(), vec![first], Instant::now());
         while batch.len() < max.get()
             && bytes < self.limits.bytes
-            && let Some(next) = self.pop_if(&ready)
+            && let Some(next) = self.pop_if(now, &ready)
         {
             if let Some(message) = hand_out(next) {
                 bytes += message.body().len();
@@ -210,17 +254,23 @@ impl<M: Buffered> Window<M> {
     }
 
     /// Takes the next message.
-    pub(super) fn pop(&self) -> Option<M> {
-        self.pop_if(|_| true)
+    pub(super) fn pop(&self, now: Instant) -> Option<M> {
+        self.pop_if(now, |_| true)
     }
 
-    fn pop_if(&self, ready: impl Fn(&M) -> bool) -> Option<M> {
+    fn pop_if(&self, now: Instant, ready: impl Fn(&M) -> bool) -> Option<M> {
         let mut state = self.state();
         let message = state.messages.pop_front_if(|next| ready(next))?;
         state.bytes -= message.body_len();
-        let (has_more, has_room) = (!state.messages.is_empty(), state.has_room(self.limits));
+        // A quick receiver empties the buffer before the one that it has woken runs. More of them would find nothing.
+        let needs_receiver =
+            !state.messages.is_empty() && state.woken.is_none_or(|woken| now - woken >= WAKE_INTERVAL);
+        if needs_receiver {
+            state.woken = Some(now);
+        }
+        let has_room = state.ends_wait(self.limits);
         drop(state);
-        if has_more {
+        if needs_receiver {
             self.arrived.notify_one();
         }
         if has_room {
@@ -237,6 +287,11 @@ impl<M: Buffered> Window<M> {
             0 => self.limits.messages.min(state.max_messages + 1),
             _ => state.max_messages.saturating_sub(expired),
         };
+        if state.wanted.is_some() {
+            drop(state);
+            // The share of the requester may have changed.
+            self.freed.notify_one();
+        }
     }
 
     /// Takes the failure for one receiver.
@@ -265,14 +320,30 @@ impl<M> WindowState<M> {
         self.max_messages.max(self.requesters.min(limits.messages))
     }
 
-    /// The number of messages that may be requested.
-    fn free(&self, limits: WindowLimits) -> usize {
-        self.max_messages(limits).saturating_sub(self.messages.len() + self.external + self.requested)
+    /// The most messages that one request may ask for.
+    fn share(&self, limits: WindowLimits, max: usize, may_be_held: bool) -> usize {
+        let limit = self.max_messages(limits);
+        let burst =
+            if may_be_held { 0 } else { (limit / MIN_BRIEF_REQUESTS).min(limit.saturating_sub(self.held)) };
+        (limit / self.requesters).max(burst).min(max).max(1)
     }
 
-    /// Whether the next request may be made.
-    fn has_room(&self, limits: WindowLimits) -> bool {
-        !self.is_closed && self.free(limits) >= self.wanted && self.bytes < limits.bytes
+    fn used(&self) -> usize {
+        self.messages.len() + self.external + self.requested
+    }
+
+    /// The number of messages that may be requested.
+    fn free(&self, limits: WindowLimits) -> usize {
+        self.max_messages(limits).saturating_sub(self.used())
+    }
+
+    fn has_room(&self, limits: WindowLimits, messages: usize) -> bool {
+        !self.is_closed && self.free(limits) >= messages && self.bytes < limits.bytes
+    }
+
+    /// Whether a requester waits and now has its room. The caller has to wake it then.
+    fn ends_wait(&mut self, limits: WindowLimits) -> bool {
+        self.wanted.is_some_and(|wanted| self.has_room(limits, wanted)) && self.wanted.take().is_some()
     }
 }
 
@@ -281,10 +352,22 @@ impl<M> Drop for Room<'_, M> {
         let mut state = self.window.state();
         state.requested -= self.messages;
         state.held -= self.held;
+        let has_room = state.ends_wait(self.window.limits);
         drop(state);
-        self.window.freed.notify_one();
+        if has_room {
+            self.window.freed.notify_one();
+        }
     }
 }
 
 /// This many requests that exceed their share fit into a window.
 const MIN_BRIEF_REQUESTS: usize = 32;
+/// The fewest messages with which a window is busy.
+const MIN_BUSY: usize = 512;
+/// How long requests wait for a quarter of a busy window. A silent broker may hold the rest.
+const MAX_REFILL_WAIT: Duration = Duration::from_millis(2);
+/// A receiver wakes a further one if the last one has not run for this time, because its thread is busy.
+const WAKE_INTERVAL: Duration = Duration::from_micros(50);
+
+#[cfg(test)]
+mod tests;

@@ -1,19 +1,21 @@
 //! Messages that a consumer has received.
 
+mod buffered;
 mod builder;
 mod corrupt;
 pub(crate) mod decode;
 mod message;
 mod packed;
 
+pub(crate) use self::{
+    buffered::BufferedMessage,
+    decode::{DecodeLimits, decode, decode_packed, decode_single},
+    packed::PackedMessage,
+};
 pub use self::{
     builder::ReceivedMessageBuilder,
     corrupt::{CorruptMessage, CorruptMessageKind},
     message::ReceivedMessage,
-};
-pub(crate) use self::{
-    decode::{DecodeLimits, decode, decode_packed, decode_single},
-    packed::PackedMessage,
 };
 
 #[cfg(test)]

@@ -10,12 +10,17 @@ use std::{fmt, net::SocketAddr};
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 
 use self::fields::{MAGIC_V1, MAGIC_V2, counted, encoded_properties, host, put_host, text, value};
-pub(crate) use self::{batch::BatchEntry, error::RecordError, fields::RecordPosition, slices::RecordSlices};
+pub(crate) use self::{
+    batch::BatchEntry,
+    error::RecordError,
+    fields::{RecordPosition, lossy_text},
+    slices::{RecordSlices, first_record},
+};
 use super::{id::OffsetMessageId, properties};
 
 /// One record in the body of the response to a query or a pull.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct StoredRecord {
+pub(crate) struct StoredRecord<Body = Bytes, Text = String> {
     pub(crate) queue_id: u32,
     /// The application's own flag.
     pub(crate) flag: i32,
@@ -33,11 +38,14 @@ pub(crate) struct StoredRecord {
     pub(crate) reconsume_times: i32,
     pub(crate) prepared_offset: i64,
     /// Compressed if `sys_flag` says so.
-    pub(crate) body: Bytes,
-    pub(crate) topic: String,
+    pub(crate) body: Body,
+    pub(crate) topic: Text,
     /// Encoded properties. Empty for none.
-    pub(crate) properties: String,
+    pub(crate) properties: Text,
 }
+
+/// A record that refers to the bytes that it was read from. Its texts are not checked.
+pub(crate) type BorrowedRecord<'a> = StoredRecord<&'a [u8], &'a [u8]>;
 
 /// The records of a body, in order.
 ///
@@ -59,15 +67,6 @@ impl StoredRecord {
         StoredRecords(RecordSlices::new(body))
     }
 
-    /// Checks the body against the checksum in `record`, the bytes that it was read from, if they have one.
-    pub(crate) fn check(&self, record: &[u8]) -> Result<(), RecordError> {
-        let stored = record.get(CHECKSUM_AT..).unwrap_or_default().try_get_u32()?;
-        match checksum(&self.body) {
-            actual if stored != 0 && stored != actual => Err(RecordError::Checksum { stored, actual }),
-            _ => Ok(()),
-        }
-    }
-
     /// The value of property `name`.
     pub(crate) fn property(&self, name: &str) -> Option<&str> {
         properties::get(&self.properties, name)
@@ -79,7 +78,40 @@ impl StoredRecord {
     }
 
     pub(crate) fn decode(bytes: &Bytes) -> Result<Self, RecordError> {
-        let mut record = &bytes[..];
+        let record = BorrowedRecord::parse(bytes)?;
+        Ok(Self {
+            queue_id: record.queue_id,
+            flag: record.flag,
+            queue_offset: record.queue_offset,
+            log_offset: record.log_offset,
+            sys_flag: record.sys_flag,
+            born_timestamp: record.born_timestamp,
+            born_host: record.born_host,
+            store_timestamp: record.store_timestamp,
+            store_host: record.store_host,
+            reconsume_times: record.reconsume_times,
+            prepared_offset: record.prepared_offset,
+            body: bytes.slice_ref(record.body),
+            topic: text(record.topic, "the topic")?,
+            properties: lossy_text(record.properties).into_owned(),
+        })
+    }
+}
+
+impl<Body: AsRef<[u8]>, Text> StoredRecord<Body, Text> {
+    /// Checks the body against the checksum in `record`, the bytes that it was read from, if they have one.
+    pub(crate) fn check(&self, record: &[u8]) -> Result<(), RecordError> {
+        let stored = record.get(CHECKSUM_AT..).unwrap_or_default().try_get_u32()?;
+        match checksum(self.body.as_ref()) {
+            actual if stored != 0 && stored != actual => Err(RecordError::Checksum { stored, actual }),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl<'a> BorrowedRecord<'a> {
+    #[inline]
+    pub(crate) fn parse(mut record: &'a [u8]) -> Result<Self, RecordError> {
         record.try_get_i32()?;
         let topic_length = match record.try_get_u32()? {
             MAGIC_V1 => TopicLength::Byte,
@@ -106,11 +138,11 @@ impl StoredRecord {
             prepared_offset: record.try_get_i64()?,
             body: {
                 let length = record.try_get_i32()?.into();
-                bytes.slice_ref(counted(&mut record, "the body's length", length)?)
+                counted(&mut record, "the body's length", length)?
             },
             topic: {
                 let length = topic_length.read(&mut record)?;
-                text(counted(&mut record, "the topic's length", length)?, "the topic")?
+                counted(&mut record, "the topic's length", length)?
             },
             properties: encoded_properties(&mut record)?,
         };

@@ -14,6 +14,7 @@ use super::{
     pulled::{Pulled, PulledContent},
     queue::{AssignedQueue, PullSeries, PullStart},
     read::read,
+    receivers_first::ReceiversFirst,
     request::PullTarget,
     sink::Sink,
     truncation::{self, Contact},
@@ -26,6 +27,7 @@ use crate::{
         window::{Room, Window},
     },
     error::operation::OperationError,
+    message::received::BufferedMessage,
     offsets::OffsetError,
     protocol::{
         consume::pull::{PullResponse, PullStatus},
@@ -44,6 +46,7 @@ pub(crate) struct QueuePuller<S> {
     filter: FilterState,
     contact: Contact,
     pauses: Backoff,
+    receivers_first: ReceiversFirst,
     monitor: SourceMonitor,
     /// The id of the broker to read from: the master, or the replica that it has suggested.
     source: i64,
@@ -67,6 +70,7 @@ impl<S: Sink> QueuePuller<S> {
             since: Moment::now(),
             contact: Contact::default(),
             pauses: POLL_PAUSES,
+            receivers_first: ReceiversFirst::default(),
             source: BrokerData::MASTER,
             end: None,
             last_in_route: now,
@@ -172,7 +176,9 @@ impl<S: Sink> QueuePuller<S> {
                 }
                 self.pauses.reset();
                 if next_offset > offset {
-                    self.next_request = Instant::now();
+                    self.next_request = self.last_in_route;
+                    drop(room);
+                    self.receivers_first.wait().await;
                 }
             }
             Err(error) if !target.is_master() && id == self.source => {
@@ -254,10 +260,14 @@ impl<S: Sink> QueuePuller<S> {
     /// Passes the messages of a response to the sink, without those that the filter rejects. Returns the offset for the next pull.
     fn take_in(&self, series: PullSeries, offset: i64, body: Bytes, response: &PullResponse) -> i64 {
         let (settings, queue) = (&self.fetcher.settings, &self.queue.queue);
-        let (mut contents, next_offset) =
-            read(settings.messages(body, queue.shared_broker()), queue, offset, response);
+        let (mut contents, next_offset) = read(settings, body, queue, offset, response);
         let last = contents.iter().rev().find_map(PulledContent::as_last_message);
-        contents.retain(|it| !matches!(it, PulledContent::Message(message) if !settings.accepts(message)));
+        contents.retain(|content| match content {
+            PulledContent::Message(BufferedMessage::Packed(message)) => settings.accepts(message),
+            PulledContent::Message(BufferedMessage::InResponse(_))
+            | PulledContent::Unreadable(..)
+            | PulledContent::Failure(_) => true,
+        });
         if self.queue.add(series, contents.len(), next_offset, last) && !contents.is_empty() {
             self.sink.push(series, contents);
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::queue::{AssignedQueue, LastMessage, PullSeries};
 use crate::{
     consumer::{error::ReceiveError, window::Buffered},
-    message::received::{CorruptMessage, PackedMessage},
+    message::received::{BufferedMessage, CorruptMessage},
 };
 
 /// What a pull has put into the buffer: a message, or why there are no more.
@@ -18,7 +18,7 @@ pub(crate) struct Pulled {
 
 #[derive(Debug)]
 pub(crate) enum PulledContent {
-    Message(PackedMessage),
+    Message(BufferedMessage),
     /// With the lowest offset that it can have. It waits in the buffer, so that no commit passes it before it is reported.
     Unreadable(i64, Box<CorruptMessage>),
     Failure(Box<ReceiveError>),
@@ -26,8 +26,8 @@ pub(crate) enum PulledContent {
 
 impl PulledContent {
     pub(crate) fn as_last_message(&self) -> Option<LastMessage> {
-        let Self::Message(PackedMessage { header, .. }) = self else { return None };
-        Some(LastMessage { offset: header.queue_offset(), stored_at: header.stored_at() })
+        let Self::Message(message) = self else { return None };
+        Some(LastMessage { offset: message.queue_offset(), stored_at: message.stored_at() })
     }
 }
 

@@ -1,20 +1,38 @@
 //! Reading the messages of a response to a pull.
 
+use bytes::Bytes;
+
 use super::pulled::PulledContent;
 use crate::{
-    consumer::long_poll::MAX_BATCH,
+    consumer::{long_poll::MAX_BATCH, settings::ConsumerSettings},
     message::{
         queue::MessageQueue,
-        received::{CorruptMessage, CorruptMessageKind, PackedMessage},
+        received::{BufferedMessage, CorruptMessage, CorruptMessageKind, PackedMessage},
     },
     protocol::consume::pull::PullResponse,
 };
 
 /// The messages of a response to a pull of `queue` from `offset` on, and the offset for the next pull.
-///
+pub(super) fn read(
+    settings: &ConsumerSettings,
+    body: Bytes,
+    queue: &MessageQueue,
+    offset: i64,
+    response: &PullResponse,
+) -> (Vec<PulledContent>, i64) {
+    if response.offset_delta.is_none()
+        && let Some(messages) = settings.in_response(&body, queue)
+        && let Some(last) = messages.last()
+    {
+        let next_offset = response.next_offset.max(offset).max(last.queue_offset().saturating_add(1));
+        return (messages.into_iter().map(PulledContent::Message).collect(), next_offset);
+    }
+    read_packed(settings.messages(body, queue.shared_broker()), queue, offset, response)
+}
+
 /// After an entry with an impossible length, the messages behind it cannot be found. So the next pull begins there, or behind it if it is the first
 /// one.
-pub(super) fn read(
+fn read_packed(
     messages: impl Iterator<Item = Result<PackedMessage, CorruptMessage>>,
     queue: &MessageQueue,
     offset: i64,
@@ -28,7 +46,7 @@ pub(super) fn read(
                     message.header = message.header.located(queue, delta);
                 }
                 read_to = read_to.max(message.header.queue_offset().saturating_add(1));
-                contents.push(PulledContent::Message(message));
+                contents.push(PulledContent::Message(BufferedMessage::Packed(message)));
             }
             Err(error) => {
                 let hides_the_rest =
@@ -54,8 +72,6 @@ pub(super) fn read(
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
     use crate::message::{
         received::{DecodeLimits, ReceivedMessage, decode_packed},
@@ -68,7 +84,7 @@ mod tests {
         offset: i64,
         response: &PullResponse,
     ) -> (Vec<ReceivedMessage>, i64) {
-        let (contents, next_offset) = super::read(
+        let (contents, next_offset) = read_packed(
             decode_packed(body, queue.shared_broker(), DecodeLimits::default()),
             queue,
             offset,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque, hash_map::Entry};
 
-use crate::message::received::PackedMessage;
+use crate::message::received::BufferedMessage;
 
 /// Of the messages with the same key, one at a time is ready, in progress or delayed. The others wait behind it.
 #[derive(Debug, Default)]
@@ -19,14 +19,14 @@ pub(super) struct Backlog {
 
 #[derive(Debug)]
 pub(super) struct Waiting {
-    pub(super) message: PackedMessage,
+    pub(super) message: BufferedMessage,
     /// The hash of its key. `None` if it may run beside any other one.
     pub(super) key: Option<u64>,
 }
 
 impl Waiting {
     pub(super) fn offset(&self) -> i64 {
-        self.message.header.queue_offset()
+        self.message.queue_offset()
     }
 }
 

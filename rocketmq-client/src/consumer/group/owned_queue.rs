@@ -29,7 +29,7 @@ use crate::{
         long_poll::MAX_BATCH,
         window::WindowLimits,
     },
-    message::{queue::MessageQueue, received::PackedMessage},
+    message::{queue::MessageQueue, received::BufferedMessage},
 };
 
 /// The queues with a message that may begin. They take turns, so that one that was just taken does not wait for the buffers of the others.
@@ -103,7 +103,7 @@ pub(super) struct Ticket {
 
 impl Turns {
     /// Begins the next message.
-    pub(super) fn next(&self) -> Option<(Arc<OwnedQueue>, Ticket, PackedMessage)> {
+    pub(super) fn next(&self) -> Option<(Arc<OwnedQueue>, Ticket, BufferedMessage)> {
         loop {
             let (queue, has_more) = {
                 let mut ready = self.ready();
@@ -230,7 +230,7 @@ impl OwnedQueue {
         });
     }
 
-    fn begin(self: &Arc<Self>) -> Option<(Ticket, PackedMessage)> {
+    fn begin(self: &Arc<Self>) -> Option<(Ticket, BufferedMessage)> {
         self.update(|state| {
             state.has_turn = false;
             let waiting = (!state.is_paused && self.is_own(state)).then(|| state.backlog.pop())??;
@@ -257,7 +257,7 @@ impl OwnedQueue {
     pub(super) fn repeat(
         self: &Arc<Self>,
         Ticket { seek, offset, key }: Ticket,
-        message: PackedMessage,
+        message: BufferedMessage,
         delay: Duration,
     ) {
         let is_kept = self.update(|state| {

@@ -13,6 +13,7 @@ use crate::{
         queue::PullSeries,
         sink::Sink,
     },
+    message::received::BufferedMessage,
     offsets::OffsetError,
     protocol::offsets::committed_offset::Uncommitted,
 };
@@ -20,6 +21,17 @@ use crate::{
 pub(super) struct BacklogSink {
     pub(super) member: Arc<Member>,
     pub(super) queue: Arc<OwnedQueue>,
+}
+
+impl BacklogSink {
+    fn waiting(&self, message: BufferedMessage) -> Waiting {
+        if !self.member.settings.is_ordered() {
+            return Waiting { message, key: None };
+        }
+        // It may wait for its key long after the others of its response.
+        let message = message.into_packed();
+        Waiting { key: self.member.settings.order.key(&message), message: BufferedMessage::Packed(message) }
+    }
 }
 
 impl Sink for BacklogSink {
@@ -80,7 +92,7 @@ impl Sink for BacklogSink {
         for content in contents {
             match content {
                 PulledContent::Message(message) => {
-                    let waiting = Waiting { key: self.member.settings.order.key(&message), message };
+                    let waiting = self.waiting(message);
                     messages.push((waiting.offset(), Some(waiting)));
                 }
                 PulledContent::Unreadable(offset, error) => {

@@ -241,7 +241,7 @@ impl Window<Leased> {
             if let Some(next) = next {
                 return next;
             }
-            arrived.await;
+            self.wait(arrived).await;
         }
     }
 
@@ -249,7 +249,7 @@ impl Window<Leased> {
     fn try_next(&self, now: Instant) -> (Option<Result<Leased, ReceiveError>>, usize) {
         let mut expired = 0;
         loop {
-            match self.pop() {
+            match self.pop(now) {
                 Some(leased) if leased.lease.record.is_valid(now) => return (Some(Ok(leased)), expired),
                 Some(_) => expired += 1,
                 None => return (self.take_failure().map(Err), expired),

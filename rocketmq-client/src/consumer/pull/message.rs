@@ -93,13 +93,14 @@ impl Pulled {
     /// The message, or the error, unless the queue has moved since. A message that cannot be read is acked after its `report`.
     pub(super) fn hand_out(
         self,
+        now: Instant,
         report: impl Fn(&CorruptMessage),
     ) -> Option<Result<PulledMessage, ReceiveError>> {
         let Self { queue, series, content } = self;
         match content {
             PulledContent::Message(packed) => {
-                let offset = packed.header.queue_offset();
-                match queue.hand_out(series, offset, Instant::now()).then(|| packed.unpack())? {
+                let offset = packed.queue_offset();
+                match queue.hand_out(series, offset, now).then(|| packed.unpack())? {
                     Ok(message) => {
                         return Some(Ok(PulledMessage {
                             message,
@@ -115,7 +116,7 @@ impl Pulled {
             }
             _ if !queue.is_current(series) => {}
             PulledContent::Unreadable(offset, error) => {
-                let is_next = queue.hand_out(series, offset, Instant::now());
+                let is_next = queue.hand_out(series, offset, now);
                 report(&error);
                 if is_next {
                     queue.ack(series, offset);
@@ -132,15 +133,25 @@ impl Window<Pulled> {
     pub(super) async fn next(&self, report: impl Fn(&CorruptMessage)) -> Result<PulledMessage, ReceiveError> {
         loop {
             let arrived = self.arrived();
-            while let Some(pulled) = self.pop() {
-                if let Some(next) = pulled.hand_out(&report) {
-                    return next;
-                }
+            if let Some(next) = self.try_next(&report) {
+                return next;
             }
             if let Some(failure) = self.take_failure() {
                 return Err(failure);
             }
-            arrived.await;
+            self.wait(arrived).await;
+        }
+    }
+
+    pub(super) fn try_next(
+        &self,
+        report: impl Fn(&CorruptMessage),
+    ) -> Option<Result<PulledMessage, ReceiveError>> {
+        let now = Instant::now();
+        loop {
+            if let Some(next) = self.pop(now)?.hand_out(now, &report) {
+                return Some(next);
+            }
         }
     }
 }

@@ -167,25 +167,13 @@ impl ReceivedMessages {
     }
 
     /// Everything but the body.
-    fn content(&mut self, record: StoredRecord) -> Content {
+    fn content(&mut self, mut record: StoredRecord) -> Content {
         let is_retry = record.topic.starts_with(RETRY_PREFIX);
-        Content {
-            original_topic: is_retry.then(|| record.property(RETRY_TOPIC).map(Arc::from)).flatten(),
-            check_point: record.property(POP_CK).map(Arc::from),
-            queue: self.queue(record.topic, record.queue_id),
-            queue_offset: record.queue_offset,
-            record_offset: record.queue_offset,
-            log_offset: record.log_offset,
-            flag: record.flag,
-            born_timestamp: record.born_timestamp,
-            born_host: record.born_host,
-            store_timestamp: record.store_timestamp,
-            store_host: record.store_host,
-            attempt: u32::try_from(record.reconsume_times).unwrap_or_default() + 1,
-            properties: record.properties,
-            body: Bytes::new(),
-            offset_message_id: OnceLock::new(),
-        }
+        let original_topic = is_retry.then(|| record.property(RETRY_TOPIC).map(Arc::from)).flatten();
+        let check_point = record.property(POP_CK).map(Arc::from);
+        let queue = self.queue(mem::take(&mut record.topic), record.queue_id);
+        let properties = mem::take(&mut record.properties);
+        Content { original_topic, check_point, ..Content::new(&record, queue, properties, Bytes::new()) }
     }
 
     fn queue(&mut self, topic: String, id: u32) -> MessageQueue {
@@ -218,4 +206,4 @@ impl Batch {
 }
 
 /// The bits of `sysFlag` for a record with several messages, which the client separates (`MessageSysFlag`).
-const BATCH: i32 = 0x40 | 0x80;
+pub(super) const BATCH: i32 = 0x40 | 0x80;

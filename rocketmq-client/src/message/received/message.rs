@@ -10,7 +10,9 @@ use std::{
 use bytes::Bytes;
 use rocketmq_transport::Excerpt;
 
-use crate::message::{id::OffsetMessageId, namespace::Namespace, properties, queue::MessageQueue};
+use crate::message::{
+    id::OffsetMessageId, namespace::Namespace, properties, queue::MessageQueue, stored::StoredRecord,
+};
 
 /// A message that a consumer has received. Cheap to clone.
 ///
@@ -43,6 +45,35 @@ pub(super) struct Content {
     pub(super) body: Bytes,
     /// The id from the broker. It is built when it is first used, because most messages have an id from their producer.
     pub(super) offset_message_id: OnceLock<String>,
+}
+
+impl Content {
+    /// Takes the numbers and addresses from `record`.
+    #[inline]
+    pub(super) fn new<B, T>(
+        record: &StoredRecord<B, T>,
+        queue: MessageQueue,
+        properties: String,
+        body: Bytes,
+    ) -> Self {
+        Self {
+            original_topic: None,
+            check_point: None,
+            queue,
+            queue_offset: record.queue_offset,
+            record_offset: record.queue_offset,
+            log_offset: record.log_offset,
+            flag: record.flag,
+            born_timestamp: record.born_timestamp,
+            born_host: record.born_host,
+            store_timestamp: record.store_timestamp,
+            store_host: record.store_host,
+            attempt: u32::try_from(record.reconsume_times).unwrap_or_default() + 1,
+            properties,
+            body,
+            offset_message_id: OnceLock::new(),
+        }
+    }
 }
 
 impl ReceivedMessage {
@@ -217,7 +248,7 @@ impl fmt::Debug for ReceivedMessage {
 }
 
 /// The Unix epoch, if the time is before it or the platform cannot represent it.
-fn time(timestamp: i64) -> SystemTime {
+pub(super) fn time(timestamp: i64) -> SystemTime {
     let since_epoch = Duration::from_millis(u64::try_from(timestamp).unwrap_or_default());
     UNIX_EPOCH.checked_add(since_epoch).unwrap_or(UNIX_EPOCH)
 }

@@ -1,6 +1,7 @@
 //! Messages are read from each format that a broker stores, and corrupt ones do no harm.
 
 mod batches;
+mod buffered;
 mod compressed;
 mod corrupt;
 mod java;

@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes};
 
 use super::{
     error::RecordError,
-    fields::{counted, encoded_properties},
+    fields::{counted, encoded_properties, lossy_text},
 };
 
 /// One message in the body of a batch. What is missing here is the same for all of them, and in the record.
@@ -31,7 +31,7 @@ impl BatchEntry {
         let flag = entry.try_get_i32()?;
         let length = entry.try_get_i32()?.into();
         let body = bytes.slice_ref(counted(&mut entry, "the body's length", length)?);
-        let properties = encoded_properties(&mut entry)?;
+        let properties = lossy_text(encoded_properties(&mut entry)?).into_owned();
         Ok(Self { flag, body, properties })
     }
 }

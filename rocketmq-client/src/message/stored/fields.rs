@@ -1,6 +1,7 @@
 //! Reading single fields of a record, and its position.
 
 use std::{
+    borrow::Cow,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     str::{self, Utf8Error},
 };
@@ -10,6 +11,7 @@ use bytes::{Buf, BufMut};
 use super::error::RecordError;
 
 /// Reads an address, of IPv6 if `v6_bit` is set.
+#[inline]
 pub(super) fn host(record: &mut &[u8], v6_bit: i32) -> Result<SocketAddr, RecordError> {
     let address: IpAddr = match v6_bit {
         0 => Ipv4Addr::from_bits(record.try_get_u32()?).into(),
@@ -28,6 +30,7 @@ pub(super) fn put_host(out: &mut Vec<u8>, host: SocketAddr) {
 }
 
 /// Reads the next `length` bytes.
+#[inline]
 pub(super) fn counted<'a>(
     record: &mut &'a [u8],
     name: &'static str,
@@ -45,12 +48,17 @@ pub(super) fn text(bytes: &[u8], name: &'static str) -> Result<String, RecordErr
     str::from_utf8(bytes).map(str::to_owned).map_err(|_: Utf8Error| RecordError::NotUtf8(name))
 }
 
-/// Reads properties. Brokers store those of a batch as their producer has encoded them, so they may not be UTF-8.
-pub(super) fn encoded_properties(record: &mut &[u8]) -> Result<String, RecordError> {
+/// Reads the bytes of encoded properties.
+#[inline]
+pub(super) fn encoded_properties<'a>(record: &mut &'a [u8]) -> Result<&'a [u8], RecordError> {
     let length = record.try_get_i16()?.into();
-    let bytes = counted(record, "the properties' length", length)?;
+    counted(record, "the properties' length", length)
+}
+
+/// The text of properties. Brokers store those of a batch as their producer has encoded them, so they may not be UTF-8.
+pub(crate) fn lossy_text(bytes: &[u8]) -> Cow<'_, str> {
     // The strict check is several times faster.
-    Ok(str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into_owned(), str::to_owned))
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 /// The position of a record at its broker. It can be read even if the rest of the record is corrupt.

@@ -1,7 +1,5 @@
 //! Splitting a body into its records.
 
-use std::mem;
-
 use bytes::{Buf, Bytes};
 
 use super::error::RecordError;
@@ -25,11 +23,16 @@ impl Iterator for RecordSlices {
         if body.is_empty() {
             return None;
         }
-        let length = body.get(..4).map_or(-1, |mut length| i64::from(length.get_i32()));
-        let record = usize::try_from(length).ok().filter(|record| (4..=body.len()).contains(record));
-        Some(match record {
-            Some(record) => Ok(body.split_to(record)),
-            None => Err(RecordError::Length { length, left: mem::take(body).len() }),
-        })
+        let length = first_record(body).map(<[u8]>::len).inspect_err(|_| *body = Bytes::new());
+        Some(length.map(|length| body.split_to(length)))
     }
+}
+
+/// The bytes of the record at the start of `body`.
+#[inline]
+pub(crate) fn first_record(body: &[u8]) -> Result<&[u8], RecordError> {
+    let length = body.get(..4).map_or(-1, |mut length| i64::from(length.get_i32()));
+    let record =
+        usize::try_from(length).ok().filter(|length| *length >= 4).and_then(|length| body.get(..length));
+    record.ok_or(RecordError::Length { length, left: body.len() })
 }

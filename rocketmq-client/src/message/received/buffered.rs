@@ -1,0 +1,159 @@
+//! Messages that stay in their response until they are handed out.
+//!
+//! A receiver that allocates a message itself reuses the memory of its previous one. That costs a fraction of allocating all
+//! messages of a response at once, and freeing them on another thread.
+
+use std::{fmt, sync::Arc, time::SystemTime};
+
+use bytes::Bytes;
+
+use super::{
+    corrupt::CorruptMessage,
+    decode::BATCH,
+    message::{Content, ReceivedMessage, time},
+    packed::PackedMessage,
+};
+use crate::message::{
+    compression::COMPRESSED,
+    queue::{MessageQueue, RETRY_PREFIX},
+    stored::{BorrowedRecord, first_record, lossy_text},
+};
+
+/// A pulled message in a buffer.
+#[derive(Debug)]
+pub(crate) enum BufferedMessage {
+    Packed(PackedMessage),
+    /// The messages of a response must leave the buffer in their order, because the last one counts for the memory of all.
+    InResponse(CheckedRecord),
+}
+
+/// An intact record with one message that is not compressed.
+pub(crate) struct CheckedRecord {
+    response: Arc<Response>,
+    /// Its position in the body of the response.
+    start: usize,
+    queue_offset: i64,
+    is_last: bool,
+}
+
+struct Response {
+    body: Bytes,
+    queue: MessageQueue,
+}
+
+impl BufferedMessage {
+    /// The messages in `body`, a response to a pull of `queue`, whose topic has the name `stored_topic` at brokers.
+    ///
+    /// `None` if [`decode_packed`](super::decode_packed) has to read them: they are few, or one is corrupt, compressed, a batch, a retry, out
+    /// of place, or has encoded properties that `accepts` rejects.
+    pub(crate) fn in_response(
+        body: &Bytes,
+        queue: &MessageQueue,
+        stored_topic: &str,
+        accepts: impl Fn(&[u8]) -> bool,
+    ) -> Option<Vec<Self>> {
+        if stored_topic.starts_with(RETRY_PREFIX) {
+            return None;
+        }
+        let mut messages = Vec::with_capacity(count_records(body).filter(|count| *count >= MIN_RECORDS)?);
+        let response = Arc::new(Response { body: body.clone(), queue: queue.clone() });
+        let (mut start, mut previous) = (0, None);
+        while start < body.len() {
+            let bytes = first_record(&body[start..]).ok()?;
+            let record = BorrowedRecord::parse(bytes).ok()?;
+            let is_plain = record.sys_flag & (COMPRESSED | BATCH) == 0
+                && (record.topic, record.queue_id) == (stored_topic.as_bytes(), queue.id())
+                && previous.replace(record.queue_offset) < Some(record.queue_offset);
+            if !is_plain || !accepts(record.properties) || record.check(bytes).is_err() {
+                return None;
+            }
+            messages.push(Self::InResponse(CheckedRecord {
+                response: Arc::clone(&response),
+                start,
+                queue_offset: record.queue_offset,
+                is_last: start + bytes.len() == body.len(),
+            }));
+            start += bytes.len();
+        }
+        Some(messages)
+    }
+
+    pub(crate) fn queue_offset(&self) -> i64 {
+        match self {
+            Self::Packed(message) => message.header.queue_offset(),
+            Self::InResponse(record) => record.queue_offset,
+        }
+    }
+
+    pub(crate) fn stored_at(&self) -> SystemTime {
+        match self {
+            Self::Packed(message) => message.header.stored_at(),
+            Self::InResponse(record) => time(record.parse().store_timestamp),
+        }
+    }
+
+    /// The bytes that become free when it leaves the buffer.
+    pub(crate) fn stored_len(&self) -> usize {
+        match self {
+            Self::Packed(message) => message.stored_len(),
+            // A frame keeps up to twice its length allocated.
+            Self::InResponse(record) if record.is_last => 2 * record.response.body.len(),
+            Self::InResponse(_) => 0,
+        }
+    }
+
+    /// The message with memory of its own.
+    pub(crate) fn into_packed(self) -> PackedMessage {
+        match self {
+            Self::Packed(message) => message,
+            Self::InResponse(record) => record.message().into(),
+        }
+    }
+
+    /// The message with its original body.
+    pub(crate) fn unpack(self) -> Result<ReceivedMessage, CorruptMessage> {
+        match self {
+            Self::Packed(message) => message.unpack(),
+            Self::InResponse(record) => Ok(record.message()),
+        }
+    }
+}
+
+impl From<ReceivedMessage> for BufferedMessage {
+    fn from(message: ReceivedMessage) -> Self {
+        Self::Packed(message.into())
+    }
+}
+
+impl CheckedRecord {
+    fn message(&self) -> ReceivedMessage {
+        let record = self.parse();
+        let (properties, body) =
+            (lossy_text(record.properties).into_owned(), Bytes::copy_from_slice(record.body));
+        ReceivedMessage::new(Content::new(&record, self.response.queue.clone(), properties, body))
+    }
+
+    fn parse(&self) -> BorrowedRecord<'_> {
+        let bytes = first_record(&self.response.body[self.start..]);
+        bytes.and_then(BorrowedRecord::parse).expect("it was parsed when it arrived")
+    }
+}
+
+impl fmt::Debug for CheckedRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CheckedRecord").field("queue_offset", &self.queue_offset).finish_non_exhaustive()
+    }
+}
+
+/// `None` if one has an impossible length.
+fn count_records(mut body: &[u8]) -> Option<usize> {
+    let mut count = 0;
+    while !body.is_empty() {
+        body = &body[first_record(body).ok()?.len()..];
+        count += 1;
+    }
+    Some(count)
+}
+
+/// Fewer messages gain nothing from staying in their response.
+const MIN_RECORDS: usize = 4;
