@@ -145,6 +145,31 @@ mod tests {
         assert_eq!(queue.take_due(start + second, |alive| *alive == 0), Some(0));
     }
 
+    #[test]
+    fn ascending_deadlines_need_no_sorting_and_equal_ones_keep_their_order() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let mut queue = DeadlineQueue::default();
+        for (item, ms) in [10, 10, 20, 10].into_iter().enumerate() {
+            queue.add(at(ms), item, |_| true);
+        }
+        assert_eq!(queue.others.len(), 1);
+        assert_eq!(Vec::from_iter(std::iter::from_fn(|| queue.take_due(at(20), |_| true))), [0, 1, 3, 2]);
+    }
+
+    #[test]
+    fn an_addition_checks_few_items_on_average() {
+        let (at, checks) = (Instant::now(), std::cell::Cell::new(0));
+        let mut queue = DeadlineQueue::default();
+        for item in 0..1_000 {
+            queue.add(at, item, |_| {
+                checks.set(checks.get() + 1);
+                true
+            });
+        }
+        assert!(checks.get() <= 4 * 1_000, "{checks:?}");
+    }
+
     proptest! {
         /// Living items that are due are returned, earliest first, and the timer is set to the earliest of the others.
         #[test]

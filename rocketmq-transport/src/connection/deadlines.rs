@@ -141,3 +141,6 @@ fn is_held(record: &Weak<RequestRecord>) -> bool {
 
 /// The maximum number of requests expired per pass, so that other tasks are not starved.
 const MAX_EXPIRED_PER_PASS: usize = 256;
+
+#[cfg(all(test, not(rocketmq_loom)))]
+mod tests;

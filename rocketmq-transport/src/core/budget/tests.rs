@@ -174,3 +174,24 @@ fn a_dropped_peer_is_removed_with_its_last_permit() {
 }
 
 const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn a_batch_returns_permits_together_and_each_to_its_own_budget() {
+    let trees = [(); 2].map(|()| BudgetTree::new(two_peer_limits(4, 1_000)));
+    let peers = [trees[0].peer(), trees[1].peer(), trees[1].peer()];
+    let used = || peers.each_ref().map(|peer| PeerUsed::new(peer).data.bytes);
+    let mut batch = PermitBatch::default();
+    for (peer, expected) in [(0, [10, 0, 0]), (0, [20, 0, 0]), (1, [0, 10, 0]), (2, [0, 0, 10])] {
+        batch.add(try_acquire_data(&peers[peer], 10).expect("it fits"));
+        assert_eq!(used(), expected);
+    }
+    batch.release();
+    assert_eq!(used(), [0; 3]);
+}
+
+#[test]
+fn bytes_are_retained_without_a_look_at_the_clock_if_nobody_waits() {
+    let tree = BudgetTree::new(two_peer_limits(4, 1_000));
+    let _permit = tree.retain(10, || panic!("the clock is read")).expect("it fits");
+    assert_eq!(tree.used().bytes, 10);
+}
