@@ -163,3 +163,17 @@ impl fmt::Display for List<'_> {
         self.0.iter().find_map(PeerFailure::announced).map_or(Ok(()), |announced| announced.fmt(f))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_creation_is_not_refused_if_one_broker_has_carried_it_out() {
+        let busy = OperationError::Answer { code: Code::SYSTEM_BUSY, remark: "".into() };
+        for (created, expected) in [(vec![], Certainty::Refused), (vec!["a".into()], Certainty::Unknown)] {
+            let failures = vec![PeerFailure::broker_named(&"b".into(), "b:1".parse().unwrap(), busy.clone())];
+            assert_eq!(AdminError::Incomplete { created, failures }.certainty(), expected);
+        }
+    }
+}

@@ -383,3 +383,6 @@ impl QueueState {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

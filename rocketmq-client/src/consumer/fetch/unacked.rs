@@ -129,6 +129,16 @@ mod tests {
     }
 
     #[test]
+    fn an_offset_has_the_time_of_its_predecessor_only_within_the_resolution() {
+        let (mut unacked, now) = (UnackedOffsets::new(), Instant::now());
+        (0..3).for_each(|offset: u32| unacked.push(offset.into(), now + TIME_RESOLUTION * offset / 2));
+        unacked.remove(0);
+        assert_eq!(unacked.first_received(), Some(now));
+        unacked.remove(1);
+        assert_eq!(unacked.first_received(), Some(now + TIME_RESOLUTION));
+    }
+
+    #[test]
     fn offsets_without_a_gap_take_the_memory_of_one() {
         let mut unacked = UnackedOffsets::new();
         let now = Instant::now();

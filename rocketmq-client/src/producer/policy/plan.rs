@@ -137,6 +137,15 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_last_start_leaves_just_enough_time_for_an_attempt() {
+        let now = Instant::now();
+        let deadline = RequestDeadline::from(now, 900 * MS);
+        let last = last_start(deadline, now);
+        assert!(is_worth_starting(deadline.remaining(last)));
+        assert!(!is_worth_starting(deadline.remaining(last + MS)));
+    }
+
     proptest! {
         #[test]
         fn no_plan_goes_beyond_the_deadline(
