@@ -277,3 +277,15 @@ async fn a_task_without_cooperative_budget_is_admitted() {
     call.await.unwrap().unwrap();
     assert_idle(&client);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_written_request_is_charged_for_its_record_and_no_longer_for_its_frame() {
+    let (client, mut network) = setup(LARGE_PIPE);
+    let mut peer = connected(&client, &mut network).await;
+    let call = client.call(within(SECOND).body(vec![0; 2_000]));
+    let request = peer.expect().await;
+    assert_eq!(client.usage().data.bytes, 512);
+    peer.respond(&request).await;
+    call.succeeds().await;
+    assert_idle(&client);
+}

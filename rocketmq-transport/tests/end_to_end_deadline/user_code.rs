@@ -137,6 +137,7 @@ async fn the_budget_is_charged_for_the_escaped_length_of_a_signature() {
     peer.accept_all();
     let request = peer.expect().await;
     assert!(peer.bytes_seen() > 6_000 && peer.bytes_seen() <= charged, "{charged} for {}", peer.bytes_seen());
+    assert!(charged < peer.bytes_seen() + 1_000, "the signature is charged twice: {charged}");
     peer.respond(&request).await;
     call.succeeds().await;
     assert_idle(&client);
