@@ -193,6 +193,39 @@ async fn the_messages_of_a_rejected_batch_are_sent_alone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_message_is_sent_again_alone_if_it_was_rejected_alone_or_its_batch_may_be_stored() {
+    for (reply, messages, certainty) in
+        [(answer(13, "illegal"), 1, Certainty::Refused), (answer(1, "an exception"), 2, Certainty::Unknown)]
+    {
+        let network = Network::default();
+        network.name_server(ONE_BROKER);
+        let broker = network.always("a:1", reply);
+        let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
+        for sent in join_all((0..messages).map(|_| producer.send(Message::new("orders", "x")))).await {
+            assert_eq!(sent.unwrap_err().certainty(), certainty);
+        }
+        assert_eq!(broker.count(SEND), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_with_time_left_is_not_sent_again_after_its_batch_got_no_response() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let broker = network.always("a:1", Reply::Silence);
+    let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
+    let sends = [1_000, 1_090].map(|budget| {
+        let mut options = SendOptions::default();
+        options.deadline = Some(RequestDeadline::after(budget * MS));
+        producer.send_with(Message::new("orders", "x"), options)
+    });
+    for sent in join_all(sends).await {
+        assert_eq!(sent.unwrap_err().certainty(), Certainty::Unknown);
+    }
+    assert_eq!(broker.count(SEND), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_message_outlives_an_unsent_batch_that_ends_before_its_deadline() {
     let network = Network::default();
     network.name_server(ONE_BROKER);

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU16;
 
-use rocketmq_client::{BrokerSelection, Client, QueuePosition};
+use rocketmq_client::{BrokerSelection, Client, OperationError, QueuePosition, ReceiveError};
 use rocketmq_transport::{
     Certainty::{NotSent, Refused, Unknown},
     Stage::{AwaitingResponse, Route},
@@ -86,4 +86,10 @@ async fn calls_that_reach_no_broker_are_not_sent() {
     assert_eq!(facts!(error), ("RMQ-C03", Route, NotSent));
     let error = producer.recall("no handle").await.unwrap_err();
     assert_eq!(facts!(error), ("RMQ-C16", Route, NotSent));
+}
+
+#[test]
+fn silence_and_a_closed_consumer_are_no_refusals() {
+    assert_eq!(OperationError::Silent { elapsed: MS }.certainty(), Unknown);
+    assert_eq!(ReceiveError::Closed.certainty(), NotSent);
 }

@@ -31,6 +31,7 @@ mod evidence;
 mod failure_log;
 mod group_brokers;
 mod group_buffer;
+mod group_commits;
 mod group_failures;
 mod group_lifecycle;
 mod group_network;

@@ -7,7 +7,7 @@ use rocketmq_client::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::network::MS;
+use crate::network::{MS, Network, ONE_BROKER, Reply, answer};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -88,4 +88,22 @@ async fn a_text_that_is_no_handle_is_refused_locally() {
     }
     producer.shutdown(HOUR).await;
     assert!(matches!(producer.recall("").await, Err(RecallError::Closed)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recall_that_a_shutdown_ends_is_unknown_only_if_the_broker_may_have_carried_it_out() {
+    for (reply, is_unknown) in [(Reply::Silence, true), (answer(2, "busy"), false)] {
+        let network = Network::default();
+        network.name_server(ONE_BROKER);
+        network.always("a:1", reply);
+        let producer = network.producer().build().unwrap();
+        let shutdown = async {
+            sleep(20 * MS).await;
+            producer.shutdown(10 * MS).await
+        };
+        // The handle of a message of `orders` at broker a.
+        let error = tokio::join!(producer.recall("djEgb3JkZXJzIGEgMSAwQQ=="), shutdown).0.unwrap_err();
+        assert!(matches!(error, RecallError::Interrupted | RecallError::Closed), "{error}");
+        assert_eq!(error.certainty() == Certainty::Unknown, is_unknown, "{error}");
+    }
 }

@@ -151,3 +151,29 @@ async fn brokers_behind_one_proxy_share_a_heartbeat_and_survive_its_restart() {
     during.await.unwrap().unwrap();
     assert_eq!(new.count(SEND), 1);
 }
+
+/// A network in which only the name server has TLS.
+#[derive(Debug)]
+struct PlainBrokers(Encrypted);
+
+impl Connector for PlainBrokers {
+    fn connect<'a>(&'a self, peer: &'a Peer, options: DialOptions) -> Connecting<'a> {
+        match peer.as_str() {
+            "ns:1" => self.0.connect(peer, options),
+            _ => self.0.network.connect(peer, options),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_does_not_wait_for_a_broker_that_has_closed_each_handshake() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    network.unserved("a:1");
+    let server = TlsServer::new(&Authority::new().issue(&["broker"]), None);
+    let connector = PlainBrokers(Encrypted { network: network.clone(), server, is_down: Arc::default() });
+    let producer = network.producer().connector(Arc::new(connector)).timeout(30_000 * MS);
+    let producer = producer.tls(TlsConfig::new().accept_any_certificate().server_name("broker"));
+    let error = producer.build().unwrap().send(message()).await.unwrap_err();
+    assert!(!error.attempts().is_empty() && error.elapsed() < 5_000 * MS, "{error}");
+}
