@@ -1,4 +1,4 @@
-//! The runs of consumer groups whose counts are in `tests/certainty.md`.
+//! The runs of consumer groups whose counts are in `docs/certainty.md`.
 
 use std::{
     thread,

@@ -23,7 +23,7 @@ documents! {
     Security = "SECURITY.md",
     Acl = "docs/acl.md",
     Architecture = "docs/architecture.md",
-    Certainty = "tests/certainty.md",
+    Certainty = "docs/certainty.md",
     Compatibility = "docs/compatibility.md",
     Consumer = "docs/consumer.md",
     Errors = "docs/errors.md",
