@@ -7,7 +7,7 @@ use crate::{
     assert_one_short_line, golden,
     message::{
         compression::{CompressionFormat, compress, decompress},
-        received::{CorruptMessageKind, DecodeLimits, decode},
+        received::{BufferedMessage, CorruptMessageKind, DecodeLimits, ReceivedMessage, decode},
         stored::StoredRecord,
     },
     properties,
@@ -38,6 +38,22 @@ pub fn check(input: &[u8]) {
     for record in StoredRecord::decode_all(Bytes::copy_from_slice(input)).flatten() {
         assert_eq!(StoredRecord::decode(&Vec::from(&record).into()), Ok(record));
     }
+    check_buffered(&Bytes::copy_from_slice(input), limits);
+}
+
+/// Messages that stay in their response are the same as those that are decoded at once.
+fn check_buffered(body: &Bytes, limits: DecodeLimits) {
+    let mut decoded = decode(body.clone(), &"broker-a".into(), limits).peekable();
+    let Some(Ok(first)) = decoded.peek() else { return };
+    let Some(buffered) = BufferedMessage::in_response(body, first.queue(), first.queue().topic(), |_| true)
+    else {
+        return;
+    };
+    let parts = |it: ReceivedMessage| {
+        (format!("{it:?} {:?}", Vec::from_iter(it.properties())), it.body().clone(), it.flag())
+    };
+    let buffered = buffered.into_iter().map(|it| parts(it.unpack().expect("an intact message")));
+    assert!(buffered.eq(decoded.map(|it| parts(it.expect("an intact message")))));
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -131,10 +147,15 @@ pub fn seeds() -> Vec<Vec<u8>> {
         records.push(StoredRecord { topic: "%RETRY%".repeat(20), properties, ..record.clone() });
         records.push(record);
     }
+    let plain = StoredRecord { sys_flag: 0, body: Bytes::new(), ..records[0].clone() };
+    let pulled = (0..5).flat_map(|queue_offset| Vec::from(&StoredRecord { queue_offset, ..plain.clone() }));
     // Without a checksum, changes of the body reach the decoders.
     let unchecked =
         records.iter().map(Vec::from).map(|record| [&record[..8], &[0; 4], &record[12..]].concat());
-    unchecked.chain(golden::records().iter().map(|record| record.repeat(2))).collect()
+    unchecked
+        .chain(golden::records().iter().map(|record| record.repeat(2)))
+        .chain([pulled.collect()])
+        .collect()
 }
 
 const BATCH: i32 = 0xC0;
