@@ -34,7 +34,10 @@ use std::{fmt, num::NonZeroUsize, pin::Pin, sync::Arc, time::Duration};
 
 use futures_core::Stream;
 use futures_util::future::try_join_all;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, timeout},
+};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 pub use self::{
@@ -205,17 +208,20 @@ impl GroupConsumer {
     ///
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive(&self) -> Result<GroupDelivery, ReceiveError> {
+        // A receiver that always finds a message must not keep the pulls from its thread.
+        consume_budget().await;
         let mut delivery = self.next_delivery(OwnedQueue::needs_receiver).await?;
         delivery.trace();
         Ok(delivery)
     }
 
     fn try_next(&self) -> Option<GroupDelivery> {
-        while let Some((queue, ticket, packed)) = self.0.member.turns.next() {
+        let now = Instant::now();
+        while let Some((queue, ticket, packed)) = self.0.member.turns.next(now) {
             match packed.unpack() {
                 Ok(message) => {
                     queue.topic.fetcher.observer.consumed();
-                    return Some(GroupDelivery::new(message, queue, ticket));
+                    return Some(GroupDelivery::new(message, queue, ticket, now));
                 }
                 Err(error) => queue.topic.fetcher.report_unreadable(&error),
             }
@@ -246,7 +252,7 @@ impl GroupConsumer {
             }
             tokio::select! {
                 biased;
-                () = arrived => {}
+                () = member.window.wait(arrived) => {}
                 () = released, if is_closed => {}
                 () = member.closing.cancelled(), if !is_closed => {}
             }

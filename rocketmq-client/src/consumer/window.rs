@@ -214,6 +214,14 @@ impl<M: Buffered> Window<M> {
         self.arrived.notify_one();
     }
 
+    /// A receiver has taken such a message at `now`, and left others.
+    pub(super) fn wake_another(&self, now: Instant) {
+        let needs_receiver = self.state().needs_receiver(now);
+        if needs_receiver {
+            self.wake();
+        }
+    }
+
     /// Makes one receiver fail, unless a message arrives first.
     pub(super) fn fail(&self, failure: ReceiveError) {
         self.state().failure = Some(failure);
@@ -225,7 +233,7 @@ impl<M: Buffered> Window<M> {
         self.arrived.notified()
     }
 
-    /// Waits for `arrived` as a receiver that calls [`pop`](Self::pop) next.
+    /// Waits for `arrived` as a receiver that looks for a message next.
     pub(super) async fn wait(&self, arrived: Notified<'_>) {
         arrived.await;
         self.state().woken = None;
@@ -262,12 +270,7 @@ impl<M: Buffered> Window<M> {
         let mut state = self.state();
         let message = state.messages.pop_front_if(|next| ready(next))?;
         state.bytes -= message.body_len();
-        // A quick receiver empties the buffer before the one that it has woken runs. More of them would find nothing.
-        let needs_receiver =
-            !state.messages.is_empty() && state.woken.is_none_or(|woken| now - woken >= WAKE_INTERVAL);
-        if needs_receiver {
-            state.woken = Some(now);
-        }
+        let needs_receiver = !state.messages.is_empty() && state.needs_receiver(now);
         let has_room = state.ends_wait(self.limits);
         drop(state);
         if needs_receiver {
@@ -339,6 +342,16 @@ impl<M> WindowState<M> {
 
     fn has_room(&self, limits: WindowLimits, messages: usize) -> bool {
         !self.is_closed && self.free(limits) >= messages && self.bytes < limits.bytes
+    }
+
+    /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer before the one that it has
+    /// woken runs, so more of them would find nothing.
+    fn needs_receiver(&mut self, now: Instant) -> bool {
+        let is_due = self.woken.is_none_or(|woken| now - woken >= WAKE_INTERVAL);
+        if is_due {
+            self.woken = Some(now);
+        }
+        is_due
     }
 
     /// Whether a requester waits and now has its room. The caller has to wake it then.

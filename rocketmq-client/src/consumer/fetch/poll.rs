@@ -176,9 +176,7 @@ impl<S: Sink> QueuePuller<S> {
                 }
                 self.pauses.reset();
                 if next_offset > offset {
-                    self.next_request = self.last_in_route;
-                    drop(room);
-                    self.receivers_first.wait().await;
+                    self.advanced(room).await;
                 }
             }
             Err(error) if !target.is_master() && id == self.source => {
@@ -187,6 +185,13 @@ impl<S: Sink> QueuePuller<S> {
             }
             Err(error) => self.request_failed(error),
         }
+    }
+
+    /// The next pull needs no pause.
+    async fn advanced(&mut self, room: Room<'_, Pulled>) {
+        self.next_request = self.last_in_route;
+        drop(room);
+        self.receivers_first.wait().await;
     }
 
     async fn reserve<'w>(&mut self, window: &'w Window<Pulled>, offset: i64) -> Room<'w, Pulled> {

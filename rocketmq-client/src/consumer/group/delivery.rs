@@ -36,15 +36,13 @@ pub struct GroupDelivery {
 }
 
 impl GroupDelivery {
-    pub(super) fn new(message: ReceivedMessage, queue: Arc<OwnedQueue>, ticket: Ticket) -> Self {
-        Self {
-            message,
-            queue,
-            ticket: Some(ticket),
-            is_armed: true,
-            traced: None,
-            began: Some(Instant::now()),
-        }
+    pub(super) fn new(
+        message: ReceivedMessage,
+        queue: Arc<OwnedQueue>,
+        ticket: Ticket,
+        now: Instant,
+    ) -> Self {
+        Self { message, queue, ticket: Some(ticket), is_armed: true, traced: None, began: Some(now) }
     }
 
     /// Records the processing of the message in a trace topic, from now until it is settled.

@@ -103,16 +103,13 @@ pub(super) struct Ticket {
 
 impl Turns {
     /// Begins the next message.
-    pub(super) fn next(&self) -> Option<(Arc<OwnedQueue>, Ticket, BufferedMessage)> {
+    pub(super) fn next(&self, now: Instant) -> Option<(Arc<OwnedQueue>, Ticket, BufferedMessage)> {
         loop {
-            let (queue, has_more) = {
-                let mut ready = self.ready();
-                (ready.pop_front()?, !ready.is_empty())
-            };
-            if has_more {
-                queue.topic.fetcher.window.wake();
-            }
+            let queue = self.ready().pop_front()?;
             if let Some((ticket, message)) = queue.begin() {
+                if !self.ready().is_empty() {
+                    queue.topic.fetcher.window.wake_another(now);
+                }
                 return Some((queue, ticket, message));
             }
         }
@@ -395,6 +392,7 @@ impl OwnedQueue {
             state.backlog.truncate(i64::MIN);
             (state.begun_to, state.finished_to) = (i64::MIN, i64::MIN);
         }
+        let had_turn = state.has_turn;
         let output = change(&mut state);
         let counted = self.counted_size(&state);
         if counted != state.counted {
@@ -403,7 +401,10 @@ impl OwnedQueue {
         if !state.has_turn && !state.is_paused && state.backlog.has_ready() && self.is_own(&state) {
             state.has_turn = true;
             self.turns.ready().push_back(Arc::clone(self));
-            window.wake();
+            // Otherwise a receiver has just used its turn, and wakes the next one.
+            if !had_turn {
+                window.wake();
+            }
         }
         if state.next_pull.is_some_and(|offset| self.current_demand(&state, offset).is_some()) {
             state.next_pull = None;
