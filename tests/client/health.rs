@@ -8,8 +8,8 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{Duplicates, Producer, SendReceipt, Stage};
-use rocketmq_transport::Certainty;
+use rocketmq_client::{Duplicates, Producer, SendReceipt};
+use rocketmq_transport::{Certainty, Stage};
 use tokio::time::{sleep, timeout};
 
 use crate::network::{
