@@ -200,7 +200,10 @@ async fn no_message_is_sent_again_alone_if_it_was_rejected_alone_or_its_batch_ma
         let network = Network::default();
         network.name_server(ONE_BROKER);
         let broker = network.always("a:1", reply);
-        let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
+        // With a delay, a single message is a batch, too.
+        let mut batches = AutoBatch::default();
+        batches.max_delay = MS;
+        let producer = network.producer().auto_batch(batches).build().unwrap();
         for sent in join_all((0..messages).map(|_| producer.send(Message::new("orders", "x")))).await {
             assert_eq!(sent.unwrap_err().certainty(), certainty);
         }
