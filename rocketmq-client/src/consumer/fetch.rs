@@ -8,7 +8,6 @@ pub(super) mod position;
 pub(super) mod pulled;
 pub(super) mod queue;
 mod read;
-mod receivers_first;
 mod request;
 pub(super) mod sink;
 mod truncation;

@@ -12,7 +12,7 @@ use std::{
 use tokio::{
     sync::{Notify, futures::Notified},
     task::yield_now,
-    time::{Instant, timeout},
+    time::Instant,
 };
 
 use super::error::ReceiveError;
@@ -129,9 +129,6 @@ impl<M: Buffered> Window<M> {
         if let Some(room) = self.try_reserve(max, may_be_held, identity) {
             return room;
         }
-        if !may_be_held && self.is_busy() {
-            drop(timeout(MAX_REFILL_WAIT, self.until_free(|_| self.limits.messages / 4)).await);
-        }
         let half = |share: usize| share.div_ceil(2);
         loop {
             self.until_free(|state| half(state.share(self.limits, max, may_be_held))).await;
@@ -144,12 +141,6 @@ impl<M: Buffered> Window<M> {
                 return room;
             }
         }
-    }
-
-    /// Whether so many messages are buffered or on their way that the next requests can wait for each other, and share a write.
-    fn is_busy(&self) -> bool {
-        let state = self.state();
-        state.used() - state.held >= MIN_BUSY.max(self.limits.messages / 2)
     }
 
     /// Only the requester with the turn may wait here.
@@ -375,10 +366,6 @@ impl<M> Drop for Room<'_, M> {
 
 /// This many requests that exceed their share fit into a window.
 const MIN_BRIEF_REQUESTS: usize = 32;
-/// The fewest messages with which a window is busy.
-const MIN_BUSY: usize = 512;
-/// How long requests wait for a quarter of a busy window. A silent broker may hold the rest.
-const MAX_REFILL_WAIT: Duration = Duration::from_millis(2);
 /// A receiver wakes a further one if the last one has not run for this time, because its thread is busy.
 const WAKE_INTERVAL: Duration = Duration::from_micros(50);
 

@@ -14,7 +14,6 @@ use super::{
     pulled::{Pulled, PulledContent},
     queue::{AssignedQueue, PullSeries, PullStart},
     read::read,
-    receivers_first::ReceiversFirst,
     request::PullTarget,
     sink::Sink,
     truncation::{self, Contact},
@@ -46,7 +45,6 @@ pub(crate) struct QueuePuller<S> {
     filter: FilterState,
     contact: Contact,
     pauses: Backoff,
-    receivers_first: ReceiversFirst,
     monitor: SourceMonitor,
     /// The id of the broker to read from: the master, or the replica that it has suggested.
     source: i64,
@@ -70,7 +68,6 @@ impl<S: Sink> QueuePuller<S> {
             since: Moment::now(),
             contact: Contact::default(),
             pauses: POLL_PAUSES,
-            receivers_first: ReceiversFirst::default(),
             source: BrokerData::MASTER,
             end: None,
             last_in_route: now,
@@ -176,7 +173,7 @@ impl<S: Sink> QueuePuller<S> {
                 }
                 self.pauses.reset();
                 if next_offset > offset {
-                    self.advanced(room).await;
+                    self.next_request = self.last_in_route;
                 }
             }
             Err(error) if !target.is_master() && id == self.source => {
@@ -185,13 +182,6 @@ impl<S: Sink> QueuePuller<S> {
             }
             Err(error) => self.request_failed(error),
         }
-    }
-
-    /// The next pull needs no pause.
-    async fn advanced(&mut self, room: Room<'_, Pulled>) {
-        self.next_request = self.last_in_route;
-        drop(room);
-        self.receivers_first.wait().await;
     }
 
     async fn reserve<'w>(&mut self, window: &'w Window<Pulled>, offset: i64) -> Room<'w, Pulled> {

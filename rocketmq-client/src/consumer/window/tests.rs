@@ -33,15 +33,6 @@ async fn receivers_that_are_ready_to_run_enlarge_a_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_busy_window_is_refilled_when_a_quarter_is_free_or_after_a_short_time() {
-    for (taken, wait) in [(256, Duration::ZERO), (255, MAX_REFILL_WAIT)] {
-        let (window, began) = (full(1_024), Instant::now());
-        let (room, ()) = tokio::join!(biased; window.reserve_briefly(32), async { take(&window, taken) });
-        assert_eq!((room.messages, began.elapsed()), (32, wait));
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_further_receiver_is_woken_when_the_last_one_has_run_or_is_late() {
     let window = full(32);
     window.wait(window.arrived()).await;
