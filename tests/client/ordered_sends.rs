@@ -134,6 +134,21 @@ async fn a_message_does_not_share_the_deadline_of_a_much_older_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_timeout_too_short_for_a_retry_still_allows_a_request() {
+    let (network, _) = broker(|_, _| STORED);
+    let producer = network.producer().timeout(40 * MS).build().unwrap();
+    assert_eq!(outcomes(submit(&producer, "a1").await).await, [OK]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_batch_of_one_key_is_repeated_only_message_by_message() {
+    let (network, broker) = broker(|_, number| if number == 0 { answer(13, "illegal") } else { STORED });
+    let producer = network.producer().build().unwrap();
+    assert_eq!(outcomes(submit(&producer, "a1 a2").await).await, [OK; 2]);
+    assert_eq!(requests(&broker), ["a1 a2", "a1", "a2"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rejected_message_pauses_only_its_key() {
     let (network, _) = broker(|request, _| match bodies(request).contains(&"a2".into()) {
         true => answer(13, "illegal"),

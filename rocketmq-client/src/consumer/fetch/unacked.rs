@@ -139,6 +139,15 @@ mod tests {
     }
 
     #[test]
+    fn removing_the_offset_after_a_range_does_not_end_the_range() {
+        let (mut unacked, now) = (UnackedOffsets::new(), Instant::now());
+        unacked.push(0, now);
+        unacked.remove(1);
+        unacked.push(1, now);
+        assert_eq!((unacked.ranges().count(), unacked.len()), (1, 2));
+    }
+
+    #[test]
     fn offsets_without_a_gap_take_the_memory_of_one() {
         let mut unacked = UnackedOffsets::new();
         let now = Instant::now();
