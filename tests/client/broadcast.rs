@@ -11,6 +11,7 @@ use rocketmq_client::{
     BuildError, Client, EmbeddedBroker, GroupConsumer, GroupConsumerBuilder, GroupDelivery, Message,
     MessageFilter,
 };
+use rocketmq_transport::test_support::LogSink;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -241,6 +242,19 @@ async fn a_failed_write_keeps_the_old_offsets_and_is_repeated_or_reported() {
         }
     };
     timeout(PATIENCE, written).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_new_offsets_are_written_and_a_failed_write_is_logged() {
+    let (setup, log) = (Setup::new("logged").await, LogSink::install());
+    let has_warned = || log.lines().iter().any(|line| line.message.contains("offsets cannot be written"));
+    let member = started(setup.member("file").commit_interval(Duration::from_millis(1))).await;
+    fs::create_dir(setup.folder.join("file.tmp")).unwrap();
+    setup.send(0..40).await;
+    assert!(!has_warned());
+    expect(&member, 0..40).await;
+    member.shutdown(PATIENCE).await;
+    assert!(has_warned());
 }
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -31,6 +32,8 @@ class Test:
     # Without a mutant: its processor time, which is a generous guess until it is measured, and the ids of the functions that it calls.
     seconds: float = 10
     reached: set = field(default_factory=set)
+    # Two runs of a test would share its files, and their failure would count as a caught mutant.
+    running: threading.Lock = field(default_factory=threading.Lock)
 
     def __str__(self):
         return f"{self.artifact['target']['name']} {self.name}"
@@ -46,7 +49,8 @@ class Test:
         self.reached = set(map(int, re.findall(r"<reached (\d+)>", output)))
 
     def outcome(self, mutant):
-        status, _ = self.execute({"MUTANT": str(mutant.id)}, subprocess.DEVNULL)
+        with self.running:
+            status, _ = self.execute({"MUTANT": str(mutant.id)}, subprocess.DEVNULL)
         # An abort follows a panic in a drop, a stack overflow, or the limit of memory. 124 is the status of `timeout`.
         outcomes = {0: "survived", 101: "caught", -signal.SIGABRT: "caught", 124: "timeout", -signal.SIGXCPU: "timeout"}
         return outcomes.get(status) or sys.exit(f"{self} ends with the unexpected status {status} for {mutant.name}")
