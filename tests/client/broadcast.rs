@@ -245,16 +245,23 @@ async fn a_failed_write_keeps_the_old_offsets_and_is_repeated_or_reported() {
 }
 
 #[tokio::test]
-async fn only_new_offsets_are_written_and_a_failed_write_is_logged() {
+async fn only_new_offsets_are_written_and_a_failed_write_is_logged_once() {
     let (setup, log) = (Setup::new("logged").await, LogSink::install());
-    let has_warned = || log.lines().iter().any(|line| line.message.contains("offsets cannot be written"));
+    let warnings =
+        || log.lines().iter().filter(|line| line.message.contains("offsets cannot be written")).count();
     let member = started(setup.member("file").commit_interval(Duration::from_millis(1))).await;
     fs::create_dir(setup.folder.join("file.tmp")).unwrap();
     setup.send(0..40).await;
-    assert!(!has_warned());
+    assert_eq!(warnings(), 0);
     expect(&member, 0..40).await;
-    member.shutdown(PATIENCE).await;
-    assert!(has_warned());
+    let warned = async {
+        while warnings() == 0 {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(PATIENCE, warned).await.unwrap();
+    // The shutdown tries to write again.
+    assert_eq!((member.shutdown(PATIENCE).await.uncommitted, warnings()), (2, 1));
 }
 
 const PATIENCE: Duration = Duration::from_secs(60);
