@@ -27,7 +27,7 @@ pub(crate) fn decompress(body: &[u8], sys_flag: i32, max: usize) -> Result<Bytes
     let (format, original) = match type_of(sys_flag) {
         UNNAMED_ZLIB | ZLIB => ("zlib", read_to_limit(ZlibDecoder::new(body), body.len(), max)),
         LZ4 => ("LZ4", frames(body, lz4::MAGIC, max, lz4::decompress)),
-        ZSTD => ("zstd", frames(body, ZSTD_MAGIC, max, zstd)),
+        ZSTD => ("zstd", frames(body, ZSTD_MAGIC, max, |body, rest| zstd(body, rest, max))),
         unknown => return Err(DecompressError::UnknownType(unknown)),
     };
     match original {
@@ -43,7 +43,7 @@ fn frames(
     mut body: &[u8],
     magic: u32,
     max: usize,
-    read_frame: fn(&mut &[u8], usize) -> io::Result<Vec<u8>>,
+    read_frame: impl Fn(&mut &[u8], usize) -> io::Result<Vec<u8>>,
 ) -> io::Result<Vec<u8>> {
     skip_metadata(&mut body)?;
     let mut original = read_frame(&mut body, max)?;
@@ -52,7 +52,7 @@ fn frames(
         if !body.starts_with(&magic.to_le_bytes()) {
             break;
         }
-        original.append(&mut read_frame(&mut body, max)?);
+        original.append(&mut read_frame(&mut body, max - original.len())?);
     }
     Ok(original)
 }
@@ -67,14 +67,14 @@ fn skip_metadata(body: &mut &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads one frame.
-fn zstd(body: &mut &[u8], max: usize) -> io::Result<Vec<u8>> {
+/// Reads one frame, for which `rest` of the `max` bytes of the body are left.
+fn zstd(body: &mut &[u8], rest: usize, max: usize) -> io::Result<Vec<u8>> {
     // The frame may be one of many small ones.
     let compressed = body.len().min(16 << 10);
     // The decoder keeps a window of the output in memory.
     let window = u64::try_from(max).unwrap_or(u64::MAX).max(MIN_ZSTD_WINDOW);
     let decoder = StreamingDecoder::new_with_max_window_size(body, window).map_err(io::Error::other)?;
-    read_to_limit(decoder, compressed, max)
+    read_to_limit(decoder, compressed, rest)
 }
 
 /// Reads up to one byte more than `max`.
@@ -87,3 +87,18 @@ fn read_to_limit(decoder: impl Read, compressed: usize, max: usize) -> io::Resul
 const ZSTD_MAGIC: u32 = 0xFD2F_B528;
 /// The window that each decoder of zstd should support (RFC 8878, 3.1.1.1.2).
 const MIN_ZSTD_WINDOW: u64 = 8 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_frame_gets_only_the_rest_of_the_limit() {
+        let (max, block) = (1 << 20, 64 << 10);
+        let info = lz4_flex::frame::FrameInfo::new().block_size(lz4_flex::frame::BlockSize::Max64KB);
+        let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
+        io::copy(&mut io::repeat(7).take(max as u64), &mut encoder).unwrap();
+        let body = encoder.finish().unwrap().repeat(2);
+        assert_eq!(frames(&body, lz4::MAGIC, max, lz4::decompress).unwrap().len(), max + block);
+    }
+}
