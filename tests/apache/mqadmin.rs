@@ -33,7 +33,7 @@ impl MqAdmin {
         let name = format!("mqadmin-{}-{}", process::id(), STARTED.fetch_add(1, Relaxed));
         let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/MqAdmin.java");
-        let program = java_program(version, &source, &home).unwrap_or_else(|error| panic!("{error}"));
+        let program = java_program(version, &source, &[], &home).unwrap_or_else(|error| panic!("{error}"));
         let mut java = Command::new("java");
         java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]).args(program);
         java.arg(namesrv.to_string()).current_dir(&home).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -1,9 +1,6 @@
-import com.sun.management.OperatingSystemMXBean;
 import java.io.BufferedReader;
-import java.io.File;
 import java.io.IOException;
 import java.io.InputStreamReader;
-import java.lang.management.ManagementFactory;
 import java.lang.reflect.Field;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
@@ -11,12 +8,10 @@ import java.nio.file.Path;
 import java.time.Instant;
 import java.util.Arrays;
 import java.util.HashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicLong;
-import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
@@ -42,10 +37,6 @@ import org.apache.rocketmq.common.message.MessageRequestMode;
  */
 @SuppressWarnings("deprecation")
 public abstract class BenchClient {
-    private static final OperatingSystemMXBean SYSTEM =
-        (OperatingSystemMXBean) ManagementFactory.getOperatingSystemMXBean();
-    private static final List<File> COMPILERS = Arrays.stream(new File("/proc/self/task").listFiles())
-        .filter(thread -> read(thread, "comm").contains(" CompilerThre")).collect(Collectors.toList());
     private static final String TOPIC = "BenchTopic";
     private static final int QUEUES = 4;
     private static final int LIMIT_MILLIS = 30_000;
@@ -163,10 +154,10 @@ public abstract class BenchClient {
 
     private String measure(long millis) throws Exception {
         measuring = true;
-        long[] from = clocks();
+        long[] from = Clocks.now();
         long count = completed.get();
         Thread.sleep(millis);
-        long[] to = clocks();
+        long[] to = Clocks.now();
         count = completed.get() - count;
         stopped = true;
         long[] sorted = times.stream().mapToLong(Long::longValue).sorted().toArray();
@@ -174,21 +165,6 @@ public abstract class BenchClient {
             "{\"requests\":%d,\"wall_ns\":%d,\"cpu_ns\":%d,\"jit_ns\":%d,\"p50_ns\":%d,\"p99_ns\":%d,\"threads\":%d,\"peak_rss_bytes\":%d}",
             count, to[0] - from[0], to[1] - from[1], to[2] - from[2], percentile(sorted, 50), percentile(sorted, 99),
             status("Threads:"), status("VmHWM:") * 1024);
-    }
-
-    /** The clock, the processor time of the process, and the part of it that the JIT compiler took, in nanoseconds. */
-    private static long[] clocks() {
-        long jit = COMPILERS.stream().mapToLong(thread -> Long.parseLong(read(thread, "schedstat").split(" ")[0])).sum();
-        return new long[] {System.nanoTime(), SYSTEM.getProcessCpuTime(), jit};
-    }
-
-    /** A file of a thread in /proc. Empty if the thread has ended. */
-    private static String read(File thread, String file) {
-        try {
-            return Files.readString(thread.toPath().resolve(file));
-        } catch (IOException ended) {
-            return "";
-        }
     }
 
     /** Ends the process, which its other threads would keep running. */

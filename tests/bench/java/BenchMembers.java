@@ -1,20 +1,13 @@
-import com.sun.management.OperatingSystemMXBean;
 import java.io.BufferedReader;
-import java.io.File;
-import java.io.IOException;
 import java.io.InputStreamReader;
-import java.lang.management.ManagementFactory;
-import java.nio.file.Files;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Consumer;
-import java.util.stream.Collectors;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
@@ -25,10 +18,6 @@ import org.apache.rocketmq.common.message.MessageExt;
 
 /** Apache's push consumer as members of groups. The argument is the name server. The commands are in src/groups/process.rs. */
 public final class BenchMembers {
-    private static final OperatingSystemMXBean SYSTEM =
-        (OperatingSystemMXBean) ManagementFactory.getOperatingSystemMXBean();
-    private static final List<File> COMPILERS = Arrays.stream(new File("/proc/self/task").listFiles())
-        .filter(thread -> read(thread, "comm").contains(" CompilerThre")).collect(Collectors.toList());
     private static final long HANDLER_MILLIS = 10;
     private static final long LIMIT_SECONDS = 120;
 
@@ -94,7 +83,7 @@ public final class BenchMembers {
         Consumer<MessageExt> count = message -> {
             long number = handled.incrementAndGet();
             if (number == 1 || number == messages) {
-                (number == 1 ? first : last).complete(clocks());
+                (number == 1 ? first : last).complete(Clocks.now());
             }
         };
         if (mode.equals("ordered")) {
@@ -114,21 +103,6 @@ public final class BenchMembers {
         consumer.shutdown();
         return String.format("{\"requests\":%d,\"wall_ns\":%d,\"cpu_ns\":%d,\"jit_ns\":%d}",
             messages - 1, to[0] - from[0], to[1] - from[1], to[2] - from[2]);
-    }
-
-    /** The clock, the processor time of the process, and the part of it that the JIT compiler took, in nanoseconds. */
-    private static long[] clocks() {
-        long jit = COMPILERS.stream().mapToLong(thread -> Long.parseLong(read(thread, "schedstat").split(" ")[0])).sum();
-        return new long[] {System.nanoTime(), SYSTEM.getProcessCpuTime(), jit};
-    }
-
-    /** A file of a thread in /proc. Empty if the thread has ended. */
-    private static String read(File thread, String file) {
-        try {
-            return Files.readString(thread.toPath().resolve(file));
-        } catch (IOException ended) {
-            return "";
-        }
     }
 
     private void join(DefaultMQPushConsumer consumer) throws Exception {

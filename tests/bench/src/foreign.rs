@@ -56,7 +56,7 @@ pub(crate) fn members() -> Result<ClientProgram> {
 /// Apache's `mqadmin`, without its shell script.
 pub(crate) fn mqadmin() -> Result<ClientProgram> {
     let home = output().join("mqadmin");
-    let mut arguments = java_program("5.5.0", &sources().join("../java/MqAdmin.java"), &home)?;
+    let mut arguments = java_program("5.5.0", &sources().join("../java/MqAdmin.java"), &[], &home)?;
     // Apache's own main class takes the place of that of the tests.
     arguments.pop();
     arguments.push(format!("-Drocketmq.home.dir={}", home.display()));
@@ -79,7 +79,8 @@ fn published() -> Result<PathBuf> {
 fn java(class: &str) -> Result<ClientProgram> {
     let folder = output().join("java");
     fs::create_dir_all(&folder)?;
-    let arguments = java_program("5.5.0", &sources().join(format!("java/{class}.java")), &folder)?;
+    let [main, clocks] = [class, "Clocks"].map(|class| sources().join(format!("java/{class}.java")));
+    let arguments = java_program("5.5.0", &main, &[&clocks], &folder)?;
     let arguments = jvm::OPTIONS.into_iter().chain(arguments.iter().map(String::as_str));
     Ok(ClientProgram::new("java", "java", &Vec::from_iter(arguments)))
 }

@@ -22,17 +22,20 @@ pub(crate) fn lock() -> Result<File, HarnessError> {
     lock.map_err(HarnessError::io(|| format!("lock {folder:?}")))
 }
 
-/// Returns the folder with the output of `make` for `source` and `version`.
+/// Returns the folder with the output of `make` for `sources` and `version`.
 ///
-/// The folder is renamed when it is complete, and its name contains a digest of the source, so an existing folder is
+/// The folder is renamed when it is complete, and its name contains a digest of the sources, so an existing folder is
 /// complete and current.
 pub(crate) fn cached(
     version: &str,
     kind: &str,
-    source: &Path,
+    sources: &[&Path],
     make: impl FnOnce(&Path) -> Result<(), HarnessError>,
 ) -> Result<PathBuf, HarnessError> {
-    let text = fs::read(source).map_err(HarnessError::io(|| format!("read {source:?}")))?;
+    let mut text = Vec::new();
+    for source in sources {
+        text.extend(fs::read(source).map_err(HarnessError::io(|| format!("read {source:?}")))?);
+    }
     let digest: String = Sha256::digest(text).iter().take(8).map(|byte| format!("{byte:02x}")).collect();
     let target = folder().join(version).join(format!("{kind}-{digest}"));
     let _lock = lock()?;

@@ -26,7 +26,7 @@ impl Distribution {
     /// Returns `version` from the cache, after downloading and compiling missing files.
     pub(crate) fn fetch(version: &str) -> Result<Self, HarnessError> {
         let jars = download(version, "pom.xml")?;
-        let programs = compile(version, &jars, &source("Dump.java"))?;
+        let programs = compile(version, &jars, &[&source("Dump.java")])?;
         Ok(Self { version: version.to_owned(), jars, programs })
     }
 
@@ -42,7 +42,7 @@ impl Distribution {
 }
 
 /// Returns the arguments with which `java` runs the class in the file `source` with the jars of `version`. The class
-/// has the name of the file.
+/// has the name of the file, and may use those in the files `shared`.
 ///
 /// Java runs with default settings, except that it logs nothing and keeps its files in `home`. Missing files are
 /// downloaded and compiled.
@@ -50,9 +50,14 @@ impl Distribution {
 /// # Errors
 ///
 /// [`HarnessError`] if the download or the compilation fails.
-pub fn java_program(version: &str, source: &Path, home: &Path) -> Result<Vec<String>, HarnessError> {
+pub fn java_program(
+    version: &str,
+    source: &Path,
+    shared: &[&Path],
+    home: &Path,
+) -> Result<Vec<String>, HarnessError> {
     let Distribution { jars, .. } = Distribution::fetch(version)?;
-    let classes = compile(version, &jars, source)?;
+    let classes = compile(version, &jars, &[&[source], shared].concat())?;
     let class_path = format!("{}:{}/*", classes.display(), jars.display());
     let mut arguments =
         jvm::quiet(home, &class_path).map_err(HarnessError::io(|| format!("write to {home:?}")))?;
@@ -81,7 +86,7 @@ pub(crate) fn java_command(
     arguments: &[&str],
 ) -> Result<Command, HarnessError> {
     let Distribution { jars, .. } = Distribution::fetch(version)?;
-    let classes = compile(version, &jars, source)?;
+    let classes = compile(version, &jars, &[source])?;
     let class_path = format!("{}:{}/*", classes.display(), jars.display());
     let machine = jvm::arguments(home, &class_path);
     let mut java = watched("java");
@@ -93,7 +98,7 @@ pub(crate) fn java_command(
 /// Returns the folder with the dependencies of the file `pom`.
 fn download(version: &str, pom: &str) -> Result<PathBuf, HarnessError> {
     let pom = source(pom);
-    cache::cached(version, "jars", &pom, |target| {
+    cache::cached(version, "jars", &[&pom], |target| {
         let mut maven = watched("mvn");
         maven.args(["-q", "-B", "--strict-checksums", "-f"]).arg(&pom);
         maven.arg(format!("-Drocketmq.version={version}")).arg("dependency:copy-dependencies");
@@ -106,11 +111,11 @@ fn source(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("java").join(name)
 }
 
-/// Returns the folder with the compiled classes of `source`.
-fn compile(version: &str, jars: &Path, source: &Path) -> Result<PathBuf, HarnessError> {
-    cache::cached(version, "classes", source, |target| {
+/// Returns the folder with the compiled classes of `sources`.
+fn compile(version: &str, jars: &Path, sources: &[&Path]) -> Result<PathBuf, HarnessError> {
+    cache::cached(version, "classes", sources, |target| {
         let mut compiler = watched("javac");
-        compiler.arg("-nowarn").arg("-cp").arg(jars.join("*")).arg("-d").arg(target).arg(source);
+        compiler.arg("-nowarn").arg("-cp").arg(jars.join("*")).arg("-d").arg(target).args(sources);
         run("javac", compiler, target, COMPILE_LIMIT).map(drop)
     })
 }

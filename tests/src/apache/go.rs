@@ -17,7 +17,7 @@ use super::{
 ///
 /// [`HarnessError`] if the download or the compilation fails.
 pub fn go_program(source: &Path) -> Result<PathBuf, HarnessError> {
-    let folder = cache::cached("go", PROGRAM, source, |target| {
+    let folder = cache::cached("go", PROGRAM, &[source], |target| {
         let mut go = watched("go");
         go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("bench/go"));
         go.args(["build", "-mod=readonly", "-o"]).arg(target.join(PROGRAM)).arg(source);
