@@ -264,6 +264,11 @@ impl Message {
         properties::DELAYS.into_iter().find(|name| self.property(name).is_some())
     }
 
+    /// The name of the property for its priority or its lite topic, if it has one.
+    pub(crate) fn dispatch_property(&self) -> Option<&'static str> {
+        properties::DISPATCH.into_iter().find(|name| self.property(name).is_some())
+    }
+
     /// The topic, for cloning.
     pub(crate) const fn shared_topic(&self) -> &Arc<str> {
         &self.topic

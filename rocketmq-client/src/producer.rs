@@ -206,7 +206,7 @@ impl Producer {
     ///
     /// Their encoded bodies and properties together have at most the producer's `max_message_size`;
     /// [`send_batches`](Self::send_batches) sends more. They must not have a delay, and either none has a sharding key, or
-    /// all have the same one.
+    /// all have the same one. Brokers ignore the properties for a priority and a lite topic in a batch, which is logged as a warning.
     ///
     /// # Errors
     ///

@@ -3,7 +3,7 @@
 use rocketmq_client::{
     BatchLimits, EmbeddedBroker, Message, MessageError, Producer, SendErrorKind, SendOptions,
 };
-use rocketmq_transport::Certainty;
+use rocketmq_transport::{Certainty, test_support::LogSink};
 
 use crate::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, answer};
 
@@ -92,4 +92,20 @@ async fn a_batch_has_no_unique_key_of_its_own() {
     }
     let has_key = |request: &rocketmq_transport::Command| request.field("i").unwrap().contains("UNIQ_KEY");
     assert_eq!(broker.seen(SEND).iter().map(has_key).collect::<Vec<_>>(), [false, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_property_that_brokers_ignore_in_a_batch_is_named_once() {
+    let (network, log) = (Network::default(), LogSink::install());
+    network.name_server(ONE_BROKER);
+    network.always("a:1", STORED);
+    let producer = network.producer().build().unwrap();
+    for name in ["colour", "_SYS_MSG_PRIORITY_", "__LITE_TOPIC", "__LITE_TOPIC"] {
+        let batch =
+            [Message::new("orders", "a"), Message::new("orders", "b").with_property(name, "1").unwrap()];
+        producer.send_batch(&batch, SendOptions::default()).await.unwrap();
+    }
+    let lines = log.with_message("brokers ignore this property in a batch: send such messages singly");
+    let named = Vec::from_iter(lines.iter().map(|line| line.fields["property"].as_str()));
+    assert_eq!(named, ["_SYS_MSG_PRIORITY_", "__LITE_TOPIC"]);
 }

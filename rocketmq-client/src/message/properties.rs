@@ -21,6 +21,8 @@ pub(crate) const TIMER_DELAY_MS: &str = "TIMER_DELAY_MS";
 pub(crate) const TIMER_DELIVER_MS: &str = "TIMER_DELIVER_MS";
 /// All properties for a delay.
 pub(crate) const DELAYS: [&str; 3] = [DELAY, TIMER_DELAY_MS, TIMER_DELIVER_MS];
+/// The priority and the lite topic, by which a broker chooses the queues of a message. It ignores them in a batch.
+pub(crate) const DISPATCH: [&str; 2] = ["_SYS_MSG_PRIORITY_", "__LITE_TOPIC"];
 /// The property for the key by which a producer has selected the queue.
 pub(crate) const SHARDING_KEY: &str = "__SHARDINGKEY";
 /// The property that marks the half message of a transaction.

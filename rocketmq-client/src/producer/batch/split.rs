@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, ops::Range};
 
+use rocketmq_transport::Excerpt;
 use tracing::Instrument;
 
 use crate::{
@@ -164,6 +165,12 @@ async fn deliver_batch(
         Ok(batch) => batch,
         Err(error) => return Err(SendState::refuse_batch(producer, messages, options, error)),
     };
+    if let Some(property) = messages.iter().find_map(Message::dispatch_property)
+        && producer.client.log.is_due(&format!("{property} {}", message.topic()))
+    {
+        let topic = Excerpt::name(message.topic());
+        tracing::warn!(%topic, property, "brokers ignore this property in a batch: send such messages singly");
+    }
     let mut send = SendState::new(producer, message, options);
     // Brokers find the batch by the key of one of its messages.
     send.message_id = keys[0];

@@ -22,6 +22,7 @@ use crate::{
 /// Whether `message` can be a part of a batch, if its size allows it.
 pub(super) fn may_share(producer: &ProducerState, message: &Message) -> bool {
     message.delay_property().is_none()
+        && message.dispatch_property().is_none()
         && !message.topic().starts_with(RETRY_PREFIX)
         && !producer.compressor.as_ref().is_some_and(|compressor| compressor.accepts(message))
 }

@@ -35,7 +35,8 @@ use crate::{
 /// batch is that of each message. If the future of a send is dropped before its batch is complete, the message is not sent.
 /// Later it is sent with the others, unless the futures of all of them are dropped.
 ///
-/// These messages have a request of their own: those with a delay, a sharding key or [`SendOptions`](crate::SendOptions) other than
+/// These messages have a request of their own: those with a delay, a priority, a lite topic, a sharding key or
+/// [`SendOptions`](crate::SendOptions) other than
 /// a deadline, those for retry topics, those that are compressed, and those that are larger than [`max_bytes`](Self::max_bytes) or
 /// expire too soon to wait. [`Producer::submit`](crate::Producer::submit) makes batches of messages with sharding keys.
 /// Messages share a batch only if their remaining times differ by at most a tenth. It ends at the first of their deadlines. If
