@@ -1,16 +1,19 @@
-//! Reuse of buffers for the heads of frames.
+//! Reuse of buffers for the heads of frames, and for reads.
 
 use std::{fmt, sync::OnceLock};
 
 use crossbeam_queue::ArrayQueue;
 
-/// Buffers returned by the writer and taken by callers. These are mostly different threads, for which an allocator has to lock.
+/// Up to `BUFFERS` buffers of up to `BYTES` each. The defaults are for heads, which the writer returns and callers take. These are mostly
+/// different threads, for which an allocator has to lock.
 ///
 /// The queue is allocated with the first buffer: a transport may have many peers that are never written to.
 #[derive(Default)]
-pub(crate) struct BufferPool(OnceLock<ArrayQueue<Vec<u8>>>);
+pub(crate) struct BufferPool<const BUFFERS: usize = MAX_BUFFERS, const BYTES: usize = MAX_BUFFER_BYTES>(
+    OnceLock<ArrayQueue<Vec<u8>>>,
+);
 
-impl BufferPool {
+impl<const BUFFERS: usize, const BYTES: usize> BufferPool<BUFFERS, BYTES> {
     /// A used buffer with its old content, or an empty one.
     #[inline]
     pub(crate) fn take(&self) -> Vec<u8> {
@@ -20,9 +23,9 @@ impl BufferPool {
     /// Keeps `buffer` for reuse, unless it is large or the pool is full.
     #[inline]
     pub(crate) fn put(&self, buffer: Vec<u8>) {
-        if buffer.capacity() <= MAX_BUFFER_BYTES {
+        if buffer.capacity() <= BYTES {
             // A full pool drops it.
-            let _ = self.0.get_or_init(|| ArrayQueue::new(MAX_BUFFERS)).push(buffer);
+            let _ = self.0.get_or_init(|| ArrayQueue::new(BUFFERS)).push(buffer);
         }
     }
 
@@ -40,7 +43,7 @@ impl fmt::Debug for BufferPool {
     }
 }
 
-/// The limits of one pool: enough for a batch of the writer, and 256 KiB in all.
+/// The limits of a pool of heads: enough for a batch of the writer, and 256 KiB in all.
 const MAX_BUFFERS: usize = 256;
 const MAX_BUFFER_BYTES: usize = 1 << 10;
 /// The number of buffers kept while the connection is idle.
@@ -52,7 +55,7 @@ mod tests {
 
     #[test]
     fn a_buffer_is_reused_unless_it_is_large_or_the_pool_is_full() {
-        let pool = BufferPool::default();
+        let pool = <BufferPool>::default();
         pool.put(Vec::with_capacity(MAX_BUFFER_BYTES + 1));
         assert_eq!(pool.take().capacity(), 0);
         for _ in 0..=MAX_BUFFERS {
@@ -66,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_few_buffers_are_kept_while_the_connection_is_idle() {
-        let pool = BufferPool::default();
+        let pool = <BufferPool>::default();
         for _ in 0..MAX_BUFFERS {
             pool.put(Vec::with_capacity(100));
         }

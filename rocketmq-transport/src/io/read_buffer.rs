@@ -1,10 +1,14 @@
 //! The bytes read from a stream that are not decoded yet.
 
-use std::{fmt, io, mem};
+use std::{
+    fmt, io, mem,
+    sync::{Arc, Weak},
+};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use super::pool::BufferPool;
 use crate::codec::{Command, FrameError, FrameLimits, announced_len, decode};
 
 /// Reads a stream and takes frames out of it.
@@ -20,11 +24,21 @@ pub(crate) struct ReadBuffer {
     read_len: usize,
     /// Memory for the next small frames.
     chunk: BytesMut,
+    /// The memory of dropped frames. An allocator would return it to the system after each burst, and the next one would fault it in again.
+    spare: Option<Arc<SpareBuffers>>,
+}
+
+type SpareBuffers = BufferPool<MAX_SPARE, MAX_READ>;
+
+/// The memory of a frame, which its drop returns to the read buffer.
+struct LentBuffer {
+    bytes: Vec<u8>,
+    spare: Weak<SpareBuffers>,
 }
 
 impl ReadBuffer {
     pub(crate) fn new() -> Self {
-        Self { bytes: Vec::new(), start: 0, read_len: MIN_READ, chunk: BytesMut::new() }
+        Self { bytes: Vec::new(), start: 0, read_len: MIN_READ, chunk: BytesMut::new(), spare: None }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -38,6 +52,7 @@ impl ReadBuffer {
 
     /// Releases the memory of an empty buffer, when little traffic is expected.
     pub(crate) fn shrink(&mut self) {
+        self.spare = None;
         if self.is_empty() {
             (self.bytes, self.start, self.read_len) = (Vec::new(), 0, MIN_READ);
         }
@@ -48,9 +63,8 @@ impl ReadBuffer {
     ///
     /// Cancel safe: bytes that were read are in the buffer.
     pub(crate) async fn fill(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
-        self.prepare_read();
-        let room = self.bytes.capacity() - self.bytes.len();
-        let read = stream.read_buf(&mut self.bytes).await?;
+        let room = self.prepare_read();
+        let read = stream.read_buf(&mut (&mut self.bytes).limit(room)).await?;
         // A read that fills the memory doubles the next one; a read that uses less than a quarter halves it.
         if read >= room {
             self.read_len = (2 * self.read_len).min(MAX_READ);
@@ -89,31 +103,39 @@ impl ReadBuffer {
     /// the frame, and with room for the next read, which would move them again otherwise.
     fn take_buffer(&mut self, end: usize) -> Bytes {
         let rest = &self.bytes[end..];
-        let mut next = Vec::new();
+        let spare = (self.bytes.capacity() == MAX_READ).then(|| &*self.spare.get_or_insert_default());
+        let mut next = spare.map(|spare| spare.take()).unwrap_or_default();
+        next.clear();
         if !rest.is_empty() {
             next.reserve_exact(self.read_len.max(rest.len()));
             next.extend_from_slice(rest);
         }
         let mut bytes = mem::replace(&mut self.bytes, next);
         bytes.truncate(end);
-        Bytes::from(bytes).slice(mem::take(&mut self.start)..)
+        let bytes = match spare {
+            Some(spare) => Bytes::from_owner(LentBuffer { bytes, spare: Arc::downgrade(spare) }),
+            None => Bytes::from(bytes),
+        };
+        bytes.slice(mem::take(&mut self.start)..)
     }
 
+    /// Returns how many bytes to read.
     #[inline]
-    fn prepare_read(&mut self) {
+    fn prepare_read(&mut self) -> usize {
         if self.is_empty() {
             self.bytes.clear();
             self.start = 0;
             if self.bytes.capacity() < self.read_len {
                 self.bytes.reserve_exact(self.read_len);
             }
+            self.bytes.capacity()
         } else {
-            self.grow_for_frame();
+            self.grow_for_frame()
         }
     }
 
-    /// Makes space for the rest of a frame that has arrived in part.
-    fn grow_for_frame(&mut self) {
+    /// Makes space for the rest of a frame that has arrived in part. Returns how many bytes to read.
+    fn grow_for_frame(&mut self) -> usize {
         self.bytes.drain(..mem::take(&mut self.start));
         let (arrived, capacity) = (self.bytes.len(), self.bytes.capacity());
         let frame_len = announced_len(&self.bytes).unwrap_or_default();
@@ -128,6 +150,23 @@ impl ReadBuffer {
         };
         if wanted > capacity {
             self.bytes.reserve_exact(wanted - arrived);
+        }
+        // A large frame takes the memory with it, so whatever is read beyond it has to be copied.
+        let end = if frame_len < MAX_READ / 2 { usize::MAX } else { frame_len.saturating_add(READ_AHEAD) };
+        self.bytes.capacity().min(end) - arrived
+    }
+}
+
+impl AsRef<[u8]> for LentBuffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for LentBuffer {
+    fn drop(&mut self) {
+        if let Some(spare) = self.spare.upgrade() {
+            spare.put(mem::take(&mut self.bytes));
         }
     }
 }
@@ -159,6 +198,10 @@ fn copy_to_chunk(chunk: &mut BytesMut, frame: &[u8]) -> Bytes {
 /// The limits of the memory for one read. A larger frame may need more.
 const MIN_READ: usize = 8 << 10;
 const MAX_READ: usize = 64 << 10;
+/// How far a read goes beyond a large frame. It shows the length of the next one, or that the socket is empty.
+const READ_AHEAD: usize = 256;
+/// The most buffers that are kept for later reads.
+const MAX_SPARE: usize = 16;
 /// Frames up to this length are always copied out of the buffer.
 const MAX_COPIED: usize = 4 << 10;
 /// Frames up to this length share a chunk.

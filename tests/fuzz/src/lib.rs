@@ -86,6 +86,7 @@ mod rmq {
 mod io {
     #![allow(unused, reason = "the rest of the crate is missing")]
 
+    mod pool;
     pub(crate) mod read_buffer;
 }
 

@@ -91,3 +91,35 @@ fn a_frame_above_the_chunk_limit_has_memory_of_its_own() {
     buffer.next(&FrameLimits::default()).unwrap().unwrap();
     assert_eq!(buffer.chunk.capacity(), left);
 }
+
+#[test]
+fn a_read_ends_just_after_a_large_frame() {
+    let large = frame(1, 40_000);
+    let commands = read(&large.repeat(10), &[usize::MAX], |buffer| {
+        assert!(buffer.bytes.len() <= large.len() + READ_AHEAD, "{buffer:?}");
+    });
+    assert_eq!(commands.len(), 10);
+}
+
+#[tokio::test]
+async fn the_memory_of_dropped_frames_is_reused_up_to_a_limit_and_until_the_buffer_shrinks() {
+    let mut buffer = ReadBuffer::new();
+    buffer.read_len = MAX_READ;
+    let mut receive = async |opaque| {
+        buffer.fill(&mut &frame(opaque, 40_000)[..]).await.unwrap();
+        let command = buffer.next(&FrameLimits::default()).unwrap().unwrap();
+        assert!(command.body() == [opaque as u8; 40_000]);
+        (command, buffer.bytes.capacity() > 0)
+    };
+    let mut kept = Vec::new();
+    for expected in [0, MAX_SPARE] {
+        kept.clear();
+        for opaque in 0..50 {
+            kept.push(receive(opaque).await);
+        }
+        assert_eq!(kept.iter().filter(|(_, had_spare)| *had_spare).count(), expected);
+    }
+    let spare = Arc::downgrade(buffer.spare.as_ref().unwrap());
+    buffer.shrink();
+    assert_eq!(spare.strong_count(), 0, "frames that are kept must not keep the spare memory");
+}
