@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    convert::identity,
     num::NonZeroUsize,
     ops::Deref,
     sync::{Mutex, MutexGuard, PoisonError},
@@ -58,11 +57,18 @@ struct WindowState<M> {
     /// The number of requesters that share the room.
     requesters: usize,
     /// The room that a requester waits for. `None` once it is woken.
-    wanted: Option<usize>,
+    wanted: Option<Demand>,
     /// When a receiver has woken another one, until that runs.
     woken: Option<Instant>,
     is_closed: bool,
     failure: Option<ReceiveError>,
+}
+
+/// What a requester would like to ask for.
+#[derive(Clone, Copy, Debug)]
+struct Demand {
+    max: usize,
+    may_be_held: bool,
 }
 
 /// A message in a window.
@@ -112,44 +118,40 @@ impl<M: Buffered> Window<M> {
         self.freed.notify_one();
     }
 
-    /// Waits for room for half of the requester's share or of `max`, and takes up to all of it. There is none once the window is closed. Cancel
-    /// safe.
+    /// Waits for room for at least half of the requester's share or of `max`, and takes up to all of it. There is none once the window is
+    /// closed. Cancel safe.
     pub(super) async fn reserve(&self, max: usize) -> Room<'_, M> {
-        self.wait_for_room(max, true).await
+        self.wait_for_room(Demand { max, may_be_held: true }).await
     }
 
     /// The same for a request that is not held, because the queue has messages. It may exceed its share, so that many queues do not mean
     /// small requests.
     pub(super) async fn reserve_briefly(&self, max: usize) -> Room<'_, M> {
-        self.wait_for_room(max, false).await
+        self.wait_for_room(Demand { max, may_be_held: false }).await
     }
 
-    async fn wait_for_room(&self, max: usize, may_be_held: bool) -> Room<'_, M> {
+    async fn wait_for_room(&self, demand: Demand) -> Room<'_, M> {
         let _turn = self.turn.lock().await;
-        if let Some(room) = self.try_reserve(max, may_be_held, identity) {
-            return room;
-        }
-        let half = |share: usize| share.div_ceil(2);
         loop {
-            self.until_free(|state| half(state.share(self.limits, max, may_be_held))).await;
-            if let Some(room) = self.try_reserve(max, may_be_held, identity) {
+            self.until_free(demand).await;
+            if let Some(room) = self.try_reserve(demand, WindowState::share) {
                 return room;
             }
             // Receivers that are ready to run make room for a larger request.
             yield_now().await;
-            if let Some(room) = self.try_reserve(max, may_be_held, half) {
+            if let Some(room) = self.try_reserve(demand, WindowState::least) {
                 return room;
             }
         }
     }
 
     /// Only the requester with the turn may wait here.
-    async fn until_free(&self, wanted: impl Fn(&WindowState<M>) -> usize) {
+    async fn until_free(&self, demand: Demand) {
         loop {
             let freed = self.freed.notified();
             {
                 let mut state = self.state();
-                state.wanted = Some(wanted(&state));
+                state.wanted = Some(demand);
                 if state.ends_wait(self.limits) {
                     return;
                 }
@@ -158,15 +160,18 @@ impl<M: Buffered> Window<M> {
         }
     }
 
-    /// `least` gives the part of the share that has to be free.
-    fn try_reserve(&self, max: usize, may_be_held: bool, least: fn(usize) -> usize) -> Option<Room<'_, M>> {
+    /// `needed` gives the room that has to be free.
+    fn try_reserve(
+        &self,
+        demand: Demand,
+        needed: fn(&WindowState<M>, WindowLimits, Demand) -> usize,
+    ) -> Option<Room<'_, M>> {
         let mut state = self.state();
-        let share = state.share(self.limits, max, may_be_held);
-        if !state.has_room(self.limits, least(share)) {
+        if !state.has_room(self.limits, needed(&state, self.limits, demand)) {
             return None;
         }
-        let messages = state.free(self.limits).min(share);
-        let held = if may_be_held { messages } else { 0 };
+        let messages = state.free(self.limits).min(state.share(self.limits, demand));
+        let held = if demand.may_be_held { messages } else { 0 };
         state.requested += messages;
         state.held += held;
         let is_contended = state.requesters > self.limits.messages;
@@ -315,20 +320,22 @@ impl<M> WindowState<M> {
     }
 
     /// The most messages that one request may ask for.
-    fn share(&self, limits: WindowLimits, max: usize, may_be_held: bool) -> usize {
+    fn share(&self, limits: WindowLimits, Demand { max, may_be_held }: Demand) -> usize {
         let limit = self.max_messages(limits);
         let burst =
             if may_be_held { 0 } else { (limit / MIN_BRIEF_REQUESTS).min(limit.saturating_sub(self.held)) };
         (limit / self.requesters).max(burst).min(max).max(1)
     }
 
-    fn used(&self) -> usize {
-        self.messages.len() + self.external + self.requested
+    /// The fewest messages that are worth a request. While many responses are on their way, a smaller request would only cost time.
+    fn least(&self, limits: WindowLimits, demand: Demand) -> usize {
+        let share = self.share(limits, demand);
+        if self.requested - self.held >= MANY_REQUESTS * share { share } else { share.div_ceil(2) }
     }
 
     /// The number of messages that may be requested.
     fn free(&self, limits: WindowLimits) -> usize {
-        self.max_messages(limits).saturating_sub(self.used())
+        self.max_messages(limits).saturating_sub(self.messages.len() + self.external + self.requested)
     }
 
     fn has_room(&self, limits: WindowLimits, messages: usize) -> bool {
@@ -347,7 +354,8 @@ impl<M> WindowState<M> {
 
     /// Whether a requester waits and now has its room. The caller has to wake it then.
     fn ends_wait(&mut self, limits: WindowLimits) -> bool {
-        self.wanted.is_some_and(|wanted| self.has_room(limits, wanted)) && self.wanted.take().is_some()
+        self.wanted.is_some_and(|wanted| self.has_room(limits, self.least(limits, wanted)))
+            && self.wanted.take().is_some()
     }
 }
 
@@ -366,6 +374,8 @@ impl<M> Drop for Room<'_, M> {
 
 /// This many requests that exceed their share fit into a window.
 const MIN_BRIEF_REQUESTS: usize = 32;
+/// This many requests that are not held keep the receivers busy.
+const MANY_REQUESTS: usize = 8;
 /// A receiver wakes a further one if the last one has not run for this time, because its thread is busy.
 const WAKE_INTERVAL: Duration = Duration::from_micros(50);
 

@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use futures_util::{FutureExt, future::poll_immediate};
+use tokio::time::timeout;
 
 use super::*;
 
@@ -52,4 +53,18 @@ async fn a_further_receiver_is_woken_when_the_last_one_has_run_or_is_late() {
         assert!(window.wait(window.arrived()).now_or_never().is_some());
         take(&window, 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_a_request_is_made_only_if_few_responses_are_on_their_way() {
+    let (window, mut in_flight) = (full(1_024), Vec::new());
+    take(&window, MANY_REQUESTS * 32 + 16);
+    for _ in 0..MANY_REQUESTS {
+        in_flight.push(window.reserve_briefly(32).await);
+    }
+    let mut next = pin!(window.reserve_briefly(32));
+    assert!(timeout(Duration::from_secs(1), &mut next).await.is_err());
+    window.push(vec![(); 32]);
+    in_flight.pop();
+    assert_eq!(timeout(Duration::from_secs(1), next).await.unwrap().messages, 16);
 }
