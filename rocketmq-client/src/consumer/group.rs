@@ -22,6 +22,7 @@ mod report;
 mod request_mode;
 mod requests;
 mod retry_queues;
+mod rotation;
 mod routes;
 mod running_info;
 mod sampling;

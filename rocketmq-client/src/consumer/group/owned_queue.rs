@@ -1,7 +1,6 @@
 //! A queue from the moment that a member takes it until it releases it, and the turns that such queues take.
 
 use std::{
-    collections::VecDeque,
     mem,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
@@ -20,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     backlog::{Backlog, Waiting},
     lease::Lease,
+    rotation::Rotation,
     statistics::QueueActivity,
     topic::GroupTopic,
 };
@@ -35,7 +35,7 @@ use crate::{
 /// The queues with a message that may begin. They take turns, so that one that was just taken does not wait for the buffers of the others.
 #[derive(Default)]
 pub(super) struct Turns {
-    ready: Mutex<VecDeque<Arc<OwnedQueue>>>,
+    ready: Mutex<Rotation<Arc<OwnedQueue>>>,
     /// The number of queues that share the buffer. It synchronises nothing.
     pub(super) queues: AtomicUsize,
 }
@@ -105,9 +105,12 @@ impl Turns {
     /// Begins the next message.
     pub(super) fn next(&self, now: Instant) -> Option<(Arc<OwnedQueue>, Ticket, BufferedMessage)> {
         loop {
-            let queue = self.ready().pop_front()?;
-            if let Some((ticket, message)) = queue.begin() {
-                if !self.ready().is_empty() {
+            let queue = self.ready().waiting.pop_front()?;
+            if let Some((ticket, message, is_alone)) = queue.begin() {
+                let mut ready = self.ready();
+                ready.served(now, |last| is_alone && Arc::ptr_eq(last, &queue));
+                if !ready.waiting.is_empty() {
+                    drop(ready);
                     queue.topic.fetcher.window.wake_another(now);
                 }
                 return Some((queue, ticket, message));
@@ -115,7 +118,7 @@ impl Turns {
         }
     }
 
-    fn ready(&self) -> MutexGuard<'_, VecDeque<Arc<OwnedQueue>>> {
+    fn ready(&self) -> MutexGuard<'_, Rotation<Arc<OwnedQueue>>> {
         // No code that can panic runs under the lock.
         self.ready.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -227,13 +230,15 @@ impl OwnedQueue {
         });
     }
 
-    fn begin(self: &Arc<Self>) -> Option<(Ticket, BufferedMessage)> {
+    /// Also returns whether the message is the only one in progress.
+    fn begin(self: &Arc<Self>) -> Option<(Ticket, BufferedMessage, bool)> {
         self.update(|state| {
             state.has_turn = false;
             let waiting = (!state.is_paused && self.is_own(state)).then(|| state.backlog.pop())??;
             state.in_progress += 1;
             state.begun_to = state.begun_to.max(waiting.offset().saturating_add(1));
-            Some((Ticket { seek: state.seek, offset: waiting.offset(), key: waiting.key }, waiting.message))
+            let ticket = Ticket { seek: state.seek, offset: waiting.offset(), key: waiting.key };
+            Some((ticket, waiting.message, state.in_progress == 1))
         })
     }
 
@@ -320,7 +325,7 @@ impl OwnedQueue {
             is_due
         });
         if is_released {
-            self.turns.ready().retain(|queue| !Arc::ptr_eq(queue, self));
+            self.turns.ready().waiting.retain(|queue| !Arc::ptr_eq(queue, self));
             self.released.cancel();
         }
     }
@@ -400,7 +405,7 @@ impl OwnedQueue {
         }
         if !state.has_turn && !state.is_paused && state.backlog.has_ready() && self.is_own(&state) {
             state.has_turn = true;
-            self.turns.ready().push_back(Arc::clone(self));
+            self.turns.ready().waiting.push_back(Arc::clone(self));
             // Otherwise a receiver has just used its turn, and wakes the next one.
             if !had_turn {
                 window.wake();
