@@ -5,8 +5,8 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use rocketmq_transport::{Peer, RequestDeadline};
-use tokio::task::JoinSet;
 
 use super::{
     error::OffsetError,
@@ -17,7 +17,6 @@ use crate::{
     cluster::routes::Routes,
     message::{queue::MessageQueue, validate},
     protocol::route::{BrokerData, TopicRoute},
-    runtime::tasks::joined,
 };
 
 /// The servers that a call may ask.
@@ -44,13 +43,10 @@ pub(super) async fn find_brokers(
     deadline: RequestDeadline,
     outcomes: &mut [Option<QueueOutcome>],
 ) -> Vec<BrokerQueues> {
-    let mut lookups = JoinSet::new();
-    for of_topic in by_topic(queues, outcomes) {
-        lookups.spawn(of_topic.look_up(routes.clone(), deadline));
-    }
+    let look_up = |of_topic: TopicQueues| of_topic.look_up(routes, deadline);
+    let mut lookups: FuturesUnordered<_> = by_topic(queues, outcomes).into_iter().map(look_up).collect();
     let mut brokers: BTreeMap<Peer, BrokerQueues> = BTreeMap::new();
-    while let Some(ended) = lookups.join_next().await {
-        let Some((TopicQueues { topic, indexes, .. }, route)) = joined(ended) else { continue };
+    while let Some((TopicQueues { topic, indexes, .. }, route)) = lookups.next().await {
         let masters: HashMap<_, _> =
             routes.brokers(&topic).into_iter().map(|broker| (broker.name, broker.peer)).collect();
         let server = |broker: &str| match (masters.get(broker), servers) {
@@ -103,7 +99,7 @@ impl TopicQueues {
     /// Looks up the route, again if the cached one lacks a queue.
     async fn look_up(
         self,
-        routes: Routes,
+        routes: &Routes,
         deadline: RequestDeadline,
     ) -> (Self, Result<Arc<TopicRoute>, OffsetError>) {
         let has_all = |route: &TopicRoute| self.queues.iter().all(|queue| check(route, queue).is_ok());

@@ -13,6 +13,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     brokers::{Servers, find_brokers},
@@ -95,6 +96,10 @@ enum Progress {
 impl FanOut {
     /// Runs up to `concurrency` workers for each broker, besides those whose read takes long.
     async fn run(self: &Arc<Self>, concurrency: usize, outcomes: &mut [Option<QueueOutcome>]) {
+        if self.queues.len() == 1 && self.brokers.len() == 1 {
+            outcomes[0] = Arc::clone(self).run_single().await;
+            return;
+        }
         let (progress, mut messages) = mpsc::unbounded_channel();
         let mut workers = JoinSet::new();
         let turn = self.reader.client.reads.next_turn();
@@ -123,6 +128,13 @@ impl FanOut {
                 },
             }
         }
+    }
+
+    /// A consumer starts each of its queues with such calls. The task frees the permit also if the caller stops polling.
+    async fn run_single(self: Arc<Self>) -> Option<QueueOutcome> {
+        let (peer, index) = self.next(0)?;
+        let read = tokio::spawn(async move { self.reader.run(peer, &self.queues[index]).await });
+        joined(AbortOnDropHandle::new(read).await)
     }
 
     /// Reads queues of a broker until none is left, the deadline passes, or a read takes long.
