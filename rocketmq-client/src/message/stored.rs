@@ -110,7 +110,8 @@ impl<Body: AsRef<[u8]>, Text> StoredRecord<Body, Text> {
 }
 
 impl<'a> BorrowedRecord<'a> {
-    #[inline]
+    /// Inlined, so that a caller pays only for the fields that it uses.
+    #[inline(always)]
     pub(crate) fn parse(mut record: &'a [u8]) -> Result<Self, RecordError> {
         record.try_get_i32()?;
         let topic_length = match record.try_get_u32()? {

@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut};
 use super::error::RecordError;
 
 /// Reads an address, of IPv6 if `v6_bit` is set.
-#[inline]
+#[inline(always)]
 pub(super) fn host(record: &mut &[u8], v6_bit: i32) -> Result<SocketAddr, RecordError> {
     let address: IpAddr = match v6_bit {
         0 => Ipv4Addr::from_bits(record.try_get_u32()?).into(),
