@@ -53,7 +53,7 @@ pub(crate) fn measure(
     let mut clients = [start(ClientProgram::members())?, start(foreign::members()?)?];
     let mut figures = Figures::default();
     let rounds = max_rounds.min(3);
-    figures.measure_backlogs(&mut clients, rounds, warm_up_limit)?;
+    figures.measure_backlogs(&mut clients, max_rounds.min(BACKLOG_ROUNDS), warm_up_limit)?;
     figures.measure_order(&mut clients, rounds)?;
     let mut senders = JoinSet::new();
     for queue in 0..QUEUES {
@@ -78,11 +78,9 @@ impl Figures {
         };
         drain(ours, 0)?;
         // The few queues come first, since the peak of memory is that of the process.
-        for (places, limit, settled_runs) in
-            [(0..1, warm_up_limit, jvm::SETTLED_RUNS), (1..3, warm_up_limit / 3, 1)]
-        {
+        for (places, limit) in [(0..1, 2 * warm_up_limit), (1..3, warm_up_limit)] {
             eprintln!("  backlogs in {:?} queues", &BACKLOG_QUEUES[places.clone()]);
-            jvm::warm_up("java", limit, settled_runs, || drain(java, places.end - 1))?;
+            jvm::warm_up("java", limit, jvm::SETTLED_RUNS, || drain(java, places.end - 1))?;
             for place in (0..rounds).flat_map(|_| places.clone()) {
                 self.backlogs[place].push([drain(ours, place)?, drain(java, place)?]);
             }
@@ -115,6 +113,7 @@ impl Figures {
 
 const QUEUES: u32 = 4;
 const BACKLOG_QUEUES: [u32; 3] = [QUEUES, 100, 1_000];
+const BACKLOG_ROUNDS: usize = 9;
 const CONCURRENCY: usize = CONSUMER_LOAD.in_flight;
 const ORDERED_CONCURRENCY: [usize; 2] = [CONCURRENCY, 256];
 /// Messages for each handler that can run at the same time, so that a run takes about a second.
