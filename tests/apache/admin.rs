@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 
 use rocketmq_client::{Admin, AdminError, BrokerSelection, Message, TopicOptions, TopicPermission};
-use tokio::time::timeout;
+use rocketmq_tests::apache::Cluster;
 
 use crate::setup::{BUDGET, client, cluster, cluster_of_version_four};
 
@@ -15,14 +15,14 @@ async fn topics_are_created_changed_and_listed() {
         let all = BrokerSelection::Cluster("c1".to_owned());
         let created = admin.create_topic("administered", queues(3), &all).await.expect("a running broker");
         assert_eq!(created.iter().map(|name| &**name).collect::<Vec<_>>(), ["broker-a"]);
-        wait_for_route(&admin, "administered", (true, true, 3)).await;
+        assert_route(cluster, &admin, 6, (true, true, 3)).await;
         let topics = admin.topics().await.expect("a running name server");
         assert!(topics.iter().any(|topic| topic == "administered"), "{topics:?}");
 
         let mut closed = TopicOptions::from(queues(2));
         closed.permission = TopicPermission::Read;
         admin.create_topic("administered", closed, &all).await.expect("a running broker");
-        wait_for_route(&admin, "administered", (true, false, 2)).await;
+        assert_route(cluster, &admin, 4, (true, false, 2)).await;
         let producer = client.producer("apache-suite").build().expect("valid settings");
         let error = producer.send(Message::new("administered", "body")).await.expect_err("it is closed");
         assert!(error.to_string().contains("broker-a may not be written (permission 4)"), "{error}");
@@ -47,14 +47,12 @@ async fn a_topic_that_cannot_be_created_has_the_reason() {
     }
 }
 
-/// Waits until a name server has the settings of a topic: whether it is readable and writable, and its number of queues.
-async fn wait_for_route(admin: &Admin, topic: &str, expected: (bool, bool, u32)) {
-    let is_expected = async || match &admin.route(topic).await.unwrap_or_default()[..] {
-        [broker] => (broker.is_readable, broker.is_writable, broker.write_queues) == expected,
-        _ => false,
-    };
-    let changed = async { while !is_expected().await {} };
-    timeout(BUDGET, changed).await.expect("the broker registers the topic");
+/// Waits for the route with the permission `perm`. It has to say whether the topic is readable and writable, and its number of queues.
+async fn assert_route(cluster: &Cluster, admin: &Admin, perm: u8, expected: (bool, bool, u32)) {
+    cluster.wait_for_route("administered", |it| it.perm == perm).expect("the broker registers the topic");
+    let route = admin.route("administered").await.expect("a running name server");
+    let found = route.iter().map(|broker| (broker.is_readable, broker.is_writable, broker.write_queues));
+    assert_eq!(Vec::from_iter(found), [expected]);
 }
 
 fn queues(count: u16) -> NonZeroU16 {

@@ -80,7 +80,7 @@ impl Readers {
 }
 
 /// Closes the topic `closed`, which has one queue at each of two brokers, at the first one. Then disables the groups there.
-async fn assert_outlived(client: Client) {
+async fn assert_outlived(client: Client, real: Option<&Cluster>) {
     let admin = client.admin().timeout(BUDGET);
     let first = admin.route("closed").await.expect("it exists").remove(0);
     let queues = client.offsets().timeout(BUDGET).queues("closed").await.expect("it exists");
@@ -88,16 +88,21 @@ async fn assert_outlived(client: Client) {
     readers.send(&queues).await;
     readers.receive_until(0, 0).await;
 
-    let permit = async |permission| {
+    let permit = async |permission, perm| {
         let mut options = TopicOptions::from(NonZeroU16::MIN);
         options.permission = permission;
         let brokers = BrokerSelection::Named(vec![first.name.clone()]);
         admin.create_topic("closed", options, &brokers).await.expect("a running broker");
+        if let Some(cluster) = real {
+            let changed =
+                cluster.wait_for_route("closed", |it| it.broker_name != *first.name || it.perm == perm);
+            changed.expect("the broker registers the topic");
+        }
     };
-    permit(TopicPermission::Write).await;
+    permit(TopicPermission::Write, 2).await;
     readers.send(&queues).await;
     assert!(readers.receive_until(5, 1).await.contains(&first.name));
-    permit(TopicPermission::ReadWrite).await;
+    permit(TopicPermission::ReadWrite, 6).await;
     readers.receive_until(0, 0).await;
 
     let transport = Transport::new(TransportConfig::default()).expect("valid settings");
@@ -126,7 +131,10 @@ async fn consumers_outlive_a_write_only_topic_and_a_disabled_group_at_real_and_e
     cluster.create_topic("closed", 1).expect("running brokers");
     let embedded = EmbeddedBroker::builder().brokers(2).topic("closed", 1).start().await.expect("free ports");
     let address = embedded.namesrv().as_str().parse().expect("an address");
-    tokio::join!(assert_outlived(client(&cluster)), assert_outlived(client_at(address)));
+    tokio::join!(
+        assert_outlived(client(&cluster), Some(&cluster)),
+        assert_outlived(client_at(address), None)
+    );
 }
 
 async fn assert_start_fixes_positions(cluster: &Cluster) {

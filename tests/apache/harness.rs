@@ -4,6 +4,8 @@ use std::path::Path;
 
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, HarnessError, Member};
 
+use crate::setup::{BUDGET, client, start};
+
 #[test]
 fn dropping_a_cluster_ends_all_its_processes() {
     let brokers = vec![BrokerSpec::new("broker-a"), BrokerSpec::new("broker-b")];
@@ -16,6 +18,19 @@ fn dropping_a_cluster_ends_all_its_processes() {
     assert_eq!(ids.iter().filter(|id| running(id)).count(), 3);
     drop(cluster);
     assert_eq!(ids.iter().filter(|id| running(id)).count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_route_that_a_name_server_does_not_update_is_registered_again() {
+    for version in ["5.5.0", "4.9.7"] {
+        let cluster = start(ClusterSpec { version: version.to_owned(), ..ClusterSpec::default() });
+        cluster.create_topic("outdated", 2).expect("a running broker");
+        // The route now differs from the broker's settings under the same data version, as after two changes at once.
+        cluster.wipe_write_permission("broker-a").expect("a running name server");
+        cluster.create_topic("outdated", 2).expect("a running broker");
+        let route = client(&cluster).admin().timeout(BUDGET).route("outdated").await.expect("it exists");
+        assert!(route[0].is_writable, "{version}");
+    }
 }
 
 #[test]

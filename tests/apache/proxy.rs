@@ -8,12 +8,11 @@ use rocketmq_client::{
     SendOptions, TopicMessageType, TopicOptions,
 };
 use rocketmq_transport::Certainty;
-use tokio::time::{sleep, timeout};
 
 use crate::{
     applications::{pull_from_start, pulling},
     audit::Audit,
-    consumer::{PATIENCE, send},
+    consumer::send,
     setup::{BUDGET, client, client_at, producer, proxied, started},
 };
 
@@ -133,10 +132,5 @@ async fn create(topic: &str, message_type: TopicMessageType) {
     let mut options = TopicOptions::from(NonZeroU16::new(4).expect("not zero"));
     options.message_type = Some(message_type);
     admin.create_topic(topic, options, &BrokerSelection::All).await.expect("a running broker");
-    let registered = async {
-        while admin.route(topic).await.is_err() {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(PATIENCE, registered).await.expect("the broker registers the topic");
+    proxied().0.wait_for_route(topic, |_| true).expect("the broker registers the topic");
 }

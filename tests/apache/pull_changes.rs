@@ -20,13 +20,6 @@ fn both_versions() -> [&'static Cluster; 2] {
 /// Creates or changes `topic`, and sends messages to its queues in turn.
 async fn fill(cluster: &Cluster, topic: &str, queues: u32, messages: usize) {
     cluster.create_topic(topic, queues).expect("a running broker");
-    let has_route = async {
-        while client(cluster).offsets().queues(topic).await.map_or(0, |found| found.len()) != queues as usize
-        {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    timeout(PATIENCE, has_route).await.expect("the new route");
     send(&client(cluster), (0..messages).map(|_| Message::new(topic, "order"))).await;
     cluster.wait_for_index().expect("a running broker");
 }

@@ -17,7 +17,7 @@ mod rpc;
 mod run_folder;
 mod wait;
 
-pub use cluster::{Cluster, ClusterSpec, Member, Proxy};
+pub use cluster::{Cluster, ClusterSpec, Member, Proxy, QueueData};
 pub use connections::connections_to;
 pub use distribution::{java_program, run_java};
 pub use dump::Dumped;

@@ -178,7 +178,8 @@ impl Admin {
     /// Creates `topic` at the masters of `brokers`. `options` is a number of queues, or [`TopicOptions`]. Returns the names of the brokers.
     /// Clients find the topic once the brokers have told the name servers, usually within a second.
     ///
-    /// If the topic exists, its settings are replaced. Messages in queues that it no longer has cannot be read.
+    /// If the topic exists, its settings are replaced. Messages in queues that it no longer has cannot be read. A name server can miss
+    /// such a change if the broker changes another topic at the same moment, so check [`route`](Self::route) afterwards.
     ///
     /// # Errors
     ///

@@ -4,12 +4,13 @@ mod clients;
 mod controller;
 mod faults;
 mod proxy;
+mod routes;
 
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
 use serde_json::json;
 
-pub use self::{faults::Member, proxy::Proxy};
+pub use self::{faults::Member, proxy::Proxy, routes::QueueData};
 use super::{
     distribution::Distribution,
     dump::{self, Dumped},
@@ -151,7 +152,7 @@ impl Cluster {
         Process::spawn(name, command, &folder)
     }
 
-    /// Creates `topic` with `queues` queues on each broker, and waits until all name servers have the route.
+    /// Creates or changes `topic` with `queues` queues on each broker, and waits until all name servers have that route.
     ///
     /// # Errors
     ///
@@ -184,12 +185,12 @@ impl Cluster {
     }
 
     fn create_topic_with(&self, topic: &str, queues: u32, attributes: &str) -> Result<(), HarnessError> {
-        let queues = queues.to_string();
+        let count = queues.to_string();
         let fields = [
             ("topic", topic),
             ("defaultTopic", "TBW102"),
-            ("readQueueNums", &queues),
-            ("writeQueueNums", &queues),
+            ("readQueueNums", &count),
+            ("writeQueueNums", &count),
             ("perm", "6"),
             ("topicFilterType", "SINGLE_TAG"),
             ("topicSysFlag", "0"),
@@ -203,7 +204,9 @@ impl Cluster {
                 created => drop(created?),
             }
         }
-        wait_until(|| format!("route of {topic}"), LIMIT, || Ok(self.check_route(topic)?))
+        self.wait_for_route(topic, |it| {
+            (it.read_queue_nums, it.write_queue_nums, it.perm) == (queues, queues, 6)
+        })
     }
 
     /// Creates a static topic with `queues` queues, which the brokers have in turn. `names` are those of all brokers. Version 4 does not
@@ -245,7 +248,7 @@ impl Cluster {
             });
             rpc::call(broker.address(), UPDATE_AND_CREATE_STATIC_TOPIC, &fields, &mapping.to_string())?;
         }
-        wait_until(|| format!("route of {topic}"), LIMIT, || Ok(self.check_route(topic)?))
+        self.wait_for_route(topic, |_| true)
     }
 
     /// Creates the consumer group `name` on each broker. A broker also does this when the first consumer connects.
@@ -350,16 +353,6 @@ impl Cluster {
             Err(HarnessError::Refused { code: TOPIC_NOT_EXIST, .. }) => Ok(Vec::new()),
             route => route.and_then(|_| self.dump(&topic)),
         }
-    }
-
-    /// Checks that all name servers have all brokers in the route of `topic`. The error is the incomplete route.
-    fn check_route(&self, topic: &str) -> Result<(), String> {
-        self.name_servers.iter().try_for_each(|name_server| {
-            let route = rpc::call(name_server.address(), GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)], "");
-            let route = text(route)?;
-            let complete = self.brokers.iter().all(|broker| route.contains(&quoted(broker.address())));
-            if complete { Ok(()) } else { Err(route) }
-        })
     }
 }
 

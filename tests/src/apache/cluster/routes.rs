@@ -1,0 +1,94 @@
+//! The settings of topics at the name servers.
+
+use std::time::{Duration, Instant};
+
+use serde::Deserialize;
+
+use super::{Cluster, GET_ROUTEINFO_BY_TOPIC, LIMIT, check_registered, quoted, text};
+use crate::apache::{error::HarnessError, rpc, wait::wait_until};
+
+/// The settings of a topic at one broker, as a name server has them.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct QueueData {
+    /// The name of the broker.
+    pub broker_name: String,
+    /// The number of queues that consumers read.
+    pub read_queue_nums: u32,
+    /// The number of queues that producers write.
+    pub write_queue_nums: u32,
+    /// 4 for reading, plus 2 for writing.
+    pub perm: u8,
+}
+
+impl Cluster {
+    /// Waits until all name servers have all brokers in the route of `topic`, each with settings that are `expected`.
+    ///
+    /// A name server ignores a registration with the data version of the previous one, and a broker that changes two topics at once can
+    /// give both the same version. The old settings then stay in the route, so the brokers are made to register again.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if a broker refuses, or if the route is not as expected within two minutes.
+    pub fn wait_for_route(
+        &self,
+        topic: &str,
+        expected: impl Fn(&QueueData) -> bool,
+    ) -> Result<(), HarnessError> {
+        let mut registered = Instant::now();
+        let check = || {
+            let checked = self.check_route(topic, &expected);
+            if checked.is_err() && registered.elapsed() >= REGISTRATION {
+                self.register_again()?;
+                registered = Instant::now();
+            }
+            Ok(checked?)
+        };
+        wait_until(|| format!("route of {topic}"), LIMIT, check)
+    }
+
+    /// Makes the routes say that the broker `name` is read-only, as `mqadmin wipeWritePerm` does.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if a name server refuses.
+    pub fn wipe_write_permission(&self, name: &str) -> Result<(), HarnessError> {
+        self.name_servers().into_iter().try_for_each(|name_server| {
+            rpc::call(name_server, WIPE_WRITE_PERM_OF_BROKER, &[("brokerName", name)], "").map(drop)
+        })
+    }
+
+    /// The error is the route.
+    fn check_route(&self, topic: &str, expected: impl Fn(&QueueData) -> bool) -> Result<(), String> {
+        self.name_servers().into_iter().try_for_each(|name_server| {
+            let route = text(rpc::call(name_server, GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)], ""))?;
+            let is_complete = self.brokers.iter().all(|broker| route.contains(&quoted(broker.address())));
+            let is_expected = queue_data(&route).is_some_and(|brokers| brokers.iter().all(&expected));
+            if is_complete && is_expected { Ok(()) } else { Err(route) }
+        })
+    }
+
+    /// Setting its permission makes a broker register all topics under a new data version. One that is still starting is left alone.
+    fn register_again(&self) -> Result<(), HarnessError> {
+        let name_servers = self.name_servers();
+        self.brokers()
+            .into_iter()
+            .filter(|&broker| check_registered(&name_servers, broker).is_ok())
+            .try_for_each(|broker| {
+                rpc::call(broker, UPDATE_BROKER_CONFIG, &[], "brokerPermission=6").map(drop)
+            })
+    }
+}
+
+/// The whole route is not valid JSON, because it has numbers as keys.
+fn queue_data(route: &str) -> Option<Vec<QueueData>> {
+    let (_, list) = route.split_once(r#""queueDatas":"#)?;
+    serde_json::Deserializer::from_str(list).into_iter().next()?.ok()
+}
+
+// From Apache's `RequestCode`.
+const UPDATE_BROKER_CONFIG: i32 = 25;
+const WIPE_WRITE_PERM_OF_BROKER: i32 = 205;
+
+/// A registration usually takes milliseconds.
+const REGISTRATION: Duration = Duration::from_secs(2);
