@@ -83,6 +83,23 @@ async fn queues_that_never_respond_delay_no_other_queue_in_any_call() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn calls_that_are_too_short_for_all_queues_begin_with_other_ones_each_time() {
+    let network = Network::default();
+    network.name_server(MANY_QUEUES);
+    network.peer("a:1", broker(&[]));
+    let (_client, offsets) = offsets(&network);
+    offsets.latest([queue("a", 0)]).await.into_complete().unwrap();
+    let (offsets, mut read) = (offsets.timeout(8 * MS), Vec::new());
+    for _ in 0..8 {
+        let results = offsets.latest((0..32).map(|id| queue("a", id))).await;
+        read.extend(results.into_iter().filter(|(_, result)| result.is_ok()).map(|(queue, _)| queue.id()));
+        sleep(SECOND).await;
+    }
+    read.sort_unstable();
+    assert_eq!(read, Vec::from_iter(0..32));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_frozen_broker_costs_the_other_broker_nothing_and_responds_again_after_the_thaw() {
     let network = Network::default();
     network.name_server(MANY_QUEUES);
