@@ -1,4 +1,4 @@
-//! A name server and broker in one, which responds to sends when the test allows it.
+//! Servers with fixed responses.
 
 use std::{
     net::SocketAddr,
@@ -9,6 +9,7 @@ use bytes::Bytes;
 use rocketmq_transport::{AclSigner, Code, Command, Fields, Handler, Header, Response, Server, ServerConfig};
 use tokio::sync::Semaphore;
 
+/// A name server and broker in one, which responds to sends when the test allows it.
 #[derive(Debug)]
 pub(crate) struct StubBroker {
     address: OnceLock<SocketAddr>,
@@ -68,6 +69,25 @@ impl Header for StubReceipt {
         fields.str("msgId", "7F00000100002A9F0000000000001000");
         fields.int("queueId", 0);
         fields.int("queueOffset", 0);
+    }
+}
+
+/// Starts a server of this version with a body for each request code. An empty body stands for an exception.
+pub(crate) async fn canned(version: i16, bodies: impl Into<Vec<(i32, String)>>) -> Server {
+    let mut config = ServerConfig::default();
+    config.version = version;
+    let handler = Arc::new(Bodies(bodies.into()));
+    Server::bind(([127, 0, 0, 1], 0).into(), handler, config).await.expect("a free port")
+}
+
+#[derive(Debug)]
+struct Bodies(Vec<(i32, String)>);
+
+impl Handler for Bodies {
+    async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
+        let (_, body) = self.0.iter().find(|(code, _)| Code(*code) == request.code())?;
+        let code = if body.is_empty() { Code::SYSTEM_ERROR } else { Code::SUCCESS };
+        Some(Response { code, remark: None, header: Box::new(()), body: body.clone().into() })
     }
 }
 
