@@ -64,7 +64,7 @@ pub use self::{
     pipe::{AtLimit, PipeEnd},
     signer::{Readiness, ScriptedSigner},
     table::{Completion, Generation, PendingRequest, PendingTable},
-    timing::settle,
+    timing::{settle, steady_clock},
 };
 
 #[doc(hidden)]

@@ -1,8 +1,18 @@
 //! Waiting in tests.
 
-use std::{future::Future, time::Duration};
+use std::{
+    cell::Cell,
+    future::Future,
+    mem, thread,
+    time::{Duration, Instant},
+};
 
-use tokio::time::timeout;
+use tokio::{
+    runtime::{self, Handle},
+    sync::mpsc,
+    task::spawn_blocking,
+    time::{advance, pause, timeout},
+};
 
 /// Runs all tasks of the current runtime until each of them waits. The clock does not advance.
 ///
@@ -17,6 +27,38 @@ pub async fn settle() {
     }
 }
 
+/// Makes the clock of the current runtime follow real time, but by at most 10 ms between two polls of its sockets. For the tests of
+/// this workspace that need sockets: time in which their process does not run uses up no budget. Further calls have no effect.
+///
+/// The clock counts as paused, so a test can skip a wait with [`advance`]. It occupies a blocking thread until the runtime ends.
+///
+/// # Panics
+///
+/// Outside of a current-thread runtime, or if the test has paused the clock itself.
+#[doc(hidden)]
+pub fn steady_clock() {
+    thread_local!(static STEADY: Cell<Option<runtime::Id>> = const { Cell::new(None) });
+    let current = Some(Handle::current().id());
+    if STEADY.replace(current) == current {
+        return;
+    }
+    pause();
+    let (tick, mut ticks) = mpsc::channel(1);
+    // While a blocking task runs, tokio does not move a paused clock to the next timer.
+    spawn_blocking(move || {
+        while tick.blocking_send(()).is_ok() {
+            thread::sleep(TICK);
+        }
+    });
+    tokio::spawn(async move {
+        let mut now = Instant::now();
+        while ticks.recv().await.is_some() {
+            let before = mem::replace(&mut now, Instant::now());
+            advance((now - before).min(MAX_STEP)).await;
+        }
+    });
+}
+
 /// Waits for `future` and panics after [`MAX_WAIT`], so that a test does not hang. `what` is for the panic message.
 pub(super) async fn with_time_limit<T>(what: &str, future: impl Future<Output = T>) -> T {
     match timeout(MAX_WAIT, future).await {
@@ -29,3 +71,26 @@ pub(super) async fn with_time_limit<T>(what: &str, future: impl Future<Output = 
 const MAX_WAIT: Duration = Duration::from_secs(600);
 /// Each yield polls every woken task once. More than the longest chain of wake-ups in a transport.
 const SETTLE_YIELDS: usize = 128;
+/// The usual step of a steady clock.
+const TICK: Duration = Duration::from_millis(2);
+/// The longest one. A budget of a second lasts for a hundred polls of the sockets.
+const MAX_STEP: Duration = Duration::from_millis(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_steady_clock_skips_a_stall_and_does_not_run_ahead() {
+        let real = Instant::now();
+        steady_clock();
+        steady_clock();
+        let steady = tokio::time::Instant::now();
+        tokio::time::sleep(TICK).await;
+        thread::sleep(20 * MAX_STEP);
+        tokio::time::sleep(TICK).await;
+        assert!(steady.elapsed() < 10 * MAX_STEP, "{:?}", steady.elapsed());
+        tokio::time::sleep(30 * MAX_STEP).await;
+        assert!(steady.elapsed() <= real.elapsed());
+    }
+}
