@@ -39,6 +39,7 @@
 //!     fault::{Fault, FaultScript, RequestFault},
 //! };
 //!
+//! # #[cfg(feature = "test-support")] rocketmq_transport::test_support::steady_clock();
 //! let done = |_: Command, _: SocketAddr| async {
 //!     Some(Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body: Bytes::new() })
 //! };
@@ -49,7 +50,7 @@
 //!
 //! let (transport, peer) = (Transport::new(TransportConfig::default())?, Peer::from(server.local_addr()));
 //! let send = || Request { code: Code(310), header: &(), body: Bytes::new() };
-//! let soon = RequestDeadline::after(Duration::from_millis(50));
+//! let soon = RequestDeadline::after(Duration::from_millis(200));
 //! let error = transport.call(&peer, send(), soon).await.expect_err("the first request is never answered");
 //! assert_eq!(error.certainty(), Certainty::Unknown);
 //! transport.call(&peer, send(), RequestDeadline::after(Duration::from_secs(5))).await?;

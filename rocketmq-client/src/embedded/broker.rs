@@ -70,7 +70,8 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// # Examples
 ///
 /// ```
-/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # rocketmq_transport::test_support::steady_clock();
 /// use rocketmq_client::{EmbeddedBroker, Message, Producer};
 ///
 /// let broker = EmbeddedBroker::start().await?;
@@ -195,7 +196,8 @@ impl EmbeddedBroker {
     /// # Examples
     ///
     /// ```
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # rocketmq_transport::test_support::steady_clock();
     /// use rocketmq_client::{EmbeddedBroker, FaultSite, Message, Producer};
     ///
     /// let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 1).start().await?;

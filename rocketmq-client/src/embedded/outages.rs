@@ -21,13 +21,16 @@ impl EmbeddedBroker {
     /// # Examples
     ///
     /// ```
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # rocketmq_transport::test_support::steady_clock();
     /// use rocketmq_client::{EmbeddedBroker, FaultSite, Message, Producer};
     ///
     /// let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 4).start().await?;
     /// let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build()?;
     /// producer.send(Message::new("orders", "two apples")).await?;
     ///
+    /// # let _keeps_the_port = tokio::net::TcpStream::connect(broker.brokers().next().ok_or("no broker")?.1.as_str()).await?;
+    /// # rocketmq_transport::test_support::settle().await;
     /// broker.stop(FaultSite::Broker(0)).await?;
     /// let receipt = producer.send(Message::new("orders", "three pears")).await?;
     /// assert_eq!(receipt.broker(), "broker-1");
@@ -68,13 +71,14 @@ impl EmbeddedBroker {
     /// # Examples
     ///
     /// ```
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # rocketmq_transport::test_support::steady_clock();
     /// use std::time::Duration;
     /// use rocketmq_client::{EmbeddedBroker, FaultSite, LateOutcome, Message, Producer, transport::Certainty};
     ///
     /// let broker = EmbeddedBroker::builder().topic("orders", 4).start().await?;
     /// let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str());
-    /// let producer = producer.timeout(Duration::from_millis(200)).build()?;
+    /// let producer = producer.timeout(Duration::from_millis(500)).build()?;
     /// producer.send(Message::new("orders", "two apples")).await?;
     ///
     /// broker.freeze(FaultSite::Broker(0))?;

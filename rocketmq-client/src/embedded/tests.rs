@@ -20,7 +20,7 @@ mod topics;
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use rocketmq_transport::{Code, Command, Fields, Header, HeaderEncoding, Opaque};
+use rocketmq_transport::{Code, Command, Fields, Header, HeaderEncoding, Opaque, test_support::steady_clock};
 use tokio::io::AsyncReadExt as _;
 
 use self::test_client::TestClient;
@@ -84,6 +84,7 @@ fn message(topic: &'static str) -> SendRequest<'static> {
 
 /// A cluster with one broker, and a client of the name server and of the broker.
 async fn one_broker(builder: EmbeddedBrokerBuilder) -> (EmbeddedBroker, TestClient, TestClient) {
+    steady_clock();
     let broker = builder.start().await.unwrap();
     let name_server = TestClient::connect(broker.namesrv()).await;
     let client = TestClient::connect(broker.brokers().next().unwrap().1).await;

@@ -43,12 +43,14 @@ use crate::{
 /// use std::time::Duration;
 /// use rocketmq_transport::{ConnectError, Connector, Peer, RequestDeadline, TcpConnector};
 ///
+/// # #[cfg(feature = "test-support")] rocketmq_transport::test_support::steady_clock();
 /// let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
 /// let peer = Peer::from(listener.local_addr()?);
 /// let connector = TcpConnector::new();
 /// let deadline = RequestDeadline::after(Duration::from_secs(3));
 /// assert!(connector.connect(&peer, deadline.into()).await.is_ok());
 ///
+/// # let _keeps_the_port = listener.accept().await?;
 /// drop(listener);
 /// let error = connector.connect(&peer, deadline.into()).await.unwrap_err();
 /// let reason = error.get_ref().and_then(|inner| inner.downcast_ref());

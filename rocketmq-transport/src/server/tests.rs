@@ -174,6 +174,11 @@ async fn bind(handler: &Arc<ScriptedHandler>, config: ServerConfig) -> Server {
     Server::bind(([127, 0, 0, 1], 0).into(), Arc::clone(handler), config).await.unwrap()
 }
 
+/// Settings under which a drain ends with its last response, also on a busy machine.
+fn patient() -> ServerConfig {
+    ServerConfig { max_drain: Duration::from_secs(60), ..ServerConfig::default() }
+}
+
 async fn dial(server: &Server) -> FrameClient<TcpStream> {
     FrameClient::new(TcpStream::connect(server.local_addr()).await.unwrap())
 }

@@ -68,6 +68,9 @@ async fn a_broker_that_refused_connections_accepts_them_again_on_the_same_port()
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let peer = broker.brokers().next().unwrap().1.clone();
     let dial = async || TcpStream::connect(peer.as_str()).await.map_err(|error| error.kind()).err();
+    // While a connection uses the port, the system gives it to no other socket.
+    let mut open = TestClient::connect(&peer).await;
+    open.send(&message("t"), "b").await;
     broker.set_faults(FaultSite::EveryBroker, ["connect=refuse".parse().unwrap()]).unwrap();
     while dial().await != Some(io::ErrorKind::ConnectionRefused) {
         tokio::task::yield_now().await;

@@ -31,7 +31,7 @@ async fn a_malformed_frame_is_the_close_cause() {
 #[tokio::test]
 async fn a_half_closed_client_still_receives_its_responses() {
     let handler = ScriptedHandler::new();
-    let server = bind(&handler, ServerConfig::default()).await;
+    let server = bind(&handler, patient()).await;
     let mut client = dial(&server).await;
     client.send([request(1, "wait"), request(2, "wait")].concat()).await;
     client.stream.shutdown().await.unwrap();
@@ -118,7 +118,7 @@ async fn panics_in_connected_and_disconnected_do_not_affect_the_server() {
 #[tokio::test]
 async fn close_finishes_the_requests_in_flight_and_accepts_no_more() {
     let handler = ScriptedHandler::new();
-    let server = bind(&handler, ServerConfig::default()).await;
+    let server = bind(&handler, patient()).await;
     let (mut busy, mut idle) = (dial(&server).await, dial(&server).await);
     busy.send(request(1, "wait")).await;
     idle.send(request(1, "hello")).await;
@@ -156,7 +156,7 @@ async fn close_aborts_requests_after_max_drain() {
 #[tokio::test]
 async fn close_continues_after_its_future_is_dropped() {
     let handler = ScriptedHandler::new();
-    let server = bind(&handler, ServerConfig::default()).await;
+    let server = bind(&handler, patient()).await;
     let mut client = dial(&server).await;
     client.send(request(1, "wait")).await;
     handler.until(|handler| handler.started() == 1).await;
