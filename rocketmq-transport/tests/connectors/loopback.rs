@@ -10,7 +10,7 @@ use bytes::Bytes;
 use rocketmq_transport::{
     Certainty, Code, Command, Completed, ErrorChain, Handler, Peer, Request, RequestDeadline, Resolver,
     Resolving, Response, Server, ServerConfig, Stage, TcpConnector, Transport, TransportConfig,
-    TransportError,
+    TransportError, test_support::steady_clock,
 };
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -28,6 +28,7 @@ impl Resolver for Addresses {
 }
 
 fn transport(addresses: Vec<SocketAddr>) -> Transport {
+    steady_clock();
     let connector = TcpConnector::with_resolver(Arc::new(Addresses(addresses)));
     Transport::builder(TransportConfig::default())
         .connector(Arc::new(connector))
@@ -101,9 +102,9 @@ async fn a_peer_is_reached_behind_addresses_that_refuse_or_hang() {
 #[tokio::test]
 async fn a_peer_is_reached_at_the_last_of_a_hundred_addresses() {
     let server = responding(v4(100)).await;
-    let addresses = (1..=100).map(|host| SocketAddr::new(v4(host).ip(), server.local_addr().port()));
-    let completed = call(&transport(addresses.collect()), PATIENCE).await;
-    completed.unwrap();
+    let (mut addresses, _bound): (Vec<_>, Vec<_>) = (1..100).map(|host| refusing(v4(host))).unzip();
+    addresses.push(server.local_addr());
+    call(&transport(addresses), PATIENCE).await.unwrap();
 }
 
 #[tokio::test]

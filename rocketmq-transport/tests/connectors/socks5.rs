@@ -7,7 +7,7 @@ use rocketmq_transport::{
     Certainty, Code, Completed, Connector, ErrorChain, Peer, Request, RequestDeadline, Socks5Connector,
     Socks5Error, Socks5ErrorKind, Socks5Proxy, Stage, TcpConnector, Transport, TransportConfig,
     TransportError,
-    test_support::{Dialing, Network, PipeEnd, ScriptedPeer},
+    test_support::{Dialing, Network, PipeEnd, ScriptedPeer, steady_clock},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -204,6 +204,7 @@ async fn the_first_rule_for_a_peer_decides_which_proxy_is_used() {
 
 #[tokio::test]
 async fn a_tunnel_over_real_sockets_works_on_both_loopback_addresses() {
+    steady_clock();
     for address in ["127.0.0.1:0", "[::1]:0"] {
         let listener = TcpListener::bind(address).await.unwrap();
         let proxy = Peer::from(listener.local_addr().unwrap());

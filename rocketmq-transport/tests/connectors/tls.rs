@@ -12,8 +12,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{
-    Code, Completed, Peer, Request, RequestDeadline, TcpConnector, TlsConfig, TlsConnector, Transport,
-    TransportConfig, TransportError, test_support::Authority,
+    Code, Completed, Peer, Request, RequestDeadline, Resolver, Resolving, TcpConnector, TlsConfig,
+    TlsConnector, Transport, TransportConfig, TransportError, test_support::Authority,
 };
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -29,7 +29,18 @@ fn trusting(authority: &Authority) -> TlsConfig {
 }
 
 fn connector(config: TlsConfig) -> TlsConnector {
-    TlsConnector::new(config, Arc::new(TcpConnector::new())).expect("valid settings")
+    let tcp = TcpConnector::with_resolver(Arc::new(Loopback));
+    TlsConnector::new(config, Arc::new(tcp)).expect("valid settings")
+}
+
+/// Resolves every name to 127.0.0.1. The system may also resolve `localhost` to `::1`, where another test can have the same port.
+#[derive(Debug)]
+struct Loopback;
+
+impl Resolver for Loopback {
+    fn resolve<'a>(&'a self, peer: &'a Peer) -> Resolving<'a> {
+        Box::pin(async { Ok(vec![([127, 0, 0, 1], peer.port()).into()]) })
+    }
 }
 
 /// A transport without connections.

@@ -13,7 +13,7 @@ use bytes::BytesMut;
 use rocketmq_transport::{
     Certainty, Command, Completed, Connecting, Connector, DialOptions, EncodeOptions, FrameLimits,
     HeaderEncoding, Opaque, Peer, RequestDeadline, Transport, TransportConfig, TransportError,
-    TransportErrorKind, decode_frame,
+    TransportErrorKind, decode_frame, test_support::steady_clock,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -74,6 +74,7 @@ fn not_sent_is_true_for_cuts_of_tcp_connections() {
     let (began, mut counts) = (Instant::now(), BTreeMap::new());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
+        steady_clock();
         // Most of the time is spent on waiting until a full buffer is read.
         let at_once = (0..AT_ONCE.min(cuts)).map(|first| {
             tokio::spawn(async move {
@@ -286,4 +287,4 @@ const BODY: usize = 200;
 /// A prime number, so that every byte is reached.
 const STRIDE: usize = 7_919;
 /// Connections that are open at the same time.
-const AT_ONCE: usize = 32;
+const AT_ONCE: usize = 128;

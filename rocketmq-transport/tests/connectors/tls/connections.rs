@@ -12,7 +12,7 @@ use rocketmq_transport::{
 };
 use tokio::io::{BufWriter, copy_bidirectional};
 
-use super::{PATIENCE, call, connector, server::Server, transport, trusting};
+use super::{Loopback, PATIENCE, call, connector, server::Server, transport, trusting};
 
 /// Makes a call over a connection in memory, whose other end is `far`.
 async fn call_over(connector: TlsConnector, far: PipeEnd) {
@@ -83,7 +83,8 @@ async fn a_server_that_is_killed_has_closed_the_connection() {
 #[tokio::test]
 async fn the_error_for_plain_text_at_a_port_that_requires_tls_says_so() {
     let server = Server::start(&Authority::new()).await;
-    let transport = Transport::builder(TransportConfig::default()).connector(Arc::new(TcpConnector::new()));
+    let tcp = TcpConnector::with_resolver(Arc::new(Loopback));
+    let transport = Transport::builder(TransportConfig::default()).connector(Arc::new(tcp));
     let (transport, name) = (transport.build().unwrap(), server.peer());
     // Brokers close such connections. A server that sends an alert is recognised by it.
     let close = async { drop(server.accept_plain().await) };

@@ -4,7 +4,7 @@ use std::{future::Future, time::Duration};
 
 use rocketmq_transport::{
     Certainty, ErrorChain, Peer, Stage, TlsConfig, TlsConnector, TlsErrorKind, TransportError,
-    test_support::{Authority, Issued, Network},
+    test_support::{Authority, Issued, Network, steady_clock},
 };
 use rustls::HandshakeKind;
 use tokio::{
@@ -80,6 +80,7 @@ async fn a_missing_or_refused_client_certificate_fails_before_the_first_request(
 
 #[tokio::test]
 async fn a_port_without_tls_is_an_error_that_says_so() {
+    steady_clock();
     let authority = Authority::new();
     let http = |mut stream: TcpStream| async move {
         let _ = stream.read(&mut [0; 1_000]).await;

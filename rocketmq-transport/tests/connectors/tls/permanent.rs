@@ -4,7 +4,7 @@ use std::{fs, net::SocketAddr, sync::Arc, time::Duration};
 
 use rocketmq_transport::{
     Peer, Resolver, Resolving, TcpConnector, TlsConfig, TlsConnector, TlsErrorKind, Transport,
-    test_support::{Authority, Network, ScriptedPeer, TlsServer},
+    test_support::{Authority, Network, ScriptedPeer, TlsServer, steady_clock},
 };
 use tokio::{net::TcpListener, time::sleep};
 
@@ -32,6 +32,8 @@ fn serve(
 
 #[tokio::test(start_paused = true)]
 async fn a_wrong_certificate_fails_each_call_at_once_with_few_dials_until_it_is_replaced() {
+    // For the jitter of backoffs.
+    fastrand::seed(1);
     let (authority, network) = (Arc::new(Authority::new()), Network::new(64 << 10));
     let (certificate, current) = tokio::sync::watch::channel("elsewhere");
     let transport = transport(&TlsConnector::new(trusting(&authority), network.connector()).unwrap());
@@ -86,10 +88,10 @@ impl Resolver for Addresses {
 
 #[tokio::test]
 async fn the_dial_after_a_failed_handshake_starts_with_another_address() {
+    steady_clock();
     let authority = Authority::new();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let other = TcpListener::bind(("127.0.0.2", port)).await.unwrap();
+    let other = TcpListener::bind("127.0.0.2:0").await.unwrap();
     let tls = TlsServer::new(&authority.issue(&["broker"]), None);
     let addresses = [&listener, &other].map(|listener| listener.local_addr().unwrap());
     let tcp = TcpConnector::with_resolver(Arc::new(Addresses(addresses)));

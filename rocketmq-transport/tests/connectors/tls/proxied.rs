@@ -25,7 +25,7 @@ async fn the_certificate_is_checked_for_the_peer_and_not_for_the_proxy() {
         let (mut near, _) = listener.accept().await.unwrap();
         let wanted = serve(&mut near, None, 0).await.unwrap();
         assert_eq!(wanted, server.peer().as_str());
-        let mut far = TcpStream::connect(wanted).await.unwrap();
+        let mut far = TcpStream::connect(("127.0.0.1", server.peer().port())).await.unwrap();
         drop(copy_bidirectional(&mut near, &mut far).await);
     };
     tokio::select! {

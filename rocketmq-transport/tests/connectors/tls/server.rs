@@ -4,7 +4,7 @@ use std::io;
 
 use rocketmq_transport::{
     Peer,
-    test_support::{Authority, Issued, ScriptedPeer, TlsServer},
+    test_support::{Authority, Issued, ScriptedPeer, TlsServer, steady_clock},
 };
 use tokio::{
     io::AsyncReadExt as _,
@@ -25,6 +25,7 @@ impl Server {
 
     /// A server with this certificate. With an authority, clients need a certificate issued by it.
     pub(crate) async fn with(issued: &Issued, clients: Option<&Authority>) -> Self {
+        steady_clock();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         Self { listener, tls: TlsServer::new(issued, clients) }
     }
