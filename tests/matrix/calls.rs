@@ -109,6 +109,8 @@ pub(crate) async fn end<S: Wire>(row: &Row) -> Option<Result<Completed, Transpor
 
 impl<S: Wire> BlockedCall<S> {
     async fn new(row: &Row) -> (Self, Call) {
+        // For the jitter of backoffs.
+        fastrand::seed(1);
         let network = Network::new(1 << 20);
         let signer = Arc::new(ScriptedSigner::new(Readiness::Ready));
         let transport = Transport::builder(config(row)).connector(S::connector(&network));

@@ -75,6 +75,8 @@ type Send = JoinHandle<Result<SendReceipt, SendError>>;
 
 impl BlockedSend {
     fn new(row: &Row, brokers: BrokerSetup) -> Self {
+        // For the jitter of pauses, and the first queue.
+        fastrand::seed(1);
         let network = Network::new(1 << 20);
         let signer = Arc::new(ScriptedSigner::new(Readiness::Ready));
         let names = match row.tested {

@@ -14,6 +14,8 @@ use tokio::task::JoinHandle;
 pub(crate) fn setup(change: impl FnOnce(&mut TransportConfig)) -> (Transport, Network) {
     let mut config = TransportConfig::default();
     change(&mut config);
+    // For the jitter of backoffs.
+    fastrand::seed(1);
     let network = Network::new(1 << 20);
     let transport = Transport::builder(config).connector(network.connector()).build().unwrap();
     (transport, network)

@@ -51,6 +51,8 @@ fn requests_that_wait_get_their_responses_although_most_others_are_abandoned() {
 
 /// Runs a schedule and checks the invariants.
 fn run_checked(schedule: &Schedule, seed: u64) -> Outcome {
+    // For the jitter of backoffs.
+    fastrand::seed(seed);
     let outcome = run(schedule);
     let violations = check(schedule, &outcome);
     assert!(violations.is_empty(), "seed {seed} violates {violations:#?}\n{schedule:#?}");

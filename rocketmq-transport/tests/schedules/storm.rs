@@ -77,6 +77,8 @@ type SharedRequests = Arc<Mutex<Requests>>;
 
 /// Makes calls to 64 peers, and waits until nothing is left of them. Returns also the number of connections.
 async fn storm(seed: u64, tls: Option<(TlsConfig, TlsServer)>) -> (Transport, i64) {
+    // For the jitter of backoffs.
+    fastrand::seed(seed);
     let network = Network::new(PIPE);
     let (connector, server): (Arc<dyn Connector>, _) = match tls {
         None => (network.connector(), None),
