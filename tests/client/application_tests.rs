@@ -3,10 +3,12 @@
 use std::{future::ready, num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{Client, EmbeddedBroker, Message, ReceivedMessage};
+use rocketmq_transport::test_support::steady_clock;
 
 use crate::pop_scenarios::{PATIENCE, build, next};
 
 async fn send(broker: &EmbeddedBroker, message: Message) -> Client {
+    steady_clock();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().expect("valid settings");
     let producer = client.producer("shop").timeout(PATIENCE).build().expect("valid settings");
     producer.send(message).await.expect("a running broker");

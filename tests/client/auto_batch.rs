@@ -10,7 +10,7 @@ use rocketmq_client::{
     AutoBatch, EmbeddedBroker, LateOutcome, Message, Producer, Resolution, SendError, SendOptions,
     SendReceipt,
 };
-use rocketmq_transport::{Certainty, Command, RequestDeadline, Stage};
+use rocketmq_transport::{Certainty, Command, RequestDeadline, Stage, test_support::steady_clock};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, TWO_BROKERS, answer};
@@ -33,6 +33,7 @@ fn contains(request: &Command, text: &str) -> bool {
 
 #[tokio::test]
 async fn messages_that_are_sent_at_the_same_time_share_a_queue_and_each_has_its_own_receipt() {
+    steady_clock();
     let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 4).start().await.unwrap();
     let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str());
     let producer = producer.auto_batch(AutoBatch::default()).build().unwrap();

@@ -3,7 +3,10 @@
 use rocketmq_client::{
     BatchLimits, EmbeddedBroker, Message, MessageError, Producer, SendErrorKind, SendOptions,
 };
-use rocketmq_transport::{Certainty, test_support::LogSink};
+use rocketmq_transport::{
+    Certainty,
+    test_support::{LogSink, steady_clock},
+};
 
 use crate::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, answer};
 
@@ -19,6 +22,7 @@ fn limits(max_messages: usize) -> BatchLimits {
 
 #[tokio::test]
 async fn each_request_has_a_receipt_for_its_part_of_the_list() {
+    steady_clock();
     let broker = EmbeddedBroker::builder().topic("orders", 1).start().await.unwrap();
     let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build().unwrap();
     let sent = producer.send_batches(&messages(25), limits(10), SendOptions::default()).await.unwrap();

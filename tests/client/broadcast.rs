@@ -11,7 +11,7 @@ use rocketmq_client::{
     BuildError, Client, EmbeddedBroker, GroupConsumer, GroupConsumerBuilder, GroupDelivery, Message,
     MessageFilter,
 };
-use rocketmq_transport::test_support::LogSink;
+use rocketmq_transport::test_support::{LogSink, steady_clock};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -23,6 +23,7 @@ struct Setup {
 
 impl Setup {
     async fn new(test: &str) -> Self {
+        steady_clock();
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("broadcast").join(test);
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir_all(&folder).expect("a writable folder");

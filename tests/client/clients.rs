@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rocketmq_client::{Client, EmbeddedBroker, KnownClient, Message, Producer, SendErrorKind, StartError};
-use rocketmq_transport::{Certainty, Command};
+use rocketmq_transport::{Certainty, Command, test_support::steady_clock};
 use tokio::{task::yield_now, time::sleep};
 
 use crate::network::{
@@ -32,6 +32,7 @@ async fn two_producers(network: &Network) -> (Client, [Producer; 2], Scripted) {
 
 #[tokio::test]
 async fn a_broker_has_one_connection_and_one_registration_for_all_producers_of_a_client() {
+    steady_clock();
     let broker = EmbeddedBroker::start().await.unwrap();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
     let [first, second] = ["a", "b"].map(|group| client.producer(group).build().unwrap());
@@ -59,6 +60,7 @@ async fn a_broker_has_one_connection_and_one_registration_for_all_producers_of_a
 
 #[tokio::test]
 async fn the_groups_of_consumers_are_registered_until_they_end() {
+    steady_clock();
     let broker = EmbeddedBroker::start().await.unwrap();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
     let producer = client.producer("same").build().unwrap();

@@ -5,7 +5,7 @@ use std::{iter, pin::pin, sync::mpsc, time::Duration};
 use rocketmq_client::{
     AutoBatch, Compression, CompressionFormat, Message, Producer, ProducerBuilder, SendErrorKind, SendOptions,
 };
-use rocketmq_transport::{Certainty, RequestDeadline, Stage};
+use rocketmq_transport::{Certainty, RequestDeadline, Stage, test_support::steady_clock};
 use tokio::{runtime::Builder, task::spawn_blocking};
 
 use crate::consumer::{Cluster, receive};
@@ -92,10 +92,12 @@ async fn a_message_that_is_compressed_does_not_share_a_request() {
     assert_eq!(stored.iter().filter(|message| message.sys_flag == 0x301).count(), 2, "{stored:?}");
 }
 
-/// Runs `test` while the only thread for blocking tasks is busy, until the test drops the sender.
+/// Runs `test` while all threads for blocking tasks are busy, until the test drops the sender.
 fn without_free_threads(test: impl AsyncFnOnce(mpsc::Sender<()>)) {
-    let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(1).build();
+    let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(2).build();
     runtime.expect("a runtime").block_on(async {
+        // It takes one of the two threads.
+        steady_clock();
         let (end, ended) = mpsc::channel();
         let busy = spawn_blocking(move || ended.recv());
         test(end).await;

@@ -9,7 +9,7 @@ use rocketmq_client::{
     Allocation, Client, ClientConfig, ConsumerConfig, Duplicates, EmbeddedBroker, GroupConsumerConfig,
     Message, MessageFilter, ProducerConfig, PullConsumerConfig, QueuePosition, TopicPermission,
 };
-use rocketmq_transport::{HeaderEncoding, Limit, RetirePolicy, TransportConfig};
+use rocketmq_transport::{HeaderEncoding, Limit, RetirePolicy, TransportConfig, test_support::steady_clock};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
 use tokio::time::timeout;
@@ -136,6 +136,7 @@ async fn build_checks_the_values_of_a_file() {
 
 #[tokio::test]
 async fn configured_roles_send_and_receive() {
+    steady_clock();
     let broker =
         EmbeddedBroker::builder().topic("shop%orders", 1).credentials("a", "s").start().await.unwrap();
     let credentials = json!({"access_key": "a", "secret_key": "s"});

@@ -14,6 +14,7 @@ use rocketmq_client::{
     Client, Consumer, EmbeddedBroker, Message, MessageFilter, Producer, ReceiveError, ReceivedMessage,
     StartPosition,
 };
+use rocketmq_transport::test_support::steady_clock;
 use tokio::time::{Instant, timeout};
 
 const MS: Duration = Duration::from_millis(1);
@@ -28,6 +29,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) async fn start() -> Self {
+        steady_clock();
         let broker = EmbeddedBroker::builder().topic("orders", 4).start().await.expect("a free port");
         let client = Client::builder().namesrv(broker.namesrv().as_str()).build().expect("valid settings");
         let producer = client.producer("shop").build().expect("valid settings");

@@ -7,6 +7,7 @@ use rocketmq_client::{
     Client, CompressionFormat, Delivery, EmbeddedBroker, InvalidOffset, Message, PulledMessage,
     QueuePosition, ReceiveError, ReceivedMessage,
 };
+use rocketmq_transport::test_support::steady_clock;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -80,6 +81,7 @@ async fn a_batch_passes_an_unreadable_message() -> anyhow::Result<()> {
 
 /// Both consumers receive compressed bodies of these lengths. Three of them arrive in the first response.
 async fn assert_batches(lengths: [usize; 3], batches: &[&[i64]]) -> anyhow::Result<()> {
+    steady_clock();
     let broker = EmbeddedBroker::builder().topic("orders", 1).start().await?;
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
     let producer = client.producer("shop").compression(CompressionFormat::Lz4).timeout(PATIENCE).build()?;

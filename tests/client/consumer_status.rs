@@ -5,7 +5,10 @@ use std::{io, num::NonZeroUsize, time::Duration};
 use rocketmq_client::{
     Client, Consumer, ConsumerStatus, EmbeddedBroker, Message, PullConsumer, ReceiveError,
 };
-use rocketmq_transport::{Command, test_support::LogSink};
+use rocketmq_transport::{
+    Command,
+    test_support::{LogSink, steady_clock},
+};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::Level;
 
@@ -266,6 +269,7 @@ async fn send(client: &Client) {
 
 #[tokio::test]
 async fn a_message_sent_after_the_start_is_received_and_a_second_start_skips_none() {
+    steady_clock();
     let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 2).start().await.unwrap();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
     for consumer in MODES.map(|mode| mode(&client)) {
@@ -278,6 +282,7 @@ async fn a_message_sent_after_the_start_is_received_and_a_second_start_skips_non
 
 #[tokio::test]
 async fn a_consumer_that_waits_for_its_topic_gets_the_message_that_creates_it() {
+    steady_clock();
     let broker = EmbeddedBroker::start().await.unwrap();
     let client = || Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
     let consumers = [

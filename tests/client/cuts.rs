@@ -25,7 +25,10 @@ use tokio::{
 
 use crate::{
     consumer_network::receive,
-    network::{ACK, BATCH_ACK, CHANGE_TIME, COMMIT, MS, ONE_BROKER, POP, ROUTE, SEND, Stored, lock, message},
+    network::{
+        ACK, BATCH_ACK, CHANGE_TIME, COMMIT, MS, ONE_BROKER, POP, ROUTE, SEND, Stored, lock, message,
+        seed_once,
+    },
     records::{ChangedTime, Popped, record},
 };
 
@@ -157,6 +160,7 @@ where
     for then in [Then::Works, Then::RefusesConnections, Then::DialHangs, busy, forbidden, Then::Shutdown] {
         for chunks in 0.. {
             let server = Server { code, chunks, then, state: Arc::default() };
+            seed_once();
             let client = Client::builder().namesrv("ns:1").connector(Arc::new(server.clone()));
             let client = client.build().expect("valid settings");
             let (certainties, ()) = tokio::join!(operation(&client), async {

@@ -11,7 +11,7 @@ use rocketmq_client::{
 };
 use rocketmq_transport::{
     Acceptance, Code, Fold, Request, RequestDeadline, Storm, Transport, TransportConfig, Verdict,
-    test_support::{self, Network, ScriptedSigner, Then},
+    test_support::{self, Network, ScriptedSigner, Then, steady_clock},
 };
 use tokio::time::Instant;
 
@@ -24,6 +24,7 @@ const _: test_support::Completion = test_support::Verdict::Completed;
 
 #[tokio::test]
 async fn a_receipt_has_a_place() {
+    steady_clock();
     let broker = EmbeddedBroker::start().await.unwrap();
     let producer = Producer::builder("g").namesrv(broker.namesrv().as_str()).build().unwrap();
     let receipt = producer.send(Message::new("t", "body")).await.unwrap();

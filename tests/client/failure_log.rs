@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use rocketmq_client::{EmbeddedBroker, Message, Producer};
 use rocketmq_transport::{
     AclSigner,
-    test_support::{LogLine, LogSink},
+    test_support::{LogLine, LogSink, steady_clock},
 };
 use tokio::{
     task::{JoinSet, yield_now},
@@ -233,6 +233,7 @@ async fn a_send_that_succeeds_after_a_retry_writes_no_line() {
 
 #[tokio::test]
 async fn a_producer_with_wrong_credentials_is_logged_when_it_starts() {
+    steady_clock();
     let broker =
         EmbeddedBroker::builder().topic("orders", 1).credentials("shop", "right").start().await.unwrap();
     let signer = Arc::new(AclSigner::new("shop", "secret-but-wrong").unwrap());

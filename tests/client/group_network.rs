@@ -29,7 +29,7 @@ use tokio::{
 
 use crate::{
     group_brokers::{Brokers, Caller, status, text, with_body},
-    network::{MS, PULL, ROUTE, lock},
+    network::{MS, PULL, ROUTE, lock, seed_once},
     pull_network::{SECOND, number, queue},
 };
 
@@ -140,6 +140,7 @@ impl Cluster {
 
 impl Host {
     pub(crate) fn client(&self) -> ClientBuilder {
+        seed_once();
         Client::builder().namesrv("ns:1").connector(Arc::new(self.clone()))
     }
 

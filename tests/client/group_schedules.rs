@@ -19,7 +19,7 @@ use tokio::{
 use crate::{
     group_brokers::{LOCK, SEND_BACK, UNLOCK},
     group_network::{ANY, Cluster, Fault, GROUP, Host, Order, record_of, within},
-    network::{COMMIT, COMMITTED, HEARTBEAT, MEMBERS, MS, PULL, ROUTE, lock},
+    network::{COMMIT, COMMITTED, HEARTBEAT, MEMBERS, MS, PULL, ROUTE, lock, seed_once},
     pull_network::SECOND,
 };
 
@@ -298,7 +298,8 @@ impl Simulation {
 
 /// Returns the violations and the history.
 fn simulate(schedule: Schedule) -> (Vec<String>, Vec<String>) {
-    // For handlers, latencies and the jitter of the clients.
+    // For handlers, latencies and the jitter of the clients. The first host must not replace this seed.
+    seed_once();
     fastrand::seed(schedule.seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(async {

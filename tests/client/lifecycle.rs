@@ -201,7 +201,7 @@ async fn shutdowns_that_race_with_sends_and_drops_end_every_send() {
     let broker = network.always("a:1", STORED);
     for _ in 0..100 {
         let before = broker.count(SEND);
-        let producer = network.producer().build().unwrap();
+        let producer = network.producer().timeout(Duration::from_secs(60)).build().unwrap();
         let mut sends = tokio::task::JoinSet::new();
         for _ in 0..16 {
             let producer = producer.clone();

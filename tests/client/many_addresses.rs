@@ -21,7 +21,7 @@ use rocketmq_transport::{
 use tokio::{runtime::Builder, time::sleep};
 
 use crate::{
-    network::{ROUTE, SEND, Stored, lock, message},
+    network::{ROUTE, SEND, Stored, lock, message, seed_once},
     socks5_proxy,
 };
 
@@ -111,6 +111,7 @@ fn nothing_is_left_of_a_thousand_addresses_of_brokers_over_tls_a_proxy_and_a_tra
 /// Sends a message to each broker at each of its addresses.
 fn assert_nothing_is_left(moves: usize, tls: Option<TlsServer>) {
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
+    seed_once();
     let network = ProxiedNetwork { tls, moves: Arc::default(), used: Arc::default() };
     let proxy = Socks5Proxy::new("proxy:1080".parse().expect("an address"));
     let connector =

@@ -6,10 +6,12 @@ use std::{
 };
 
 use rocketmq_client::{Delay, EmbeddedBroker, Message, MessageError, Producer, SendErrorKind, SendOptions};
+use rocketmq_transport::test_support::steady_clock;
 
 use crate::consumer::{Cluster, receive};
 
 async fn broker_and_producer() -> (EmbeddedBroker, Producer) {
+    steady_clock();
     let broker =
         EmbeddedBroker::builder().brokers(2).topic("orders", 4).start().await.expect("free loopback ports");
     let producer =

@@ -7,7 +7,7 @@ use rocketmq_client::{
     AutoCreateTopics, BrokerSelection, BuildError, Client, Delay, EmbeddedBroker, Message, MessageError,
     MessageQueue, QueuePosition, SendErrorKind, SendOptions, StartPosition, TransactionState,
 };
-use rocketmq_transport::AclSigner;
+use rocketmq_transport::{AclSigner, test_support::steady_clock};
 use tokio::time::timeout;
 
 use crate::{
@@ -19,6 +19,7 @@ const MS: Duration = Duration::from_millis(1);
 
 /// A client whose topics and groups have the namespace `shop`.
 fn client(broker: &EmbeddedBroker) -> Client {
+    steady_clock();
     Client::builder().namesrv(broker.namesrv().as_str()).namespace("shop").build().expect("valid settings")
 }
 

@@ -48,11 +48,16 @@ pub(crate) const BATCH_ACK: i32 = 200_151;
 pub(crate) struct Network(Arc<Mutex<HashMap<Peer, Line>>>);
 
 impl Default for Network {
-    /// The first network of a test also seeds the jitter and the first queues of its clients, so that each run has the same.
     fn default() -> Self {
-        thread_local!(static SEEDED: () = fastrand::seed(1));
-        SEEDED.with(|()| Self(Arc::default()))
+        seed_once();
+        Self(Arc::default())
     }
+}
+
+/// Seeds the jitter and the first queues of the clients of a test, so that each run has the same. Further calls have no effect.
+pub(crate) fn seed_once() {
+    thread_local!(static SEEDED: () = fastrand::seed(1));
+    SEEDED.with(|()| ());
 }
 
 /// The behaviour of an address.
@@ -229,7 +234,7 @@ impl Scripted {
 
     /// The number of requests with `code`.
     pub(crate) fn count(&self, code: i32) -> usize {
-        self.seen(code).len()
+        lock(&self.state.numbers).get(&code).copied().unwrap_or(0)
     }
 
     /// The largest number of requests that had no response at the same time.

@@ -7,6 +7,7 @@ use rocketmq_client::{
     Compression, CompressionFormat, ConsumerBuilder, CorruptMessageKind, EmbeddedBroker, FaultSite, Message,
     StartPosition,
 };
+use rocketmq_transport::test_support::steady_clock;
 use tokio::{
     runtime::{Builder, Runtime},
     sync::mpsc,
@@ -16,6 +17,7 @@ use tokio::{
 use crate::pop_scenarios::{self as scenarios, Topic, ack_all, build, next};
 
 async fn broker() -> EmbeddedBroker {
+    steady_clock();
     EmbeddedBroker::builder().start().await.expect("a free port")
 }
 
@@ -94,6 +96,7 @@ async fn a_delivery_that_is_dropped_in_its_last_attempt_becomes_a_dead_letter() 
 
 #[tokio::test]
 async fn a_broker_that_is_missing_at_the_start_of_a_group_skips_no_later_message() {
+    steady_clock();
     let broker = EmbeddedBroker::builder().brokers(2).old_topics().start().await.unwrap();
     let late = topic_at(&broker, 1);
     late.send(0, [100]).await;
@@ -142,7 +145,7 @@ async fn the_limit_of_a_body_is_a_setting() {
 #[test]
 fn buffered_bodies_stay_compressed() {
     let other_threads = Runtime::new().unwrap();
-    let broker = other_threads.block_on(broker());
+    let broker = other_threads.block_on(EmbeddedBroker::start()).unwrap();
     let topic = topic(&broker);
     other_threads.block_on(send_compressed(&topic, 32, 1 << 20));
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();

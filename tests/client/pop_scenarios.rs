@@ -157,11 +157,14 @@ pub(crate) async fn ordered_shutdown_with_a_buffer(topic: Topic<'_>) {
 pub(crate) async fn crash_with_a_buffer(topic: Topic<'_>) {
     topic.send(0, 0..3).await;
     let client = topic.client();
-    let crashed = build(topic.consumer(&client).max_attempts(1).max_buffered(3).invisible_time(5 * SECOND));
+    let invisible = 5 * SECOND;
+    let crashed = build(topic.consumer(&client).max_attempts(1).max_buffered(3).invisible_time(invisible));
     ack_all(&crashed, [0]).await;
     let received = ack_all(&build(topic.consumer(&client).max_attempts(1)), 1..3).await;
     assert!(received.iter().all(|message| message.attempt() > 1), "{received:?}");
     topic.assert_dead_letters(0).await;
+    // The consumer counts the invisible time from the response, so that it ends later than at the broker.
+    sleep(invisible.saturating_sub(crashed.status().brokers[0].since_response.expect("a response"))).await;
     let report = crashed.shutdown(PATIENCE).await;
     assert_eq!((report.returned, report.unreturned), (0, 0), "the broker has taken them back before");
 }

@@ -9,6 +9,7 @@ use rocketmq_client::{
     BuildError, Client, EmbeddedBroker, Message, MessageFilter, MessageQueue, Producer, PullConsumer,
     PullConsumerBuilder, PulledMessage, QueuePosition, ReceiveError, SendOptions,
 };
+use rocketmq_transport::test_support::steady_clock;
 use tokio::time::{sleep, timeout};
 
 const MS: Duration = Duration::from_millis(1);
@@ -23,6 +24,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
+        steady_clock();
         let broker = EmbeddedBroker::builder().topic("orders", 4).start().await.expect("a free port");
         let client = Client::builder().namesrv(broker.namesrv().as_str()).build().expect("valid settings");
         let producer = client.producer("shop").build().expect("valid settings");
@@ -182,9 +184,11 @@ async fn a_dropped_receive_loses_no_message() {
 async fn a_seek_moves_a_queue_to_an_offset_an_end_or_a_time() {
     let cluster = Cluster::start().await;
     cluster.send(0, 0..5).await;
-    sleep(20 * MS).await;
-    let time = SystemTime::now();
-    sleep(20 * MS).await;
+    // Store times are whole milliseconds of the wall clock.
+    let time = SystemTime::now() + 2 * MS;
+    while SystemTime::now() < time + 2 * MS {
+        sleep(MS).await;
+    }
     cluster.send(0, 5..10).await;
     let consumer = cluster.builder().queues([queue(0)]).build().unwrap();
     let old = receive(&consumer).await;

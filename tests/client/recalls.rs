@@ -5,13 +5,18 @@ use std::time::Duration;
 use rocketmq_client::{
     AutoBatch, Delay, EmbeddedBroker, FaultSite, Message, Producer, RecallError, transport::Certainty,
 };
-use tokio::time::{sleep, timeout};
+use rocketmq_transport::test_support::steady_clock;
+use tokio::time::{advance, sleep};
 
-use crate::network::{MS, Network, ONE_BROKER, Reply, answer};
+use crate::{
+    network::{MS, Network, ONE_BROKER, Reply, answer},
+    transactions::wait_for,
+};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
 async fn start() -> (EmbeddedBroker, Producer) {
+    steady_clock();
     let broker =
         EmbeddedBroker::builder().brokers(2).topic("reminders", 1).start().await.expect("a free port");
     // With batches, delayed messages are sent alone and have a handle of their own, too.
@@ -29,21 +34,17 @@ async fn remind(producer: &Producer, body: &'static str, delay: Delay) -> Option
 #[tokio::test]
 async fn a_recalled_message_is_not_delivered_and_the_others_are() {
     let (broker, producer) = start().await;
-    let handle = remind(&producer, "recalled", Delay::After(1_000 * MS)).await.expect("a delay has a handle");
+    let handle = remind(&producer, "recalled", Delay::After(HOUR)).await.expect("a delay has a handle");
     // Another producer recalls it.
     let other =
         Producer::builder("other").namesrv(broker.namesrv().as_str()).build().expect("valid settings");
     other.recall(&handle).await.unwrap_or_else(|error| panic!("{error}"));
     other.recall(&handle).await.unwrap_or_else(|error| panic!("a repetition: {error}"));
     for body in ["first", "second"] {
-        remind(&producer, body, Delay::After(1_100 * MS)).await.expect("a delay has a handle");
+        remind(&producer, body, Delay::After(HOUR + MS)).await.expect("a delay has a handle");
     }
-    let delivered = async {
-        while broker.stored_count("reminders") < 2 {
-            sleep(5 * MS).await;
-        }
-    };
-    timeout(20_000 * MS, delivered).await.expect("the messages are due");
+    advance(HOUR).await;
+    wait_for(|| broker.stored_count("reminders") >= 2).await;
     assert!(broker.stored("reminders").iter().all(|message| message.body != "recalled"));
 }
 

@@ -6,7 +6,10 @@ use rocketmq_client::{
     Client, Consumer, Duplicates, EmbeddedBroker, FaultSite, Message, MessageError, Producer, ReplyOptions,
     RequestError, SendErrorKind, SendOptions, StartPosition, transport::Certainty,
 };
-use rocketmq_transport::{RequestDeadline, test_support::LogSink};
+use rocketmq_transport::{
+    RequestDeadline,
+    test_support::{LogSink, steady_clock},
+};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep, timeout},
@@ -19,6 +22,7 @@ use crate::network::{
 const BUDGET: Duration = Duration::from_secs(20);
 
 async fn broker() -> EmbeddedBroker {
+    steady_clock();
     EmbeddedBroker::builder().brokers(2).topic("prices", 1).start().await.expect("a free port")
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rocketmq_client::{Client, EmbeddedBroker, Producer, QueuePosition};
-use rocketmq_transport::test_support::LogSink;
+use rocketmq_transport::test_support::{LogSink, steady_clock};
 use tokio::{
     runtime::{Builder, Handle, Runtime},
     time::{Instant, sleep, timeout},
@@ -108,6 +108,7 @@ fn a_shutdown_keeps_its_bound_in_any_runtime() {
 #[test]
 fn the_first_use_of_each_role_fits_into_a_quarter_of_a_stack() {
     async fn use_all() {
+        steady_clock();
         let broker = Box::pin(EmbeddedBroker::start()).await.unwrap();
         let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
         Box::pin(client.producer("shop").build().unwrap().send(message())).await.unwrap();

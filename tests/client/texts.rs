@@ -16,7 +16,9 @@ use rocketmq_client::{
 use rocketmq_transport::{
     Certainty, CloseCause, Code, ConnectError, Connecting, Connector, DialOptions, ErrorChain, Excerpt,
     FieldError, Fields, FrameLimits, Header, Peer, Request, Response, Signer, Signing, TcpConnector,
-    decode_frame, fault::Fault, test_support::LogSink,
+    decode_frame,
+    fault::Fault,
+    test_support::{LogSink, steady_clock},
 };
 
 use crate::network::{MS, Network, Reply, STORED, answer, message};
@@ -211,6 +213,7 @@ async fn texts_of_callers_and_peers_stay_on_one_short_line_and_no_cause_is_repea
 
 #[tokio::test]
 async fn the_errors_of_an_embedded_broker_are_one_short_line() {
+    steady_clock();
     let broker = EmbeddedBroker::start().await.expect("free ports");
     let named = EmbeddedBroker::builder().topic(hostile(), 1).start().await;
     let signed = EmbeddedBroker::builder().credentials("", hostile()).start().await;

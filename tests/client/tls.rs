@@ -1,19 +1,16 @@
 //! A client whose connections are encrypted, over a connector of its own.
 
-use std::{
-    collections::HashMap,
-    fs,
-    net::SocketAddr,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::HashMap, fs, net::SocketAddr, sync::Arc, time::Duration};
 
 use rocketmq_client::{BuildError, Client, EmbeddedBroker, Message, Producer, SendError};
 use rocketmq_transport::{
     Certainty, Connecting, Connector, DialOptions, Peer, TlsConfig,
-    test_support::{Authority, Issued, TlsServer},
+    test_support::{Authority, Issued, TlsServer, steady_clock},
 };
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout},
+};
 
 /// Connects to the relay of each peer.
 #[derive(Debug)]
@@ -27,6 +24,7 @@ impl Connector for Relays {
 
 /// Relays that accept TLS: with a certificate for its address at the name server, and with `issued` at the broker.
 async fn relays(embedded: &EmbeddedBroker, authority: &Authority, issued: &Issued) -> Arc<Relays> {
+    steady_clock();
     let (_, broker) = embedded.brokers().next().expect("a broker");
     let own = authority.issue(&["127.0.0.1"]);
     let mut relays = HashMap::new();

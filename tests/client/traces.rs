@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rocketmq_client::{Client, EmbeddedBroker, Message, QueuePosition, SendOptions, StartPosition};
-use rocketmq_transport::test_support::LogSink;
+use rocketmq_transport::test_support::{LogSink, steady_clock};
 use tokio::time::sleep;
 
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
 
 #[tokio::test]
 async fn a_shutdown_sends_the_traces_that_wait() {
+    steady_clock();
     let broker = EmbeddedBroker::builder().topic("orders", 1).topic("traces", 1).start().await.unwrap();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).trace_topic("traces").build().unwrap();
     let producer = client.producer("shop").build().unwrap();
@@ -30,6 +31,7 @@ async fn a_shutdown_sends_the_traces_that_wait() {
 
 #[tokio::test]
 async fn a_received_message_is_processed_until_it_is_settled() {
+    steady_clock();
     let broker = EmbeddedBroker::builder().topic("orders", 1).topic("traces", 1).start().await.unwrap();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).trace_topic("traces").build().unwrap();
     let producer = client.producer("shop").build().unwrap();

@@ -12,12 +12,13 @@ use rocketmq_client::{
 };
 use rocketmq_transport::{
     ClientHandle, Code, Command, Connecting, Connector, DialOptions, Fields, Handler, Header, Peer, Request,
-    Response, ServerConfig, Stream, WriteReport, serve, test_support::LogSink,
+    Response, ServerConfig, Stream, WriteReport, serve,
+    test_support::{LogSink, steady_clock},
 };
 use tokio::{io::duplex, task::yield_now, time::sleep};
 
 use crate::{
-    network::{MS, ONE_BROKER, ROUTE, Stored, lock, message},
+    network::{MS, ONE_BROKER, ROUTE, Stored, lock, message, seed_once},
     records::record,
     transactions::wait_for,
 };
@@ -38,6 +39,7 @@ struct Proxy {
 
 impl Proxy {
     fn producer(&self) -> ProducerBuilder {
+        seed_once();
         Producer::builder("shop").namesrv("a:1").topics(["orders"]).connector(Arc::new(self.clone()))
     }
 
@@ -107,6 +109,7 @@ async fn slow_checker(proxy: &Proxy) -> Producer {
 }
 
 async fn embedded() -> (EmbeddedBroker, ProducerBuilder) {
+    steady_clock();
     let broker = EmbeddedBroker::builder().topic("orders", 1).transaction_check_interval(300 * MS);
     let broker = broker.start().await.expect("a free port");
     let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str());
@@ -214,9 +217,11 @@ async fn a_transaction_is_checked_only_after_its_immunity_time() {
 
 #[tokio::test]
 async fn a_commit_after_the_immunity_time_is_refused_and_stays_unconfirmed() {
+    steady_clock();
     let broker = EmbeddedBroker::builder().transaction_check_interval(3_600 * SECOND).start().await.unwrap();
     let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build().unwrap();
     let (id, late) = begin(&producer, message().with_check_immunity(Duration::ZERO)).await;
+    sleep(MS).await;
     late.commit().await.unwrap();
     assert_eq!(producer.confirm_commits(Duration::ZERO).await.unwrap_err().message_ids, [id]);
 }

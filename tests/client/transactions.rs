@@ -12,9 +12,11 @@ use rocketmq_client::{
     Delay, EmbeddedBroker, Message, MessageError, Producer, ProducerBuilder, SendErrorKind, SendOptions,
     Transaction, TransactionState, transport::Certainty,
 };
+use rocketmq_transport::test_support::steady_clock;
 use tokio::time::{sleep, timeout};
 
 async fn broker() -> EmbeddedBroker {
+    steady_clock();
     let interval = Duration::from_millis(50);
     EmbeddedBroker::builder()
         .topic("orders", 4)

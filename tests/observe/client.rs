@@ -5,6 +5,7 @@ use std::{io, num::NonZeroUsize, time::Duration};
 use rocketmq_client::{
     Client, EmbeddedBroker, FaultSite, Message, QueuePosition, ReceivedMessage, SendOptions, StartPosition,
 };
+use rocketmq_transport::test_support::steady_clock;
 
 use crate::{document::assert_documented, recorder::Recorder};
 
@@ -23,6 +24,7 @@ async fn process(message: ReceivedMessage) -> io::Result<()> {
 
 #[tokio::test]
 async fn all_metrics_of_the_client_are_documented_and_count_what_happens() {
+    steady_clock();
     let recorder = Recorder::default();
     let _recording = recorder.install();
     let broker = EmbeddedBroker::builder().topic("orders", 1).start().await.expect("a free port");

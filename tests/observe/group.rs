@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter, QueuePosition};
-use tokio::time::{Instant, sleep};
+use rocketmq_transport::test_support::steady_clock;
+use tokio::time::{Instant, advance, sleep};
 
 use crate::{document::assert_documented, recorder::Recorder};
 
 #[tokio::test]
 async fn the_metrics_of_members_follow_rebalances_and_show_the_lag_of_a_paused_one() {
+    steady_clock();
     let recorder = Recorder::default();
     let _recording = recorder.install();
     let reaches = async |name: &str, expected: f64| {
@@ -16,7 +18,9 @@ async fn the_metrics_of_members_follow_rebalances_and_show_the_lag_of_a_paused_o
         let (value, began) = (|| recorder.value(&format!("rocketmq.group.{name}"), &labels), Instant::now());
         while value() != expected {
             assert!(began.elapsed() < PATIENCE, "{name} is {}, not {expected}", value());
-            sleep(Duration::from_millis(20)).await;
+            // Members sample their lag every five seconds. In small steps, so that no request expires.
+            advance(Duration::from_millis(20)).await;
+            sleep(Duration::from_millis(1)).await;
         }
     };
     let broker = EmbeddedBroker::builder().topic("orders", 4).start().await.expect("a free port");

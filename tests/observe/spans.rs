@@ -10,12 +10,14 @@ use std::{
 use rocketmq_client::{
     AutoBatch, Client, EmbeddedBroker, FaultSite, Message, ReceivedMessage, SendOptions, StartPosition,
 };
+use rocketmq_transport::test_support::steady_clock;
 use tracing::Span;
 
 use crate::span_recorder::{RecordedSpan, SpanRecorder};
 
 /// Starts a broker with the topic `orders`, and a client.
 async fn start() -> (EmbeddedBroker, Client) {
+    steady_clock();
     let broker = EmbeddedBroker::builder().topic("orders", 1).start().await.expect("a free port");
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().expect("valid settings");
     (broker, client)
