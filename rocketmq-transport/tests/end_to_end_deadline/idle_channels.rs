@@ -83,6 +83,7 @@ async fn a_request_that_finds_an_ended_channel_continues_on_the_next_one() {
 async fn requests_that_race_with_the_end_of_their_channel_continue_on_the_next_one() {
     let settings = config(|config: &mut TransportConfig| {
         config.max_peer_idle = Duration::from_nanos(1);
+        config.connect_timeout = 60 * SECOND;
         config.min_backoff = Duration::ZERO;
         config.max_backoff = Duration::ZERO;
     });

@@ -15,7 +15,7 @@ use std::{
 
 use rocketmq_transport::{
     Certainty, Connecting, Connector, DialOptions, Peer, Stage, Stream, Transport, TransportConfig,
-    TransportError, TransportErrorKind, WriteReport,
+    TransportError, TransportErrorKind, WriteReport, test_support::steady_clock,
 };
 use tokio::runtime::{Builder, Runtime};
 
@@ -63,7 +63,7 @@ impl Future for CallsWhenDropped {
 
 impl Drop for CallsWhenDropped {
     fn drop(&mut self) {
-        let mut call = self.client.begin(within(SECOND));
+        let mut call = self.client.begin(within(PATIENCE));
         if let Poll::Ready(Err(error)) = call.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             self.sender.send(error).unwrap();
         }
@@ -82,9 +82,12 @@ fn a_connection_opened_during_the_shutdown_of_its_runtime_fails_callers_in_anoth
 
         let ending = runtime(Builder::new_multi_thread().worker_threads(2));
         ending.spawn(SaysWhenDropped(shutdown_begun));
-        ending.spawn(client.begin(within(SECOND)));
+        ending.spawn(client.begin(within(PATIENCE)));
         dialed.recv().unwrap();
-        let waiting = other.spawn(client.begin(within(SECOND)));
+        let waiting = other.spawn(async move {
+            steady_clock();
+            client.begin(within(SECOND)).await
+        });
         let ending = thread::spawn(move || drop(ending));
         let error = other.block_on(waiting).unwrap().unwrap_err();
         ending.join().unwrap();

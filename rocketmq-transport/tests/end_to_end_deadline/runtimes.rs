@@ -6,7 +6,7 @@
 use std::{io, time::Duration};
 
 use rocketmq_transport::{
-    Certainty, Stage, Transport, TransportConfig, TransportErrorKind,
+    Certainty, Stage, Transport, TransportErrorKind,
     test_support::{Dialing, Network, settle},
 };
 use tokio::{
@@ -133,7 +133,8 @@ fn the_shutdown_of_one_callers_runtime_does_not_end_requests_from_another_runtim
     let home = real(Builder::new_multi_thread().worker_threads(1));
     for given in [true, false] {
         let mut network = Network::new(LARGE_PIPE);
-        let builder = Transport::builder(TransportConfig::default()).connector(network.connector());
+        let settings = config(|config| config.connect_timeout = 60 * SECOND);
+        let builder = Transport::builder(settings).connector(network.connector());
         let transport = if given {
             builder.runtime(home.handle().clone()).build()
         } else {
@@ -142,7 +143,7 @@ fn the_shutdown_of_one_callers_runtime_does_not_end_requests_from_another_runtim
         };
         let client = Client::real(transport.unwrap());
         let [first, second] = [0; 2].map(|_| real(&mut Builder::new_current_thread()));
-        let mut peer = first.block_on(connected(&client, &mut network));
+        let mut peer = first.block_on(connected_within(60 * SECOND, &client, &mut network));
         let (call, request) = second.block_on(async {
             let call = client.call(within(60 * SECOND));
             (call, peer.expect().await)

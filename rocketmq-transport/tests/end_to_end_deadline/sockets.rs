@@ -4,7 +4,8 @@ use std::{io, sync::Arc};
 
 use rocketmq_transport::{
     Certainty, ConnectError, Connecting, Connector, DialOptions, Peer, Stage, Stream, Transport,
-    TransportConfig, TransportErrorKind, test_support::ScriptedPeer,
+    TransportConfig, TransportErrorKind,
+    test_support::{ScriptedPeer, steady_clock},
 };
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -40,6 +41,7 @@ async fn accept(listener: &TcpListener, peer: &Peer) -> ScriptedPeer<TcpStream> 
 }
 
 fn client() -> Client {
+    steady_clock();
     let builder = Transport::builder(TransportConfig::default()).connector(Arc::new(SmallBuffers));
     Client::real(builder.build().unwrap())
 }
@@ -85,6 +87,7 @@ async fn frames_that_a_socket_did_not_accept_before_a_reset_are_not_sent() {
 
 #[tokio::test]
 async fn a_refused_connection_names_the_address_and_the_cause() {
+    steady_clock();
     let taken = TcpSocket::new_v4().unwrap();
     taken.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = taken.local_addr().unwrap();

@@ -49,7 +49,16 @@ pub(crate) fn setup_signed(signer: Arc<dyn Signer>, config: TransportConfig) -> 
 
 /// Opens a connection and makes one call on it, so that the order of later requests is known.
 pub(crate) async fn connected(client: &Client, network: &mut Network) -> ScriptedPeer {
-    let first = client.call(within(SECOND));
+    connected_within(SECOND, client, network).await
+}
+
+/// The same with another budget for the call.
+pub(crate) async fn connected_within(
+    budget: Duration,
+    client: &Client,
+    network: &mut Network,
+) -> ScriptedPeer {
+    let first = client.call(within(budget));
     let mut peer = network.accept().await;
     let request = peer.expect().await;
     peer.respond(&request).await;
@@ -153,6 +162,8 @@ impl Header for TestRequest {
 impl Client {
     /// The log layer calls the transport whenever something is logged.
     fn new(transport: Transport, time: Time) -> Self {
+        // For the jitter of backoffs.
+        fastrand::seed(1);
         Self { _inspected: inspect_on_log(&transport), transport, time }
     }
 
