@@ -12,7 +12,7 @@ use rocketmq_client::{EmbeddedBroker, FaultSite, Message, Producer};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-use crate::process::{ProcessOutput, RunningProcess, command, rmq, rmq_with_input};
+use crate::process::{PATIENCE, ProcessOutput, RunningProcess, command, rmq, rmq_with_input};
 
 /// A broker with the topic `t`, which has one queue, and a producer.
 struct Cluster {
@@ -24,8 +24,11 @@ impl Cluster {
     /// Starts it with a message for each of `bodies`.
     async fn with(bodies: &[&[u8]]) -> Self {
         let broker = EmbeddedBroker::builder().topic("t", 1).start().await.expect("a free port");
-        let producer =
-            Producer::builder("shop").namesrv(broker.namesrv().as_str()).build().expect("valid settings");
+        let producer = Producer::builder("shop")
+            .namesrv(broker.namesrv().as_str())
+            .timeout(PATIENCE)
+            .build()
+            .expect("valid settings");
         let cluster = Self { broker, producer };
         for body in bodies {
             cluster.send(Message::new("t", body.to_vec())).await;
@@ -47,10 +50,13 @@ impl Cluster {
         rmq(&self.line(args)).await
     }
 
-    /// The bodies and attempts that a consumer receives. It ends after a time without a message.
-    async fn rest(&self) -> Vec<(String, u64)> {
-        let ended = self.consume("--idle-timeout 2 --output json").await;
+    /// The bodies and attempts of the `count` messages that were returned. Asserts that they are acked, and that no other is left.
+    async fn rest(&self, count: usize) -> Vec<(String, u64)> {
+        // A message that was not returned would come after a minute.
+        let ended = self.consume(&format!("--count {count} --idle-timeout 30 --output json")).await;
         assert_eq!(ended.code, Some(0), "{ended:?}");
+        let further = self.consume("--idle-timeout 2").await;
+        assert_eq!((further.code, &*further.out), (Some(0), ""), "{further:?}");
         let message = |message: Value| {
             (
                 message["body"].as_str().expect("a text").to_owned(),
@@ -138,7 +144,7 @@ async fn a_json_object_has_the_properties_the_place_and_the_times_of_its_message
 async fn messages_beyond_the_count_go_to_the_next_consumer_at_once() {
     let cluster = Cluster::with(&[b"1", b"2", b"3", b"4"]).await;
     assert_eq!(cluster.consume("--count 1").await.out, "1\n");
-    let bodies: Vec<_> = cluster.rest().await.into_iter().map(|(body, _)| body).collect();
+    let bodies: Vec<_> = cluster.rest(3).await.into_iter().map(|(body, _)| body).collect();
     assert_eq!(bodies, ["2", "3", "4"]);
 }
 
@@ -155,14 +161,13 @@ async fn only_messages_with_one_of_the_tags_are_written() {
     for tag in ["fruit", "meat", "vegetable"] {
         cluster.send(Message::new("t", tag).with_tag(tag)).await;
     }
-    for (filter, expected) in
-        [("fruit || vegetable", "fruit\nvegetable\n"), ("*", "fruit\nmeat\nvegetable\n")]
-    {
+    let writes = async |filter: &str, expected: &str| {
         let line =
             cluster.line("--idle-timeout 1").replace("--group g", &format!("--group g{}", expected.len()));
         let ended = command(line.split_whitespace().chain(["--filter", filter])).output().await.unwrap();
         assert_eq!(ProcessOutput::from(ended).out, expected, "{filter}");
-    }
+    };
+    tokio::join!(writes("fruit || vegetable", "fruit\nvegetable\n"), writes("*", "fruit\nmeat\nvegetable\n"));
 }
 
 #[tokio::test]
@@ -171,19 +176,21 @@ async fn messages_that_are_not_acked_are_delivered_again() {
     let ended = cluster.consume("--count 2 --ack none").await;
     assert_eq!((ended.code, &*ended.out), (Some(0), "1\n2\n"), "{ended:?}");
     assert!(ended.err.contains("acked: 0, returned to the brokers: 2"), "{ended:?}");
-    assert_eq!(cluster.rest().await, [("1".into(), 2), ("2".into(), 2)]);
-    assert_eq!(cluster.rest().await, [], "they are acked now");
+    assert_eq!(cluster.rest(2).await, [("1".into(), 2), ("2".into(), 2)]);
 }
 
 #[tokio::test]
 async fn an_interrupt_returns_the_messages_that_are_not_acked() {
-    let cluster = Cluster::with(&[b"1", b"2"]).await;
+    let long = "x".repeat(1 << 20);
+    let cluster = Cluster::with(&[b"1", b"2", long.as_bytes()]).await;
     let mut running = RunningProcess::start(&cluster.line("--ack none --output json"));
     assert_eq!((&running.event().await["body"], &running.event().await["body"]), (&json!("1"), &json!("2")));
+    // A line can be read before it counts as written. Only the next one shows that, and it does not fit into the pipe.
+    assert!(!running.out.get_mut().fill_buf().await.unwrap().is_empty());
     running.signal("INT").await;
     let (code, rest) = running.end().await;
-    assert_eq!((code, &*rest), (Some(0), "messages written: 2, acked: 0, returned to the brokers: 2"));
-    assert_eq!(cluster.rest().await, [("1".into(), 2), ("2".into(), 2)]);
+    assert_eq!((code, &*rest), (Some(0), "messages written: 2, acked: 0, returned to the brokers: 3"));
+    assert_eq!(cluster.rest(3).await, [("1".into(), 2), ("2".into(), 2), (long, 1)]);
 }
 
 #[tokio::test]
@@ -201,7 +208,7 @@ async fn an_interrupt_ends_a_run_whose_output_is_not_read() {
 async fn a_message_that_cannot_be_written_is_an_error_and_is_delivered_again() {
     let cluster = Cluster::with(&[b"1"]).await;
     let full = fs::File::options().write(true).open("/dev/full").expect("a device that is always full");
-    let line = cluster.line("--idle-timeout 10");
+    let line = cluster.line("--idle-timeout 30");
     let child = command(line.split_whitespace()).stdout(full).spawn().unwrap();
     let full = ProcessOutput::from(child.wait_with_output().await.unwrap());
     let mut child = command(line.split_whitespace()).spawn().unwrap();
@@ -217,7 +224,7 @@ async fn a_message_that_cannot_be_written_is_an_error_and_is_delivered_again() {
         );
         assert!(ended.err.contains("written: 0, acked: 0, returned to the brokers: 1"), "{ended:?}");
     }
-    assert_eq!(cluster.rest().await, [("1".into(), 1)], "nobody has seen it");
+    assert_eq!(cluster.rest(1).await, [("1".into(), 1)], "nobody has seen it");
 }
 
 #[tokio::test]

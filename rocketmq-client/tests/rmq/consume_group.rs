@@ -1,12 +1,18 @@
 //! `rmq consume --mode group`.
 
-use std::{fs, ops::Range, path::PathBuf, time::Duration};
+use std::{ops::Range, time::Duration};
 
-use rocketmq_client::{Client, EmbeddedBroker, FaultSite, GroupConsumer, Message, MessageFilter, Producer};
+use rocketmq_client::{
+    Client, EmbeddedBroker, FaultSite, GroupConsumer, Message, MessageFilter, MessageQueue, Producer,
+    SendOptions,
+};
 use serde_json::Value;
-use tokio::time::{sleep, timeout};
+use tokio::{io::AsyncBufReadExt as _, time::timeout};
 
-use crate::process::{ProcessOutput, RunningProcess, command, rmq};
+use crate::{
+    fixtures::TempFolder,
+    process::{PATIENCE, ProcessOutput, RunningProcess, command, rmq, until},
+};
 
 /// A broker with the topics `t` and `u`, and a producer.
 struct Cluster {
@@ -56,22 +62,6 @@ impl Cluster {
     }
 }
 
-/// The path of an offsets file that does not exist, and the argument for it.
-fn offsets_file(name: &str) -> (PathBuf, String) {
-    let path = format!("{}/rmq-offsets-{name}.json", env!("CARGO_TARGET_TMPDIR"));
-    let _ = fs::remove_file(&path);
-    (PathBuf::from(&path), format!("--broadcast {path}"))
-}
-
-async fn until(condition: impl Fn() -> bool) {
-    let wait = async {
-        while !condition() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(PATIENCE, wait).await.expect("the condition is met");
-}
-
 async fn next_body(running: &mut RunningProcess) -> Value {
     timeout(PATIENCE, running.event()).await.expect("one more message")
 }
@@ -104,11 +94,18 @@ async fn it_takes_its_share_beside_another_member_and_returns_it_at_an_interrupt
     };
     cluster.send("t", 0..2).await;
     assert_eq!(next_body(&mut running).await, 1 - next().await);
+    // A line can be read before it counts as written. Only the next one shows that, and it does not fit into the pipe.
+    let kept = other.assignment().iter().find(|queue| queue.topic() == "t").unwrap().id();
+    let mut options = SendOptions::default();
+    options.queue = Some(MessageQueue::new("t", "broker-0", 1 - kept));
+    let long = Message::new("t", format!("4{}", " ".repeat(1 << 20)));
+    cluster.producer.send_with(long, options).await.unwrap();
+    assert!(!timeout(PATIENCE, running.out.get_mut().fill_buf()).await.unwrap().unwrap().is_empty());
     running.signal("INT").await;
     let (code, err) = running.end().await;
     assert!(code == Some(0) && err.contains("messages written: 1, acked: 1"), "{code:?} {err}");
     cluster.send("t", 2..4).await;
-    assert_eq!(next().await + next().await, 2 + 3);
+    assert_eq!(next().await + next().await + next().await, 2 + 3 + 4);
 }
 
 #[tokio::test]
@@ -118,6 +115,7 @@ async fn a_message_that_another_member_has_failed_has_its_topic_and_attempt() {
     let other = cluster.member();
     timeout(PATIENCE, other.receive()).await.unwrap().unwrap().retry().await.unwrap();
     other.shutdown(PATIENCE).await;
+    cluster.broker.wait_for_stored("%RETRY%g", 1, PATIENCE).await.unwrap();
     let ended = cluster.consume("--idle-timeout 1 --output json").await;
     let message: Value = serde_json::from_str(&ended.out).unwrap_or_else(|_| panic!("{ended:?}"));
     assert_eq!([&message["topic"], &message["queue_topic"]], ["t", "%RETRY%g"]);
@@ -173,7 +171,9 @@ async fn a_message_that_cannot_be_written_stays_in_its_queue() {
 #[tokio::test]
 async fn a_broadcasting_member_holds_its_file_and_loses_nothing_when_it_is_killed() {
     let cluster = Cluster::with_queues(1).await;
-    let (path, broadcast) = offsets_file("killed");
+    let folder = TempFolder::new();
+    let path = folder.file("offsets.json");
+    let broadcast = format!("--broadcast {path}");
     cluster.send("t", 0..3).await;
     assert_eq!(cluster.numbers(&format!("{broadcast} --from earliest --count 2")).await, [0, 1]);
     let mut running = RunningProcess::start(&cluster.line(&broadcast));
@@ -181,7 +181,7 @@ async fn a_broadcasting_member_holds_its_file_and_loses_nothing_when_it_is_kille
 
     let second = cluster.consume(&broadcast).await;
     assert_eq!(second.code, Some(1), "{second:?}");
-    assert!(second.err.contains(path.to_str().unwrap()) && second.err.contains("uses it"), "{second:?}");
+    assert!(second.err.contains(&path) && second.err.contains("uses it"), "{second:?}");
 
     running.signal("KILL").await;
     running.end().await;
@@ -207,6 +207,3 @@ async fn arguments_of_another_mode_are_refused() {
         assert!(ended.code == Some(2) && ended.err.contains(reason), "{line}: {ended:?}");
     }
 }
-
-/// Enough for a slow machine, and shorter than a queue lock lasts.
-const PATIENCE: Duration = Duration::from_secs(45);

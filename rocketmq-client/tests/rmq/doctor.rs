@@ -7,16 +7,17 @@ use rocketmq_client::{
     doctor::{CheckStatus, DoctorOptions, diagnose},
 };
 use rocketmq_transport::{
-    Code, Command, Handler, Peer, Resolver, Resolving, Response, Server, ServerConfig,
+    Peer, Resolver, Resolving, Server,
     test_support::{Authority, TlsServer},
 };
 use serde_json::{Value, json};
-use tokio::{
-    io::AsyncWriteExt as _,
-    net::{TcpListener, TcpSocket},
-};
+use tokio::{io::AsyncWriteExt as _, net::TcpListener};
 
-use crate::process::{ProcessOutput, command, rmq};
+use crate::{
+    fixtures::closed_port,
+    process::{EXPIRY_MS, PATIENCE, ProcessOutput, command, rmq},
+    stub_broker::canned,
+};
 
 #[tokio::test]
 async fn a_healthy_cluster_has_no_finding_and_stays_as_it_is() {
@@ -44,7 +45,7 @@ async fn a_name_that_does_not_resolve_is_not_dialled() {
         }
     }
     let (_socket, closed) = closed_port();
-    let time = Duration::from_secs(5);
+    let time = PATIENCE;
     let options = DoctorOptions {
         topic: None,
         group: None,
@@ -131,10 +132,11 @@ async fn a_dead_master_and_a_frozen_one_are_found_in_one_run() {
     let cluster = start(EmbeddedBroker::builder().brokers(2).replicas(1)).await;
     cluster.stop(FaultSite::Broker(0)).await.unwrap();
     cluster.freeze(FaultSite::Broker(1)).unwrap();
-    let steps = finds(&format!("{} -t t --timeout 3s", cluster.namesrv()), &["no-master", "silent"]).await;
+    let steps =
+        finds(&format!("{} -t t --timeout {EXPIRY_MS}", cluster.namesrv()), &["no-master", "silent"]).await;
     let silent = steps.iter().find(|step| step["finding"] == "silent").unwrap();
     assert!(silent["subject"].as_str().unwrap().starts_with("master of broker-1"), "{silent}");
-    assert!(silent["elapsed_us"].as_u64() >= Some(3_000_000), "{silent}");
+    assert!(silent["elapsed_us"].as_u64() >= Some(EXPIRY_MS * 1_000), "{silent}");
 }
 
 #[tokio::test]
@@ -163,7 +165,7 @@ async fn routes_versions_settings_and_disks_are_checked() {
         ((4, 6), 513, "", "0.91", &["disk-full"]),
     ] {
         let info = json!({"table": {"commitLogDiskRatio": disk}}).to_string();
-        let broker = stub(version, [(26, format!("password={SECRET}\n{setting}\n")), (28, info)]).await;
+        let broker = canned(version, [(26, format!("password={SECRET}\n{setting}\n")), (28, info)]).await;
         let namesrv = name_server("a", broker.local_addr(), queues).await;
         finds(&format!("{} -t t --pop", namesrv.local_addr()), expected).await;
     }
@@ -174,7 +176,7 @@ async fn a_lag_is_a_finding_only_while_the_offset_stands_still() {
     let cluster = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let namesrv = cluster.namesrv().as_str();
     assert_eq!(rmq(&format!("produce --namesrv {namesrv} --topic t --count 1000")).await.code, Some(0));
-    let offsets = Client::builder().namesrv(namesrv).build().unwrap().offsets();
+    let offsets = Client::builder().namesrv(namesrv).build().unwrap().offsets().timeout(PATIENCE);
     let commit = async |offset| {
         offsets.commit("g", [(MessageQueue::new("t", "broker-0", 0), offset)]).await.into_complete().unwrap();
     };
@@ -195,7 +197,7 @@ async fn a_lag_is_a_finding_only_while_the_offset_stands_still() {
 
 #[tokio::test]
 async fn a_broker_that_has_no_statistics_yet_is_healthy() {
-    let broker = stub(407, [(26, "brokerName=a".into()), (28, String::new())]).await;
+    let broker = canned(407, [(26, "brokerName=a".into()), (28, String::new())]).await;
     let namesrv = name_server("a", broker.local_addr(), (4, 6)).await;
     let steps = finds(&namesrv.local_addr().to_string(), &[]).await;
     assert!(steps.iter().any(|step| step["step"] == "disk" && step["status"] == "skipped"), "{steps:?}");
@@ -243,38 +245,13 @@ async fn start(builder: EmbeddedBrokerBuilder) -> EmbeddedBroker {
     builder.topic("t", 2).start().await.expect("free ports")
 }
 
-/// A port that refuses connections as long as the socket exists.
-fn closed_port() -> (TcpSocket, SocketAddr) {
-    let socket = TcpSocket::new_v4().expect("a socket");
-    socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
-    let address = socket.local_addr().expect("it is bound");
-    (socket, address)
-}
-
 /// A name server with one broker, which has four write queues of each topic.
 async fn name_server(name: &str, address: SocketAddr, (read_queues, perm): (u32, u32)) -> Server {
     let broker = json!({"brokerName": name, "brokerAddrs": {"0": address}});
     let queues = json!({"brokerName": name, "readQueueNums": read_queues, "writeQueueNums": 4, "perm": perm});
     let route = json!({"brokerDatas": [broker], "queueDatas": [queues]});
-    stub(513, [(105, route.to_string()), (106, json!({"brokerAddrTable": {name: broker}}).to_string())]).await
-}
-
-async fn stub(version: i16, bodies: [(i32, String); 2]) -> Server {
-    let mut config = ServerConfig::default();
-    config.version = version;
-    Server::bind(([127, 0, 0, 1], 0).into(), Arc::new(Bodies(bodies)), config).await.expect("a free port")
-}
-
-/// The body of the response, by request code. An empty one stands for an exception.
-#[derive(Debug)]
-struct Bodies([(i32, String); 2]);
-
-impl Handler for Bodies {
-    async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
-        let (_, body) = self.0.iter().find(|(code, _)| Code(*code) == request.code())?;
-        let code = if body.is_empty() { Code::SYSTEM_ERROR } else { Code::SUCCESS };
-        Some(Response { code, remark: None, header: Box::new(()), body: body.clone().into() })
-    }
+    canned(513, [(105, route.to_string()), (106, json!({"brokerAddrTable": {name: broker}}).to_string())])
+        .await
 }
 
 const SECRET: &str = "open-sesame";

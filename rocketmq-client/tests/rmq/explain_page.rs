@@ -1,12 +1,6 @@
 //! The page of `rmq explain --html`, in the `chromium` on PATH.
 
-use std::{
-    fs,
-    os::unix::fs::MetadataExt as _,
-    path::Path,
-    process::{self, Stdio},
-    time::Duration,
-};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path, process::Stdio, time::Duration};
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -14,17 +8,18 @@ use tokio::{process::Command, time::timeout};
 
 use crate::{
     explain::LINE,
+    fixtures::TempFolder,
     process::{ProcessOutput, command},
 };
 
 #[tokio::test]
 async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("explain-page-{}", process::id()));
-    fs::create_dir_all(&folder).unwrap();
+    let temporary = TempFolder::new();
+    let folder = temporary.path();
     fs::write(folder.join("app.log"), log()).unwrap();
-    let output = command(["explain", "app.log", "--html", "page.html"]).current_dir(&folder).output().await;
+    let output = command(["explain", "app.log", "--html", "page.html"]).current_dir(folder).output().await;
     assert!(output.unwrap().status.success());
-    let mut found = operate(&folder).await;
+    let mut found = operate(folder).await;
     println!("{}", found["drawMs"].take());
     let expected = json!({
         "all": "100,001 failures, 75,001 with an unknown outcome",
@@ -37,17 +32,16 @@ async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() 
         "isSmall": true, "requests": 0, "drawMs": null,
     });
     assert_eq!(found, expected);
-    fs::remove_dir_all(folder).unwrap();
 }
 
 #[tokio::test]
 async fn a_log_after_the_option_is_read_and_not_overwritten() {
-    let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("explain-{}.log", process::id()));
+    let folder = TempFolder::new();
+    let log = folder.file("app.log");
     fs::write(&log, LINE).unwrap();
     let output = ProcessOutput::from(command(["explain", "--html"]).arg(&log).output().await.unwrap());
     assert!(output.out.starts_with("<!doctype html>") && output.out.contains("peer-silent"), "{output:?}");
     assert_eq!(fs::read_to_string(&log).unwrap(), LINE);
-    fs::remove_file(log).unwrap();
 }
 
 /// A line each millisecond, and one with markup.

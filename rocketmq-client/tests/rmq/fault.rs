@@ -1,6 +1,6 @@
 //! `rmq broker --fault`.
 
-use crate::process::{RunningProcess, rmq};
+use crate::process::{EXPIRY_MS, RunningProcess, rmq};
 
 /// `rmq broker` with these arguments, and the address of its name server.
 async fn broker(args: &str) -> (RunningProcess, String) {
@@ -27,7 +27,8 @@ async fn messages_go_to_the_broker_without_a_fault() {
 async fn several_faults_strike_in_order_and_each_is_in_the_report() {
     let faults = "--fault code=310,times=1,answer=16:no --fault code=310,times=1,never";
     let (_broker, address) = broker(&format!("--topic t:1 {faults}")).await;
-    let line = "--topic t --count 3 --concurrency 1 --attempts 1 --timeout 2000 --output json";
+    let line =
+        format!("--topic t --count 3 --concurrency 1 --attempts 1 --timeout {EXPIRY_MS} --output json");
     let sent = rmq(&format!("produce --namesrv {address} {line}")).await;
     assert_eq!(sent.code, Some(1), "{sent:?}");
     let (events, summary) = sent.events();

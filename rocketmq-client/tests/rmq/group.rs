@@ -3,7 +3,7 @@
 use rocketmq_client::{Client, EmbeddedBroker, FaultSite, MessageFilter, MessageQueue};
 use serde_json::{Value, json};
 
-use crate::process::{ProcessOutput, rmq};
+use crate::process::{EXPIRY_MS, PATIENCE, ProcessOutput, rmq};
 
 #[tokio::test]
 async fn the_cluster_has_masters_and_replicas_and_marks_one_that_is_silent() {
@@ -13,7 +13,7 @@ async fn the_cluster_has_masters_and_replicas_and_marks_one_that_is_silent() {
     assert!(out.contains(&format!("DefaultCluster  broker-0  master     {master}  embedded")), "{out}");
     assert!(out.contains("broker-0  replica 1"), "{out}");
     broker.freeze(FaultSite::Replica { broker: 0, id: 1 }).unwrap();
-    let out = run(&broker, "cluster --output json --timeout 2000", 1).await.out;
+    let out = run(&broker, &format!("cluster --output json --timeout {EXPIRY_MS}"), 1).await.out;
     let codes = out.lines().map(|line| line.parse::<Value>().unwrap()["code_id"].take());
     assert_eq!(Value::from_iter(codes), json!([null, "RMQ-T01"]));
 }
@@ -41,7 +41,7 @@ async fn plans_show_what_is_at_stake_and_need_a_yes() {
     let broker = EmbeddedBroker::builder().topic("shop%t", 1).start().await.unwrap();
     run(&broker, "produce --topic shop%t --count 3", 0).await;
     let offsets = [(MessageQueue::new("shop%t", "broker-0", 0), 1)];
-    client(&broker).offsets().commit("shop%g", offsets).await.into_complete().unwrap();
+    client(&broker).offsets().timeout(PATIENCE).commit("shop%g", offsets).await.into_complete().unwrap();
     for (line, row) in [
         ("group reset -g g -t t --to earliest", "broker-0  0      1     0   repeats 1\n"),
         ("group reset -g g -t t --to latest", "broker-0  0      1     3   skips 2\n"),

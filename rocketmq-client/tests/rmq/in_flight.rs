@@ -3,14 +3,14 @@
 use serde_json::Value;
 
 use crate::{
-    process::{RunningProcess, rmq},
+    process::{EXPIRY_MS, RunningProcess, rmq},
     stub_broker::StubBroker,
 };
 
 #[tokio::test]
 async fn sigusr1_lists_the_requests_in_flight_and_changes_nothing() {
     let (server, broker) = StubBroker::start(None).await;
-    let line = format!("produce --namesrv {} --topic t --timeout 60000 --output json", server.local_addr());
+    let line = format!("produce --namesrv {} --topic t --output json", server.local_addr());
     let mut running = RunningProcess::start(&line);
     broker.arrived.acquire().await.expect("it is never closed").forget();
     for _ in 0..2 {
@@ -30,9 +30,10 @@ async fn sigusr1_lists_the_requests_in_flight_and_changes_nothing() {
 async fn the_report_lists_the_messages_whose_responses_may_still_come() {
     let (server, _broker) = StubBroker::start(None).await;
     let address = server.local_addr();
-    let line = format!("produce --namesrv {address} --topic t --count 2 --timeout 2000 --attempts 1");
-    let ended = rmq(&format!("{line} --output json")).await;
-    let (_, summary) = ended.events();
+    let line = format!("produce --namesrv {address} --topic t --count 2 --timeout {EXPIRY_MS} --attempts 1");
+    let json_line = format!("{line} --output json");
+    let (json, text) = tokio::join!(rmq(&json_line), rmq(&line));
+    let (_, summary) = json.events();
     let left = &summary["in_flight"];
     assert_eq!(left["omitted"], 0);
     let requests = left["requests"].as_array().expect("a list");
@@ -40,8 +41,7 @@ async fn the_report_lists_the_messages_whose_responses_may_still_come() {
     for request in requests {
         assert_eq!((&request["request"], &request["stage"]), (&310.into(), &Value::Null), "{left}");
         assert_eq!(request["peer"], address.to_string(), "{left}");
-        assert!(request["age_ms"].as_u64() >= Some(2000), "{left}");
+        assert!(request["age_ms"].as_u64() >= Some(EXPIRY_MS), "{left}");
     }
-    let ended = rmq(&line).await;
-    assert!(ended.out.contains("\nin flight: 2\n  request 310 opaque "), "{ended:?}");
+    assert!(text.out.contains("\nin flight: 2\n  request 310 opaque "), "{text:?}");
 }

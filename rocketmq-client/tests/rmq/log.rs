@@ -1,6 +1,13 @@
 //! `RUST_LOG` and `-v`.
 
-use crate::process::{ProcessOutput, command, rmq};
+use std::net::SocketAddr;
+
+use futures_util::future::join_all;
+
+use crate::{
+    fixtures::closed_port,
+    process::{EXPIRY_MS, ProcessOutput, command, rmq},
+};
 
 /// Runs the program with the words of `line` as arguments and `RUST_LOG` set to `variable`.
 async fn logged(line: &str, variable: &str) -> ProcessOutput {
@@ -8,29 +15,36 @@ async fn logged(line: &str, variable: &str) -> ProcessOutput {
     ended.expect("the program starts").into()
 }
 
-const UNREACHABLE: &str = "produce --namesrv 127.0.0.1:1 --topic t --output json";
+/// A send through a name server that refuses connections.
+fn failing_send(closed: SocketAddr) -> String {
+    format!("produce --namesrv {closed} --topic t --timeout {EXPIRY_MS} --output json")
+}
 
 #[tokio::test]
 async fn rust_log_sets_levels_by_target_and_has_priority_over_the_option() {
     let (request, connections) = (" WARN rocketmq::request: ", " rocketmq_transport::");
-    for (line, variable, shown) in [
-        (UNREACHABLE.to_owned(), "", [false, false]),
-        (UNREACHABLE.to_owned(), "warn", [true, false]),
-        (UNREACHABLE.to_owned(), "rocketmq::request=warn,rocketmq_transport=info", [true, true]),
-        (format!("-v {UNREACHABLE}"), "", [true, true]),
-        (format!("-v {UNREACHABLE}"), "rocketmq::request=off", [false, true]),
-        (format!("-vvv {UNREACHABLE}"), "off", [false, false]),
-    ] {
+    let (_socket, closed) = closed_port();
+    let cases = [
+        ("", "", [false, false]),
+        ("", "warn", [true, false]),
+        ("", "rocketmq::request=warn,rocketmq_transport=info", [true, true]),
+        ("-v", "", [true, true]),
+        ("-v", "rocketmq::request=off", [false, true]),
+        ("-vvv", "off", [false, false]),
+    ];
+    let runs = cases.map(|(option, variable, shown)| async move {
+        let line = format!("{option} {}", failing_send(closed));
         let ended = logged(&line, variable).await;
         assert_eq!(ended.code, Some(1), "{ended:?}");
         let found = [request, connections].map(|target| ended.err.contains(target));
         assert_eq!(found, shown, "{line} with {variable:?}: {ended:?}");
-    }
+    });
+    join_all(runs).await;
 }
 
 #[tokio::test]
 async fn an_invalid_rust_log_gives_code_2_and_the_valid_form() {
-    let ended = logged(UNREACHABLE, "rocketmq=loud").await;
+    let ended = logged("produce --embedded --output json", "rocketmq=loud").await;
     assert_eq!((ended.code, &*ended.out), (Some(2), ""), "{ended:?}");
     for part in ["error: RUST_LOG is \"rocketmq=loud\"", "write a level, or target=level"] {
         assert!(ended.err.contains(part), "{part}: {ended:?}");
@@ -53,7 +67,8 @@ async fn the_help_lists_every_log_target() {
         .collect();
     let expected = ["rocketmq::request", "rocketmq::span", "rocketmq_transport", "rocketmq_client"];
     assert_eq!(targets, expected, "{help}");
-    for line in [UNREACHABLE, "produce --embedded --count 3 --output json"] {
+    let (_socket, closed) = closed_port();
+    for line in [&failing_send(closed), "produce --embedded --count 3 --output json"] {
         let ended = rmq(&format!("-vvv {line}")).await;
         let ours = ended.err.lines().filter(|line| line.contains("rocketmq"));
         for line in ours {

@@ -8,6 +8,7 @@ mod doctor;
 mod explain;
 mod explain_page;
 mod fault;
+mod fixtures;
 mod group;
 mod in_flight;
 mod interrupt;

@@ -7,7 +7,7 @@ use rocketmq_client::{
 };
 use serde_json::Value;
 
-use crate::process::{ProcessOutput, rmq};
+use crate::process::{EXPIRY_MS, PATIENCE, ProcessOutput, rmq};
 
 /// Two brokers, each with one queue of the topic `t`.
 struct Brokers {
@@ -28,14 +28,14 @@ impl Brokers {
     async fn send(&self, broker: usize, message: Message) -> SendReceipt {
         let mut options = SendOptions::default();
         options.queue = Some(MessageQueue::new("t", format!("broker-{broker}"), 0));
-        let producer = self.client.producer("p").build().expect("valid settings");
+        let producer = self.client.producer("p").timeout(PATIENCE).build().expect("valid settings");
         producer.send_with(message, options).await.expect("a running broker")
     }
 
     /// Makes a dead letter of the group `g` at each of `brokers`, and returns the ids.
     async fn dead_letters(&self, brokers: &[usize]) -> Vec<String> {
-        let consumer =
-            self.client.consumer("g", "t").start(StartPosition::Earliest).build().expect("valid settings");
+        let consumer = self.client.consumer("g", "t").start(StartPosition::Earliest).ack_timeout(PATIENCE);
+        let consumer = consumer.build().expect("valid settings");
         let mut ids = Vec::new();
         for broker in brokers {
             ids.push(self.send(*broker, Message::new("t", "poison")).await.message_id().to_owned());
@@ -178,9 +178,10 @@ async fn a_resend_without_a_response_is_unknown_and_is_not_repeated() {
     let brokers = Brokers::start().await;
     brokers.dead_letters(&[0, 0, 1]).await;
     brokers.fail(0, "code=36,never");
-    let outcomes =
-        brokers.column("outcome", "dlq resend -g g --mode group --yes --timeout 2000", 1, "2 of 3").await;
+    let resend = format!("dlq resend -g g --mode group --yes --timeout {EXPIRY_MS}");
+    let outcomes = brokers.column("outcome", &resend, 1, "2 of 3").await;
     assert_eq!(outcomes[3..], ["unknown", "failed", "done"]);
+    brokers.embedded.wait_for_stored("%RETRY%g", 2, PATIENCE).await.unwrap();
     assert_eq!(brokers.embedded.stored_count("%RETRY%g"), 2);
 }
 

@@ -6,10 +6,10 @@ use serde_json::Value;
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
-    task::AbortHandle,
 };
 
 use crate::{
+    fixtures::closed_port,
     process::{RunningProcess, rmq},
     socks5_proxy::serve,
 };
@@ -25,23 +25,23 @@ async fn broker() -> (RunningProcess, String, String) {
 }
 
 /// Forwards one connection after the other from a port of `[::1]` to `target`, as port forwarding does.
-async fn forward(target: String) -> (SocketAddr, AbortHandle) {
+async fn forward(target: String) -> SocketAddr {
     let listener = TcpListener::bind("[::1]:0").await.expect("a free port");
     let address = listener.local_addr().expect("an address");
-    let forwarding = tokio::spawn(async move {
+    tokio::spawn(async move {
         while let Ok((mut near, _)) = listener.accept().await {
             let mut far = TcpStream::connect(&target).await.expect("a broker");
             tokio::spawn(async move { copy_bidirectional(&mut near, &mut far).await });
         }
     });
-    (address, forwarding.abort_handle())
+    address
 }
 
 #[tokio::test]
 async fn a_mapped_broker_is_reached_through_a_forwarded_port() {
     let (_broker, namesrv, announced) = broker().await;
-    let (forwarded, forwarding) = forward(announced.clone()).await;
-    let (namesrv, _) = forward(namesrv).await;
+    let forwarded = forward(announced.clone()).await;
+    let namesrv = forward(namesrv).await;
     let map = format!("--map {announced}={forwarded}");
     for line in [
         format!("produce --namesrv {namesrv} --topic t {map} --output json"),
@@ -54,10 +54,11 @@ async fn a_mapped_broker_is_reached_through_a_forwarded_port() {
         let ended = rmq(&line).await;
         assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
     }
-    forwarding.abort();
-    let ended = rmq(&format!("produce --namesrv {namesrv} --topic t --timeout 300 {map}")).await;
-    assert_eq!(ended.code, Some(1), "the broker is only known at {forwarded}: {ended:?}");
-    assert!(ended.err.contains(&forwarded.to_string()) && !ended.err.contains(&announced), "{ended:?}");
+    let (_socket, closed) = closed_port();
+    let map = format!("--map {announced}={closed}");
+    let ended = rmq(&format!("produce --namesrv {namesrv} --topic t --when-unreachable fail {map}")).await;
+    assert_eq!(ended.code, Some(1), "the broker is only known at {closed}: {ended:?}");
+    assert!(ended.err.contains(&closed.to_string()) && !ended.err.contains(&announced), "{ended:?}");
 }
 
 #[tokio::test]

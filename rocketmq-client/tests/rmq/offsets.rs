@@ -3,7 +3,7 @@
 use rocketmq_client::{Client, EmbeddedBroker, MessageQueue};
 use serde_json::{Value, json};
 
-use crate::process::{ProcessOutput, RunningProcess, rmq};
+use crate::process::{EXPIRY_MS, PATIENCE, ProcessOutput, RunningProcess, rmq};
 
 /// `rmq broker` with these arguments and the topic `t` with four queues, and the address of its name server.
 async fn broker(args: &str) -> (RunningProcess, String) {
@@ -51,7 +51,7 @@ async fn a_group_has_its_lag_in_each_queue_and_in_total() {
     let client = Client::builder().namesrv(&address).build().unwrap();
     let queue = |id| MessageQueue::new("t", "broker-0", id);
     let commits = [(queue(0), 2), (queue(1), 1), (queue(2), 0)];
-    client.offsets().commit("readers", commits).await.into_complete().unwrap();
+    client.offsets().timeout(PATIENCE).commit("readers", commits).await.into_complete().unwrap();
     let line = format!("offsets --namesrv {address} --topic t --group readers");
     let ended = rmq(&line).await;
     assert_eq!((ended.code, ended.err.as_str()), (Some(0), ""), "{ended:?}");
@@ -84,8 +84,9 @@ total lag: 3 in 3 of 4 queues
 async fn a_stalled_queue_gives_code_1_and_its_stage_while_the_others_are_printed() {
     let (_broker, address) = broker("--fault code=30,queue=2,never").await;
     produce(&address, 4).await;
-    let line = format!("offsets --namesrv {address} --topic t --timeout 1000");
-    let ended = rmq(&line).await;
+    let line = format!("offsets --namesrv {address} --topic t --timeout {EXPIRY_MS}");
+    let with = async |args: &str| rmq(&format!("{line} {args}")).await;
+    let (ended, json, of_group) = tokio::join!(with(""), with("--output json"), with("--group readers"));
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let rows: Vec<_> = ended.out.lines().skip(1).collect();
     assert_eq!(
@@ -97,13 +98,11 @@ async fn a_stalled_queue_gives_code_1_and_its_stage_while_the_others_are_printed
     assert!(ended.err.contains("(1 reading): t@broker-0:2 "), "{ended:?}");
     assert_eq!(ended.err.lines().count(), 1, "{ended:?}");
 
-    let ended = rmq(&format!("{line} --output json")).await;
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    let rows = lines(&ended);
+    assert_eq!(json.code, Some(1), "{json:?}");
+    let rows = lines(&json);
     assert_eq!((&rows[1]["offset"], rows[1].get("error")), (&1.into(), None));
     assert_eq!((&rows[2]["offset"], &rows[2]["stage"]), (&Value::Null, &"reading".into()));
-    let ended = rmq(&format!("{line} --group readers")).await;
-    assert_eq!((ended.code, ended.err.lines().count()), (Some(1), 1), "{ended:?}");
+    assert_eq!((of_group.code, of_group.err.lines().count()), (Some(1), 1), "{of_group:?}");
 }
 
 #[tokio::test]

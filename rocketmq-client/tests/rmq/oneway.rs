@@ -1,11 +1,12 @@
 //! `rmq produce --oneway`.
 
-use std::net::TcpListener;
-
 use rocketmq_client::{EmbeddedBroker, FaultSite};
 use serde_json::{Value, json};
 
-use crate::process::rmq;
+use crate::{
+    fixtures::closed_port,
+    process::{rmq, until},
+};
 
 #[tokio::test]
 async fn a_one_way_message_counts_as_written_even_if_the_broker_ignores_it() {
@@ -25,17 +26,15 @@ async fn a_one_way_message_counts_as_written_even_if_the_broker_ignores_it() {
         assert_eq!(summary["outcome"], json!({ "written": 3, "failed": 0 }));
         assert_eq!((&summary["written_bytes"], summary.get("stored_bytes")), (&30.into(), None));
         // The program waits only for the socket, so the broker may still be reading.
-        while broker.stored_count("t") < 3 || broker.faults_struck(FaultSite::EveryBroker).unwrap() < ignored
-        {
-            tokio::task::yield_now().await;
-        }
+        let struck = || broker.faults_struck(FaultSite::EveryBroker).unwrap();
+        until(|| broker.stored_count("t") >= 3 && struck() >= ignored).await;
     }
     assert_eq!(broker.stored_count("t"), 3);
 }
 
 #[tokio::test]
 async fn a_one_way_message_that_cannot_be_sent_fails_like_any_other() {
-    let dead = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (_socket, dead) = closed_port();
     let line = format!("produce --namesrv {dead} --topic t --oneway --timeout 300 --output json");
     let ended = rmq(&line).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");

@@ -3,13 +3,20 @@
 use std::{
     ffi::OsStr,
     process::{Output, Stdio},
+    time::Duration,
 };
 
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
     process::{Child, ChildStderr, ChildStdin, ChildStdout, Command},
+    time::{sleep, timeout},
 };
+
+/// The limit for what must succeed. It is enough for a starved process, and shorter than a queue lock lasts.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(45);
+/// The timeout in milliseconds of a request that gets no response. The steps before it must succeed within this time.
+pub(crate) const EXPIRY_MS: u64 = 5_000;
 
 /// The output and the exit code of a process that has ended.
 #[derive(Debug)]
@@ -39,8 +46,20 @@ impl From<Output> for ProcessOutput {
     }
 }
 
-/// The program with these arguments, without the environment variables that it reads. It is killed if the test ends first.
+/// As [`command_as_typed`], with [`PATIENCE`] in place of a default timeout, which a starved process can miss.
 pub(crate) fn command(args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
+    let args: Vec<_> = args.into_iter().collect();
+    let name = args.iter().filter_map(|arg| arg.as_ref().to_str()).find(|word| !is_global_option(word));
+    let is_set = args.iter().any(|arg| arg.as_ref() == "--timeout" || arg.as_ref() == "--help");
+    let mut command = command_as_typed(&args);
+    if !is_set && name.is_some_and(|name| !WITHOUT_TIMEOUT.contains(&name)) {
+        command.args(["--timeout", &PATIENCE.as_millis().to_string()]);
+    }
+    command
+}
+
+/// The program with these arguments, without the environment variables that it reads. It is killed if the test ends first.
+pub(crate) fn command_as_typed(args: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rmq"));
     command.args(args).kill_on_drop(true);
     for variable in ["NAMESRV_ADDR", "RMQ_SECRET_KEY", "RUST_LOG"] {
@@ -115,6 +134,23 @@ impl RunningProcess {
     }
 }
 
+/// Waits for a condition that has no event to await.
+pub(crate) async fn until(condition: impl Fn() -> bool) {
+    let wait = async {
+        while !condition() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(PATIENCE, wait).await.expect("the condition is met");
+}
+
+/// Whether `word` is an option that can precede the name of a command, or its value.
+fn is_global_option(word: &str) -> bool {
+    word.starts_with('-') || ["text", "json"].contains(&word)
+}
+
 async fn line_of(lines: &mut Lines<impl AsyncBufRead + Unpin>) -> Option<String> {
     lines.next_line().await.expect("the program writes UTF-8")
 }
+
+const WITHOUT_TIMEOUT: [&str; 5] = ["broker", "completions", "consume", "explain", "id"];

@@ -7,7 +7,8 @@ use rocketmq_transport::AclSigner;
 use serde_json::Value;
 
 use crate::{
-    process::{command, rmq, rmq_with_input},
+    fixtures::{TempFolder, closed_port},
+    process::{EXPIRY_MS, command, rmq, rmq_with_input},
     stub_broker::StubBroker,
 };
 
@@ -59,7 +60,7 @@ async fn an_empty_input_sends_nothing_and_succeeds() {
 #[tokio::test]
 async fn body_keys_and_tag_are_stored_with_both_header_encodings_and_several_name_servers() {
     let broker = EmbeddedBroker::builder().brokers(2).topic("t", 2).start().await.unwrap();
-    let dead = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (_socket, dead) = closed_port();
     for header in ["json", "binary"] {
         let line = format!(
             "produce --namesrv {dead};{} --topic t --body hällo --key k1 --key k2 --tag fruit --count 4 --header {header}",
@@ -145,7 +146,7 @@ async fn messages_share_requests_with_automatic_batches() {
 
 #[tokio::test]
 async fn a_name_server_that_refuses_connections_fails_every_send_in_stage_route() {
-    let dead = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (_socket, dead) = closed_port();
     let line = format!("produce --namesrv {dead} --topic t --count 3 --timeout 300 --output json");
     let ended = rmq(&line).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
@@ -175,7 +176,7 @@ async fn a_silent_name_server_uses_the_whole_budget_in_stage_route() {
 #[tokio::test]
 async fn an_unknown_topic_fails_in_stage_route_with_its_name() {
     let broker = EmbeddedBroker::builder().auto_create_topics(AutoCreateTopics::Off).start().await.unwrap();
-    let line = format!("produce --namesrv {} --topic nosuch --timeout 2000 --output json", broker.namesrv());
+    let line = format!("produce --namesrv {} --topic nosuch --output json", broker.namesrv());
     let ended = rmq(&line).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let (events, _) = ended.events();
@@ -187,7 +188,8 @@ async fn an_unknown_topic_fails_in_stage_route_with_its_name() {
 async fn a_silent_broker_gives_certainty_unknown() {
     let (server, broker) = StubBroker::start(None).await;
     let address = server.local_addr();
-    let line = format!("produce --namesrv {address} --topic t --timeout 2000 --attempts 1 --output json");
+    let line =
+        format!("produce --namesrv {address} --topic t --timeout {EXPIRY_MS} --attempts 1 --output json");
     let ended = rmq(&line).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let (events, summary) = ended.events();
@@ -205,7 +207,8 @@ async fn requests_are_signed_with_the_secret_key_of_a_file_or_the_environment_wh
     let signer = AclSigner::new("me", "hush").unwrap();
     let (server, broker) = StubBroker::start(Some(signer)).await;
     broker.allowed.add_permits(100);
-    let path = format!("{}/secret", env!("CARGO_TARGET_TMPDIR"));
+    let folder = TempFolder::new();
+    let path = folder.file("secret");
     fs::write(&path, "hush\n").unwrap();
     let line = format!("-vvv produce --namesrv {} --topic t --count 3 --access-key me", server.local_addr());
     for output in ["text", "json"] {

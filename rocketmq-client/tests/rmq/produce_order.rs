@@ -28,9 +28,7 @@ async fn a_failed_batch_is_reported_and_the_rest_follows_in_order() {
         .unwrap();
     // With this property, the messages that are submitted together need several batches.
     let flags = format!("--count 300 --size 1 --property p={} --attempts 1 --output json", "x".repeat(2_000));
-    let ended =
-        rmq(&format!("produce --namesrv {} -t t --sharding-key k --timeout 60s {flags}", broker.namesrv()))
-            .await;
+    let ended = rmq(&format!("produce --namesrv {} -t t --sharding-key k {flags}", broker.namesrv())).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let lines = ended.out.lines().take(300).map(|line| serde_json::from_str(line).unwrap());
     let lines: Vec<serde_json::Value> = lines.collect();

@@ -4,7 +4,10 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::process::{ProcessOutput, command, rmq};
+use crate::{
+    fixtures::TempFolder,
+    process::{ProcessOutput, command, command_as_typed, rmq},
+};
 
 const SEND_MEMBERS: [&str; 11] = [
     "event",
@@ -45,13 +48,13 @@ fn sorted<const N: usize>(mut names: [&'static str; N]) -> [&'static str; N] {
 
 #[tokio::test]
 async fn every_stored_message_has_one_line_and_the_summary_is_last() {
-    let ended = rmq("produce --embedded --count 50 --size 10 --output json").await;
+    let ended = rmq("produce --embedded --count 50 --size 10 --timeout 60000 --output json").await;
     assert_eq!((ended.code, ended.err.as_str()), (Some(0), ""));
     let (events, summary) = ended.events();
     for (seq, event) in events.iter().enumerate() {
         assert_eq!(members(event), sorted(SEND_MEMBERS));
         assert_eq!((event["seq"].as_u64(), &event["outcome"]), (Some(seq as u64), &Value::from("stored")));
-        assert_eq!((&event["broker"], &event["budget_ms"]), (&Value::from("broker-0"), &Value::from(3_000)));
+        assert_eq!((&event["broker"], &event["budget_ms"]), (&Value::from("broker-0"), &Value::from(60_000)));
         let [attempt] = &event["attempts"].as_array().unwrap()[..] else { panic!("one attempt: {event}") };
         assert_eq!(members(attempt), sorted(["broker", "peer", "stage", "certainty", "elapsed_us"]));
         assert_eq!(
@@ -72,6 +75,12 @@ async fn every_stored_message_has_one_line_and_the_summary_is_last() {
 }
 
 #[tokio::test]
+async fn a_send_has_three_seconds_by_default() {
+    let ended = command_as_typed(["produce", "--embedded", "--output", "json"]).output().await.unwrap();
+    assert_eq!(ProcessOutput::from(ended).events().0[0]["budget_ms"], 3_000);
+}
+
+#[tokio::test]
 async fn ten_thousand_messages_to_an_embedded_broker_are_all_stored() {
     let ended = rmq("produce --embedded --count 10000").await;
     assert_eq!((ended.code, ended.err.as_str()), (Some(0), ""), "{ended:?}");
@@ -81,7 +90,8 @@ async fn ten_thousand_messages_to_an_embedded_broker_are_all_stored() {
 
 #[tokio::test]
 async fn only_the_first_failures_are_listed() {
-    let input = format!("{}/empty-lines", env!("CARGO_TARGET_TMPDIR"));
+    let folder = TempFolder::new();
+    let input = folder.file("empty-lines");
     fs::write(&input, "\n".repeat(1_000)).unwrap();
     let ended = rmq(&format!("produce --embedded --raw --file {input}")).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");

@@ -2,14 +2,19 @@
 
 use rocketmq_client::{Client, EmbeddedBroker, StartPosition};
 
-use crate::process::rmq;
+use crate::process::{EXPIRY_MS, PATIENCE, rmq};
 
 #[tokio::test]
 async fn a_request_prints_its_reply_or_says_that_none_came() {
     let broker = EmbeddedBroker::builder().topic("prices", 1).start().await.unwrap();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
-    let consumer = client.consumer("shop", "prices").start(StartPosition::Earliest).build().unwrap();
-    let producer = client.producer("shop").build().unwrap();
+    let consumer = client
+        .consumer("shop", "prices")
+        .start(StartPosition::Earliest)
+        .ack_timeout(PATIENCE)
+        .build()
+        .unwrap();
+    let producer = client.producer("shop").timeout(PATIENCE).build().unwrap();
     let replied = tokio::spawn(async move {
         let request = consumer.receive().await.unwrap();
         assert_eq!((&request.body()[..], request.tag()), (&b"apple"[..], Some("fruit")));
@@ -17,11 +22,11 @@ async fn a_request_prints_its_reply_or_says_that_none_came() {
         request.ack().await.unwrap();
     });
     let line = format!("request --namesrv {} --topic prices --tag fruit --body", broker.namesrv());
-    let ended = rmq(&format!("{line} apple --timeout 20000")).await;
+    let ended = rmq(&format!("{line} apple")).await;
     assert_eq!((ended.code, &*ended.out), (Some(0), "12 cents\n"), "{ended:?}");
     replied.await.unwrap();
 
-    let ended = rmq(&format!("{line} stone --timeout 2000")).await;
+    let ended = rmq(&format!("{line} stone --timeout {EXPIRY_MS}")).await;
     assert_eq!((ended.code, &*ended.out), (Some(1), ""), "{ended:?}");
     assert!(ended.err.contains("RMQ-C13 no reply"), "{ended:?}");
 }

@@ -13,6 +13,7 @@ use tokio::{
 };
 
 use crate::{
+    fixtures::TempFolder,
     process::{command, rmq, rmq_with_input},
     stub_broker::StubBroker,
 };
@@ -52,7 +53,7 @@ async fn lines_are_sent_as_those_of_the_clean_file() {
 #[tokio::test]
 async fn a_line_end_does_not_count_towards_the_limit() {
     let input = [&vec![b'x'; 4 << 20][..], b"\r\n"].concat();
-    let ended = rmq_with_input("produce --embedded --file - --timeout 60000", &input).await;
+    let ended = rmq_with_input("produce --embedded --file -", &input).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
@@ -80,7 +81,8 @@ async fn damaged_or_doubtful_text_is_reported_unless_it_is_raw() {
 async fn a_secret_key_signs_as_the_clean_one() {
     let (server, broker) = StubBroker::start(Some(AclSigner::new("me", "hu sh").unwrap())).await;
     broker.allowed.add_permits(100);
-    let path = format!("{}/saved-secret", env!("CARGO_TARGET_TMPDIR"));
+    let folder = TempFolder::new();
+    let path = folder.file("secret");
     let line = format!("produce --namesrv {} --topic t --access-key me", server.local_addr());
     for content in saved("hu sh \n") {
         fs::write(&path, &content).unwrap();
@@ -137,7 +139,8 @@ async fn edited_broadcast_offsets_are_read() {
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let target = format!("--namesrv {} --topic t", broker.namesrv());
     rmq_with_input(&format!("produce {target} --file - --concurrency 1"), b"a\nb\n").await;
-    let path = format!("{}/saved-offsets", env!("CARGO_TARGET_TMPDIR"));
+    let folder = TempFolder::new();
+    let path = folder.file("offsets");
     let text =
         r#"{"version":1,"group":"g","offsets":[{"topic":"t","broker":"broker-0","queue":0,"offset":1}]}"#;
     let [.., utf_16, _] = saved(text);

@@ -1,11 +1,10 @@
 //! `rmq route` and `rmq topic`.
 
-use std::net::TcpListener;
-
+use futures_util::future::join_all;
 use rocketmq_client::{EmbeddedBroker, FaultSite};
 use serde_json::{Value, json};
 
-use crate::process::rmq;
+use crate::{fixtures::closed_port, process::rmq};
 
 #[tokio::test]
 async fn a_route_lists_the_brokers_of_a_topic() {
@@ -86,15 +85,17 @@ async fn brokers_that_have_not_created_a_topic_are_named_with_the_reason() {
 
 #[tokio::test]
 async fn a_name_server_that_is_down_is_no_problem_if_another_one_runs() {
-    let dead = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (_socket, dead) = closed_port();
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
-    for command in ["topic list", "route --topic t", "topic create --topic u", "offsets --topic t"] {
+    let check = async |command: &str| {
         let ended = rmq(&format!("{command} --namesrv {dead},{}", broker.namesrv())).await;
         assert_eq!(ended.code, Some(0), "{command}: {ended:?}");
         let ended = rmq(&format!("{command} --namesrv {dead} --timeout 500")).await;
         assert_eq!(ended.code, Some(1), "{command}: {ended:?}");
         assert!(ended.err.contains(&dead.to_string()), "{command}: {ended:?}");
-    }
+    };
+    join_all(["topic list", "route --topic t", "topic create --topic u", "offsets --topic t"].map(&check))
+        .await;
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use rocketmq_client::{EmbeddedBroker, FaultSite};
 
-use crate::process::{ProcessOutput, RunningProcess, rmq};
+use crate::process::{EXPIRY_MS, ProcessOutput, RunningProcess, rmq};
 
 /// Two brokers with the topic `t`, and the arguments for it.
 async fn cluster() -> (EmbeddedBroker, String) {
@@ -59,7 +59,7 @@ async fn a_write_only_broker_is_named() {
 async fn a_lag_that_could_not_be_read_is_not_zero() {
     let (broker, topic) = cluster().await;
     broker.freeze(FaultSite::EveryBroker).unwrap();
-    let ended = rmq(&format!("offsets {topic} --group g")).await;
+    let ended = rmq(&format!("offsets {topic} --group g --timeout {EXPIRY_MS}")).await;
     assert!(ended.code == Some(1) && ended.out.ends_with("total lag: unknown\n"), "{ended:?}");
 }
 
@@ -67,10 +67,11 @@ async fn a_lag_that_could_not_be_read_is_not_zero() {
 async fn listings_name_a_silent_name_server() {
     let ((running, _), (frozen, _)) = (cluster().await, cluster().await);
     frozen.freeze(FaultSite::NameServer).unwrap();
-    for command in ["topic list", "route --topic t", "offsets --topic t"] {
+    let names_it = async |command: &str| {
         let ended = rmq(&format!("{command} --namesrv {};{}", running.namesrv(), frozen.namesrv())).await;
         assert_ended(&ended, 0, &format!("may be incomplete: name server {} silent", frozen.namesrv()));
-    }
+    };
+    tokio::join!(names_it("topic list"), names_it("route --topic t"), names_it("offsets --topic t"));
 }
 
 #[tokio::test]

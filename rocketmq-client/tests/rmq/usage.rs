@@ -2,7 +2,10 @@
 
 use std::{fs, net::TcpListener};
 
-use crate::process::{command, rmq};
+use crate::{
+    fixtures::TempFolder,
+    process::{ProcessOutput, command, command_as_typed, rmq},
+};
 
 #[tokio::test]
 async fn invalid_arguments_give_code_2_and_the_reason() {
@@ -103,7 +106,8 @@ async fn invalid_arguments_about_a_cluster_give_code_2_and_the_reason() {
 }
 
 async fn assert_refused(line: &str, reason: &str) {
-    let ended = rmq(line).await;
+    let ended = command_as_typed(line.split_whitespace()).output().await;
+    let ended = ProcessOutput::from(ended.expect("the program starts"));
     assert_eq!(ended.code, Some(2), "{line}: {ended:?}");
     assert!(ended.err.contains(reason), "{line}: {ended:?}");
     assert_eq!(ended.out, "", "{line}");
@@ -127,7 +131,8 @@ async fn an_invalid_secret_key_is_refused_without_being_shown() {
     for (name, secret, reason) in
         [("empty", &b"\n"[..], "the secret key is empty"), ("binary", b"hush\xff", "does not hold UTF-8")]
     {
-        let path = format!("{}/secret-{name}", env!("CARGO_TARGET_TMPDIR"));
+        let folder = TempFolder::new();
+        let path = folder.file(name);
         fs::write(&path, secret).unwrap();
         let ended = rmq(&format!("produce --embedded --access-key me --secret-key-file {path}")).await;
         assert_eq!(ended.code, Some(2), "{ended:?}");
@@ -137,8 +142,8 @@ async fn an_invalid_secret_key_is_refused_without_being_shown() {
 
 #[tokio::test]
 async fn a_port_in_use_gives_code_1_and_the_address() {
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let held = TcpListener::bind(taken).unwrap();
+    let held = TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = held.local_addr().unwrap();
     let ended = rmq(&format!("broker --port {}", taken.port())).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(ended.err.contains(&format!("cannot listen on {taken}: Address already in use")), "{ended:?}");
