@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
 use tokio::{process::Command, time::timeout};
 
 /// The program of an example, which must be newer than its `source`.
@@ -45,7 +44,10 @@ async fn every_example_ends_with_success() {
     let entries = fs::read_dir(folder).expect("the examples").map(|entry| entry.expect("an example").path());
     let sources: Vec<_> = entries.filter(|path| path.extension().is_some_and(|it| it == "rs")).collect();
     assert!(!sources.is_empty());
-    join_all(sources.iter().map(|source| run(source))).await;
+    // Some have short timeouts, and all at once would starve each other.
+    for source in &sources {
+        run(source).await;
+    }
 }
 
 /// Far more than an example takes on a slow machine.
