@@ -1,7 +1,5 @@
 import java.nio.charset.StandardCharsets;
 import java.util.List;
-import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.TimeUnit;
 import org.apache.rocketmq.acl.common.AclClientRPCHook;
 import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.ClientConfig;
@@ -12,6 +10,7 @@ import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
+import org.apache.rocketmq.client.consumer.store.ReadOffsetType;
 import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.impl.MQClientManager;
 import org.apache.rocketmq.client.impl.factory.MQClientInstance;
@@ -151,19 +150,22 @@ public class Requests {
     private static void member(String nameServer) throws Exception {
         var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-member"));
         consumer.subscribe(NAME, "paid || sent");
-        var retried = new CountDownLatch(1);
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             if (messages.get(0).getReconsumeTimes() == 0) {
                 context.setDelayLevelWhenNextConsume(1);
                 return ConsumeConcurrentlyStatus.RECONSUME_LATER;
             }
-            retried.countDown();
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         consumer.start();
-        while (!retried.await(500, TimeUnit.MILLISECONDS)) {
-            instance(consumer).updateTopicRouteInfoFromNameServer();
-            instance(consumer).rebalanceImmediately();
+        // The shutdown commits only the offsets in this store, which learns of a message some time after its listener has returned.
+        for (String topic : List.of(NAME, "%RETRY%" + NAME + "-member")) {
+            var queue = new MessageQueue(topic, "broker-a", 0);
+            while (consumer.getOffsetStore().readOffset(queue, ReadOffsetType.READ_FROM_MEMORY) < 1) {
+                instance(consumer).updateTopicRouteInfoFromNameServer();
+                instance(consumer).rebalanceImmediately();
+                Thread.sleep(100);
+            }
         }
         consumer.shutdown();
     }

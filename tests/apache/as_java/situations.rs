@@ -162,7 +162,9 @@ async fn checks(client: &Client, recorder: &Recorder) -> Outcome {
     member.receive().await?.retry().await?;
     let other = member_of(&Client::builder().namesrv(&recorder.namesrv).build()?, "checks").build()?;
     other.start().await?;
-    sent(recorder, 400).await;
+    for &code in Situation::Checks.codes() {
+        sent(recorder, code).await;
+    }
     Ok(())
 }
 
