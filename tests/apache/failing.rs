@@ -1,14 +1,15 @@
 //! One of two brokers is shut down, frozen or killed in the middle of steady traffic. All producers have the default budget of 3 s.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, thread};
 
 use rocketmq_client::{Duplicates, Producer};
-use rocketmq_tests::apache::{Cluster, Member, wait_for};
+use rocketmq_tests::apache::{Cluster, Member, connections_to, wait_for};
 use rocketmq_transport::{Certainty, Stage};
+use tokio::{runtime::Handle, task::block_in_place};
 
 use crate::{
     explain::LoggedProducer,
-    setup::{BUDGET, pair, started, wait_until_idle},
+    setup::{BUDGET, RESTART, pair, started, wait_until_idle},
     traffic::{SendResult, Traffic, compare_with_store},
 };
 
@@ -16,8 +17,17 @@ use crate::{
 async fn a_broker_that_shuts_down_fails_no_send_that_another_one_could_take() {
     let mut cluster = pair().lock().await;
     let runs = Runs::start(&cluster, ["shut-down-once", "shut-down-again"]).await;
-    cluster.terminate(FAILING).expect("a running process");
-    let outcomes = runs.end().await;
+    let broker = cluster.brokers()[0];
+    let outcomes = thread::scope(|scope| {
+        scope.spawn(|| cluster.terminate(FAILING).expect("a running process"));
+        // The broker closes its connections long before it ends.
+        let closed = || match connections_to(broker).len() {
+            0 => Ok(()),
+            open => Err(format!("{open} are open")),
+        };
+        wait_for("end of all connections", RESTART, closed).unwrap_or_else(|error| panic!("{error}"));
+        block_in_place(|| Handle::current().block_on(runs.end()))
+    });
     cluster.restart(FAILING).unwrap_or_else(|error| panic!("{error}"));
     outcomes.check(&cluster);
 }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_tests::apache::java_program;
+use rocketmq_tests::apache::{QUICK_JVM, java_program};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
     process::{Child, ChildStdout, Command},
@@ -35,7 +35,7 @@ impl MqAdmin {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/MqAdmin.java");
         let program = java_program(version, &source, &[], &home).unwrap_or_else(|error| panic!("{error}"));
         let mut java = Command::new("java");
-        java.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]).args(program);
+        java.arg("-Xmx256m").args(QUICK_JVM).args(program);
         java.arg(namesrv.to_string()).current_dir(&home).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut java = java.kill_on_drop(true).spawn().expect("Java is installed");
         let output = BufReader::new(java.stdout.take().expect("a pipe")).lines();

@@ -1,6 +1,6 @@
 //! The clusters and producers of these tests.
 
-use std::{net::SocketAddr, sync::OnceLock, time::Duration};
+use std::{net::SocketAddr, sync::OnceLock, thread, time::Duration};
 
 use rocketmq_client::{Client, Producer, ProducerBuilder};
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, Proxy, wait_for};
@@ -17,10 +17,9 @@ pub(crate) fn cluster_for_consumers() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
         let broker = serving_consumers("broker-a").with("enablePropertyFilter", "true");
+        let broker = broker.with("traceTopicEnable", "true").with("regionId", "eu-1");
         let broker = broker.with("transactionTimeOut", "1000").with("transactionCheckInterval", "1000");
-        let broker = broker.with("transactionCheckMax", "300");
-        // The broker asks about an ended transaction, too, until it has recorded the end.
-        cluster_of(broker.with("transactionOpBatchInterval", "100"))
+        cluster_of(broker.with("transactionCheckMax", "300"))
     })
 }
 
@@ -32,10 +31,20 @@ pub(crate) fn proxied() -> (&'static Cluster, SocketAddr) {
     (cluster, PROXY.get_or_init(|| cluster.start_proxy().unwrap_or_else(|error| panic!("{error}"))).address())
 }
 
-/// The same with version 4.
+/// The same with version 4. Its name server can miss a topic that the broker creates by itself, such as a retry topic, while another
+/// test creates one. So the broker registers all topics again every few seconds.
 pub(crate) fn cluster_of_version_four() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    CLUSTER.get_or_init(|| start(ClusterSpec { version: "4.9.7".to_owned(), ..ClusterSpec::default() }))
+    CLUSTER.get_or_init(|| {
+        let cluster = start(ClusterSpec { version: "4.9.7".to_owned(), ..ClusterSpec::default() });
+        thread::spawn(|| {
+            loop {
+                thread::sleep(Duration::from_secs(3));
+                CLUSTER.wait().register_again().unwrap_or_else(|error| panic!("{error}"));
+            }
+        });
+        cluster
+    })
 }
 
 /// Two name servers and two brokers, for tests that stop some of them. The tests use the cluster one after the other, and

@@ -5,15 +5,14 @@ use std::{io, num::NonZeroUsize, path::Path, time::Duration};
 use rocketmq_client::{Client, Message, ReceivedMessage, SendOptions, StartPosition};
 use rocketmq_tests::apache::{Cluster, run_java};
 
-use crate::setup::{BUDGET, cluster_of, serving_consumers};
+use crate::setup::{BUDGET, cluster_for_consumers};
 
 /// A record that Apache's decoder has read, in the order of `Traces.java`.
 type Record = Vec<String>;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn apaches_decoder_reads_our_traces_and_those_of_a_send_equal_javas() {
-    let cluster =
-        cluster_of(serving_consumers("broker-a").with("traceTopicEnable", "true").with("regionId", "eu-1"));
+    let cluster = cluster_for_consumers();
     cluster.create_topic("traced", 1).expect("a running broker");
     let client = Client::builder().namesrv(&cluster.namesrv().to_string()).trace_topic("RMQ_SYS_TRACE_TOPIC");
     let client = client.build().expect("the settings are valid");
@@ -44,7 +43,7 @@ async fn apaches_decoder_reads_our_traces_and_those_of_a_send_equal_javas() {
     run.expect("it was closed");
     client.shutdown(BUDGET).await;
 
-    let records = read(&cluster, 8);
+    let records = read(cluster, 8);
     let of = |kind: &str, id: &str| {
         let mut found = records.iter().filter(|record| record[0] == kind && record[5] == id);
         found.next().unwrap_or_else(|| panic!("no {kind} of {id} in {records:?}"))

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// A producer whose group is named after `topic`, so that no other test gets its checks.
-fn producer(namesrv: SocketAddr, topic: &str) -> ProducerBuilder {
+pub(crate) fn producer(namesrv: SocketAddr, topic: &str) -> ProducerBuilder {
     Producer::builder(topic).namesrv(&namesrv.to_string()).topics([topic]).timeout(BUDGET)
 }
 

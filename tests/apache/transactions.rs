@@ -12,7 +12,9 @@ use rocketmq_client::{Message, Producer, SendOptions, Transaction, TransactionSt
 
 use crate::{
     consumer::{from_start, next},
-    setup::{BUDGET, client, cluster_of, producer, serving_consumers},
+    group_settings::eventually,
+    setup::{BUDGET, client, cluster_for_consumers},
+    transaction_checks::producer,
 };
 
 async fn begin(producer: &Producer, body: &'static str) -> Transaction {
@@ -22,13 +24,9 @@ async fn begin(producer: &Producer, body: &'static str) -> Transaction {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn apaches_consumer_receives_the_messages_that_were_committed_or_approved_by_the_checker() {
-    let broker = serving_consumers("broker-a");
-    let broker = broker.with("transactionTimeOut", "1000").with("transactionCheckInterval", "1000");
-    // The broker asks about an ended transaction, too, until it has recorded the end.
-    let broker = broker.with("transactionOpBatchInterval", "100");
-    let cluster = cluster_of(broker);
+    let cluster = cluster_for_consumers();
     cluster.create_topic("deals", 2).expect("a running broker");
-    let first = producer(cluster.namesrv()).build().expect("the settings are valid");
+    let first = producer(cluster.namesrv(), "deals").build().expect("the settings are valid");
     let committed = begin(&first, "committed").await;
     let mut expected = BTreeSet::from([committed.receipt().message_id().to_owned()]);
     begin(&first, "rolled back").await.rollback().await.unwrap_or_else(|error| panic!("{error}"));
@@ -44,7 +42,7 @@ async fn apaches_consumer_receives_the_messages_that_were_committed_or_approved_
     // Another producer of the group decides.
     let (cancelled, undecided) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let counters = (cancelled.clone(), undecided.clone());
-    let second = producer(cluster.namesrv()).topics(["deals"]).transaction_checker(move |message| {
+    let second = producer(cluster.namesrv(), "deals").transaction_checker(move |message| {
         let (cancelled, undecided) = counters.clone();
         async move {
             assert_eq!(message.topic(), "deals");
@@ -63,7 +61,7 @@ async fn apaches_consumer_receives_the_messages_that_were_committed_or_approved_
     let second = second.build().expect("the settings are valid");
     second.start().await.expect("the name server runs");
 
-    let consumer = from_start(&client(&cluster), "dealers", "deals").build().expect("the settings are valid");
+    let consumer = from_start(&client(cluster), "dealers", "deals").build().expect("the settings are valid");
     let mut received = BTreeSet::new();
     while received.len() < expected.len() {
         let delivery = next(&consumer).await;
@@ -71,7 +69,8 @@ async fn apaches_consumer_receives_the_messages_that_were_committed_or_approved_
         delivery.ack().await.unwrap_or_else(|error| panic!("{error}"));
     }
     assert_eq!(received, expected);
-    assert!(cancelled.load(Relaxed) >= 1 && undecided.load(Relaxed) >= 2);
+    assert!(undecided.load(Relaxed) >= 2);
+    eventually(|| (cancelled.load(Relaxed) >= 1).then_some(()).ok_or("no check of the cancelled one")).await;
     let of_java = cluster.dump("deals").expect("a running broker");
     assert_eq!(of_java.into_iter().map(|message| message.msg_id).collect::<BTreeSet<_>>(), expected);
 }

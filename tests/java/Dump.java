@@ -104,7 +104,7 @@ public class Dump {
     private static String sha256(byte[] bytes) throws Exception {
         StringBuilder hex = new StringBuilder();
         for (byte value : MessageDigest.getInstance("SHA-256").digest(bytes)) {
-            hex.append(String.format("%02x", value));
+            hex.append(Character.forDigit(value >> 4 & 15, 16)).append(Character.forDigit(value & 15, 16));
         }
         return hex.toString();
     }

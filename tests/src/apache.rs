@@ -23,6 +23,7 @@ pub use distribution::{java_program, run_java};
 pub use dump::Dumped;
 pub use error::HarnessError;
 pub use go::go_program;
+pub use jvm::QUICK_JVM;
 pub use node::BrokerSpec;
 pub use process::Process;
 pub use wait::wait_for;

@@ -1,6 +1,7 @@
 //! The published jars of a version, and our Java programs, which are compiled once.
 
 use std::{
+    env,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -100,6 +101,8 @@ fn download(version: &str, pom: &str) -> Result<PathBuf, HarnessError> {
     let pom = source(pom);
     cache::cached(version, "jars", &[&pom], |target| {
         let mut maven = watched("mvn");
+        let options = env::var("MAVEN_OPTS").unwrap_or_default();
+        maven.env("MAVEN_OPTS", format!("{} {options}", jvm::QUICK_JVM.join(" ")));
         maven.args(["-q", "-B", "--strict-checksums", "-f"]).arg(&pom);
         maven.arg(format!("-Drocketmq.version={version}")).arg("dependency:copy-dependencies");
         maven.arg(format!("-DoutputDirectory={}", target.display()));
@@ -115,7 +118,8 @@ fn source(name: &str) -> PathBuf {
 fn compile(version: &str, jars: &Path, sources: &[&Path]) -> Result<PathBuf, HarnessError> {
     cache::cached(version, "classes", sources, |target| {
         let mut compiler = watched("javac");
-        compiler.arg("-nowarn").arg("-cp").arg(jars.join("*")).arg("-d").arg(target).args(sources);
+        compiler.args(jvm::QUICK_JVM.map(|option| format!("-J{option}"))).args(["-nowarn", "-proc:none"]);
+        compiler.arg("-cp").arg(jars.join("*")).arg("-d").arg(target).args(sources);
         run("javac", compiler, target, COMPILE_LIMIT).map(drop)
     })
 }

@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 /// Arguments with which Java starts quickly, logs nothing, and keeps its files in `home`.
 pub(crate) fn arguments(home: &Path, class_path: &str) -> io::Result<Vec<String>> {
-    let quick = QUICK.iter().map(|&argument| argument.to_owned());
+    let quick = QUICK_JVM.iter().map(|&argument| argument.to_owned());
     Ok(quick.chain(quiet(home, class_path)?).collect())
 }
 
@@ -27,11 +27,19 @@ pub(crate) fn quiet(home: &Path, class_path: &str) -> io::Result<Vec<String>> {
     Ok(FIXED.iter().map(|&argument| argument.to_owned()).chain(own).collect())
 }
 
-const QUICK: [&str; 2] = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+/// The options with which a short-lived Java process needs the least processor time.
+pub const QUICK_JVM: [&str; 4] = [
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
+];
 
-const FIXED: [&str; 6] = [
+const FIXED: [&str; 7] = [
     "-XX:-UsePerfData",
     "-Drocketmq.client.logUseSlf4j=true",
+    // A process that is still loading its classes can miss the default of 3 s.
+    "-Dcom.rocketmq.remoting.client.connect.timeout=30000",
     // Version 4 needs these options to unmap files.
     "--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED",
     "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED",

@@ -1,11 +1,13 @@
 //! A name server, broker or proxy: its configuration, port and process.
 
 use std::{
+    collections::BTreeSet,
     fs,
     hash::{BuildHasher, RandomState},
     io,
     net::{Ipv4Addr, SocketAddr, TcpListener},
     path::PathBuf,
+    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
@@ -298,14 +300,18 @@ pub(crate) fn controller_address(name_server: SocketAddr) -> SocketAddr {
 }
 
 /// A free port of `ip`, with the other ports that a broker uses: two below for its second listener, one above for its slaves.
-/// It is outside the range of ports for outgoing connections, which could take the port while the broker is down.
+/// It is outside the range of ports for outgoing connections, which could take the port while the broker is down. For the
+/// same reason, and because a broker binds its ports seconds later, this process returns no port twice.
 fn free_port(ip: Ipv4Addr) -> u16 {
+    static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    let mut returned = RETURNED.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
         // The standard library has no other source of random numbers.
         let random = RandomState::new().hash_one(()) % u64::from(PORTS);
         let port = FIRST_PORT + u16::try_from(random).expect("it is below a number of 16 bits");
-        let free = |port: u16| TcpListener::bind((ip, port)).is_ok();
-        if [port - 2, port, port + 1].into_iter().all(free) {
+        let ports = [port - 2, port, port + 1];
+        if ports.iter().all(|port| !returned.contains(port) && TcpListener::bind((ip, *port)).is_ok()) {
+            returned.extend(ports);
             return port;
         }
     }
@@ -342,7 +348,7 @@ const PROXY: NodeProgram = NodeProgram {
 /// Each broker also has a topic of this name.
 pub(crate) const CLUSTER_NAME: &str = "c1";
 
-const BROKER_SETTINGS: [(&str, &str); 7] = [
+const BROKER_SETTINGS: [(&str, &str); 10] = [
     ("brokerId", "0"),
     ("mappedFileSizeCommitLog", "67108864"),
     ("mappedFileSizeConsumeQueue", "60000"),
@@ -350,9 +356,15 @@ const BROKER_SETTINGS: [(&str, &str); 7] = [
     ("timerWheelEnable", "false"),
     // Where it is enabled, an idle broker would compare all of it every second, which takes a fifth of a processor.
     ("timerFlushIntervalMs", "60000"),
-    // No flow control on a slow machine: by default, a broker refuses requests that have waited for 200 ms.
-    ("waitTimeMillsInSendQueue", "30000"),
+    // No flow control on a slow machine: by default, a broker refuses requests that have waited for 200 ms to 5 s.
+    ("brokerFastFailureEnable", "false"),
     ("osPageCacheBusyTimeOutMills", "30000"),
+    // A thread of version 5 spins for this time after the start, by default 10 s.
+    ("transactionMetricFlushInterval", "500"),
+    // A thread of 5.5.0 spins whenever the last end of a transaction is older than this interval. With the smallest batches, a broker still
+    // records each end at once, and so asks about no ended transaction.
+    ("transactionOpBatchInterval", "86400000"),
+    ("transactionOpMsgMaxSize", "1"),
 ];
 
 const SETTINGS: &str = "node.conf";

@@ -68,8 +68,13 @@ impl Cluster {
         })
     }
 
-    /// Setting its permission makes a broker register all topics under a new data version. One that is still starting is left alone.
-    fn register_again(&self) -> Result<(), HarnessError> {
+    /// Makes the brokers register all topics under a new data version, by setting their permission to reading and writing. One that is
+    /// still starting is left alone.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if a broker refuses.
+    pub fn register_again(&self) -> Result<(), HarnessError> {
         let name_servers = self.name_servers();
         self.brokers()
             .into_iter()
