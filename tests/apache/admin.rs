@@ -23,7 +23,7 @@ async fn topics_are_created_changed_and_listed() {
         closed.permission = TopicPermission::Read;
         admin.create_topic("administered", closed, &all).await.expect("a running broker");
         assert_route(cluster, &admin, 4, (true, false, 2)).await;
-        let producer = client.producer("apache-suite").build().expect("valid settings");
+        let producer = client.producer("apache-suite").timeout(BUDGET).build().expect("valid settings");
         let error = producer.send(Message::new("administered", "body")).await.expect_err("it is closed");
         assert!(error.to_string().contains("broker-a may not be written (permission 4)"), "{error}");
     }

@@ -138,7 +138,8 @@ async fn without_members(cluster: &Cluster, admin: &mut MqAdmin) {
 async fn with_members(cluster: &Cluster, admin: &mut MqAdmin) {
     admin.run(&["join", NAME, NAME, "*"]).await;
     let member = join(cluster, NAME).await;
-    let ids = listed(cluster, NAME).expect("the group exists");
+    let both = || listed(cluster, NAME).filter(|ids| ids[1].is_string()).ok_or("fewer than two members");
+    let ids = eventually(both).await;
     let java = ids[0].as_str().expect("a member");
     admin.shows(&["consumerConnection", "-g", NAME], &[java, member.member_id()]).await;
     until(cluster, "owners", json!([[java], [member.member_id()]])).await;

@@ -7,7 +7,7 @@ use rocketmq_tests::apache::{Cluster, run_java};
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use crate::{
-    consumer::{from_start, next, send},
+    consumer::{PATIENCE, from_start, next, send},
     setup::{BUDGET, client, cluster_for_consumers},
 };
 
@@ -21,7 +21,9 @@ async fn a_full_window_of_batches_that_nobody_reads_blocks_no_ack_heartbeat_or_s
     let client = client(cluster);
     send(&client, (0..ACKS).map(|number| Message::new("acked", number.to_string()))).await;
 
-    let idle = from_start(&client, "idle", "kept").max_buffered(1).build().expect("the settings are valid");
+    // Its batch does not expire, however long the acks take.
+    let idle = from_start(&client, "idle", "kept").max_buffered(1).invisible_time(10 * PATIENCE);
+    let idle = idle.build().expect("the settings are valid");
     let _held = next(&idle).await;
     let busy = from_start(&client, "busy", "acked").build().expect("the settings are valid");
     let sends = (0..SENDS).map(|number| Message::new("sent", number.to_string()));

@@ -44,13 +44,21 @@ async fn every_message_is_acked_although_a_broker_and_a_consumer_are_killed_and_
     let last_acks = ConsumerLog::read([&*before]).unconfirmed();
     wait_for_acks([&mut suspended, &mut replacement], count - last_acks - last_ack(&before));
     let sent_after = send(&client, messages(AFTER)).await;
-    wait_until_quiet([&mut suspended, &mut replacement]);
+    let sent = &sent_before | &sent_after;
+    wait_until_quiet([&mut suspended, &mut replacement], |[one, other]| {
+        let log = ConsumerLog::read([one, other, &before]);
+        let (received, unconfirmed) = (log.ids(), log.unconfirmed());
+        if received == sent && unconfirmed <= last_acks {
+            return Ok(());
+        }
+        Err(format!("{} of {} received, {unconfirmed} unconfirmed", received.len(), sent.len()))
+    });
 
     let after = [&suspended, &replacement].map(Process::lines);
     let log = ConsumerLog::read(after.iter().chain([&before]).map(String::as_str));
     let counts = log.check(KilledBroker { name: "broker-a", sent_before: &sent_before });
     println!("{count} messages were sent before the kill and {AFTER} after it: {counts:?}");
-    assert!(log.ids() == &sent_before | &sent_after, "{} of {} received", log.ids().len(), count + AFTER);
+    assert!(log.ids() == sent, "{} of {} received", log.ids().len(), count + AFTER);
     assert!(counts.unconfirmed <= last_acks, "{counts:?}");
     assert_eq!(stored_and_consumed(&cluster).await, (count + AFTER, count + AFTER));
 }
@@ -70,15 +78,19 @@ fn wait_for_acks(processes: [&mut Process; 2], count: usize) {
     });
 }
 
-/// Waits until the processes have written nothing for [`QUIET`]. It blocks.
-fn wait_until_quiet(processes: [&mut Process; 2]) {
+/// Waits until the processes have written nothing for [`QUIET`], and `complete` accepts their output. It blocks.
+fn wait_until_quiet(processes: [&mut Process; 2], complete: impl Fn([&str; 2]) -> Result<(), String>) {
     let (mut last, mut since) = (0, Instant::now());
     wait_for_output(processes, |[one, other]| {
         let written = one.len() + other.len();
         if written != last {
             (last, since) = (written, Instant::now());
         }
-        if since.elapsed() >= QUIET { Ok(()) } else { Err(format!("{written} bytes of output")) }
+        if since.elapsed() >= QUIET {
+            complete([one, other])
+        } else {
+            Err(format!("{written} bytes of output"))
+        }
     });
 }
 

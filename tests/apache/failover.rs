@@ -90,7 +90,7 @@ async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_
     };
     running.sent(&first);
     receive().await;
-    let queues = before.offsets().queues(TOPIC).await.unwrap();
+    let queues = before.offsets().timeout(BUDGET).queues(TOPIC).await.unwrap();
     behind.pause(queues.clone());
     let second = send_ten(&before).await;
     wait_for_replica(&cluster);

@@ -21,6 +21,7 @@ async fn java_gets_the_messages_with_its_tag_after_a_visit_of_our_consumer() {
         let consumer =
             visitor.pull_consumer("visited-group", "visited").filter(MessageFilter::tags(["paid"]));
         let consumer = consumer.build().unwrap();
+        consumer.start().await.expect("a running broker");
         timeout(Duration::from_secs(3), consumer.receive()).await.expect_err("the topic is empty");
         visitor.shutdown(BUDGET).await;
 
@@ -36,7 +37,7 @@ async fn java_serves_all_its_topics_and_retries_in_a_group_that_our_consumer_was
         cluster.create_topic("of-java", 4).expect("a running broker");
         let client = client(cluster);
         let consumer = client.pull_consumer("mixed-group", "of-both").build().unwrap();
-        timeout(Duration::from_millis(100), consumer.receive()).await.expect_err("the topic is empty");
+        consumer.start().await.expect("a running broker");
         wait_for_member(cluster, "mixed-group");
         let java = java_member(cluster, "mixed-group", &["of-both", "*", "of-java", "*"]);
 

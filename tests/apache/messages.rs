@@ -118,7 +118,8 @@ async fn messages_with_a_key_are_read_by_apaches_consumer_in_their_order() {
 async fn one_way_messages_are_read_by_apaches_consumer() {
     let cluster = cluster_for_consumers();
     cluster.create_topic("one-way", 2).expect("a running broker");
-    let producer = client(cluster).producer("one-way").build().expect("the settings are valid");
+    let producer =
+        client(cluster).producer("one-way").timeout(BUDGET).build().expect("the settings are valid");
     let mut sent = BTreeSet::new();
     for number in 0..50 {
         let receipt = producer.send_oneway(Message::new("one-way", number.to_string())).await;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{Message, Producer, SendErrorKind, SendReceipt};
+use rocketmq_client::{Message, Producer, SendErrorKind, SendOptions, SendReceipt};
 use rocketmq_tests::apache::Member;
-use rocketmq_transport::{Certainty, Code, Stage, TransportError};
+use rocketmq_transport::{Certainty, Code, RequestDeadline, Stage, TransportError};
 use tokio::{task::JoinSet, time::timeout};
 
 use crate::setup::{BUDGET, pair, producer, started, wait_until_idle};
@@ -16,17 +16,19 @@ async fn sends_avoid_a_frozen_broker_and_get_its_late_responses_after_it_resumes
     let settings = || producer(cluster.namesrv()).timeout(Duration::from_secs(3));
     let (before, meanwhile) = (settings(), settings());
     let producer = started(before).await;
-    let mut receipts = send_at_once(&producer).await;
+    let mut patient = SendOptions::default();
+    patient.deadline = Some(RequestDeadline::after(BUDGET));
+    let mut receipts = send_at_once(&producer, &patient).await;
     assert!(receipts.iter().all(|receipt| receipt.attempts().len() == 1), "{receipts:?}");
 
     cluster.freeze(Member::Broker(0)).expect("a running process");
     // One producer has a connection from before, the other connects to the frozen broker.
     let producers = [producer, started(meanwhile).await];
     for producer in &producers {
-        let passed = send_at_once(producer).await;
+        let passed = send_at_once(producer, &SendOptions::default()).await;
         assert!(passed.iter().all(|receipt| receipt.attempts().len() == 1 || receipt.broker() == "broker-b"));
         assert!(passed.iter().any(|receipt| receipt.attempts().len() == 2), "{passed:?}");
-        let spared = send_at_once(producer).await;
+        let spared = send_at_once(producer, &SendOptions::default()).await;
         assert!(spared.iter().all(|receipt| receipt.attempts().len() == 1), "{spared:?}");
         receipts.extend(passed.into_iter().chain(spared));
     }
@@ -70,10 +72,10 @@ async fn a_first_name_server_that_is_frozen_fails_no_send() {
 }
 
 /// Sends so many messages at the same time that each broker is the first choice for some.
-async fn send_at_once(producer: &Producer) -> Vec<SendReceipt> {
+async fn send_at_once(producer: &Producer, options: &SendOptions) -> Vec<SendReceipt> {
     let send = |_| {
-        let producer = producer.clone();
-        async move { producer.send(Message::new("frozen", "body")).await }
+        let (producer, options) = (producer.clone(), options.clone());
+        async move { producer.send_with(Message::new("frozen", "body"), options).await }
     };
     let sends: JoinSet<_> = (0..64).map(send).collect();
     let outcomes = sends.join_all().await;

@@ -44,6 +44,7 @@ async fn both_versions_continue_and_move_a_group_as_the_consumer_says() {
         for tag in ["a", "b", "a", "a", "b", "a"] {
             send(&client, [Message::new("moving", tag).with_tag(tag)]).await;
         }
+        cluster.wait_for_index().expect("a running broker");
         let tagged = || from_start(&client, "moving").filter(MessageFilter::tags(["a"]));
         let consumer = tagged().build().expect("the settings are valid");
         assert_eq!(receive(&consumer, 2).await, [0, 2]);
@@ -53,19 +54,24 @@ async fn both_versions_continue_and_move_a_group_as_the_consumer_says() {
 
         let consumer = tagged().invalid_offset(InvalidOffset::Fail).build().expect("the settings are valid");
         assert_eq!(receive(&consumer, 2).await, [3, 5]);
-        let queues = client.offsets().queues("moving").await.expect("the topic exists");
+        let queues = client.offsets().timeout(BUDGET).queues("moving").await.expect("the topic exists");
         for offset in [-3, 1_000] {
             consumer.seek(queues.clone(), QueuePosition::Offset(offset));
             let error = timeout(PATIENCE, consumer.receive()).await.expect("an error in time").unwrap_err();
             assert!(matches!(error, ReceiveError::InvalidOffset { earliest: 0, latest: 6, .. }), "{error}");
         }
+        // With a message to pass, the commit shows when the seek has found the end.
+        send(&client, [Message::new("moving", "passed").with_tag("a")]).await;
+        cluster.wait_for_index().expect("a running broker");
         consumer.seek(queues, QueuePosition::Latest);
-        let nothing = timeout(Duration::from_secs(2), consumer.receive()).await;
-        assert!(nothing.is_err(), "{nothing:?}");
+        tokio::select! {
+            received = consumer.receive() => panic!("{received:?}"),
+            () = wait_for_commit(cluster, "moving", 7) => {}
+        }
         send(&client, [Message::new("moving", "new").with_tag("a")]).await;
-        assert_eq!(receive(&consumer, 1).await, [6]);
+        assert_eq!(receive(&consumer, 1).await, [7]);
         consumer.shutdown(BUDGET).await;
-        assert_eq!(committed(&client, "moving").await, [Some(7)]);
+        assert_eq!(committed(&client, "moving").await, [Some(8)]);
     }
 }
 
@@ -110,6 +116,17 @@ pub(crate) async fn committed(client: &Client, topic: &str) -> Vec<Option<i64>> 
     let queues = offsets.queues(topic).await.expect("the topic exists");
     let committed = offsets.committed(&format!("pulling-{topic}"), queues).await;
     committed.into_complete().expect("a running broker").into_iter().map(|(_, offset)| offset).collect()
+}
+
+/// Waits until the only queue of `topic` has this committed offset.
+pub(crate) async fn wait_for_commit(cluster: &Cluster, topic: &str, offset: i64) {
+    let client = client(cluster);
+    let is_committed = async {
+        while committed(&client, topic).await != [Some(offset)] {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(PATIENCE, is_committed).await.expect("the commit");
 }
 
 /// Sends `own` messages with our producer and some with Apache's, and compares each with what Apache's consumer receives. Then all of them

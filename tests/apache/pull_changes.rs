@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use crate::{
     consumer::{PATIENCE, send},
     java_member::wait_for_member,
-    pull::{committed, from_start, receive},
+    pull::{committed, from_start, receive, wait_for_commit},
     setup::{BUDGET, client, client_at, cluster_for_consumers, cluster_of_version_four, proxied},
 };
 
@@ -30,16 +30,6 @@ fn consumer(cluster: &Cluster, topic: &str, start: QueuePosition) -> PullConsume
         .poll_time(Duration::from_secs(1))
         .build()
         .expect("valid settings")
-}
-
-async fn wait_for_commit(cluster: &Cluster, topic: &str, offset: i64) {
-    let client = client(cluster);
-    let is_committed = async {
-        while committed(&client, topic).await != [Some(offset)] {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    timeout(PATIENCE, is_committed).await.expect("the commit");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,7 +93,7 @@ async fn a_running_consumer_gets_all_messages_of_a_topic_that_is_created_again()
         fill(cluster, "pull-recreated", 1, 5).await;
         let consumer = consumer(cluster, "pull-recreated", QueuePosition::Earliest);
         receive(&consumer, 5).await;
-        let queues = client(cluster).offsets().queues("pull-recreated").await.unwrap();
+        let queues = client(cluster).offsets().timeout(BUDGET).queues("pull-recreated").await.unwrap();
         // The queue grows past the old offset before it is pulled again.
         consumer.pause(queues.clone());
         cluster.request(0, 215, &[("topic", "pull-recreated")], "").expect("a running broker");

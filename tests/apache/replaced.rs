@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use rocketmq_client::{Message, QueuePosition};
 use rocketmq_tests::apache::run_java;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     consumer::{PATIENCE, from_start, next, send},
-    setup::{client, cluster_for_consumers},
+    setup::{BUDGET, client, cluster_for_consumers},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,6 +23,20 @@ async fn a_group_of_apaches_push_consumer_continues_with_ours_and_its_retries_ca
     let printed = printed.unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(printed.lines().map(str::to_owned).collect::<BTreeSet<_>>(), texts(["one", "two", "later"]));
 
+    // Java's commit is one-way.
+    let offsets = client.offsets().timeout(BUDGET);
+    let queues = offsets.queues("replaced").await.expect("the topic exists");
+    let committed = async || {
+        let all =
+            offsets.committed("replaced", queues.clone()).await.into_complete().expect("a running broker");
+        all.iter().filter_map(|(_, offset)| *offset).sum::<i64>()
+    };
+    let has_arrived = async {
+        while committed().await < 3 {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(PATIENCE, has_arrived).await.expect("Java's commit");
     send(&client, ["three", "four", "five"].map(|body| Message::new("replaced", body))).await;
     let consumer = from_start(&client, "replaced", "replaced").build().expect("the settings are valid");
     let mut received = BTreeSet::new();

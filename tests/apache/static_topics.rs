@@ -19,11 +19,12 @@ async fn messages_are_sent_to_the_queues_of_a_static_topic_and_pulled_from_them(
         assert_eq!(receipt.attempts().len(), 1);
         sent.insert((receipt.queue().clone(), receipt.queue_offset(), receipt.message_id().to_owned()));
     }
-    let queues = client.offsets().queues("static").await.expect("the topic exists");
+    let offsets = client.offsets().timeout(BUDGET);
+    let queues = offsets.queues("static").await.expect("the topic exists");
     let names: Vec<_> = queues.iter().map(|queue| (queue.broker(), queue.id())).collect();
     assert_eq!(names, [("broker-a", 0), ("broker-a", 2), ("broker-a", 4), ("broker-b", 1), ("broker-b", 3)]);
     cluster.wait_for_index().expect("running brokers");
-    let latest = client.offsets().latest(queues).await.into_complete().expect("running brokers");
+    let latest = offsets.latest(queues).await.into_complete().expect("running brokers");
     assert!(latest.iter().all(|(_, offset)| *offset == 3), "{latest:?}");
 
     let consumer = client.pull_consumer("static-readers", "static").start(QueuePosition::Earliest);

@@ -199,7 +199,9 @@ async fn wait_for_failure(client: &Client, reason: &str) {
 /// Replaces the contents of the files of `issued`.
 fn replace(issued: &Issued, by: &Issued) {
     for (file, by) in [(&issued.certificate, &by.certificate), (&issued.key, &by.key)] {
-        fs::copy(by, file).expect("a file");
+        // A broker that reads half a file would not read it again.
+        let complete = file.with_extension("new");
+        fs::copy(by, &complete).and_then(|_| fs::rename(&complete, file)).expect("a file");
     }
 }
 

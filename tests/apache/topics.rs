@@ -11,6 +11,7 @@ async fn the_first_send_creates_a_topic_if_the_broker_allows_it() {
     let cluster = cluster();
     let producer = started(producer(cluster.namesrv())).await;
     let receipt = producer.send(Message::new("made-by-send", "body")).await.expect("the broker makes topics");
+    cluster.wait_for_route("made-by-send", |_| true).expect("the broker registers the topic");
     let stored = cluster.dump("made-by-send").expect("a running broker");
     let [dumped] = &stored[..] else { panic!("one message was sent: {stored:?}") };
     assert_eq!(dumped.msg_id, receipt.message_id());

@@ -46,6 +46,7 @@ public class Clients {
         try {
             Clients clients = new Clients(args[0], args[1]);
             clients.producer.setNamesrvAddr(args[0]);
+            clients.producer.setMqClientApiTimeout((int) PATIENCE_MS);
             // A retry on a busy machine would store a message twice.
             clients.producer.setSendMsgTimeout((int) PATIENCE_MS);
             clients.producer.start();
@@ -199,6 +200,7 @@ public class Clients {
     private void pushConsumerLocksItsQueue() throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("listeners");
         consumer.setNamesrvAddr(nameServer);
+        consumer.setMqClientApiTimeout((int) PATIENCE_MS);
         consumer.setInstanceName("listeners");
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe("ordered", "x || y");
@@ -243,6 +245,7 @@ public class Clients {
     private DefaultMQPullConsumer pullConsumer(String group) throws Exception {
         DefaultMQPullConsumer consumer = new DefaultMQPullConsumer(group);
         consumer.setNamesrvAddr(nameServer);
+        consumer.setMqClientApiTimeout((int) PATIENCE_MS);
         consumer.setInstanceName(group + System.nanoTime());
         consumer.start();
         return consumer;
@@ -251,6 +254,7 @@ public class Clients {
     private DefaultLitePullConsumer litePullConsumer(String group) {
         DefaultLitePullConsumer consumer = new DefaultLitePullConsumer(group);
         consumer.setNamesrvAddr(nameServer);
+        consumer.setMqClientApiTimeout((int) PATIENCE_MS);
         consumer.setInstanceName(group);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setAutoCommit(false);
@@ -258,8 +262,9 @@ public class Clients {
     }
 
     private DefaultMQAdminExt admin() throws Exception {
-        DefaultMQAdminExt admin = new DefaultMQAdminExt();
+        DefaultMQAdminExt admin = new DefaultMQAdminExt(PATIENCE_MS);
         admin.setNamesrvAddr(nameServer);
+        admin.setMqClientApiTimeout((int) PATIENCE_MS);
         admin.setInstanceName("admin" + System.nanoTime());
         admin.start();
         return admin;

@@ -30,12 +30,14 @@ public class GroupMember {
             System.out.println(message.getMsgId());
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
+        // Its first assignment renews the version of a subscription, which a heartbeat then takes to the broker.
+        var subscription = consumer.getDefaultMQPushConsumerImpl().getSubscriptionInner().get(args[2]);
+        long version = subscription.getSubVersion();
         consumer.start();
-        // Its first assignment renews the versions of its subscriptions.
-        while (consumer.getDefaultMQPushConsumerImpl().getRebalanceImpl().getProcessQueueTable().isEmpty()) {
+        var instance = consumer.getDefaultMQPushConsumerImpl().getmQClientFactory();
+        while (subscription.getSubVersion() == version || !instance.sendHeartbeatToAllBrokerWithLock()) {
             Thread.sleep(50);
         }
-        Thread.sleep(500);
         System.out.println("started");
     }
 }

@@ -2,6 +2,7 @@ import java.nio.charset.StandardCharsets;
 import org.apache.rocketmq.client.consumer.DefaultMQPullConsumer;
 import org.apache.rocketmq.client.consumer.PullResult;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
+import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
@@ -17,14 +18,20 @@ public class Namespaced {
         try {
             DefaultMQProducer producer = new DefaultMQProducer("java-writers");
             producer.setNamesrvAddr(args[0]);
+            producer.setMqClientApiTimeout(PATIENCE_MS);
             producer.setNamespace(args[1]);
             // A retry on a busy machine would store a message twice.
             producer.setSendMsgTimeout(PATIENCE_MS);
             producer.start();
-            producer.send(new Message(args[2], "from Java".getBytes(StandardCharsets.UTF_8)));
+            SendResult sent = producer.send(new Message(args[2], "from Java".getBytes(StandardCharsets.UTF_8)));
+            // A broker acknowledges a message before its queue has it.
+            while (producer.maxOffset(sent.getMessageQueue()) <= sent.getQueueOffset()) {
+                Thread.sleep(20);
+            }
 
             DefaultMQPullConsumer consumer = new DefaultMQPullConsumer("java-readers");
             consumer.setNamesrvAddr(args[0]);
+            consumer.setMqClientApiTimeout(PATIENCE_MS);
             consumer.setNamespace(args[1]);
             consumer.start();
             for (MessageQueue queue : consumer.fetchSubscribeMessageQueues(args[2])) {

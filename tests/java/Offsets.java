@@ -9,8 +9,9 @@ import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 public class Offsets {
     public static void main(String[] args) {
         try {
-            DefaultMQAdminExt admin = new DefaultMQAdminExt();
+            DefaultMQAdminExt admin = new DefaultMQAdminExt(30_000);
             admin.setNamesrvAddr(args[0]);
+            admin.setMqClientApiTimeout(30_000);
             admin.start();
             long time = Long.parseLong(args[3]);
             for (var entry : admin.examineConsumeStats(args[2], args[1]).getOffsetTable().entrySet()) {

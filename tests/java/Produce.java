@@ -16,6 +16,7 @@ public class Produce {
         try {
             DefaultMQProducer producer = new DefaultMQProducer("java-senders");
             producer.setNamesrvAddr(args[0]);
+            producer.setMqClientApiTimeout(PATIENCE_MS);
             // A retry on a busy machine would store a message twice.
             producer.setSendMsgTimeout(PATIENCE_MS);
             producer.start();

@@ -12,6 +12,7 @@ public class ProduceBatches {
         try {
             DefaultMQProducer producer = new DefaultMQProducer("java-batches");
             producer.setNamesrvAddr(args[0]);
+            producer.setMqClientApiTimeout(PATIENCE_MS);
             // A retry on a busy machine would store a batch twice.
             producer.setSendMsgTimeout(PATIENCE_MS);
             producer.start();

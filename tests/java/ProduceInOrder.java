@@ -14,6 +14,7 @@ public class ProduceInOrder {
         try {
             DefaultMQProducer producer = new DefaultMQProducer("java-senders-in-order");
             producer.setNamesrvAddr(args[0]);
+            producer.setMqClientApiTimeout(PATIENCE_MS);
             // A retry on a busy machine would store a message twice.
             producer.setSendMsgTimeout(PATIENCE_MS);
             producer.start();

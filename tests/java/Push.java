@@ -15,6 +15,7 @@ public class Push {
             CountDownLatch left = new CountDownLatch(Integer.parseInt(args[3]));
             DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
             consumer.setNamesrvAddr(args[0]);
+            consumer.setMqClientApiTimeout(30_000);
             consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
             consumer.subscribe(args[2], "*");
             consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {

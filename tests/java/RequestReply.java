@@ -22,6 +22,7 @@ public class RequestReply {
         try {
             DefaultMQProducer producer = new DefaultMQProducer("java-requesters");
             producer.setNamesrvAddr(args[0]);
+            producer.setMqClientApiTimeout(PATIENCE_MS);
             producer.setSendMsgTimeout(PATIENCE_MS);
             producer.start();
             Message reply = producer.request(message(args[2], "from java"), PATIENCE_MS);
@@ -41,6 +42,7 @@ public class RequestReply {
         CountDownLatch stopped = new CountDownLatch(1);
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("java-repliers");
         consumer.setNamesrvAddr(nameServer);
+        consumer.setMqClientApiTimeout(PATIENCE_MS);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (requests, context) -> {

@@ -32,6 +32,7 @@ public class Traces {
     private static void send(String nameServer, String topic) throws Exception {
         DefaultMQProducer producer = new DefaultMQProducer("tracers", true, null);
         producer.setNamesrvAddr(nameServer);
+        producer.setMqClientApiTimeout(30_000);
         producer.setSendMsgTimeout(30_000);
         producer.start();
         Message message = new Message(topic, "of java".getBytes(StandardCharsets.UTF_8));
@@ -45,6 +46,7 @@ public class Traces {
     private static void print(String nameServer, int count) throws Exception {
         DefaultLitePullConsumer consumer = new DefaultLitePullConsumer("trace-readers");
         consumer.setNamesrvAddr(nameServer);
+        consumer.setMqClientApiTimeout(30_000);
         consumer.start();
         Set<MessageQueue> queues = Set.copyOf(consumer.fetchMessageQueues(TRACE_TOPIC));
         consumer.assign(queues);
