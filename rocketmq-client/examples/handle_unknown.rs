@@ -23,12 +23,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // A payment must not be sent twice, so the producer does not repeat a send with an unknown outcome.
     let producer = Producer::builder("bank")
         .namesrv(broker.namesrv().as_str())
-        .timeout(Duration::from_millis(500))
         .duplicates(Duplicates::Forbid)
         .build()?;
 
-    // Sends have the request code 310. The first response comes after a second: it is too late for the send, but not lost.
-    broker.set_faults(FaultSite::EveryBroker, ["code=310,delay=1000".parse()?])?;
+    // Sends have the request code 310. The first response comes after four seconds: it is too late for the send, which has three, but not lost.
+    broker.set_faults(FaultSite::EveryBroker, ["code=310,delay=4000".parse()?])?;
     let error = send(&producer).await?;
     match error.late_outcome(Duration::from_secs(10)).await {
         LateOutcome::Stored { location, .. } => {

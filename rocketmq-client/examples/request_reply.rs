@@ -33,7 +33,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("an apple costs {}", String::from_utf8_lossy(reply.body()));
 
     let mut options = SendOptions::default();
-    options.deadline = Some(RequestDeadline::after(Duration::from_millis(500)));
+    options.deadline = Some(RequestDeadline::after(Duration::from_secs(3)));
     match producer.request(Message::new("price-requests", "stone"), options).await {
         Ok(_) => return Err("nobody sells stones".into()),
         // The broker has the request, so a consumer may have processed it.

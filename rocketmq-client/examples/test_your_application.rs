@@ -3,7 +3,7 @@
 //! In an application, the two functions below `main` are tests with the attribute `#[tokio::test]`. They run in parallel, since each
 //! has a broker of its own on free ports.
 
-use std::{error::Error, time::Duration};
+use std::error::Error;
 
 use rocketmq_client::{EmbeddedBroker, FaultSite, Message, Producer, SendError};
 
@@ -32,11 +32,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A broker with the topic of the application, and the application with a short timeout, so that no test takes long.
+/// A broker with the topic of the application, and the application.
 async fn start() -> Result<(EmbeddedBroker, Shop), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 1).start().await?;
-    let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str());
-    let producer = producer.timeout(Duration::from_secs(1)).build()?;
+    let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build()?;
     Ok((broker, Shop { producer, kept: Vec::new() }))
 }
 
