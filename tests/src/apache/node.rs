@@ -233,6 +233,8 @@ impl NodeConfig {
         command
             .env("ROCKETMQ_HOME", &self.folder)
             .args(self.program.memory)
+            // By default a server makes itself a key for TLS, which takes longer than the rest of its start. Later options override this.
+            .arg("-Dtls.server.mode=disabled")
             .args(&self.options)
             .args(machine);
         command.args([self.program.class, self.program.settings_flag]).arg(self.folder.join(SETTINGS));
