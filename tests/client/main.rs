@@ -83,3 +83,4 @@ mod traces;
 mod transaction_checks;
 mod transactions;
 mod unserved;
+mod versions;

@@ -52,9 +52,9 @@ impl SendRequest<'_> {
         fields.int(names.flag, self.flag.into());
         fields.str(names.properties, &self.properties);
         fields.int(names.reconsume_times, self.reconsume_times.into());
-        if self.batch {
-            fields.bool(names.batch, true);
-        }
+        // Version 5.2.0 fails unless both are there.
+        fields.bool(names.unit_mode, false);
+        fields.bool(names.batch, self.batch);
         fields.str(names.broker, &self.broker);
     }
 }
@@ -232,6 +232,7 @@ pub(crate) struct FieldNames {
     flag: &'static str,
     properties: &'static str,
     reconsume_times: &'static str,
+    unit_mode: &'static str,
     batch: &'static str,
     broker: &'static str,
 }
@@ -248,6 +249,7 @@ pub(crate) const V1: FieldNames = FieldNames {
     flag: "flag",
     properties: "properties",
     reconsume_times: "reconsumeTimes",
+    unit_mode: "unitMode",
     batch: "batch",
     broker: "bname",
 };
@@ -264,6 +266,7 @@ const V2: FieldNames = FieldNames {
     flag: "h",
     properties: "i",
     reconsume_times: "j",
+    unit_mode: "k",
     batch: "m",
     broker: "n",
 };
