@@ -18,7 +18,7 @@ use bytes::Bytes;
 use rocketmq_transport::Excerpt;
 
 use self::received::{ReceivedMessage, ReceivedMessageBuilder};
-pub(crate) use self::unique_key::{UniqueKey, UniqueKeys};
+pub(crate) use self::unique_key::{PlainProperties, UniqueKey, UniqueKeys};
 pub use self::{
     delay::Delay,
     id::{MessageId, MessageIdError, OffsetMessageId},
@@ -279,7 +279,7 @@ impl Message {
         if self.tag.is_none() && self.keys.is_empty() && self.properties.is_empty() {
             return None;
         }
-        let mut text = String::with_capacity(self.properties_bound());
+        let mut text = String::with_capacity(self.properties_bound() + properties::WAIT_FOR_STORE.len());
         text.push_str(unique_key.as_property());
         if let Some(tag) = &self.tag {
             properties::push(&mut text, properties::TAGS, [tag.as_str()]);

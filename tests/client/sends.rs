@@ -32,8 +32,9 @@ async fn a_message_is_sent_unchanged_and_the_receipt_has_its_location() {
         assert_eq!(sent.field(name).as_deref(), Some(value), "{name}");
     }
     let id = receipt.message_id();
-    let properties =
-        format!("UNIQ_KEY\u{1}{id}\u{2}TAGS\u{1}fruit\u{2}KEYS\u{1}k1 k2\u{2}origin\u{1}shop\u{2}");
+    let properties = format!(
+        "UNIQ_KEY\u{1}{id}\u{2}TAGS\u{1}fruit\u{2}KEYS\u{1}k1 k2\u{2}origin\u{1}shop\u{2}WAIT\u{1}true\u{2}"
+    );
     assert_eq!(sent.field("i").as_deref(), Some(&*properties));
 }
 

@@ -210,7 +210,7 @@ impl Registration {
                 .iter()
                 .map(|group| ProducerData { group_name: namespace.qualify(group).into_owned() })
                 .collect(),
-            consumer_data_set: Vec::new(),
+            ..Heartbeat::default()
         }
     }
 

@@ -47,7 +47,7 @@ fn heartbeat(client_id: &str, version: i64) -> Bytes {
         SubscriptionData { sub_version: version, ..SubscriptionData::new("t".into(), "TAG", "a || b") };
     let group = ConsumerData::new("g".into(), vec![subscription]);
     let heartbeat =
-        Heartbeat { client_id: client_id.into(), producer_data_set: vec![], consumer_data_set: vec![group] };
+        Heartbeat { client_id: client_id.into(), consumer_data_set: vec![group], ..Heartbeat::default() };
     heartbeat.to_json()
 }
 

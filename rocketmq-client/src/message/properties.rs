@@ -47,6 +47,8 @@ pub(crate) const CLUSTER: &str = "CLUSTER";
 pub(crate) const UNIQ_KEY: &str = "UNIQ_KEY";
 /// The property for the namespace of the producer.
 pub(crate) const INSTANCE_ID: &str = "INSTANCE_ID";
+/// The encoded property with which a broker waits for its disk and its replicas, if it is set to. That is also the default.
+pub(crate) const WAIT_FOR_STORE: &str = "WAIT\u{1}true\u{2}";
 /// The property for the original topic of a message in a retry topic.
 pub(crate) const RETRY_TOPIC: &str = "RETRY_TOPIC";
 /// The property for the region of the broker. Only brokers set it.

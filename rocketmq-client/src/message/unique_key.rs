@@ -31,6 +31,23 @@ impl UniqueKey {
     }
 }
 
+/// The properties in the header of a send whose message has none but its id. They need no allocation.
+pub(crate) struct PlainProperties([u8; PROPERTY_LENGTH + properties::WAIT_FOR_STORE.len()]);
+
+impl PlainProperties {
+    #[inline]
+    pub(crate) fn new(key: &UniqueKey) -> Self {
+        let mut text = [0; _];
+        text[..PROPERTY_LENGTH].copy_from_slice(&key.0);
+        text[PROPERTY_LENGTH..].copy_from_slice(properties::WAIT_FOR_STORE.as_bytes());
+        Self(text)
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        str::from_utf8(&self.0).expect(ASCII)
+    }
+}
+
 impl fmt::Debug for UniqueKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self.as_str(), f)

@@ -13,7 +13,7 @@ use super::{
 };
 
 /// The groups of a client (`HeartbeatData`), sent as a body. The header of a heartbeat has no fields.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Heartbeat {
     #[serde(rename = "clientID")]
@@ -22,6 +22,11 @@ pub(crate) struct Heartbeat {
     pub(crate) producer_data_set: Vec<ProducerData>,
     #[serde(default, deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
     pub(crate) consumer_data_set: Vec<ConsumerData>,
+    /// 0 and false: the heartbeat has all subscriptions, and does not refer to an earlier one.
+    #[serde(default)]
+    pub(crate) heartbeat_fingerprint: i32,
+    #[serde(default)]
+    pub(crate) without_sub: bool,
 }
 
 /// A producer group of a client (`ProducerData`).
@@ -44,6 +49,8 @@ pub(crate) struct ConsumerData {
     pub(crate) consume_from_where: String,
     #[serde(default, deserialize_with = "null_as_default")]
     pub(crate) subscription_data_set: Vec<SubscriptionData>,
+    #[serde(default)]
+    pub(crate) unit_mode: bool,
 }
 
 impl ConsumerData {
@@ -55,6 +62,7 @@ impl ConsumerData {
             message_model: "CLUSTERING".into(),
             consume_from_where: "CONSUME_FROM_LAST_OFFSET".into(),
             subscription_data_set,
+            unit_mode: false,
         }
     }
 }
@@ -79,6 +87,8 @@ pub(crate) struct SubscriptionData {
     /// Their hashes. Brokers filter by these, and do not derive them from the expression.
     #[serde(default, deserialize_with = "null_as_default")]
     pub(crate) code_set: Vec<i32>,
+    #[serde(default)]
+    pub(crate) class_filter_mode: bool,
 }
 
 impl SubscriptionData {
@@ -95,6 +105,7 @@ impl SubscriptionData {
             expression_type: expression_type.into(),
             code_set: tags_set.iter().map(|tag| java_hash(tag)).collect(),
             tags_set,
+            class_filter_mode: false,
         }
     }
 }
@@ -180,6 +191,7 @@ mod tests {
                     ..SubscriptionData::new("T".into(), "TAG", "a || b")
                 }],
             )],
+            ..Heartbeat::default()
         };
         assert_eq!(Heartbeat::parse(&heartbeat.to_json()).unwrap(), heartbeat);
         let java =

@@ -100,6 +100,7 @@ impl Locks {
     ) -> Result<O::Response, ReceiveError> {
         let Member { client, settings, topics, group, .. } = &*self.member;
         let body = LockQueues {
+            only_this_broker: false,
             client_id: holder.into(),
             consumer_group: self.member.qualified_group() + if settings.needs_locks() { "" } else { FENCE },
             mq_set: queues.iter().map(|queue| self.member.queue_name(queue)).collect(),

@@ -225,6 +225,7 @@ impl Member {
             client_id: self.id.clone(),
             producer_data_set: Vec::new(),
             consumer_data_set: vec![self.consumer_data()],
+            ..Heartbeat::default()
         }
     }
 
@@ -247,6 +248,7 @@ impl Member {
             message_model: if self.file.is_some() { "BROADCASTING" } else { "CLUSTERING" }.into(),
             consume_from_where: start.into(),
             subscription_data_set: subscriptions.collect(),
+            unit_mode: false,
         }
     }
 }

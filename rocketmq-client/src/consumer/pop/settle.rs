@@ -103,7 +103,8 @@ impl Settler {
             group: Cow::Borrowed(&self.acks.group),
             log_offset: message.log_offset(),
             delay_level: SendBack::DEAD_LETTER,
-            max_retries: None,
+            // Java's default. A dead letter is made whatever the count.
+            max_retries: Some(16),
             message_id: message.message_id().into(),
             topic: Cow::Borrowed(&self.acks.topic),
             broker: message.queue().broker().into(),

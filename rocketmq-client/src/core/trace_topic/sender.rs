@@ -19,7 +19,10 @@ use tokio::{
 use super::record::TraceRecord;
 use crate::{
     cluster::routes::Routes,
-    message::{Message, UniqueKeys, properties::KEY_SEPARATOR},
+    message::{
+        Message, UniqueKeys,
+        properties::{KEY_SEPARATOR, WAIT_FOR_STORE},
+    },
     protocol::{
         operation,
         produce::send::SendRequest,
@@ -161,7 +164,8 @@ impl MessageTrace {
         if message.check(usize::MAX).is_err() {
             return false;
         }
-        let properties = message.encode_properties(&self.keys.next(Instant::now())).unwrap_or_default();
+        let properties =
+            message.encode_properties(&self.keys.next(Instant::now())).unwrap_or_default() + WAIT_FOR_STORE;
         for _ in 0..MAX_ATTEMPTS {
             let Ok(route) = self.routes.publish(&self.topic, deadline).await else { return false };
             let (index, queue_id) = route.at(route.take_turn());

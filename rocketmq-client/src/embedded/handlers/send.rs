@@ -116,7 +116,10 @@ fn content(header: &SendRequest<'_>, born_host: SocketAddr, entry: BatchEntry) -
 /// The properties of a message. A request gets the cluster, from which the topic for its reply follows; a real broker adds it to every
 /// message.
 fn stored_properties(header: &SendRequest<'_>) -> String {
-    let mut stored = header.properties.to_string();
+    // Brokers read this one and do not store it.
+    let is_stored = |entry: &&str| *entry != properties::WAIT_FOR_STORE;
+    let mut stored: String =
+        header.properties.split_inclusive(properties::VALUE_END).filter(is_stored).collect();
     if property(header, properties::REPLY_TO_CLIENT).is_some() {
         properties::append(&mut stored, properties::CLUSTER, CLUSTER_NAME);
     }

@@ -33,7 +33,7 @@ async fn a_client_is_known_from_its_heartbeat_to_the_end_of_its_connection() {
     let (broker, _, mut client) = one_broker(EmbeddedBroker::builder()).await;
     let groups = ["b", "a"].map(|group| ProducerData { group_name: group.into() });
     let heartbeat =
-        Heartbeat { client_id: "me".into(), producer_data_set: groups.into(), consumer_data_set: vec![] };
+        Heartbeat { client_id: "me".into(), producer_data_set: groups.into(), ..Heartbeat::default() };
     assert_eq!(client.call(code::HEART_BEAT, &(), heartbeat.to_json()).await.code(), Code::SUCCESS);
     let known = KnownClient {
         client_id: "me".into(),
@@ -89,6 +89,7 @@ async fn a_queue_stays_locked_for_one_client_of_a_group_until_it_is_unlocked_or_
     let queue = QueueName { broker_name: "broker-0".into(), queue_id: 1, topic: "t".into() };
     let body = |client_id: &str| {
         let locks = LockQueues {
+            only_this_broker: false,
             client_id: client_id.into(),
             consumer_group: "g".into(),
             mq_set: vec![queue.clone()],

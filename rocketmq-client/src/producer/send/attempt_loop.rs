@@ -14,6 +14,7 @@ use super::{
 use crate::{
     cluster::routes::{PublishBroker, PublishRoute},
     core::broker_health::{Evidence, Health, SLOW},
+    message::Message,
     observe::span,
     producer::{
         outcome::{
@@ -29,6 +30,7 @@ use crate::{
             retry::{self, Decision, RetryAfter},
             select::Pick,
         },
+        state::ProducerState,
     },
     protocol::{
         produce::send::SendRequest,
@@ -190,11 +192,7 @@ impl SendState<'_> {
         let alternative =
             if self.made + 1 < self.limit { pick.alternative } else { Alternative::Unavailable };
         let plan = AttemptPlan::new(self.deadline, began, alternative, self.duplicates, self.attempt_timeout);
-        let properties = prepared.properties.as_deref().unwrap_or_else(|| self.message_id.as_property());
-        let namespace = self.producer.client.routes.namespace();
-        let names =
-            [&**self.producer.member.group(), self.message.topic()].map(|name| namespace.qualify(name));
-        let mut header = header(self.message.flag(), names, pick, prepared.born_timestamp, properties);
+        let mut header = header(self.producer, &self.message, pick, prepared);
         self.kind.mark(&mut header);
         header.sys_flag |= self.compressed;
         let (client, peer) = (&self.producer.client, &pick.broker.master);
@@ -335,21 +333,22 @@ struct AttemptEnd {
 /// The header of an attempt. Inlined, so that it is created in place and not copied.
 #[inline(always)]
 fn header<'a>(
-    flag: i32,
-    [group, topic]: [Cow<'a, str>; 2],
+    producer: &'a ProducerState,
+    message: &'a Message,
     pick: &'a Pick<'_>,
-    born_timestamp: i64,
-    properties: &'a str,
+    prepared: &'a Prepared,
 ) -> SendRequest<'a> {
+    let namespace = producer.client.routes.namespace();
+    let properties = prepared.properties.as_deref().unwrap_or_else(|| prepared.plain_properties.as_str());
     SendRequest {
-        group,
-        topic,
+        group: namespace.qualify(producer.member.group()),
+        topic: namespace.qualify(message.topic()),
         default_topic: Cow::Borrowed(DEFAULT_TOPIC),
         default_topic_queue_nums: DEFAULT_TOPIC_QUEUES.cast_signed(),
         queue_id: pick.queue_id.cast_signed(),
         sys_flag: 0,
-        born_timestamp,
-        flag,
+        born_timestamp: prepared.born_timestamp,
+        flag: message.flag(),
         properties: Cow::Borrowed(properties),
         reconsume_times: 0,
         batch: false,

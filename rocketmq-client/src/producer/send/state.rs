@@ -16,8 +16,8 @@ use crate::{
     cluster::routes::PublishRoute,
     error::operation::PeerFailure,
     message::{
-        Message, MessageError, UniqueKey,
-        properties::{self, INSTANCE_ID},
+        Message, MessageError, PlainProperties, UniqueKey,
+        properties::{self, INSTANCE_ID, WAIT_FOR_STORE},
         queue::MessageQueue,
         validate,
     },
@@ -117,8 +117,9 @@ impl MessageKind {
 
 /// The parts of a request that are the same in all attempts.
 pub(crate) struct Prepared {
-    /// The encoded properties. `None` if the unique key is the only one.
+    /// The encoded properties. `None` if they are the plain ones.
     pub(crate) properties: Option<String>,
+    pub(crate) plain_properties: PlainProperties,
     pub(crate) born_timestamp: i64,
     /// The memory of a body that is kept for a retry.
     _retained: Option<Permit>,
@@ -197,12 +198,19 @@ impl<'p> SendState<'p> {
             let encoded = properties.get_or_insert_with(|| self.message_id.as_property().to_owned());
             properties::push(encoded, INSTANCE_ID, [namespace]);
         }
+        // Java's replies do not have it.
+        if let Some(encoded) = properties.as_mut().filter(|_| self.kind != MessageKind::Reply) {
+            encoded.push_str(WAIT_FOR_STORE);
+        }
+        let plain_properties = PlainProperties::new(&self.message_id);
         if self.kind == MessageKind::Batch {
-            properties = Some(batch::header_properties(properties.as_deref(), &self.message_id));
+            let encoded = properties.as_deref().unwrap_or_else(|| plain_properties.as_str());
+            properties = Some(batch::header_properties(encoded, &self.message_id));
         }
         let born = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(Prepared {
             properties,
+            plain_properties,
             born_timestamp: i64::try_from(born.as_millis()).unwrap_or(i64::MAX),
             _retained: retained.map_err(SendErrorKind::QueueSaturated)?,
         })

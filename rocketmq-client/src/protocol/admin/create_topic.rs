@@ -54,6 +54,7 @@ impl Header for CreateTopic<'_> {
         fields.str("topicFilterType", "SINGLE_TAG");
         fields.int("topicSysFlag", self.sys_flag.into());
         fields.bool("order", self.order);
+        fields.bool("force", false);
         fields.opt_str("attributes", self.attributes.as_deref());
     }
 }

@@ -17,6 +17,9 @@ pub(crate) struct LockQueues {
     pub(crate) consumer_group: String,
     #[serde(default, deserialize_with = "null_as_default")]
     pub(crate) mq_set: Vec<QueueName>,
+    /// False: a master may ask its replicas, too.
+    #[serde(default)]
+    pub(crate) only_this_broker: bool,
 }
 
 /// The body of the response to a lock request (`LockBatchResponseBody`): the queues that are locked for the client.

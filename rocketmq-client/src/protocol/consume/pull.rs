@@ -107,6 +107,7 @@ impl Header for PullRequest<'_> {
         fields.int("queueId", self.queue_id.into());
         fields.int("queueOffset", self.queue_offset);
         fields.int("maxMsgNums", self.max_messages.into());
+        fields.int("maxMsgBytes", i32::MAX.into());
         fields.int("sysFlag", self.sys_flag.into());
         fields.int("commitOffset", self.commit_offset);
         fields.int("suspendTimeoutMillis", self.suspend_ms);

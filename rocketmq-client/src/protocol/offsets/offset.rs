@@ -50,7 +50,13 @@ impl<const CODE: i32> Header for OffsetRequest<'_, CODE> {
         fields.str("topic", &self.topic);
         fields.int("queueId", self.queue_id.into());
         fields.opt_int("timestamp", self.timestamp);
-        fields.opt_str("boundaryType", self.boundary.as_deref());
+        match Code(CODE) {
+            code::SEARCH_OFFSET_BY_TIMESTAMP => {
+                fields.str("boundaryType", self.boundary.as_deref().unwrap_or("LOWER"));
+            }
+            code::GET_MAX_OFFSET => fields.bool("committed", true),
+            _ => {}
+        }
         fields.str("bname", &self.broker);
     }
 }

@@ -60,11 +60,8 @@ pub(crate) fn encode<'m>(
 /// With a key, a topic with `queue.type=BatchCQ` stores the batch as one record, whose messages no filter or query of the broker sees.
 /// Version 4 appends the key to each message, where it replaces the message's own.
 #[inline(never)]
-pub(crate) fn header_properties(encoded: Option<&str>, key: &UniqueKey) -> String {
-    let mut text = encoded.unwrap_or_default().replacen(key.as_property(), "", 1);
-    // The default of brokers. With it the field is never missing, as from the Java client.
-    properties::push(&mut text, "WAIT", ["true"]);
-    text
+pub(crate) fn header_properties(encoded: &str, key: &UniqueKey) -> String {
+    encoded.replacen(key.as_property(), "", 1)
 }
 
 /// Checks message `index` of a batch with `first`.
