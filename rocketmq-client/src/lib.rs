@@ -60,6 +60,7 @@ mod address;
 mod admin;
 mod client;
 mod cluster;
+mod compatibility;
 mod config;
 mod consumer;
 mod core;
@@ -93,6 +94,7 @@ pub use admin::{
 };
 pub use client::{Client, ClientBuilder};
 pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};
+pub use compatibility::UnsupportedFeature;
 #[cfg(feature = "serde")]
 pub use config::sections::{
     ClientConfig, ConsumerConfig, GroupConsumerConfig, ProducerConfig, PullConsumerConfig,

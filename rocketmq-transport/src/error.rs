@@ -14,7 +14,7 @@ use crate::{
     core::{
         failure::TransportErrorKind,
         generation::PendingRequestOwner,
-        stage::{Certainty, Stage, StageClock},
+        stage::{Certainty, FrameDelivery, Stage, StageClock},
     },
     io::peer::Peer,
 };
@@ -189,6 +189,31 @@ impl TransportError {
     #[must_use]
     pub fn code_id(&self) -> &'static str {
         self.0.kind.code_id()
+    }
+}
+
+impl TransportError {
+    /// The error of a request that has waited in vain for the probe that failed with `self`. `clock` is that of the request.
+    pub(crate) fn of_request_after_probe(self, clock: StageClock) -> Self {
+        let probe = &*self.0;
+        if matches!(probe.stage, Stage::Route | Stage::Admission | Stage::Connect | Stage::Signing) {
+            return self;
+        }
+        let is_silent =
+            matches!(probe.kind, TransportErrorKind::DeadlineExpired | TransportErrorKind::NotStarted);
+        Self::new(Report {
+            kind: probe.kind.clone(),
+            certainty: probe.kind.certainty(Stage::Connect, FrameDelivery::Possible),
+            stage: Stage::Connect,
+            clock,
+            peer: probe.peer.clone(),
+            opaque: None,
+            waited: None,
+            late: None,
+            dial: is_silent
+                .then(|| UnfinishedDial("connected, and waiting for the version of the peer".into())),
+            ..*probe
+        })
     }
 }
 

@@ -14,7 +14,7 @@ use self::{
     call::{Call, RequestFuture},
     channels::Channels,
     close::{CloseReport, close},
-    probe::check_connection,
+    probe::{check_connection, peer_version},
     resend::call_with_resend,
 };
 use crate::{
@@ -228,6 +228,29 @@ impl Transport {
         deadline: RequestDeadline,
     ) {
         check_connection(&self.channels, peer, probe, max_silence, deadline).await;
+    }
+
+    /// The version of `peer` (`MQVersion`), before a request with `options` that depends on it. 0 if the peer names none.
+    ///
+    /// It is the highest [version](Command::version) of the responses on the current connection, so a server that was replaced is asked
+    /// again. If there was no response yet, `probe` is sent, by each caller. It should be a request that the peer answers at once; the
+    /// status does not matter. It ends by the time at which the request has to start.
+    ///
+    /// # Errors
+    ///
+    /// The probe has failed. The error has its code, and otherwise describes the request that has waited for it: the certainty is never
+    /// `Unknown`, and the wait for the response counts as [`Stage::Connect`](crate::Stage::Connect).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn peer_version(
+        &self,
+        peer: &Peer,
+        probe: Request<'_>,
+        options: impl IntoCallOptions,
+    ) -> Result<i32, TransportError> {
+        peer_version(&self.channels, peer, probe, options.into_call_options(Instant::now())).await
     }
 
     /// Sends `request` to `peer` without a response.

@@ -124,7 +124,8 @@ async fn a_missing_topic_is_an_error() {
 
 #[tokio::test]
 async fn brokers_without_pop_refuse_to_deliver_and_the_error_names_what_is_missing_and_what_works() {
-    for (cluster, missing) in [(cluster_of_version_four(), "version 5.0"), (cluster(), "timerWheelEnable")] {
+    for (cluster, missing) in [(cluster_of_version_four(), "RocketMQ 5.0.0"), (cluster(), "timerWheelEnable")]
+    {
         cluster.create_topic("no-pop", 1).expect("a running broker");
         let consumer = client(cluster).consumer("readers", "no-pop").build().expect("the settings are valid");
         let error = refusal(&consumer).await;

@@ -56,14 +56,15 @@ async fn a_recalled_message_is_not_delivered_and_brokers_that_cannot_recall_say_
     assert_eq!(delivery.body(), "delivered");
 
     // Their brokers have the same name.
-    for (cluster, reason) in
-        [(cluster(), "recallMessageEnable"), (cluster_of_version_four(), "version 5.3.2")]
-    {
+    for (cluster, reason, certainty) in [
+        (cluster(), "recallMessageEnable", Certainty::Refused),
+        (cluster_of_version_four(), "RocketMQ 5.3.2", Certainty::NotSent),
+    ] {
         cluster.create_topic("recalled", 1).expect("a running broker");
         let producer = client(cluster).producer("recallers").timeout(BUDGET).build();
         let error = producer.expect("the settings are valid").recall(&handles[1]).await.unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
-        assert_eq!(error.certainty(), Certainty::Refused, "{error}");
+        assert_eq!(error.certainty(), certainty, "{error}");
     }
 }
 

@@ -91,6 +91,7 @@ struct State {
     closed: Mutex<usize>,
     cut: Notify,
     frozen: watch::Sender<bool>,
+    config: Mutex<ServerConfig>,
 }
 
 /// The reply to a request.
@@ -242,6 +243,11 @@ impl Scripted {
         self.state.max_in_flight.load(Ordering::Relaxed)
     }
 
+    /// Sets the version of the responses on new connections.
+    pub(crate) fn set_version(&self, version: i16) {
+        lock(&self.state.config).version = version;
+    }
+
     /// Ends all connections.
     pub(crate) fn cut(&self) {
         self.state.cut.notify_waiters();
@@ -270,8 +276,9 @@ impl Scripted {
     async fn run(self, stream: Stream) {
         let remote = SocketAddr::from(([127, 0, 0, 1], 1));
         let state = self.state.clone();
+        let config = *lock(&state.config);
         tokio::select! {
-            _ = serve(stream, remote, Arc::new(self), ServerConfig::default()) => {}
+            _ = serve(stream, remote, Arc::new(self), config) => {}
             () = state.cut.notified() => {}
         }
         *lock(&state.closed) += 1;

@@ -1,6 +1,34 @@
 //! Brokers of other versions than those that the Apache suite runs.
 
-use crate::network::{Network, ONE_BROKER, SEND, STORED, answer, message};
+use rocketmq_client::{OperationError, ReceiveError};
+use rocketmq_transport::{Certainty, Command, Stage};
+use tokio::time::{Instant, sleep};
+
+use crate::network::{
+    HEARTBEAT, MS, Network, ONE_BROKER, POP, Reply, SEND, STORED, Scripted, answer, message,
+};
+
+// Positions in `MQVersion`.
+const V4_9_0: i16 = 393;
+const V5_0_0: i16 = 413;
+const V5_1_1: i16 = 435;
+const V5_3_2: i16 = 477;
+
+const RECALL: i32 = 370;
+/// The handle of a message of `orders` at broker a.
+const HANDLE: &str = "djEgb3JkZXJzIGEgMSAwQQ==";
+
+/// A network with broker a of `version`.
+fn network_of(
+    version: i16,
+    script: impl Fn(&Command, usize) -> Reply + Send + Sync + 'static,
+) -> (Network, Scripted) {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let broker = network.peer("a:1", script);
+    broker.set_version(version);
+    (network, broker)
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_send_has_the_fields_without_which_version_5_2_0_fails() {
@@ -12,4 +40,69 @@ async fn a_send_has_the_fields_without_which_version_5_2_0_fails() {
     });
     network.producer().build().unwrap().send(message()).await.unwrap();
     assert_eq!(["k", "m"].map(|name| broker.seen(SEND)[0].require(name).ok()), [Some(false); 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pop_fails_at_once_at_a_broker_that_would_ignore_it() {
+    for (version, is_ordered, expected) in [
+        (V4_9_0, false, "POP needs RocketMQ 5.0.0 or later, and the broker has 4.9.0"),
+        (V5_0_0, true, "ordered POP needs RocketMQ 5.1.1 or later, and the broker has 5.0.0"),
+    ] {
+        let ((network, broker), began) = (network_of(version, |_, _| Reply::Silence), Instant::now());
+        let consumer = || {
+            let builder = network.client().consumer("billing", "orders");
+            if is_ordered { builder.ordered() } else { builder }.build().unwrap()
+        };
+        for error in [consumer().start().await.unwrap_err(), consumer().receive().await.unwrap_err()] {
+            assert!(matches!(error, ReceiveError::Refused(OperationError::Unsupported(_))), "{error}");
+            assert!(error.to_string().contains(expected) && error.is_permanent(), "{error}");
+            assert_eq!((error.code_id(), error.certainty()), ("RMQ-C24", Certainty::NotSent));
+        }
+        assert!(began.elapsed() < 100 * MS && broker.count(POP) == 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recall_is_sent_unless_the_broker_is_known_to_lack_it() {
+    for (version, is_sent) in
+        [(V4_9_0, false), (V5_3_2 - 2, false), (V5_3_2, true), (0, true), (i16::MAX, true)]
+    {
+        let (network, broker) = network_of(version, |_, _| answer(0, ""));
+        let recalled = network.producer().build().unwrap().recall(HANDLE).await;
+        assert_eq!((recalled.is_ok(), broker.count(RECALL)), (is_sent, is_sent.into()), "{version}");
+        if let Err(error) = recalled {
+            assert!(error.to_string().contains("a recall needs RocketMQ 5.3.2 or later"), "{error}");
+            assert_eq!(error.certainty(), Certainty::NotSent);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_version_is_asked_for_once_on_each_connection() {
+    let (network, broker) = network_of(V5_1_1, |_, _| answer(0, ""));
+    let producer = network.producer().build().unwrap();
+    producer.recall(HANDLE).await.unwrap_err();
+    sleep(MS).await;
+    let heartbeats = broker.count(HEARTBEAT);
+    producer.recall(HANDLE).await.unwrap_err();
+    assert_eq!(broker.count(HEARTBEAT), heartbeats);
+    broker.set_version(V5_3_2);
+    broker.cut();
+    sleep(MS).await;
+    producer.recall(HANDLE).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_waits_for_the_version_in_vain_is_not_sent() {
+    let (network, broker) = network_of(V5_3_2, |_, _| answer(0, ""));
+    broker.freeze();
+    let error = network.producer().build().unwrap().recall(HANDLE).await.unwrap_err();
+    assert_eq!(
+        (error.code_id(), error.stage(), error.certainty()),
+        ("RMQ-T01", Stage::Connect, Certainty::NotSent)
+    );
+    assert!(error.to_string().contains("waiting for the version"), "{error}");
+    broker.thaw();
+    sleep(MS).await;
+    assert_eq!(broker.count(RECALL), 0);
 }

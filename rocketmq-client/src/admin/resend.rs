@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rocketmq_transport::{Code, RequestDeadline};
+use rocketmq_transport::RequestDeadline;
 
 use super::{
     dead_letters::original_topic,
@@ -153,18 +153,15 @@ fn request<'a>(letter: &'a ReceivedMessage, group: &'a str, mode: ResendMode) ->
 /// The number of retry queues of `group`. `None` if the broker does not tell.
 async fn retry_queues(broker: &BrokerCaller, group: &str) -> Result<Option<i32>, AdminError> {
     let settings = match broker.call(&GetGroup { group }).await {
-        Err(error) if status(&error) == Some(Code::REQUEST_CODE_NOT_SUPPORTED) => {
+        Err(AdminError::Broker(failure)) if failure.error().is_unsupported() => {
             broker.call(&GetAllGroups).await.map(|mut all| all.remove(group))
         }
         one => one.map(Some),
     };
     match settings {
-        Err(error) if status(&error).is_some() => Ok(None),
+        Err(AdminError::Broker(failure)) if matches!(failure.error(), OperationError::Answer { .. }) => {
+            Ok(None)
+        }
         settings => Ok(settings?.map(|settings| settings.retry_queue_nums)),
     }
-}
-
-fn status(error: &AdminError) -> Option<Code> {
-    let AdminError::Broker(failure) = error else { return None };
-    if let OperationError::Answer { code, .. } = failure.error() { Some(*code) } else { None }
 }

@@ -1,11 +1,12 @@
 //! Why a message cannot be received or settled.
 
-use std::{fmt, sync::Arc};
+use std::{borrow::Cow, fmt, sync::Arc};
 
 use rocketmq_transport::{Certainty, Code, Excerpt, Peer, Stage};
 
 use crate::{
     cluster::routes::RouteError,
+    compatibility::Feature,
     error::operation::OperationError,
     message::queue::MessageQueue,
     observe::ErrorType,
@@ -21,8 +22,8 @@ use crate::{
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiveError {
-    /// A broker refuses to deliver messages, for example because the user has no permission, the filter is invalid, or the broker is older
-    /// than 5.0. Or the TLS handshake fails until a certificate or a setting is changed.
+    /// A broker refuses to deliver messages, for example because the user has no permission, the filter is invalid, or the broker is
+    /// [too old](OperationError::Unsupported). Or the TLS handshake fails until a certificate or a setting is changed.
     #[error("{}{}", .0, hint(.0))]
     Refused(OperationError),
     /// The route of the topic was not found.
@@ -179,10 +180,14 @@ impl ErrorType for ReceiveError {
 }
 
 /// The condition for a request that a broker does not serve.
-fn hint(error: &OperationError) -> &'static str {
-    match error {
+fn hint(error: &OperationError) -> Cow<'static, str> {
+    Cow::Borrowed(match error {
         OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. } => {
-            " (a Consumer needs a broker of version 5.0 or later, a PullConsumer does not)"
+            let since = Feature::POP.since;
+            return format!(
+                " (a Consumer needs a broker of version {since} or later, a PullConsumer does not)"
+            )
+            .into();
         }
         OperationError::Answer { remark, .. } if remark.contains(POP_IS_OFF) => {
             " (a PullConsumer does not need this setting)"
@@ -194,7 +199,7 @@ fn hint(error: &OperationError) -> &'static str {
             " (the group is disabled: it has consumeEnable=false)"
         }
         _ => "",
-    }
+    })
 }
 
 /// In the remark of a broker that only filters by tag (`PullMessageProcessor`).

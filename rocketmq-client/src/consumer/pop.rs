@@ -128,6 +128,7 @@ impl ConsumerBuilder {
             window: Arc::new(Window::new(common.limits)),
             settings: Arc::new(PollSettings {
                 common,
+                feature: self.order.feature(),
                 start: self.start,
                 group_start: GroupStart::default(),
                 invisible_time: self.invisible_time,

@@ -238,6 +238,7 @@ impl Registration {
                 OperationError::Unreadable { .. }
                 | OperationError::Silent { .. }
                 | OperationError::NoRetryQueues { .. }
+                | OperationError::Unsupported(_)
                 | OperationError::NoNameServerList { .. },
             ) => Confirmation::Failed,
         }

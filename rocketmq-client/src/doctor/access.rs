@@ -4,6 +4,7 @@ use rocketmq_transport::{Code, Peer};
 
 use super::{check::Checklist, connect, probe::Probe};
 use crate::{
+    compatibility::{Feature, ServerVersion},
     error::operation::OperationError,
     protocol::{
         admin::query::{KeyKind, QueryMessage},
@@ -44,7 +45,13 @@ pub(super) fn is_forbidden(error: &OperationError) -> bool {
 }
 
 /// Checks the rights with requests that need them and have no effect. With a group the user must be able to read, and otherwise to send.
-pub(super) async fn check(probe: &Probe, list: &mut Checklist, peer: &Peer, broker: &str, version: i32) {
+pub(super) async fn check(
+    probe: &Probe,
+    list: &mut Checklist,
+    peer: &Peer,
+    broker: &str,
+    version: ServerVersion,
+) {
     let group = probe.group();
     if let Some(group) = &group {
         let members = probe.call(peer, &ConsumerGroup { group: group.into() }).await;
@@ -62,12 +69,16 @@ pub(super) async fn check(probe: &Probe, list: &mut Checklist, peer: &Peer, brok
             key_kind: KeyKind::Unspecified,
         };
         record(list, "read the topic", probe.call(peer, &query).await.err());
-    } else if version >= FIRST_WITH_RECALL {
+    } else if version.release().is_some() && !version.lacks(Feature::RECALL) {
         // A recall needs the right to send. This one is then refused, because its handle is none (`RecallMessageProcessor`).
         let recall = RecallMessage { group: NAME.into(), topic, handle: NAME.into(), broker: broker.into() };
         record(list, "send to the topic", probe.call(peer, &recall).await.err());
     } else {
-        list.skipped("access", "before version 5.3.2, only a send shows whether the user may send");
+        let since = Feature::RECALL.since;
+        list.skipped(
+            "access",
+            format_args!("before version {since}, only a send shows whether the user may send"),
+        );
     }
 }
 
@@ -94,5 +105,3 @@ const GRANT: &str = "A producer needs PUB for the topic; a consumer (--group) ne
                      with mqadmin updateAcl, or in plain_acl.yml before version 5.3.";
 /// Tells the readers of a broker's log who has asked.
 const NAME: &str = "rmq-doctor";
-/// `MQVersion.V5_3_2`.
-const FIRST_WITH_RECALL: i32 = 477;

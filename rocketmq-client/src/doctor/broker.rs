@@ -12,6 +12,7 @@ use super::{
     probe::Probe,
 };
 use crate::{
+    compatibility::{Feature, OLDEST_SUPPORTED, ServerVersion},
     error::operation::OperationError,
     protocol::{
         admin::{broker_config::GetBrokerConfig, group_config::GetAllGroups, runtime_info::GetRuntimeInfo},
@@ -59,7 +60,7 @@ async fn run(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer) -> O
     connect::check(probe, list, &peer, &remedy).await?;
     let response = greet(probe, &peer, server).await;
     let response = response.map_err(|error| access::failed(probe, list, "request", &error)).ok()?;
-    let version = response.version();
+    let version = ServerVersion(response.version());
     if probe.has_credentials {
         list.ok("credentials", "the server accepts a signed request");
         if !server.is_replica {
@@ -95,19 +96,20 @@ async fn greet(probe: &Probe, peer: &Peer, server: &AnnouncedServer) -> Result<C
     }
 }
 
-/// `version` is a position in `MQVersion`, which has ten patches for each of ten minor versions, each after its snapshot.
-fn check_version(list: &mut Checklist, version: i32) {
-    if version <= 0 {
+fn check_version(list: &mut Checklist, version: ServerVersion) {
+    let Some(release) = version.release() else {
         return list.skipped("version", "the server names none");
-    }
-    let name = match version - (V4_0_0 - 1) {
-        ..0 => "3.x".to_owned(),
-        after => format!("{}.{}.{}", 4 + after / 200, after / 20 % 10, after / 2 % 10),
     };
-    if version < V4_9_0 {
-        list.finding("version", "old-version", name, "Upgrade the broker. This client supports 4.9 and 5.x.");
+    if release < OLDEST_SUPPORTED {
+        let remedy = format!("Upgrade the broker. This client supports {OLDEST_SUPPORTED} and later.");
+        list.finding("version", "old-version", release, &remedy);
     } else {
-        list.ok("version", name);
+        list.ok("version", release);
+    }
+    let lacking = Feature::ALL.iter().filter(|feature| !feature.remedy.is_empty() && version.lacks(feature));
+    let names = Vec::from_iter(lacking.map(|feature| format!("{} ({})", feature.name, feature.since)));
+    if !names.is_empty() {
+        list.note("features", format_args!("newer versions have: {}", names.join(", ")));
     }
 }
 
@@ -179,12 +181,13 @@ fn check_pop(
     probe: &Probe,
     list: &mut Checklist,
     server: &AnnouncedServer,
-    version: i32,
+    version: ServerVersion,
     settings: &Settings,
 ) {
+    let too_old = format!("POP needs version {}", Feature::POP.since);
     let (reason, remedy) = match flag(settings, "timerWheelEnable") {
         _ if server.is_proxy => ("the proxy does not forward POP", "Connect to the name servers"),
-        _ if (1..V5_0_0).contains(&version) => ("POP needs version 5", "Upgrade the broker"),
+        _ if version.lacks(Feature::POP) => (&*too_old, "Upgrade the broker"),
         Some(false) => {
             ("POP is off, because timerWheelEnable is false", "Set it to true and restart the broker")
         }
@@ -203,8 +206,3 @@ fn flag(settings: &Settings, name: &str) -> Option<bool> {
 }
 
 type Settings = BTreeMap<String, String>;
-
-// Positions in `MQVersion`.
-const V4_0_0: i32 = 213;
-const V4_9_0: i32 = 393;
-const V5_0_0: i32 = 413;

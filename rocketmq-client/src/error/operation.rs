@@ -4,7 +4,10 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Certainty, Code, ErrorChain, Excerpt, Peer, Stage, TransportError};
 
-use crate::address::{AddressTranslation, AnnouncedAddress};
+use crate::{
+    address::{AddressTranslation, AnnouncedAddress},
+    compatibility::UnsupportedFeature,
+};
 
 /// Why a broker or a name server did not carry out an operation. Its text includes the causes, so it has no source.
 #[derive(Clone, thiserror::Error)]
@@ -51,12 +54,21 @@ pub enum OperationError {
         /// The name of the broker.
         broker: Arc<str>,
     },
+    /// The version of the peer lacks the operation. Nothing was sent.
+    #[error("{} {}", .0.code_id(), .0)]
+    Unsupported(UnsupportedFeature),
 }
 
 impl OperationError {
-    /// Whether a repetition at the same peer fails in the same way until a certificate or a setting is changed.
+    /// Whether a repetition at the same peer fails in the same way until a certificate, a setting or the server is changed.
     pub(crate) fn is_permanent(&self) -> bool {
         matches!(self, Self::Transport(error) if error.kind().is_permanent())
+            || matches!(self, Self::Unsupported(_))
+    }
+
+    /// Whether the peer does not have the operation, by its version or by its response.
+    pub(crate) const fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Unsupported(_) | Self::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. })
     }
 
     /// The stable identifier of the failure, which `docs/errors.md` explains.
@@ -68,6 +80,7 @@ impl OperationError {
             Self::Unreadable { .. } => "RMQ-C09",
             Self::NoNameServerList { .. } => "RMQ-C05",
             Self::Silent { .. } => "RMQ-T01",
+            Self::Unsupported(lack) => lack.code_id(),
         }
     }
 
@@ -81,6 +94,7 @@ impl OperationError {
             | Self::Silent { .. }
             | Self::NoRetryQueues { .. } => Stage::AwaitingResponse,
             Self::NoNameServerList { .. } => Stage::Route,
+            Self::Unsupported(_) => Stage::Connect,
         }
     }
 }
@@ -88,6 +102,12 @@ impl OperationError {
 impl From<TransportError> for OperationError {
     fn from(error: TransportError) -> Self {
         Self::Transport(error)
+    }
+}
+
+impl From<UnsupportedFeature> for OperationError {
+    fn from(lack: UnsupportedFeature) -> Self {
+        Self::Unsupported(lack)
     }
 }
 

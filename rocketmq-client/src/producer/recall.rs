@@ -10,6 +10,7 @@ use crate::{
         retry::BrokerRetry,
         routes::{LookupError, RouteError},
     },
+    compatibility::Feature,
     error::operation::{OperationError, PeerFailure},
     message::validate,
     protocol::{
@@ -34,8 +35,8 @@ pub enum RecallError {
     /// The broker that has stored the message is not in the route of its topic, or has no master.
     #[error("the route of the topic has no master of broker {}", Excerpt::name(.0))]
     NoSuchBroker(String),
-    /// The broker has not confirmed that the message is recalled. Status 3 means that it is older than version 5.3.2, status 16 that it
-    /// does not allow recalls, and status 604 that the message is due already.
+    /// The broker has not confirmed that the message is recalled. One before version 5.3.2 was not asked
+    /// ([`OperationError::Unsupported`]). Status 16 means that it does not allow recalls, and status 604 that the message is due already.
     #[error("{} ({}){}", .0, .0.certainty(), hint(.0.error()))]
     Broker(PeerFailure),
     /// The producer was shut down, and the message was not recalled.
@@ -181,12 +182,14 @@ async fn recall(producer: &ProducerState, handle: &str, message: RecallHandle) -
 }
 
 /// What to do about the response of a broker that has no or a general text.
-fn hint(error: &OperationError) -> &'static str {
+fn hint(error: &OperationError) -> String {
     match error {
         OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. } => {
-            "; recalls need version 5.3.2 or later"
+            format!("; recalls need version {} or later", Feature::RECALL.since)
         }
-        OperationError::Answer { code: code::NO_PERMISSION, .. } => "; recalls need recallMessageEnable=true",
-        _ => "",
+        OperationError::Answer { code: code::NO_PERMISSION, .. } => {
+            "; recalls need recallMessageEnable=true".into()
+        }
+        _ => String::new(),
     }
 }

@@ -7,13 +7,20 @@ use rocketmq_transport::{
     CallOptions, Code, Command, Completed, Excerpt, FieldError, Header, IntoCallOptions, LateAnswer, Peer,
     Request, RequestFuture, Transport, TransportError,
 };
+use tokio::time::Instant;
 
-use crate::error::operation::OperationError;
+use super::code;
+use crate::{
+    compatibility::{Feature, ServerVersion},
+    error::operation::OperationError,
+};
 
 /// An operation: the header of its request, and the meaning of its responses.
 pub(crate) trait Operation: Header + Sized {
     /// The request code.
     const CODE: Code;
+    /// What a server needs for it. [`call`] does not send it to an older one: before 4.9.1, brokers ignore requests that they do not know.
+    const FEATURE: Option<&'static Feature> = None;
     /// The content of a response that reports success.
     type Response;
 
@@ -53,8 +60,28 @@ pub(crate) async fn call<O: Operation>(
     body: Bytes,
     options: impl IntoCallOptions,
 ) -> Result<O::Response, OperationError> {
+    let options = options.into_call_options(Instant::now());
+    if let Some(feature) = O::FEATURE {
+        server_version(transport, peer, options).await?.require(feature)?;
+    }
     let completed = transport.call_with_resend(peer, operation.request(body), options).await?;
     Ok(read::<O>(&completed.response)?)
+}
+
+/// The version of the broker or proxy at `peer`, for a request with `options`. The error is never `Unknown`.
+///
+/// A connection without a response so far gets a heartbeat without groups. Every version responds to it at once, and registers nothing.
+pub(crate) async fn server_version(
+    transport: &Transport,
+    peer: &Peer,
+    options: CallOptions,
+) -> Result<ServerVersion, TransportError> {
+    let body = Bytes::from_static(
+        br#"{"clientID":"version@noshare","consumerDataSet":[],"heartbeatFingerprint":0,"producerDataSet":[],"withoutSub":false}"#,
+    );
+    let probe = Request { code: code::HEART_BEAT, header: &(), body };
+    // On the heap, so that the futures of all other requests stay small.
+    Box::pin(transport.peer_version(peer, probe, options)).await.map(ServerVersion)
 }
 
 /// Sends `request` once. If the future is dropped or fails while the response may still arrive, `on_late` gets a handle to that.

@@ -82,6 +82,11 @@ impl Channel {
         self.usable_connection(now).map(|current| current.shared.owner())
     }
 
+    /// The highest version that the peer has named on the current connection.
+    pub(crate) fn peer_version(&self, now: Instant) -> Option<i32> {
+        self.usable_connection(now)?.shared.liveness.peer_version()
+    }
+
     fn usable_connection(&self, now: Instant) -> Option<Arc<Connection>> {
         self.current.load_full().filter(|current| {
             let is_idle = current.shared.liveness.is_idle(now, self.deps.config.max_idle);

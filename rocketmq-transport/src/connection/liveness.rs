@@ -1,7 +1,7 @@
 //! When a connection was last used and received something, and whether its reader is polled.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -17,6 +17,8 @@ pub(crate) struct Liveness {
     last_received: AtomicU64,
     /// 0 until a response was received.
     last_response: AtomicU64,
+    /// The highest version of a response. Negative until one was received.
+    peer_version: AtomicI32,
     /// When the reader last found the socket empty on request.
     last_empty: AtomicU64,
     /// Since when a [check of the socket](Self::request_socket_check) has been requested; 0 if none is.
@@ -37,6 +39,7 @@ impl Liveness {
             last_used: AtomicU64::new(0),
             last_received: AtomicU64::new(0),
             last_response: AtomicU64::new(0),
+            peer_version: AtomicI32::new(-1),
             last_empty: AtomicU64::new(0),
             check_requested: AtomicU64::new(0),
             check: Notify::new(),
@@ -110,6 +113,18 @@ impl Liveness {
 
     pub(crate) fn last_response(&self) -> Option<Instant> {
         self.instant(self.last_response.load(Relaxed))
+    }
+
+    /// A response has this `version`. Only the reader calls this, so no other write can be lost.
+    #[inline]
+    pub(crate) fn mark_version(&self, version: i32) {
+        if version > self.peer_version.load(Relaxed) {
+            self.peer_version.store(version, Relaxed);
+        }
+    }
+
+    pub(crate) fn peer_version(&self) -> Option<i32> {
+        Some(self.peer_version.load(Relaxed)).filter(|version| *version >= 0)
     }
 
     /// Has the reader check whether the socket is empty.

@@ -145,6 +145,7 @@ impl Reader {
             self.partial_since = None;
             tracing::trace!(peer = %self.shared.keeper.peer, opaque = command.opaque().0, bytes = command.frame_len(), "frame read");
             if command.is_response() {
+                self.shared.liveness.mark_version(command.version());
                 self.responses.push(command);
             } else {
                 self.inbound.receive(&self.shared, command, now);

@@ -136,6 +136,11 @@ impl Channels {
         self.of_channel(peer, |channel| channel.generation(Instant::now()))
     }
 
+    /// The highest version that `peer` has named on the current connection.
+    pub(crate) fn peer_version(&self, peer: &Peer) -> Option<i32> {
+        self.of_channel(peer, |channel| channel.peer_version(Instant::now()))
+    }
+
     /// What `read` returns for the channel of `peer`, also if the copy lacks it.
     fn of_channel<T>(&self, peer: &Peer, read: impl Fn(&Channel) -> Option<T>) -> Option<T> {
         let known = self.known().get(peer).and_then(|channel| read(channel));

@@ -1,4 +1,4 @@
-//! Checks of connections that may lead to no server.
+//! Requests that only learn about a connection: whether it leads to a server, and to which version.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,10 +6,18 @@ use tokio::time::Instant;
 
 use super::{call::Call, channels::Channels};
 use crate::{
+    channel::Success,
     codec::command::Request,
     config::options::CallOptions,
     connect::until,
-    core::{budget::Class, deadline::RequestDeadline, failure::RetireReason, request::Kind},
+    core::{
+        budget::Class,
+        deadline::RequestDeadline,
+        failure::RetireReason,
+        request::Kind,
+        stage::{Stage, StageClock},
+    },
+    error::TransportError,
     io::peer::Peer,
 };
 
@@ -35,4 +43,26 @@ pub(crate) async fn check_connection(
     {
         channels.retire(peer, generation, RetireReason::Silence);
     }
+}
+
+/// The [version](crate::Transport::peer_version) of `peer`, for a request with `options`. Sends `probe` unless it is known. Cancel safe.
+pub(crate) async fn peer_version(
+    channels: &Arc<Channels>,
+    peer: &Peer,
+    probe: Request<'_>,
+    mut options: CallOptions,
+) -> Result<i32, TransportError> {
+    if let Some(version) = channels.peer_version(peer) {
+        return Ok(version);
+    }
+    let began = Instant::now();
+    options.suspend = Duration::ZERO;
+    options.deadline = options.start_by.map_or(options.deadline, |at| options.deadline.capped_at(at));
+    let version = |success: Success| success.response.map_or(0, |response| response.version().max(0));
+    Call::new(channels, peer, (probe, Kind::Call), options, version).await.map_err(|error| {
+        let mut clock = options.clock.unwrap_or_else(|| StageClock::start(Stage::Connect, began));
+        clock.enter(Stage::Connect, began);
+        clock.stop(Instant::now());
+        error.of_request_after_probe(clock)
+    })
 }

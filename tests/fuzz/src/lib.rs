@@ -22,7 +22,7 @@ mod reference_json;
 use std::{env, fs, path::Path};
 
 use self::{
-    client::{address, message, protocol},
+    client::{address, compatibility, message, protocol},
     rmq::{json, table},
 };
 
@@ -60,6 +60,7 @@ mod client {
     #![allow(unused, unreachable_pub, unexpected_cfgs, reason = "the rest of the crate is missing")]
 
     pub(crate) mod address;
+    pub(crate) mod compatibility;
     pub(crate) mod error;
     pub(crate) mod message;
     pub(crate) mod protocol {

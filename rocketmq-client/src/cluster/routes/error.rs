@@ -115,6 +115,7 @@ impl RouteError {
             OperationError::Answer { .. }
             | OperationError::Unreadable { .. }
             | OperationError::NoRetryQueues { .. }
+            | OperationError::Unsupported(_)
             | OperationError::NoNameServerList { .. } => false,
         })
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{Certainty, Code, Excerpt, Peer, RequestDeadline};
+use rocketmq_transport::{Certainty, Excerpt, Peer, RequestDeadline};
 use tokio::time::Instant;
 
 use crate::{
@@ -92,7 +92,7 @@ impl SendBackTarget<'_> {
     async fn read_settings(&self) -> (Option<bool>, Duration) {
         let group = &*self.fetcher.client.routes.namespace().qualify(&self.fetcher.settings.group);
         let (settings, life) = match self.call(&GetGroup { group }).await {
-            Err(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => {
+            Err(error) if error.is_unsupported() => {
                 (self.call(&GetAllGroups).await.map(|mut all| all.remove(group)), LIFE_OF_ALL)
             }
             one => (one.map(Some), LIFE),

@@ -21,6 +21,7 @@ use tokio::{
 use super::settle::Settler;
 use crate::{
     cluster::retry::call_options,
+    compatibility::Feature,
     consumer::{filter::MessageFilter, long_poll::millis},
     error::operation::OperationError,
     protocol::{
@@ -130,6 +131,12 @@ pub(super) struct GroupAtBroker<'a> {
 }
 
 impl GroupAtBroker<'_> {
+    /// Fails if the version of the broker lacks `feature`.
+    pub(super) async fn require(self, feature: &'static Feature) -> Result<(), OperationError> {
+        let version = operation::server_version(&self.settler.transport, self.peer, self.options()).await?;
+        Ok(version.require(feature)?)
+    }
+
     /// Requests zero messages. The broker checks permissions and filter, and stores an offset for each queue without one.
     pub(super) async fn pop_nothing(
         self,

@@ -17,6 +17,7 @@ use super::{
     source::Source,
 };
 use crate::{
+    compatibility::Feature,
     consumer::{
         handler::message_log::MessageLog,
         long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, millis, report_failure},
@@ -52,6 +53,8 @@ pub(super) struct Poller {
 #[derive(Debug)]
 pub(super) struct PollSettings {
     pub(super) common: ConsumerSettings,
+    /// What brokers need for this consumer.
+    pub(super) feature: &'static Feature,
     pub(super) start: StartPosition,
     pub(super) group_start: GroupStart,
     pub(super) invisible_time: Duration,
@@ -163,11 +166,13 @@ impl Poller {
         Ok(popped.map_or_else(Vec::new, |popped| self.read(&popped, broker, peer, valid_until)))
     }
 
-    /// Where the broker is to begin in a queue for which the group has no offset.
+    /// Where the broker is to begin in a queue for which the group has no offset. Precedes each POP request, and fails if the broker is
+    /// too old for it.
     pub(super) async fn start_position(
         &self,
         at: GroupAtBroker<'_>,
     ) -> Result<StartPosition, OperationError> {
+        at.require(self.settings.feature).await?;
         match self.monitor.start_position(self.settings.start) {
             StartPosition::Earliest => Ok(StartPosition::Earliest),
             StartPosition::Latest => {

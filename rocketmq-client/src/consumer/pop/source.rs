@@ -4,6 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use crate::{
     address::identity::random_id,
+    compatibility::Feature,
     core::subscriptions::Sharing,
     protocol::{consume::pop::PopRequest, route::TopicRoute},
 };
@@ -18,6 +19,14 @@ pub(super) enum DeliveryOrder {
 }
 
 impl DeliveryOrder {
+    /// What brokers need for it.
+    pub(super) const fn feature(self) -> &'static Feature {
+        match self {
+            Self::Any => Feature::POP,
+            Self::PerQueue => Feature::ORDERED_POP,
+        }
+    }
+
     /// How the consumers of a group share the messages.
     pub(super) const fn sharing(self) -> Sharing {
         match self {

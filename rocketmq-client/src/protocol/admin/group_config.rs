@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::{code, json::JsonBody, operation::Operation};
+use crate::{
+    compatibility::Feature,
+    protocol::{code, json::JsonBody, operation::Operation},
+};
 
 /// The settings of a group (`SubscriptionGroupConfig`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +96,7 @@ impl Header for GetGroup<'_> {
 
 impl Operation for GetGroup<'_> {
     const CODE: Code = code::GET_SUBSCRIPTIONGROUP_CONFIG;
+    const FEATURE: Option<&'static Feature> = Some(Feature::GROUP_SETTINGS);
     type Response = SubscriptionGroup;
 
     fn decode_response(response: &Command) -> Option<SubscriptionGroup> {

@@ -3,10 +3,13 @@
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::{
-    code,
-    json::{JsonBody, null_as_default},
-    operation::Operation,
+use crate::{
+    compatibility::Feature,
+    protocol::{
+        code,
+        json::{JsonBody, null_as_default},
+        operation::Operation,
+    },
 };
 
 /// The body of the request (`QueryAssignmentRequestBody`). Its header has no fields.
@@ -28,6 +31,7 @@ impl Header for QueryAssignment {
 
 impl Operation for QueryAssignment {
     const CODE: Code = code::QUERY_ASSIGNMENT;
+    const FEATURE: Option<&'static Feature> = Some(Feature::ASSIGNMENT);
     /// `None` if the broker assigns no queue.
     type Response = Option<RequestMode>;
 

@@ -9,9 +9,12 @@ use base64::{
 };
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::protocol::{
-    code,
-    operation::{DecodeHeader, Operation},
+use crate::{
+    compatibility::Feature,
+    protocol::{
+        code,
+        operation::{DecodeHeader, Operation},
+    },
 };
 
 /// The header of the request (`RecallMessageRequestHeader`).
@@ -49,6 +52,7 @@ impl DecodeHeader for RecallMessage<'static> {
 
 impl Operation for RecallMessage<'_> {
     const CODE: Code = code::RECALL_MESSAGE;
+    const FEATURE: Option<&'static Feature> = Some(Feature::RECALL);
     type Response = ();
 
     fn decode_response(response: &Command) -> Option<()> {

@@ -91,6 +91,15 @@ pub(crate) const CAUSES: &[Cause] = &[
         command: EXPLAIN,
     },
     Cause {
+        id: "unsupported",
+        codes: &["RMQ-C24"],
+        signs: &[],
+        text: "The server lacks a feature that the operation needs.",
+        candidates: &[],
+        remedy: "Upgrade the broker, or use what the text names instead.",
+        command: DOCTOR,
+    },
+    Cause {
         id: "retained-limit",
         codes: &["RMQ-C07"],
         signs: &[],

@@ -11,7 +11,7 @@ pub(crate) struct CodeText {
 }
 
 /// All codes in order.
-pub(crate) const CODES: [CodeText; 36] = [
+pub(crate) const CODES: [CodeText; 37] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",
@@ -277,5 +277,11 @@ pub(crate) const CODES: [CodeText; 36] = [
         developer: "Call `resume_key`, and submit the failed messages again in their order. If the first failure is \
                     `Unknown`, wait for its `late_outcome` before.",
         operator: "Find the failure of a send to this topic just before. The key stays paused until the program resumes it.",
+    },
+    CodeText {
+        code: "RMQ-C24",
+        meaning: "The server lacks a feature that the operation needs. Nothing was sent.",
+        developer: "Use what the text names instead. A repetition fails in the same way.",
+        operator: "Upgrade to the version that the text names. `rmq doctor` lists what each broker lacks.",
     },
 ];

@@ -1,0 +1,150 @@
+//! Which version of RocketMQ has which feature. A test compares the table with `docs/compatibility.md`.
+
+use std::{error::Error, fmt};
+
+/// The release of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Release(i32, i32, i32);
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self(..4, ..) => f.write_str("3.x"),
+            Self(major, minor, patch) => write!(f, "{major}.{minor}.{patch}"),
+        }
+    }
+}
+
+/// The `version` of a command: a position in `MQVersion`, or 0 if its sender names none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ServerVersion(pub(crate) i32);
+
+impl ServerVersion {
+    /// `MQVersion` has ten patches for each of ten minor versions, each after its snapshot. A snapshot counts as its release.
+    pub(crate) const fn release(self) -> Option<Release> {
+        match self.0 {
+            ..=0 => None,
+            1..FIRST_OF_FOUR => Some(Release(3, 0, 0)),
+            position => {
+                let after = position - FIRST_OF_FOUR;
+                Some(Release(4 + after / 200, after / 20 % 10, after / 2 % 10))
+            }
+        }
+    }
+
+    /// Fails if the server is known to lack `feature`. An unknown version is tried.
+    pub(crate) fn require(self, feature: &'static Feature) -> Result<(), UnsupportedFeature> {
+        match self.release() {
+            Some(found) if found < feature.since => Err(UnsupportedFeature(Lack::Version { feature, found })),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn lacks(self, feature: &'static Feature) -> bool {
+        self.require(feature).is_err()
+    }
+}
+
+/// Something that brokers have from one release on.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Feature {
+    pub(crate) name: &'static str,
+    pub(crate) since: Release,
+    /// What to do at an older broker. Empty if the client makes up for the lack.
+    pub(crate) remedy: &'static str,
+}
+
+macro_rules! features {
+    ($($feature:ident = ($($since:literal),*), $name:literal, $remedy:literal;)*) => {
+        impl Feature {
+            $(pub(crate) const $feature: &Self = &Self { name: $name, since: Release($($since),*), remedy: $remedy };)*
+            /// Ordered by release.
+            #[cfg(any(test, feature = "cli"))]
+            pub(crate) const ALL: &[&Self] = &[$(Self::$feature),*];
+        }
+    };
+}
+
+features! {
+    POP = (5, 0, 0), "POP", "use a GroupConsumer or a PullConsumer";
+    GROUP_SETTINGS = (5, 0, 0), "reading one group's settings", "";
+    ASSIGNMENT = (5, 0, 0), "assigning queues at the broker", "";
+    ORDERED_POP = (5, 1, 1), "ordered POP", "use an ordered GroupConsumer";
+    RECALL = (5, 3, 2), "a recall", "the message will be delivered";
+}
+
+/// A server lacks what an operation needs, so nothing was sent. The text names the version that has it, and what works instead.
+///
+/// `docs/compatibility.md` lists the features. A repetition fails in the same way until the server is replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnsupportedFeature(Lack);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lack {
+    Version { feature: &'static Feature, found: Release },
+}
+
+impl UnsupportedFeature {
+    /// The stable identifier of the failure: `RMQ-C24`.
+    #[must_use]
+    pub fn code_id(&self) -> &'static str {
+        "RMQ-C24"
+    }
+}
+
+impl fmt::Display for UnsupportedFeature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Lack::Version { feature: Feature { name, since, remedy }, found } => {
+                write!(f, "{name} needs RocketMQ {since} or later, and the broker has {found}")?;
+                if remedy.is_empty() { Ok(()) } else { write!(f, "; {remedy}") }
+            }
+        }
+    }
+}
+
+impl Error for UnsupportedFeature {}
+
+/// The oldest release that this client is made for.
+#[cfg(feature = "cli")]
+pub(crate) const OLDEST_SUPPORTED: Release = Release(4, 9, 0);
+/// The position of `V4_0_0_SNAPSHOT`.
+const FIRST_OF_FOUR: i32 = 212;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use rocketmq_transport::ServerConfig;
+
+    use super::*;
+
+    #[test]
+    fn the_page_of_versions_lists_each_feature_with_its_release() {
+        let page =
+            fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/compatibility.md")).unwrap();
+        let table = page.lines().skip_while(|line| !line.starts_with("| feature | since |")).skip(2);
+        let rows = table.take_while(|line| line.starts_with('|'));
+        let listed = rows.map(|row| Vec::from_iter(row.split(" | ").take(2)).join(" | "));
+        let known = Feature::ALL.iter().map(|feature| format!("| {} | {}", feature.name, feature.since));
+        assert_eq!(Vec::from_iter(listed), Vec::from_iter(known));
+    }
+
+    #[test]
+    fn positions_are_read_as_releases() {
+        let name = |position| ServerVersion(position).release().map(|release| release.to_string());
+        for (position, release) in
+            [(1, "3.x"), (355, "4.7.1"), (411, "4.9.9"), (412, "5.0.0"), (413, "5.0.0"), (513, "5.5.0")]
+        {
+            assert_eq!(name(position).as_deref(), Some(release));
+        }
+        assert_eq!([0, i32::MIN].map(name), [None, None]);
+    }
+
+    #[test]
+    fn unknown_and_newer_versions_and_the_embedded_broker_lack_nothing() {
+        for position in [0, -1, i32::MAX, ServerConfig::default().version.into()] {
+            assert!(Feature::ALL.iter().all(|feature| !ServerVersion(position).lacks(feature)), "{position}");
+        }
+    }
+}
