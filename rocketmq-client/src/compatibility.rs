@@ -69,6 +69,7 @@ features! {
     POP = (5, 0, 0), "POP", "use a GroupConsumer or a PullConsumer";
     GROUP_SETTINGS = (5, 0, 0), "reading one group's settings", "";
     ASSIGNMENT = (5, 0, 0), "assigning queues at the broker", "";
+    TIMER = (5, 0, 0), "a delay by time", "use a delay level (Delay::Level, or --delay-level)";
     ORDERED_POP = (5, 1, 1), "ordered POP", "use an ordered GroupConsumer";
     RECALL = (5, 3, 2), "a recall", "the message will be delivered";
 }

@@ -264,6 +264,14 @@ impl Message {
         properties::DELAYS.into_iter().find(|name| self.property(name).is_some())
     }
 
+    /// Whether it has a delay by time, and not by level.
+    #[inline]
+    pub(crate) fn has_timer(&self) -> bool {
+        let is_timer =
+            |name: &str| name == properties::TIMER_DELAY_MS || name == properties::TIMER_DELIVER_MS;
+        self.properties.iter().any(|(name, _)| is_timer(name))
+    }
+
     /// The name of the property for its priority or its lite topic, if it has one.
     pub(crate) fn dispatch_property(&self) -> Option<&'static str> {
         properties::DISPATCH.into_iter().find(|name| self.property(name).is_some())

@@ -64,4 +64,5 @@ mod traces;
 mod traffic;
 mod transaction_checks;
 mod transactions;
+mod version_four;
 mod workload;

@@ -1,11 +1,13 @@
 //! Brokers of other versions than those that the Apache suite runs.
 
-use rocketmq_client::{OperationError, ReceiveError};
+use std::time::UNIX_EPOCH;
+
+use rocketmq_client::{Delay, OperationError, ReceiveError};
 use rocketmq_transport::{Certainty, Command, Stage};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{
-    HEARTBEAT, MS, Network, ONE_BROKER, POP, Reply, SEND, STORED, Scripted, answer, message,
+    HEARTBEAT, MS, Network, ONE_BROKER, POP, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message,
 };
 
 // Positions in `MQVersion`.
@@ -105,4 +107,49 @@ async fn a_request_that_waits_for_the_version_in_vain_is_not_sent() {
     broker.thaw();
     sleep(MS).await;
     assert_eq!(broker.count(RECALL), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delay_by_time_is_not_sent_to_a_broker_that_would_deliver_it_at_once() {
+    let (network, broker) = network_of(V4_9_0, |_, _| STORED);
+    // Each send is the first request of its client.
+    let producer = || network.producer().build().unwrap();
+    for delay in [Delay::After(10_000 * MS), Delay::Until(UNIX_EPOCH + 1_000 * MS)] {
+        let delayed = || message().with_delay(delay);
+        for error in [
+            producer().send(delayed()).await.unwrap_err(),
+            producer().send_oneway(delayed()).await.unwrap_err(),
+        ] {
+            assert_eq!((error.code_id(), error.certainty()), ("RMQ-C24", Certainty::NotSent), "{error}");
+            let text = error.to_string();
+            assert!(
+                text.contains("5.0.0") && text.contains("delay level") && error.elapsed() < 100 * MS,
+                "{text}"
+            );
+        }
+    }
+    producer().send(message().with_delay(Delay::Level(3))).await.unwrap();
+    assert_eq!(broker.count(SEND), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delay_by_time_goes_to_the_broker_that_has_a_timer() {
+    let (network, old) = network_of(V4_9_0, |_, _| STORED);
+    network.name_server(TWO_BROKERS);
+    let new = network.always("b:1", STORED);
+    let producer = network.producer().build().unwrap();
+    for _ in 0..4 {
+        producer.send(message().with_delay(Delay::After(MS))).await.unwrap();
+    }
+    assert_eq!([old.count(SEND), new.count(SEND)], [0, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plain_send_does_not_wait_for_the_version() {
+    let (network, broker) = network_of(V4_9_0, |_, _| STORED);
+    broker.freeze();
+    let producer = network.producer().build().unwrap();
+    producer.send_oneway(message()).await.unwrap();
+    let error = producer.send_oneway(message().with_delay(Delay::After(MS))).await.unwrap_err();
+    assert_eq!((error.stage(), error.certainty()), (Stage::Connect, Certainty::NotSent), "{error}");
 }

@@ -6,8 +6,9 @@ use super::properties::{DELAY, TIMER_DELAY_MS, TIMER_DELIVER_MS};
 
 /// When consumers can receive a message.
 ///
-/// Brokers of version 4 have levels only, and deliver a message with [`After`](Self::After) or [`Until`](Self::Until) at once. Brokers
-/// of version 5 deliver these with a precision of a second, and refuse delays of more than three days by default.
+/// Brokers of version 4 have levels only, so a message with [`After`](Self::After) or [`Until`](Self::Until) is
+/// [not sent](crate::SendErrorKind::Unsupported) to them. Brokers of version 5 deliver these
+/// with a precision of a second, and refuse delays of more than three days by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Delay {

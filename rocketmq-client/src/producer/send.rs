@@ -5,6 +5,7 @@ mod connection;
 mod exchange;
 pub(super) mod observed;
 mod prepare;
+mod requirements;
 mod reroute;
 mod sharding_key;
 pub(super) mod single;

@@ -6,6 +6,7 @@ use rocketmq_transport::{Certainty, Code, Command, Excerpt, FieldError, Refusal,
 
 use crate::{
     cluster::routes::RouteError,
+    compatibility::UnsupportedFeature,
     message::{MessageError, queue::MessageQueue},
     protocol::{
         code,
@@ -61,12 +62,15 @@ pub enum SendErrorKind {
         /// Whether a broker may have stored the earlier message.
         certainty: Certainty,
     },
+    /// The broker lacks what the message needs, such as a delay by time. Nothing was sent to it.
+    #[error(transparent)]
+    Unsupported(UnsupportedFeature),
 }
 
 impl SendErrorKind {
     /// The identifiers of this enum that [`code_id`](Self::code_id) returns. `docs/errors.md` explains them. The others
-    /// are [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), those of the transport, and `RMQ-C23` for
-    /// [`KeyPaused`](Self::KeyPaused).
+    /// are [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), those of the transport, `RMQ-C23` for
+    /// [`KeyPaused`](Self::KeyPaused), and `RMQ-C24` for [`Unsupported`](Self::Unsupported).
     pub const CODE_IDS: [&'static str; 7] =
         ["RMQ-C01", "RMQ-C02", "RMQ-C06", "RMQ-C07", "RMQ-C08", "RMQ-C09", "RMQ-C10"];
 
@@ -78,6 +82,7 @@ impl SendErrorKind {
             Self::Transport(error) => return error.code_id(),
             // The length of the list is a part of its type.
             Self::KeyPaused { .. } => return "RMQ-C23",
+            Self::Unsupported(lack) => return lack.code_id(),
             Self::InvalidMessage(_) => 0,
             Self::DeadlineExpired => 1,
             Self::NoSuchQueue(_) => 2,
@@ -100,9 +105,11 @@ impl SendErrorKind {
     pub(crate) const fn certainty(&self) -> Certainty {
         match self {
             Self::InvalidMessage(_) | Self::QueueSaturated(_) | Self::NoSuchQueue(_) => Certainty::Refused,
-            Self::DeadlineExpired | Self::Route(_) | Self::Closed | Self::KeyPaused { .. } => {
-                Certainty::NotSent
-            }
+            Self::DeadlineExpired
+            | Self::Route(_)
+            | Self::Closed
+            | Self::KeyPaused { .. }
+            | Self::Unsupported(_) => Certainty::NotSent,
             // Only attempts fail in these ways, and an attempt has its own certainty.
             Self::Answer { .. } | Self::UnreadableAnswer(_) | Self::Transport(_) => Certainty::Unknown,
         }

@@ -31,6 +31,7 @@ pub(crate) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<E
         | SendErrorKind::NoSuchQueue(_)
         | SendErrorKind::QueueSaturated(_)
         | SendErrorKind::KeyPaused { .. }
+        | SendErrorKind::Unsupported(_)
         | SendErrorKind::Closed => None,
     }
 }

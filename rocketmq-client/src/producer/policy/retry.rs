@@ -59,7 +59,7 @@ pub(crate) enum RetryAfter {
     Overload,
     /// Not within this send: the broker may have the message, and its connection is alive.
     Never,
-    /// Not within this send: no dial succeeds until a certificate or a setting is changed.
+    /// Not within this send: no request reaches the broker until a certificate, a setting or its version is changed.
     PermanentFailure,
 }
 
@@ -69,6 +69,8 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
         SendErrorKind::Transport(error) if is_restarting(error) => Decision::Next(RetryAfter::FailedDial),
         SendErrorKind::Transport(error) => after_transport_error(error.kind(), failure.certainty, duplicates),
         SendErrorKind::Answer { code, remark } => after_status(StatusClass::of(*code, remark), duplicates),
+        // Another broker may be newer.
+        SendErrorKind::Unsupported(_) => Decision::Next(RetryAfter::PermanentFailure),
         // The broker has the message, so another attempt would store it twice. No attempt fails with the other kinds.
         SendErrorKind::UnreadableAnswer(_)
         | SendErrorKind::InvalidMessage(_)

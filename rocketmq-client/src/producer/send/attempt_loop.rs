@@ -188,28 +188,33 @@ impl SendState<'_> {
         prepared: &Prepared,
         mode: SendMode,
     ) -> Result<(), Decision> {
-        let began = self.now;
-        let alternative =
-            if self.made + 1 < self.limit { pick.alternative } else { Alternative::Unavailable };
-        let plan = AttemptPlan::new(self.deadline, began, alternative, self.duplicates, self.attempt_timeout);
+        let (began, plan) = (self.now, self.plan(pick));
         let mut header = header(self.producer, &self.message, pick, prepared);
         self.kind.mark(&mut header);
         header.sys_flag |= self.compressed;
         let (client, peer) = (&self.producer.client, &pick.broker.master);
         let probe_on_drop = ProbeOnDrop { brokers: &client.brokers, broker: pick.broker };
-        let mut admission = Admission::Refuse;
-        let mut has_moved = false;
+        let (mut admission, mut has_moved) = (Admission::Refuse, false);
         let called = loop {
-            let options = self.call_options(&plan, began, admission);
-            let request =
-                Request { code: self.kind.code(), header: &header, body: self.message.body().clone() };
-            let called = match mode {
-                SendMode::Confirmed => {
-                    let called = client.transport.call(peer, request, options).await;
-                    called
-                        .map(|completed| Exchange::completed(completed, &self.message, client.trace.as_ref()))
+            let called = 'call: {
+                if self.has_requirements() {
+                    self.clock.enter(Stage::Connect, self.now);
+                    let check =
+                        self.check_requirements(pick.broker, self.call_options(&plan, began, admission));
+                    if let Some(ended) = Box::pin(check).await {
+                        break 'call ended;
+                    }
                 }
-                SendMode::Oneway => client.transport.oneway(peer, request, options).await.map(Exchange::from),
+                let options = self.call_options(&plan, began, admission);
+                let request =
+                    Request { code: self.kind.code(), header: &header, body: self.message.body().clone() };
+                match mode {
+                    SendMode::Confirmed => (client.transport.call(peer, request, options).await)
+                        .map(|done| Exchange::completed(done, &self.message, client.trace.as_ref())),
+                    SendMode::Oneway => {
+                        client.transport.oneway(peer, request, options).await.map(Exchange::from)
+                    }
+                }
             };
             self.now = Instant::now();
             let Err(error) = &called else { break called };
@@ -228,6 +233,14 @@ impl SendState<'_> {
         probe_on_drop.disarm();
         let exchange = called.unwrap_or_else(Exchange::failed);
         self.end_attempt(pick, AttemptEnd { exchange, plan, elapsed: self.now - began, has_moved })
+    }
+
+    /// The limits of an attempt that begins now.
+    #[inline(always)]
+    fn plan(&self, pick: &Pick<'_>) -> AttemptPlan {
+        let alternative =
+            if self.made + 1 < self.limit { pick.alternative } else { Alternative::Unavailable };
+        AttemptPlan::new(self.deadline, self.now, alternative, self.duplicates, self.attempt_timeout)
     }
 
     /// The options of a request. Inlined, so that they are created in place and not copied.

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use rocketmq_transport::{
-    Completed, Opaque, PendingRequestOwner, Stage, StageClock, TransportError, Written,
+    Certainty, Completed, Opaque, PendingRequestOwner, Stage, StageClock, TransportError, Written,
 };
 
 use crate::{
+    compatibility::UnsupportedFeature,
     core::trace_topic::MessageTrace,
     message::Message,
-    producer::outcome::{error_kind, error_kind::AttemptFailure},
+    producer::outcome::error_kind::{self, AttemptFailure, SendErrorKind},
     protocol::produce::send::{ExtraFields, SendResponse, SendStatus},
 };
 
@@ -43,6 +44,13 @@ impl Exchange {
             clock,
             carrier: Some((generation, opaque)),
         }
+    }
+
+    /// The end of an attempt whose broker lacks something. `clock` is stopped.
+    pub(super) fn unsupported(lack: UnsupportedFeature, clock: StageClock) -> Self {
+        let failure =
+            AttemptFailure { kind: SendErrorKind::Unsupported(lack), certainty: Certainty::NotSent };
+        Self { outcome: Err(failure), clock, carrier: None, stage: Stage::Connect }
     }
 
     #[cold]
