@@ -66,6 +66,7 @@ macro_rules! features {
 }
 
 features! {
+    CODECS = (4, 9, 4), "reading LZ4 and zstd in Java", "Java consumers of that version drop such a message and the rest of its response without an error, so use zlib if there are any";
     POP = (5, 0, 0), "POP", "use a GroupConsumer or a PullConsumer";
     GROUP_SETTINGS = (5, 0, 0), "reading one group's settings", "";
     ASSIGNMENT = (5, 0, 0), "assigning queues at the broker", "";

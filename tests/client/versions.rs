@@ -2,8 +2,8 @@
 
 use std::time::UNIX_EPOCH;
 
-use rocketmq_client::{Delay, OperationError, ReceiveError};
-use rocketmq_transport::{Certainty, Command, Stage};
+use rocketmq_client::{CompressionFormat, Delay, Message, OperationError, ReceiveError};
+use rocketmq_transport::{Certainty, Command, Stage, test_support::LogSink};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{
@@ -12,6 +12,7 @@ use crate::network::{
 
 // Positions in `MQVersion`.
 const V4_9_0: i16 = 393;
+const V4_9_4: i16 = 401;
 const V5_0_0: i16 = 413;
 const V5_1_1: i16 = 435;
 const V5_3_2: i16 = 477;
@@ -152,4 +153,23 @@ async fn a_plain_send_does_not_wait_for_the_version() {
     producer.send_oneway(message()).await.unwrap();
     let error = producer.send_oneway(message().with_delay(Delay::After(MS))).await.unwrap_err();
     assert_eq!((error.stage(), error.certainty()), (Stage::Connect, Certainty::NotSent), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_format_that_old_java_consumers_drop_is_warned_of_once_per_broker() {
+    use CompressionFormat::{Lz4, Zlib, Zstd};
+    for (version, format, warnings) in
+        [(V4_9_0, Lz4, 1), (V4_9_0, Zstd, 1), (V4_9_0, Zlib, 0), (V4_9_4, Lz4, 0)]
+    {
+        let ((network, _), log) = (network_of(version, |_, _| STORED), LogSink::install());
+        let producer = network.producer().compression(format).build().unwrap();
+        let warned = || log.with_message("consumers may lose compressed messages");
+        let long = Message::new("orders", "apples ".repeat(1_000));
+        producer.send_oneway(long.clone()).await.unwrap();
+        assert_eq!(warned().len(), warnings, "{version} {format:?}");
+        sleep(90_000 * MS).await;
+        producer.send(long).await.unwrap();
+        assert_eq!(warned().len(), warnings, "{version} {format:?}");
+        assert!(warned().iter().all(|line| line.fields["reason"].contains("4.9.4")));
+    }
 }

@@ -2,7 +2,11 @@
 
 mod repeated;
 
-use std::{fmt, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use rocketmq_transport::{
     Certainty, Excerpt, FailureLine, LogDecision, LogThrottle, Peer, Stage, Suppressed, Transport,
@@ -13,6 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use self::repeated::LoggedBrokers;
 use crate::{
     address::{AddressTranslation, AnnouncedAddress},
+    compatibility::Feature,
     runtime::tasks::BackgroundTasks,
 };
 
@@ -28,6 +33,8 @@ pub(crate) struct FailureLogger(Arc<LoggerState>);
 struct LoggerState {
     throttle: LogThrottle<Key, Box<dyn FailedOperation>>,
     repeated: LoggedBrokers,
+    /// The features and brokers that were warned of.
+    lacking: Mutex<BTreeSet<(&'static str, Box<str>)>>,
     transport: Transport,
     addresses: AddressTranslation,
     tasks: BackgroundTasks,
@@ -63,7 +70,14 @@ impl FailureLogger {
     /// Creates a log for the requests of `transport`. LoggerState lines are written in `tasks`.
     pub(crate) fn new(transport: Transport, addresses: AddressTranslation, tasks: BackgroundTasks) -> Self {
         let (throttle, repeated) = (LogThrottle::new(), LoggedBrokers::default());
-        Self(Arc::new(LoggerState { throttle, repeated, transport, addresses, tasks }))
+        Self(Arc::new(LoggerState {
+            throttle,
+            repeated,
+            lacking: Mutex::default(),
+            transport,
+            addresses,
+            tasks,
+        }))
     }
 
     /// Logs a failed operation.
@@ -95,6 +109,11 @@ impl FailureLogger {
     /// broker, are not logged for a minute.
     pub(crate) fn is_due(&self, subject: &str) -> bool {
         self.0.repeated.is_due(subject, Instant::now())
+    }
+
+    /// Whether to warn that `broker` lacks `feature`. That is so once in the life of the client.
+    pub(crate) fn is_first(&self, feature: &Feature, broker: &str) -> bool {
+        self.0.lacking.lock().unwrap_or_else(PoisonError::into_inner).insert((feature.name, broker.into()))
     }
 
     /// Writes the shared lines now.
