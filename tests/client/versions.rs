@@ -2,12 +2,15 @@
 
 use std::time::UNIX_EPOCH;
 
-use rocketmq_client::{CompressionFormat, Delay, Message, OperationError, ReceiveError};
+use rocketmq_client::{CompressionFormat, Delay, Message, OperationError, ReceiveError, StartPosition};
 use rocketmq_transport::{Certainty, Command, Stage, test_support::LogSink};
 use tokio::time::{Instant, sleep};
 
-use crate::network::{
-    HEARTBEAT, MS, Network, ONE_BROKER, POP, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message,
+use crate::{
+    network::{
+        HEARTBEAT, MS, Network, ONE_BROKER, POP, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message,
+    },
+    records::Popped,
 };
 
 // Positions in `MQVersion`.
@@ -17,6 +20,7 @@ const V5_0_0: i16 = 413;
 const V5_1_1: i16 = 435;
 const V5_3_2: i16 = 477;
 
+const SEND_BACK: i32 = 36;
 const RECALL: i32 = 370;
 /// The handle of a message of `orders` at broker a.
 const HANDLE: &str = "djEgb3JkZXJzIGEgMSAwQQ==";
@@ -172,4 +176,22 @@ async fn a_format_that_old_java_consumers_drop_is_warned_of_once_per_broker() {
         assert_eq!(warned().len(), warnings, "{version} {format:?}");
         assert!(warned().iter().all(|line| line.fields["reason"].contains("4.9.4")));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn version_5_0_0_copies_a_message_whose_stored_topic_is_another_one() {
+    let (network, broker) = network_of(V5_0_0, |request, number| match request.code().0 {
+        POP if number == 0 => Reply::Popped(MS, Popped::singles(0, 1)),
+        POP => Reply::Silence,
+        SEND_BACK if request.field("originTopic").is_some() => {
+            answer(1, "look message by offset failed to check the topic name4096")
+        }
+        _ => answer(0, ""),
+    });
+    let consumer =
+        network.client().consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
+    consumer.receive().await.unwrap().dead_letter("poison").await.unwrap();
+    let topics =
+        Vec::from_iter(broker.seen(SEND_BACK).iter().map(|request| request.require("originTopic").ok()));
+    assert_eq!(topics, [Some("orders".to_owned()), None]);
 }

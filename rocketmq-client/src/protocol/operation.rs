@@ -27,6 +27,11 @@ pub(crate) trait Operation: Header + Sized {
     /// Reads `response`. `None` if its status is not one of success.
     fn decode_response(response: &Command) -> Option<Self::Response>;
 
+    /// The request that [`call`] sends instead, once, without a body, if `response` is a refusal of this form of it. Default: none.
+    fn alternative(&self, _response: &Command) -> Option<Self> {
+        None
+    }
+
     /// Creates the request.
     fn request(&self, body: Bytes) -> Request<'_> {
         Request { code: Self::CODE, header: self, body }
@@ -64,7 +69,10 @@ pub(crate) async fn call<O: Operation>(
     if let Some(feature) = O::FEATURE {
         server_version(transport, peer, options).await?.require(feature)?;
     }
-    let completed = transport.call_with_resend(peer, operation.request(body), options).await?;
+    let mut completed = transport.call_with_resend(peer, operation.request(body), options).await?;
+    if let Some(alternative) = operation.alternative(&completed.response) {
+        completed = transport.call_with_resend(peer, alternative.request(Bytes::new()), options).await?;
+    }
     Ok(read::<O>(&completed.response)?)
 }
 

@@ -78,4 +78,12 @@ impl Operation for SendBack<'_> {
     fn decode_response(response: &Command) -> Option<()> {
         (response.code() == Code::SUCCESS).then_some(())
     }
+
+    /// Version 5.0.0 alone refuses a topic other than the stored one, which for a retry or a dead letter is not that of the application.
+    /// It accepts none. Later versions need the topic for metrics and access control.
+    fn alternative(&self, response: &Command) -> Option<Self> {
+        let is_refused = response.code() == Code::SYSTEM_ERROR
+            && response.remark()?.contains("failed to check the topic name");
+        is_refused.then(|| Self { topic: Cow::Borrowed(""), ..self.clone() })
+    }
 }
