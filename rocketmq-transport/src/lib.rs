@@ -75,7 +75,7 @@ pub use self::core::{
 };
 pub use codec::{
     Command, EncodeError, EncodeOptions, Field, FirstBytes, FrameError, FrameLimits, JsonError,
-    command::{Code, FieldError, Fields, Header, HeaderEncoding, Opaque, Request, Response},
+    command::{Code, FieldError, Fields, Header, HeaderEncoding, Language, Opaque, Request, Response},
     decode_frame, normalize_json,
 };
 #[doc(hidden)]

@@ -83,4 +83,5 @@ mod traces;
 mod transaction_checks;
 mod transactions;
 mod unserved;
+mod version_offsets;
 mod versions;

@@ -14,7 +14,7 @@ use crate::{
 };
 
 // Positions in `MQVersion`.
-const V4_9_0: i16 = 393;
+pub(crate) const V4_9_0: i16 = 393;
 const V4_9_4: i16 = 401;
 const V5_0_0: i16 = 413;
 const V5_1_1: i16 = 435;

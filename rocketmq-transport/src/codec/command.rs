@@ -14,7 +14,7 @@ use bytes::Bytes;
 pub(crate) use self::fields::FieldSink;
 pub use self::{
     field_error::FieldError,
-    fields::{Fields, Header},
+    fields::{Fields, Header, Language},
 };
 use crate::error::excerpt::Excerpt;
 

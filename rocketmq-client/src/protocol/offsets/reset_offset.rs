@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rocketmq_transport::{Code, Command, Fields, Header};
+use rocketmq_transport::{Code, Command, Fields, Header, Language};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -36,6 +36,11 @@ impl Header for RequestReset<'_> {
         fields.int("timestamp", self.timestamp);
         // Allows a move forward.
         fields.bool("isForce", true);
+    }
+
+    /// Brokers choose the form of the offsets by the language, and fail if they do not know it.
+    fn language(&self) -> Language {
+        Language::Other
     }
 }
 

@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use crate::codec::{
-    command::FieldSink, error::EncodeError, language::RUST, parts::CommandParts, slice_writer::SliceWriter,
+    command::FieldSink, error::EncodeError, language::language_number, parts::CommandParts,
+    slice_writer::SliceWriter,
 };
 
 /// Encodes the header of a command whose code fits into 16 bits.
@@ -13,7 +14,7 @@ pub(in crate::codec) fn encode_header(
 ) -> Result<(), EncodeError> {
     let remark = parts.remark.unwrap_or_default();
     out.put((parts.code.0 as i16).to_be_bytes());
-    out.put([RUST]);
+    out.put([language_number(parts.header.language())]);
     out.put(parts.version.to_be_bytes());
     out.put(parts.opaque.0.to_be_bytes());
     out.put(parts.flag.to_be_bytes());

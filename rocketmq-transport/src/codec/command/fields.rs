@@ -14,6 +14,21 @@ pub trait Header: Send + Sync {
     /// A panic reaches the task that polls the request. Nothing has been sent then, and the permits of the request
     /// are released.
     fn write(&self, fields: &mut Fields<'_>);
+
+    /// The language that the command names. Default [`Language::Rust`].
+    fn language(&self) -> Language {
+        Language::Rust
+    }
+}
+
+/// The language that a command names as that of its sender (`LanguageCode`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Language {
+    /// `RUST`. Servers before 4.9.4 read it as null, and fail the few requests whose handling depends on the language.
+    Rust,
+    /// `OTHER`, which every version knows.
+    Other,
 }
 
 /// No fields.

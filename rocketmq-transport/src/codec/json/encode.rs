@@ -3,7 +3,12 @@
 use std::ops::Range;
 
 use super::escape::{single_letter, write_escaped};
-use crate::codec::{command::FieldSink, digits::decimal_len, parts::CommandParts, slice_writer::SliceWriter};
+use crate::codec::{
+    command::{FieldSink, Language},
+    digits::decimal_len,
+    parts::CommandParts,
+    slice_writer::SliceWriter,
+};
 
 /// Encodes the header as one object without whitespace. Its members are sorted by name, as in Java.
 pub(in crate::codec) fn encode_header(parts: &CommandParts<'_>, out: &mut SliceWriter<'_>) {
@@ -16,7 +21,10 @@ pub(in crate::codec) fn encode_header(parts: &CommandParts<'_>, out: &mut SliceW
     }
     out.put(*b",\"flag\":");
     out.put_decimal(parts.flag.into());
-    out.put(*b",\"language\":\"RUST\",\"opaque\":");
+    match parts.header.language() {
+        Language::Rust => out.put(*b",\"language\":\"RUST\",\"opaque\":"),
+        Language::Other => out.put(*b",\"language\":\"OTHER\",\"opaque\":"),
+    }
     out.put_decimal(parts.opaque.0.into());
     if let Some(remark) = parts.remark {
         out.put(*b",\"remark\":\"");
@@ -93,7 +101,8 @@ impl FieldSink for JsonFieldWriter<'_, '_> {
 /// An upper bound of the length of a header without remark and fields: all names of members, and the longest
 /// integers.
 pub(in crate::codec) const MAX_FIXED_LEN: usize =
-    br#"{"code":-2147483648,"extFields":{},"flag":-2147483648,"language":"RUST","opaque":-2147483648,"#.len()
+    br#"{"code":-2147483648,"extFields":{},"flag":-2147483648,"language":"OTHER","opaque":-2147483648,"#
+        .len()
         + br#""version":-32768}"#.len();
 
 /// The number of bytes that JSON adds to a remark. The binary form adds fewer.
