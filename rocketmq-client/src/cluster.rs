@@ -3,6 +3,7 @@
 pub(crate) mod key_query;
 pub(crate) mod name_server_list;
 pub(crate) mod name_server_queries;
+pub(crate) mod queue_offsets;
 pub(crate) mod read_limits;
 pub(crate) mod retry;
 pub(crate) mod routes;

@@ -72,6 +72,8 @@ features! {
     ASSIGNMENT = (5, 0, 0), "assigning queues at the broker", "";
     TIMER = (5, 0, 0), "a delay by time", "use a delay level (Delay::Level, or --delay-level)";
     ORDERED_POP = (5, 1, 1), "ordered POP", "use an ordered GroupConsumer";
+    EXACT_SEARCH = (5, 1, 1), "an exact search by time", "";
+    UPPER_BOUNDARY = (5, 1, 4), "the upper boundary of a search", "";
     RECALL = (5, 3, 2), "a recall", "the message will be delivered";
 }
 

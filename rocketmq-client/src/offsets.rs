@@ -9,6 +9,7 @@ mod read;
 mod results;
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fmt,
     num::NonZeroUsize,
     sync::Arc,
@@ -32,7 +33,7 @@ use crate::{
     core::ClientCore,
     message::{queue::MessageQueue, validate},
     protocol::{
-        offsets::committed_offset::Uncommitted,
+        offsets::{committed_offset::Uncommitted, reset_offset::OffsetReset},
         route::{QueueData, TopicRoute},
         static_topic::static_queues,
     },
@@ -159,6 +160,9 @@ impl Offsets {
     /// Returns the offset of the message of each queue that was stored at `time`; `boundary` says which one if there is none or more than
     /// one. 0 for a queue that never had a message.
     ///
+    /// Brokers before 5.1.1, and before 5.1.4 for the upper boundary, only name a message near the time. Single messages around it are then
+    /// read as the group `TOOLS_CONSUMER`. If that is refused, there is a warning, and the lower boundary may be too early.
+    ///
     /// # Cancel safety
     ///
     /// As for [`earliest`](Self::earliest).
@@ -216,6 +220,35 @@ impl Offsets {
         let queues: Vec<_> = offsets.iter().map(|(queue, _)| queue.clone()).collect();
         let offsets = offsets.into_iter().collect();
         self.run(OffsetOperation::Commit { group: group.into(), offsets }, queues, |_| ()).await
+    }
+
+    /// The offsets at which `group` continues after `resets`, which a broker has passed on. Those that it has only found near their time are
+    /// corrected, unless the search fails, which is logged. Cancel safe.
+    pub(crate) async fn after_resets(
+        &self,
+        group: &str,
+        resets: BTreeMap<MessageQueue, OffsetReset>,
+    ) -> BTreeMap<MessageQueue, i64> {
+        let mut offsets: BTreeMap<_, _> =
+            resets.iter().map(|(queue, reset)| (queue.clone(), reset.offset)).collect();
+        for time in BTreeSet::from_iter(resets.values().filter_map(|reset| reset.near)) {
+            let queues = resets.iter().filter(|(_, reset)| reset.near == Some(time));
+            let queues = Vec::from_iter(queues.map(|(queue, _)| queue.clone()));
+            let (exact, committed) = tokio::join!(
+                self.at_time(time, TimeBoundary::Lower, queues.clone()),
+                self.committed_or(Uncommitted::Zero, group, queues)
+            );
+            for ((queue, exact), (_, committed)) in exact.into_iter().zip(committed) {
+                let (Ok(exact), Some(named)) = (exact, offsets.get_mut(&queue)) else { continue };
+                // The nearest message is at most one too early. A reset that may only go back names the committed offset instead.
+                let is_one_early =
+                    exact - 1 == *named && committed.is_ok_and(|offset| offset != Some(*named));
+                if exact < *named || is_one_early {
+                    *named = exact;
+                }
+            }
+        }
+        offsets
     }
 
     async fn run<T>(

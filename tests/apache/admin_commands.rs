@@ -128,9 +128,12 @@ async fn without_members(cluster: &Cluster, admin: &mut MqAdmin) {
     let ours = reset(cluster, &time);
     assert!(ours.iter().all(|offset| *offset == 1 || *offset == 2), "{ours:?}");
     until(cluster, "committed", json!(ours)).await;
-    reset(cluster, "earliest");
-    admin.run(&["resetOffsetByTime", "-g", NAME, "-t", NAME, "-s", &time]).await;
-    until(cluster, "committed", json!(ours)).await;
+    // The mqadmin of version 4 takes the nearest message, which may be an earlier one.
+    if admin.version != "4.9.7" {
+        reset(cluster, "earliest");
+        admin.run(&["resetOffsetByTime", "-g", NAME, "-t", NAME, "-s", &time]).await;
+        until(cluster, "committed", json!(ours)).await;
+    }
     reset(cluster, "latest");
 }
 

@@ -159,16 +159,16 @@ async fn offsets_of_unknown_topics_queues_and_groups_and_at_extreme_times() {
 }
 
 #[tokio::test]
-async fn version_four_differs_in_offsets_after_the_last_message_and_of_unknown_groups() {
+async fn version_four_differs_only_in_unknown_groups() {
     let cluster = cluster_of_version_four();
     let client = client(cluster);
     let offsets = client.offsets().timeout(BUDGET);
     let queues = three_messages_in_one_of_two_queues(cluster, &client, "extremes").await;
     assert_eq!(values(offsets.earliest(queues.clone()).await), [0, 0]);
     assert_eq!(values(offsets.latest(queues.clone()).await), [3, 0]);
-    for boundary in [TimeBoundary::Lower, TimeBoundary::Upper] {
+    for (boundary, last) in [(TimeBoundary::Lower, 3), (TimeBoundary::Upper, 2)] {
         assert_eq!(values(offsets.at_time(UNIX_EPOCH, boundary, queues.clone()).await), [0, 0]);
-        assert_eq!(values(offsets.at_time(far_future(), boundary, queues.clone()).await), [2, 0]);
+        assert_eq!(values(offsets.at_time(far_future(), boundary, queues.clone()).await), [last, 0]);
     }
     assert_eq!(values(offsets.committed("nobody", queues.clone()).await), [Some(0), Some(0)]);
     values(offsets.commit("nobody", queues.clone().map(|queue| (queue, 2))).await);

@@ -28,6 +28,11 @@ pub(crate) fn hands_over(client_id: &str) -> bool {
     client_id.ends_with(HANDOVER)
 }
 
+/// Whether the member with this id is a consumer of this crate.
+pub(crate) fn is_ours(client_id: &str) -> bool {
+    hands_over(client_id) || !takes_a_share(client_id)
+}
+
 /// A random number for an id. It is the operating system's, because an application can give the generator of `fastrand` a fixed seed.
 pub(crate) fn random_id() -> u64 {
     getrandom::u64().unwrap_or_else(|_| fastrand::u64(..))

@@ -13,13 +13,10 @@ use super::{
     handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
 };
-use crate::{
-    message::{
-        properties::RETRY_TOPIC,
-        queue::{DEAD_LETTER_PREFIX, MessageQueue, RETRY_PREFIX},
-        received::ReceivedMessage,
-    },
-    protocol::offsets::offset::SearchOffset,
+use crate::message::{
+    properties::RETRY_TOPIC,
+    queue::{DEAD_LETTER_PREFIX, MessageQueue, RETRY_PREFIX},
+    received::ReceivedMessage,
 };
 
 /// Which dead letters [`Admin::dead_letters`] returns. Times are those at which messages became dead letters, by the broker's clock.
@@ -112,15 +109,8 @@ impl DeadLetterFilter {
         let Some(from) = self.from.and_then(|from| from.duration_since(UNIX_EPOCH).ok()) else {
             return Ok(0);
         };
-        let search = SearchOffset {
-            topic: broker.admin.qualify(queue.topic()),
-            queue_id: queue.id().cast_signed(),
-            // Of several messages of the same millisecond, version 4 returns any.
-            timestamp: Some(i64::try_from(from.as_millis()).unwrap_or(i64::MAX) - 1),
-            boundary: None,
-            broker: queue.broker().into(),
-        };
-        Ok(broker.offset(&search).await?.unwrap_or(0))
+        let time_ms = i64::try_from(from.as_millis()).unwrap_or(i64::MAX);
+        broker.first_from(&broker.admin.qualify(queue.topic()), queue.id().cast_signed(), time_ms).await
     }
 }
 

@@ -8,6 +8,8 @@ use rocketmq_transport::{Admission, CallOptions, Peer, RequestDeadline};
 
 use super::{brokers::BrokerSelection, error::AdminError, handle::Admin, topic_broker::TopicBroker};
 use crate::{
+    cluster::queue_offsets::QueueOffsets,
+    compatibility::ServerVersion,
     error::operation::{OperationError, PeerFailure},
     protocol::{
         json::Parsed,
@@ -117,10 +119,46 @@ impl BrokerCaller {
         operation: &O,
         body: Bytes,
     ) -> Result<O::Response, AdminError> {
+        let response =
+            operation::call(&self.admin.client.transport, &self.peer, operation, body, self.options());
+        response.await.map_err(|error| self.failure(error))
+    }
+
+    pub(super) async fn version(&self) -> Result<ServerVersion, AdminError> {
+        let version = operation::server_version(&self.admin.client.transport, &self.peer, self.options());
+        version.await.map_err(|error| self.failure(error.into()))
+    }
+
+    /// A queue of `topic`, which has the namespace.
+    pub(super) fn queue<'a>(&'a self, topic: &'a str, queue_id: i32) -> QueueOffsets<'a> {
+        let (client, options) = (&self.admin.client, self.options());
+        let (transport, log) = (&client.transport, &client.log);
+        QueueOffsets {
+            transport,
+            log,
+            peer: &self.peer,
+            broker: &self.name,
+            topic,
+            queue_id,
+            options,
+            on_late: None,
+        }
+    }
+
+    /// The offset of the first message of a queue that was stored at `time_ms` or later.
+    pub(super) async fn first_from(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        time_ms: i64,
+    ) -> Result<i64, AdminError> {
+        self.queue(topic, queue_id).first_from(time_ms).await.map_err(|error| self.failure(error))
+    }
+
+    fn options(&self) -> CallOptions {
         let mut options = CallOptions::from(self.deadline);
         options.admission = Admission::Wait;
-        let response = operation::call(&self.admin.client.transport, &self.peer, operation, body, options);
-        response.await.map_err(|error| self.failure(error))
+        options
     }
 
     /// Calls an operation whose response has a body. `content` names the body in an error.

@@ -15,7 +15,7 @@ use crate::{
         validate,
     },
     protocol::{
-        consume::pull::{PullRequest, PullStatus},
+        consume::pull::{PullRequest, PullStatus, TOOLS_GROUP},
         route::TopicRoute,
     },
 };
@@ -137,8 +137,6 @@ impl QueuePage {
     }
 }
 
-/// The group of Apache's tools, which every broker has (`MixAll.TOOLS_CONSUMER_GROUP`).
-const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
 /// Brokers return no more by default (`maxTransferCountOnMessageInMemory`).
 const PAGE_RECORDS: i32 = 32;
 /// The result of one broker ends with the message that takes its bodies to this size.

@@ -12,12 +12,13 @@ use super::{
     outcome::{BrokerCaller, BrokerOutcome, Target, try_all},
 };
 use crate::{
+    address::identity::is_ours,
+    compatibility::Feature,
     message::queue::MessageQueue,
     protocol::{
         admin::{consumer_connections::GetConsumerConnections, group_config::GetAllGroups},
         offsets::{
             commit_offset::CommitOffset,
-            offset::SearchOffset,
             reset_offset::{RequestReset, ResetResponse},
         },
     },
@@ -31,7 +32,9 @@ pub enum ResetPoint {
     Earliest,
     /// After the last message.
     Latest,
-    /// At the first message that was stored at this time or later. Brokers before 5.1.1 take the message whose time is nearest.
+    /// At the first message that was stored at this time or later.
+    ///
+    /// At brokers before 5.1.1, running members of other clients may begin with the last message or batch before the time.
     Time(SystemTime),
 }
 
@@ -128,7 +131,16 @@ impl Reset {
         let (group, topic) = (&*self.group, &*self.topic);
         let mut queues = self.plan(broker).await?;
         let members = broker.call(&GetConsumerConnections { group }).await?;
-        let request = RequestReset { group, topic, timestamp: self.timestamp() };
+        // Version 4 accepts a reset if there is any member, even one that does not read the topic and so ignores it.
+        let is_ignored =
+            !members.connection_set.is_empty() && !members.subscription_table.contains_key(topic);
+        // An old broker names the message nearest to the time. Our members correct that. The others must not get one past the time.
+        let is_nearest =
+            matches!(self.to, ResetPoint::Time(_)) && broker.version().await?.lacks(Feature::EXACT_SEARCH);
+        let ids = members.member_ids();
+        let is_corrected = is_nearest && (is_ignored || !ids.is_empty() && ids.iter().all(|id| is_ours(id)));
+        let timestamp = self.timestamp() - i64::from(is_nearest && !is_corrected && self.timestamp() > 0);
+        let request = RequestReset { group, topic, timestamp };
         let mut response = broker.call(&request).await?;
         if response == ResetResponse::NoOffset {
             self.commit(broker, &queues).await?;
@@ -138,13 +150,10 @@ impl Reset {
             ResetResponse::Accepted(offsets) => offsets,
             ResetResponse::NoMembers | ResetResponse::NoOffset => Vec::new(),
         };
-        // Version 4 accepts a reset if there is any member, even one that does not read the topic and so ignores it.
-        let is_ignored =
-            !members.connection_set.is_empty() && !members.subscription_table.contains_key(topic);
         let mut unstored = Vec::new();
         for reset in &mut queues {
             let accepted = accepted.iter().find(|it| it.queue.queue_id == reset.queue.id().cast_signed());
-            reset.to = accepted.map_or(reset.to, |it| it.offset);
+            reset.to = accepted.filter(|_| !is_corrected).map_or(reset.to, |it| it.offset);
             if is_ignored || accepted.is_none() {
                 unstored.push(reset.clone());
             }
@@ -173,15 +182,7 @@ impl Reset {
             ResetPoint::Earliest => offsets.start,
             ResetPoint::Latest => offsets.end,
             ResetPoint::Time(_) => {
-                let (topic, timestamp) = ((&self.topic).into(), Some(self.timestamp()));
-                let search = SearchOffset {
-                    topic,
-                    queue_id,
-                    timestamp,
-                    boundary: None,
-                    broker: queue.broker().into(),
-                };
-                broker.offset(&search).await?.unwrap_or(0).max(offsets.start)
+                broker.first_from(&self.topic, queue_id, self.timestamp()).await?.max(offsets.start)
             }
         };
         Ok(QueueReset { from: broker.committed(&self.group, &self.topic, queue_id).await?, queue, to })

@@ -16,7 +16,7 @@ use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
     protocol::{
         heartbeat::{ConsumerData, SubscriptionData},
-        offsets::reset_offset::ResetOffsets,
+        offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
 };
 
@@ -33,7 +33,7 @@ pub(crate) struct Subscription {
     /// Whether the consumer was closed.
     is_closed: AtomicBool,
     /// Offsets that an operator has set, and the consumer has not taken yet.
-    resets: Mutex<BTreeMap<MessageQueue, i64>>,
+    resets: Mutex<BTreeMap<MessageQueue, OffsetReset>>,
     was_reset: Notify,
 }
 
@@ -73,12 +73,12 @@ impl Subscription {
     }
 
     /// Waits until an operator resets offsets at a broker that leaves this to the consumers, and returns them. Cancel safe.
-    pub(crate) async fn next_reset(&self) -> BTreeMap<MessageQueue, i64> {
+    pub(crate) async fn next_reset(&self) -> BTreeMap<MessageQueue, OffsetReset> {
         self.was_reset.notified().await;
         mem::take(&mut self.resets())
     }
 
-    fn resets(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, i64>> {
+    fn resets(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, OffsetReset>> {
         // No code that can panic runs under the lock.
         self.resets.lock().unwrap_or_else(PoisonError::into_inner)
     }

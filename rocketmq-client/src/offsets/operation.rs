@@ -17,13 +17,9 @@ use crate::{
 pub enum TimeBoundary {
     /// The first message that was stored at the time or later. After the last message, it is the latest offset, which no message has yet.
     /// Default.
-    ///
-    /// Brokers before 5.1.1 return the message whose time is nearest, so at most the last one.
     #[default]
     Lower,
     /// The last message that was stored at the time or earlier. Before the first message, it is the earliest offset.
-    ///
-    /// Brokers before 5.1.4 treat it as [`Lower`](Self::Lower).
     Upper,
 }
 

@@ -1,12 +1,10 @@
 //! The operation on one queue, until its outcome is final.
 
 use std::{
-    borrow::Cow,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use bytes::Bytes;
 use rocketmq_transport::{LateAnswer, Peer, RequestDeadline};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -17,19 +15,17 @@ use super::{
 use crate::{
     address::AnnouncedAddress,
     cluster::{
+        queue_offsets::QueueOffsets,
         read_limits::ReadPermit,
         retry::{BrokerRetry, call_options},
     },
     core::ClientCore,
     error::operation::OperationError,
     message::queue::MessageQueue,
-    protocol::{
-        offsets::{
-            commit_offset::CommitOffset,
-            committed_offset::CommittedOffset,
-            offset::{MaxOffset, MinOffset, OffsetResult, SearchOffset},
-        },
-        operation::{self, Operation},
+    protocol::offsets::{
+        commit_offset::CommitOffset,
+        committed_offset::CommittedOffset,
+        offset::{MaxOffset, MinOffset},
     },
     runtime::time::until,
 };
@@ -80,62 +76,50 @@ impl QueueReader {
         queue: &MessageQueue,
         permit: ReadPermit,
     ) -> Result<Option<i64>, OperationError> {
-        let namespace = self.client.routes.namespace();
-        let (topic, broker) = (namespace.qualify(queue.topic()), Cow::Borrowed(queue.broker()));
-        let queue_id = queue.id().cast_signed();
+        let (namespace, permit, sent) = (self.client.routes.namespace(), Arc::new(permit), Instant::now());
+        let at = QueueOffsets {
+            transport: &self.client.transport,
+            log: &self.client.log,
+            peer,
+            broker: queue.broker(),
+            topic: &namespace.qualify(queue.topic()),
+            queue_id: queue.id().cast_signed(),
+            options: call_options(self.deadline),
+            on_late: Some(&|late| self.hold(Arc::clone(&permit), peer, late, sent)),
+        };
+        let (topic, queue_id, broker) = (at.topic.into(), at.queue_id, at.broker.into());
         match &self.operation {
-            OffsetOperation::Latest => {
-                let request = MaxOffset { topic, queue_id, timestamp: None, boundary: None, broker };
-                self.call(peer, &request, permit).await
+            OffsetOperation::Latest => at.offset::<MaxOffset<'_>>(&at.header()).await,
+            OffsetOperation::Earliest => at.offset::<MinOffset<'_>>(&at.header()).await,
+            OffsetOperation::AtTime { timestamp_ms, boundary: TimeBoundary::Lower } => {
+                at.first_from(*timestamp_ms).await.map(Some)
             }
-            OffsetOperation::Earliest => {
-                let request = MinOffset { topic, queue_id, timestamp: None, boundary: None, broker };
-                self.call(peer, &request, permit).await
-            }
-            OffsetOperation::AtTime { timestamp_ms, boundary } => {
-                let boundary = (*boundary == TimeBoundary::Upper).then_some(Cow::Borrowed("UPPER"));
-                let request =
-                    SearchOffset { topic, queue_id, timestamp: Some(*timestamp_ms), boundary, broker };
-                self.call(peer, &request, permit).await
+            OffsetOperation::AtTime { timestamp_ms, boundary: TimeBoundary::Upper } => {
+                at.last_until(*timestamp_ms).await.map(Some)
             }
             OffsetOperation::Committed { group, otherwise } => {
                 let (group, otherwise) = (namespace.qualify(group), *otherwise);
-                let request = CommittedOffset { group, topic, queue_id, otherwise, broker };
-                self.call(peer, &request, permit).await
+                at.offset(&CommittedOffset { group, topic, queue_id, otherwise, broker }).await
             }
             OffsetOperation::Commit { group, offsets } => {
                 let (group, offset) = (namespace.qualify(group), offsets[queue]);
-                self.call(peer, &CommitOffset { group, topic, queue_id, offset, broker }, permit).await
+                at.offset(&CommitOffset { group, topic, queue_id, offset, broker }).await
             }
         }
     }
 
-    async fn call<O: Operation<Response = OffsetResult>>(
-        &self,
-        peer: &Peer,
-        operation: &O,
-        permit: ReadPermit,
-    ) -> Result<Option<i64>, OperationError> {
-        let (request, options, mut permit) =
-            (operation.request(Bytes::new()), call_options(self.deadline), Some(permit));
-        let sent = Instant::now();
-        // The broker is still busy with a request that has ended here. So its permit is held until the response or the end of the connection.
-        let hold_permit = |late: LateAnswer| {
-            let (peer, permit) = (peer.clone(), permit.take());
-            let is_proxy = self.client.routes.is_proxy(&peer);
-            self.client.tasks.spawn(async move {
-                if is_proxy {
-                    drop(timeout_at(sent + PROXY_HOLD, late.wait()).await);
-                } else if timeout(MAX_HOLD, late.wait()).await.is_err() {
-                    let limit_ms = MAX_HOLD.as_millis();
-                    tracing::warn!(%peer, %limit_ms, "a read has had no response; its permit is released");
-                }
-                drop(permit);
-            });
-        };
-        let call = operation::call_keeping_late(&self.client.transport, peer, request, options, hold_permit);
-        operation::read::<O>(&call.await?.response)?
-            .map_err(|error| OperationError::Unreadable { content: "offset", reason: Arc::new(error) })
+    /// The broker is still busy with a request that has ended here. So its permit is held until the response or the end of the connection.
+    fn hold(&self, permit: Arc<ReadPermit>, peer: &Peer, late: LateAnswer, sent: Instant) {
+        let (peer, is_proxy) = (peer.clone(), self.client.routes.is_proxy(peer));
+        self.client.tasks.spawn(async move {
+            if is_proxy {
+                drop(timeout_at(sent + PROXY_HOLD, late.wait()).await);
+            } else if timeout(MAX_HOLD, late.wait()).await.is_err() {
+                let limit_ms = MAX_HOLD.as_millis();
+                tracing::warn!(%peer, %limit_ms, "a read has had no response; its permit is released");
+            }
+            drop(permit);
+        });
     }
 }
 

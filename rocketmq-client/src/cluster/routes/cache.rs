@@ -193,6 +193,10 @@ impl Routes {
         self.0.changed.notified().await;
     }
 
+    pub(crate) fn log(&self) -> &FailureLogger {
+        &self.0.log
+    }
+
     pub(super) fn topics(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, CachedTopic>> {
         // No code that can panic runs under the lock while the map is inconsistent.
         self.0.topics.lock().unwrap_or_else(PoisonError::into_inner)

@@ -15,8 +15,7 @@ pub enum QueuePosition {
     Earliest,
     /// The end of the queue, so that only new messages are received.
     Latest,
-    /// The first message that was stored at this time or later, by the clock of the broker. Brokers before 5.1.1 take the message whose time
-    /// is nearest.
+    /// The first message that was stored at this time or later, by the clock of the broker.
     Time(SystemTime),
     /// This offset.
     Offset(i64),

@@ -24,7 +24,7 @@ impl PeerRequestHandler for Member {
         Box::pin(async move {
             match request.code() {
                 code::NOTIFY_CONSUMER_IDS_CHANGED => self.members_changed(broker),
-                code::RESET_CONSUMER_CLIENT_OFFSET => self.reset(broker, &request),
+                code::RESET_CONSUMER_CLIENT_OFFSET => self.reset(broker, &request).await,
                 code::GET_CONSUMER_STATUS_FROM_CLIENT => {
                     let topic = request.require::<String>("topic").map_err(|error| error.to_string());
                     return Some(response(topic.map(|topic| offsets(self, &topic).to_json())));
@@ -49,16 +49,18 @@ impl Member {
     }
 
     /// Each member gets the offsets of all queues. The broker has not stored them.
-    fn reset(&self, broker: &Peer, request: &Command) {
+    async fn reset(&self, broker: &Peer, request: &Command) {
         let Some(reset) = ResetOffsets::decode(request) else {
             return tracing::warn!(peer = %broker, "a reset of offsets cannot be read and is not followed");
         };
-        for (queue, offset) in
-            self.topics.iter().flat_map(|topic| reset.of_topic(&topic.name, self.client.routes.namespace()))
-        {
-            let Some(queue) = self.state().owned.get(&queue).cloned() else { continue };
-            queue.progress.reset(offset);
-            queue.commit_soon();
+        for topic in &self.topics {
+            let resets = reset.of_topic(&topic.name, self.client.routes.namespace());
+            let owned = resets.filter(|(queue, _)| self.state().owned.contains_key(queue)).collect();
+            for (queue, offset) in topic.fetcher.offsets.after_resets(&self.group, owned).await {
+                let Some(queue) = self.state().owned.get(&queue).cloned() else { continue };
+                queue.progress.reset(offset);
+                queue.commit_soon();
+            }
         }
     }
 }

@@ -20,7 +20,7 @@ use tokio::{
 
 use super::settle::Settler;
 use crate::{
-    cluster::retry::call_options,
+    cluster::{queue_offsets::QueueOffsets, retry::call_options},
     compatibility::Feature,
     consumer::{filter::MessageFilter, long_poll::millis},
     error::operation::OperationError,
@@ -29,9 +29,8 @@ use crate::{
         offsets::{
             commit_offset::CommitOffset,
             committed_offset::{CommittedOffset, Uncommitted},
-            offset::{OffsetResult, SearchOffset},
         },
-        operation::{self, Operation},
+        operation,
         status::StatusClass,
     },
 };
@@ -110,11 +109,11 @@ impl GroupStart {
         at.pop_nothing(StartPosition::Latest, filter).await?;
         for queue_id in 0..at.queue_counts().get(at.broker).copied().unwrap_or_default() {
             let chosen = at.committed(queue_id).await?;
-            if chosen != Some(0)
-                && let Some(offset) = at.offset_at(queue_id, self.begin()).await?
-                && chosen.is_none_or(|chosen| offset < chosen)
-            {
-                at.commit(queue_id, offset.max(0)).await?;
+            if chosen != Some(0) {
+                let offset = at.queue(queue_id).first_from(self.begin()).await?;
+                if chosen.is_none_or(|chosen| offset < chosen) {
+                    at.commit(queue_id, offset).await?;
+                }
             }
         }
         Ok(())
@@ -196,27 +195,27 @@ impl GroupAtBroker<'_> {
 
     async fn committed(self, queue_id: i32) -> Result<Option<i64>, OperationError> {
         let [group, topic, broker] = self.names();
-        self.call(&CommittedOffset { group, topic, queue_id, otherwise: Uncommitted::NotFound, broker }).await
-    }
-
-    async fn offset_at(self, queue_id: i32, time_ms: i64) -> Result<Option<i64>, OperationError> {
-        let [_, topic, broker] = self.names();
-        self.call(&SearchOffset { topic, queue_id, timestamp: Some(time_ms), boundary: None, broker }).await
+        self.queue(queue_id)
+            .offset(&CommittedOffset { group, topic, queue_id, otherwise: Uncommitted::NotFound, broker })
+            .await
     }
 
     async fn commit(self, queue_id: i32, offset: i64) -> Result<(), OperationError> {
         let [group, topic, broker] = self.names();
-        self.call(&CommitOffset { group, topic, queue_id, offset, broker }).await.map(drop)
+        self.queue(queue_id).offset(&CommitOffset { group, topic, queue_id, offset, broker }).await.map(drop)
     }
 
-    async fn call(
-        self,
-        request: &impl Operation<Response = OffsetResult>,
-    ) -> Result<Option<i64>, OperationError> {
-        let offset =
-            operation::call(&self.settler.transport, self.peer, request, Bytes::new(), self.options())
-                .await?;
-        offset.map_err(|error| OperationError::Unreadable { content: "offset", reason: Arc::new(error) })
+    fn queue(&self, queue_id: i32) -> QueueOffsets<'_> {
+        QueueOffsets {
+            transport: &self.settler.transport,
+            log: self.settler.routes.log(),
+            peer: self.peer,
+            broker: self.broker,
+            topic: &self.settler.acks.topic,
+            queue_id,
+            options: self.options(),
+            on_late: None,
+        }
     }
 
     fn names(&self) -> [Cow<'_, str>; 3] {

@@ -34,7 +34,7 @@ pub(super) async fn receive_from_all(
 /// Commits the offsets that an operator has chosen. Brokers before 5.2 leave that to the consumers.
 pub(super) async fn follow_resets(subscription: Arc<Subscription>, offsets: Offsets) {
     loop {
-        let reset = subscription.next_reset().await;
+        let reset = offsets.after_resets(&subscription.group, subscription.next_reset().await).await;
         // A failure is logged.
         drop(offsets.commit(&subscription.group, reset).await);
     }

@@ -79,7 +79,8 @@ async fn warn_of_dropped(shared: &PullShared) {
 /// Moves queues to the offsets that an operator has chosen. The broker has not stored them.
 async fn follow_resets(shared: &PullShared) {
     loop {
-        for (queue, offset) in shared.subscription.next_reset().await {
+        let resets = shared.subscription.next_reset().await;
+        for (queue, offset) in shared.fetcher.offsets.after_resets(&shared.subscription.group, resets).await {
             if let Some(queue) = shared.assignment.find(&queue) {
                 queue.reset(offset);
             }

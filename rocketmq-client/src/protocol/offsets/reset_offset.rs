@@ -1,11 +1,15 @@
 //! The offsets to which an operator has reset a consumer group.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use rocketmq_transport::{Code, Command, Fields, Header, Language};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    compatibility::{Feature, ServerVersion},
     message::{namespace::Namespace, queue::MessageQueue},
     protocol::{
         code,
@@ -75,7 +79,16 @@ pub(crate) enum ResetResponse {
 #[derive(Debug)]
 pub(crate) struct ResetOffsets {
     pub(crate) group: String,
-    pub(crate) offsets: Vec<QueueOffset>,
+    offsets: Vec<QueueOffset>,
+    near: Option<SystemTime>,
+}
+
+/// The reset of one queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OffsetReset {
+    pub(crate) offset: i64,
+    /// The time that the operator has chosen, if the broker only finds a message near it.
+    pub(crate) near: Option<SystemTime>,
 }
 
 /// The new offset of a queue.
@@ -90,7 +103,12 @@ impl ResetOffsets {
     /// `None` if the request is malformed.
     pub(crate) fn decode(request: &Command) -> Option<Self> {
         let offsets = offset_table(str::from_utf8(request.body()).ok()?)?;
-        Some(Self { group: request.require("group").ok()?, offsets })
+        // 0 and -1 stand for the ends of a queue.
+        let time_ms = request.require("timestamp").ok().filter(|time_ms| *time_ms > 0);
+        let near = time_ms
+            .filter(|_| ServerVersion(request.version()).lacks(Feature::EXACT_SEARCH))
+            .and_then(|time_ms| UNIX_EPOCH.checked_add(Duration::from_millis(time_ms)));
+        Some(Self { group: request.require("group").ok()?, offsets, near })
     }
 
     /// The new offsets of the queues of `topic`.
@@ -98,11 +116,14 @@ impl ResetOffsets {
         &self,
         topic: &Arc<str>,
         namespace: &Namespace,
-    ) -> impl Iterator<Item = (MessageQueue, i64)> {
+    ) -> impl Iterator<Item = (MessageQueue, OffsetReset)> {
         self.offsets.iter().filter_map(|QueueOffset { queue, offset }| {
             let id =
                 u32::try_from(queue.queue_id).ok().filter(|_| queue.topic == namespace.qualify(topic))?;
-            Some((MessageQueue::new(Arc::clone(topic), &*queue.broker_name, id), *offset))
+            Some((
+                MessageQueue::new(Arc::clone(topic), &*queue.broker_name, id),
+                OffsetReset { offset: *offset, near: self.near },
+            ))
         })
     }
 }

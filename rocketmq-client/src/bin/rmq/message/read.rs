@@ -1,6 +1,6 @@
 //! `rmq message read`.
 
-use std::{fmt::Display, io, num::NonZeroU64, ops::Range, time::Duration};
+use std::{fmt::Display, io, num::NonZeroU64, ops::Range};
 
 use rocketmq_client::{Admin, MessageQueue, Offsets, ReceivedMessage, TimeBoundary};
 use rocketmq_transport::{ErrorChain, Excerpt};
@@ -62,8 +62,7 @@ impl Reader<'_> {
     /// The offsets to be read in each queue.
     async fn ranges(&mut self, queues: Vec<MessageQueue>) -> Vec<(MessageQueue, Range<i64>)> {
         let starts = async {
-            // Of several messages of the same millisecond, version 4 returns any.
-            match self.period.from.and_then(|from| from.checked_sub(Duration::from_millis(1))) {
+            match self.period.from {
                 Some(from) => self.offsets.at_time(from, TimeBoundary::Lower, queues.clone()).await,
                 None => self.offsets.earliest(queues.clone()).await,
             }

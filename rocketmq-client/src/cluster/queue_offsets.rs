@@ -1,0 +1,174 @@
+//! Requests about the offsets of one queue, whose results are the same at every version.
+
+use std::{borrow::Cow, error::Error, ops::Range, sync::Arc, time::UNIX_EPOCH};
+
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Excerpt, FieldError, LateAnswer, Peer, Transport};
+
+use super::retry::retry_after;
+use crate::{
+    compatibility::{Feature, ServerVersion},
+    error::operation::OperationError,
+    message::received::{DecodeLimits, decode_packed},
+    observe::log::FailureLogger,
+    protocol::{
+        code,
+        consume::pull::{PullRequest, PullStatus, TOOLS_GROUP},
+        offsets::offset::{OffsetRequest, OffsetResult, SearchOffset},
+        operation::{self, Operation},
+    },
+};
+
+/// A queue at its broker. Names have their namespace. No request is repeated after a failure, and all methods are cancel safe.
+pub(crate) struct QueueOffsets<'a> {
+    pub(crate) transport: &'a Transport,
+    pub(crate) log: &'a FailureLogger,
+    pub(crate) peer: &'a Peer,
+    pub(crate) broker: &'a str,
+    pub(crate) topic: &'a str,
+    pub(crate) queue_id: i32,
+    pub(crate) options: CallOptions,
+    /// Gets each request that ends before its response. Without it, a request is resent if its server is going away.
+    pub(crate) on_late: Option<&'a (dyn Fn(LateAnswer) + Sync)>,
+}
+
+impl QueueOffsets<'_> {
+    /// The header of a request for this queue without a time.
+    pub(crate) const fn header<const CODE: i32>(&self) -> OffsetRequest<'_, CODE> {
+        let (topic, broker) = (Cow::Borrowed(self.topic), Cow::Borrowed(self.broker));
+        OffsetRequest { topic, queue_id: self.queue_id, timestamp: None, boundary: None, broker }
+    }
+
+    /// Calls an operation whose response is an offset, or none.
+    pub(crate) async fn offset<O: Operation<Response = OffsetResult>>(
+        &self,
+        request: &O,
+    ) -> Result<Option<i64>, OperationError> {
+        self.call(request).await?.0.map_err(unreadable)
+    }
+
+    /// The offset of the first message that was stored at `time_ms` or later, or else the end of the queue.
+    pub(crate) async fn first_from(&self, time_ms: i64) -> Result<i64, OperationError> {
+        let (named, version) = self.search(time_ms, None).await?;
+        if !version.lacks(Feature::EXACT_SEARCH) {
+            return Ok(named);
+        }
+        match Box::pin(self.stored_before(time_ms, named)).await {
+            Ok(earlier) => Ok(earlier.end),
+            Err(error) => {
+                self.accept_inexact(error)?;
+                // The message nearest to an earlier time is never past the one that is wanted.
+                Ok(self.search(time_ms.saturating_sub(1), None).await?.0)
+            }
+        }
+    }
+
+    /// The offset of the last message that was stored at `time_ms` or earlier, or else the start of the queue.
+    pub(crate) async fn last_until(&self, time_ms: i64) -> Result<i64, OperationError> {
+        let (named, version) = self.search(time_ms, Some("UPPER")).await?;
+        if !version.lacks(Feature::UPPER_BOUNDARY) {
+            return Ok(named);
+        }
+        match Box::pin(self.stored_before(time_ms.saturating_add(1), named)).await {
+            Ok(earlier) => Ok(earlier.end.saturating_sub(1).max(earlier.start)),
+            Err(error) => self.accept_inexact(error).map(|()| named),
+        }
+    }
+
+    async fn search(
+        &self,
+        time_ms: i64,
+        boundary: Option<&str>,
+    ) -> Result<(i64, ServerVersion), OperationError> {
+        let search =
+            SearchOffset { timestamp: Some(time_ms), boundary: boundary.map(Cow::Borrowed), ..self.header() };
+        let (offset, version) = self.call(&search).await?;
+        // It is -1 in a queue that never had a message.
+        Ok((offset.map_err(unreadable)?.unwrap_or_default().max(0), version))
+    }
+
+    /// The offsets of the messages that were stored before `time_ms`. Reads single messages: from `near` in steps that double, and then
+    /// by bisection. Each read narrows the range in which the end can be.
+    async fn stored_before(&self, time_ms: i64, near: i64) -> Result<Range<i64>, OperationError> {
+        let (mut low, mut high, mut next, mut step) = (0, i64::MAX, near, 1_i64);
+        loop {
+            let (stored_ms, queue) = self.store_time(next).await?;
+            (low, high) = (low.max(queue.start), high.min(queue.end));
+            match stored_ms {
+                Some(stored_ms) if stored_ms < time_ms => {
+                    (low, next) = (low.max(next.saturating_add(1)), next.saturating_add(step));
+                }
+                Some(_) => (high, next) = (high.min(next), next.saturating_sub(step)),
+                None => next = next.min(high.saturating_sub(1)).max(low),
+            }
+            if low >= high {
+                return Ok(queue.start..low);
+            }
+            if !(low..high).contains(&next) {
+                next = low.midpoint(high);
+            }
+            step = step.saturating_mul(2);
+        }
+    }
+
+    /// When the message at `offset` was stored, unless it is outside of the queue, and the offsets of the queue.
+    async fn store_time(&self, offset: i64) -> Result<(Option<i64>, Range<i64>), OperationError> {
+        let pull =
+            PullRequest::new(TOOLS_GROUP.into(), self.topic.into(), self.broker, self.queue_id, offset);
+        let (status, response) = self.call(&pull).await?.0.map_err(unreadable)?;
+        let queue = response.min_offset..response.max_offset;
+        if !queue.contains(&offset) {
+            return Ok((None, queue));
+        }
+        let body = if let PullStatus::Found(body) = status { body } else { Bytes::new() };
+        let message =
+            decode_packed(body, &self.broker.into(), DecodeLimits::default()).next().and_then(Result::ok);
+        let since_epoch =
+            message.and_then(|message| message.header.stored_at().duration_since(UNIX_EPOCH).ok());
+        let stored_ms = since_epoch.and_then(|since| since.as_millis().try_into().ok()).ok_or_else(|| {
+            let reason = Box::<dyn Error + Send + Sync>::from(format!("offset {offset} has no time"));
+            OperationError::Unreadable { content: "record", reason: reason.into() }
+        })?;
+        Ok((Some(stored_ms), queue))
+    }
+
+    /// Warns that the messages of the queue cannot be read. Returns `error` if a repetition may read them.
+    fn accept_inexact(&self, error: OperationError) -> Result<(), OperationError> {
+        if may_pass(&error) {
+            return Err(error);
+        }
+        if self.log.is_first(Feature::EXACT_SEARCH, self.broker) {
+            let (broker, topic) = (Excerpt::name(self.broker), Excerpt::name(self.topic));
+            tracing::warn!(%broker, %topic, %error, "offsets by time are not exact: the broker is old, and its messages cannot be read as TOOLS_CONSUMER");
+        }
+        Ok(())
+    }
+
+    /// Returns the version of the response, too. Behind a proxy it is that of the broker.
+    async fn call<O: Operation>(
+        &self,
+        operation: &O,
+    ) -> Result<(O::Response, ServerVersion), OperationError> {
+        let Self { transport, peer, options, .. } = *self;
+        let request = operation.request(Bytes::new());
+        let completed = match self.on_late {
+            Some(on_late) => operation::call_keeping_late(transport, peer, request, options, on_late).await?,
+            None => Box::pin(transport.call_with_resend(peer, request, options)).await?,
+        };
+        Ok((operation::read::<O>(&completed.response)?, ServerVersion(completed.response.version())))
+    }
+}
+
+/// Whether a failure is one of the connection or of the moment, and not the broker's last word.
+fn may_pass(error: &OperationError) -> bool {
+    match error {
+        OperationError::Transport(_) => true,
+        // A topic may be closed for reading for good.
+        OperationError::Answer { code: code::NO_PERMISSION, .. } => false,
+        error => retry_after(error).is_some(),
+    }
+}
+
+fn unreadable(error: FieldError) -> OperationError {
+    OperationError::Unreadable { content: "offset", reason: Arc::new(error) }
+}
