@@ -71,6 +71,7 @@ features! {
     GROUP_SETTINGS = (5, 0, 0), "reading one group's settings", "";
     ASSIGNMENT = (5, 0, 0), "assigning queues at the broker", "";
     TIMER = (5, 0, 0), "a delay by time", "use a delay level (Delay::Level, or --delay-level)";
+    NO_OFFSET = (5, 0, 0), "telling no offset from offset 0", "";
     ORDERED_POP = (5, 1, 1), "ordered POP", "use an ordered GroupConsumer";
     EXACT_SEARCH = (5, 1, 1), "an exact search by time", "";
     UPPER_BOUNDARY = (5, 1, 4), "the upper boundary of a search", "";

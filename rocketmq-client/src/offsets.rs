@@ -177,7 +177,8 @@ impl Offsets {
 
     /// Returns the offset that the consumer `group` has committed for each queue. `None` if it has committed none, or does not exist.
     ///
-    /// Brokers before 5.0 return 0 in place of none for a queue that has not lost its first message.
+    /// Brokers before 5.0 may name 0 in place of none, so an offset of 0 takes up to two more requests there. If the broker refuses them, or
+    /// the queue is not writable, the result is 0 and there is a warning.
     ///
     /// # Cancel safety
     ///

@@ -22,8 +22,8 @@ type Program = (&'static str, &'static [Situation]);
 
 const COMMON: Program = ("java/Requests.java", &[Admin, Produce, Pull, Sql, Reply, Member, Orderly]);
 const OF_FIVE: Program = ("java/RequestsOfFive.java", &[Timer, Pop, Checks]);
-/// This request has no fields, and only goes to brokers that lack request 352.
-const ALL_GROUPS: i32 = 201;
+/// Java's clients do not send these. Ours go to version 4 only, for the settings of a group and to tell offset 0 from none.
+const FOR_VERSION_FOUR: [i32; 2] = [201, 303];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_difference_from_the_requests_of_version_five_is_documented() {
@@ -70,7 +70,7 @@ fn unexplained(document: &str, situation: Situation, ours: &Recorder, java: &Rec
     let [ours, java] = [ours, java].map(|recorder| by_request(&recorder.requests(|_| true)));
     let is_compared =
         |code| COMMON.1.iter().chain(OF_FIVE.1).any(|situation| situation.codes().contains(code));
-    let unknown = ours.keys().filter(|(code, _)| !is_compared(code) && *code != ALL_GROUPS);
+    let unknown = ours.keys().filter(|(code, _)| !is_compared(code) && !FOR_VERSION_FOUR.contains(code));
     let mut faults: Vec<_> =
         unknown.map(|(code, _)| format!("{situation:?} {code}: no situation compares it")).collect();
     let unsent = situation.codes().iter().filter(|code| !ours.keys().any(|(sent, _)| sent == *code));

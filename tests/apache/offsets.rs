@@ -159,7 +159,7 @@ async fn offsets_of_unknown_topics_queues_and_groups_and_at_extreme_times() {
 }
 
 #[tokio::test]
-async fn version_four_differs_only_in_unknown_groups() {
+async fn version_four_differs_only_in_taking_commits_of_unknown_groups() {
     let cluster = cluster_of_version_four();
     let client = client(cluster);
     let offsets = client.offsets().timeout(BUDGET);
@@ -170,6 +170,8 @@ async fn version_four_differs_only_in_unknown_groups() {
         assert_eq!(values(offsets.at_time(UNIX_EPOCH, boundary, queues.clone()).await), [0, 0]);
         assert_eq!(values(offsets.at_time(far_future(), boundary, queues.clone()).await), [last, 0]);
     }
+    assert_eq!(values(offsets.committed("nobody", queues.clone()).await), [None, None]);
+    values(offsets.commit("nobody", queues.clone().map(|queue| (queue, 0))).await);
     assert_eq!(values(offsets.committed("nobody", queues.clone()).await), [Some(0), Some(0)]);
     values(offsets.commit("nobody", queues.clone().map(|queue| (queue, 2))).await);
     assert_eq!(values(offsets.committed("nobody", queues).await), [Some(2), Some(2)]);

@@ -93,3 +93,17 @@ async fn a_running_member_follows_a_reset_to_the_exact_time() {
         assert_eq!(reset.unwrap().remove(0).result.unwrap()[0].to, 1);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_group_begins_at_its_start() {
+    let (client, topic) = (client(cluster_of_version_four()), "four-starts");
+    let (_, [_, batch]) = message_and_batch(&client, topic).await;
+    let member = client.group_consumer("four-member").subscribe(topic, MessageFilter::All);
+    let member = member.start(QueuePosition::Time(batch)).build().unwrap();
+    assert_eq!(timeout(BUDGET, member.receive()).await.unwrap().unwrap().queue_offset(), 1);
+    let pull = client.pull_consumer("four-pull", topic).start(QueuePosition::Latest).build().unwrap();
+    pull.start().await.unwrap();
+    let producer = client.producer("apache-suite").timeout(BUDGET).build().unwrap();
+    producer.send(Message::new(topic, "new")).await.unwrap();
+    assert_eq!(timeout(BUDGET, pull.receive()).await.unwrap().unwrap().queue_offset(), 200);
+}

@@ -10,7 +10,7 @@ use rocketmq_transport::{Command, HeaderEncoding, test_support::LogSink};
 
 use crate::{
     network::{COMMIT, COMMITTED, Network, ONE_BROKER, PULL, Reply, Scripted, answer},
-    pull_network::{number, offsets, pull, queue},
+    pull_network::{builder, number, offsets, pull, queue, receive},
     records::record,
     versions::V4_9_0,
 };
@@ -144,4 +144,45 @@ async fn a_search_that_may_not_read_warns_and_skips_nothing() {
         assert_eq!(found.into_complete().unwrap()[0].1, expected);
     }
     assert_eq!(log.lines().iter().filter(|line| line.message.contains("not exact")).count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn offset_0_of_version_4_counts_only_if_it_is_stored() {
+    const NOW: i64 = 1_800_000_000_000;
+    // The time of the first message, the lag in time, and the offsets of the queue.
+    for (first_ms, lag_ms, (min, max), expected) in [
+        (NOW - 50, 50, (0, 9), Some(0)),
+        (NOW - 50, NOW + 1, (0, 9), None),
+        (NOW - 50, NOW + 1, (4, 9), Some(0)),
+        (-1, 0, (0, 0), Some(0)),
+        (-1, NOW + 1, (0, 0), None),
+        (-1, NOW + 1, (0, 9), Some(0)),
+    ] {
+        let queue_name = r#"{"brokerName":"a","queueId":0,"topic":"orders"}"#;
+        let spans = &*format!(
+            r#"{{"consumeTimeSpanSet":[{{"messageQueue":{queue_name},"minTimeStamp":{first_ms},"delayTime":{lag_ms}}}]}}"#
+        )
+        .leak();
+        let (network, _) = old_broker(V4_9_0, move |request| match request.code().0 {
+            COMMITTED => Some(Reply::Offset(Duration::ZERO, 0)),
+            30 => Some(Reply::Offset(Duration::ZERO, max)),
+            31 => Some(Reply::Offset(Duration::ZERO, min)),
+            _ => Some(body(spans)),
+        });
+        let committed = network.client().offsets().committed("billing", [queue(0)]).await;
+        assert_eq!(committed.into_complete().unwrap()[0].1, expected, "{spans} {min} {max}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_that_may_not_apply_is_warned_of() {
+    let (network, _) = old_broker(V4_9_0, |request| match request.code().0 {
+        COMMITTED => Some(Reply::Offset(Duration::ZERO, 0)),
+        303 => Some(answer(3, "request type 303 not supported")),
+        _ => None,
+    });
+    let log = LogSink::install();
+    let consumer = builder(&network.client()).build().unwrap();
+    assert_eq!(receive(&consumer).await.queue_offset(), 0);
+    assert_eq!(log.lines().iter().filter(|line| line.message.contains("whatever its start")).count(), 1);
 }

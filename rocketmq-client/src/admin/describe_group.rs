@@ -29,7 +29,7 @@ use crate::protocol::{
     },
     heartbeat::SubscriptionData,
     json::QueueName,
-    offsets::committed_offset::{CommittedOffset, Uncommitted},
+    offsets::committed_offset::Uncommitted,
 };
 
 impl Admin {
@@ -211,8 +211,9 @@ impl BrokerCaller {
         topic: &str,
         queue_id: i32,
     ) -> Result<Option<i64>, AdminError> {
-        let (group, topic, broker) = (group.into(), topic.into(), (&*self.name).into());
-        self.offset(&CommittedOffset { group, topic, queue_id, otherwise: Uncommitted::NotFound, broker })
+        self.queue(topic, queue_id)
+            .committed(group, Uncommitted::NotFound)
             .await
+            .map_err(|error| self.failure(error))
     }
 }

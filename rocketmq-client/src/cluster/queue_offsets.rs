@@ -12,9 +12,13 @@ use crate::{
     message::received::{DecodeLimits, decode_packed},
     observe::log::FailureLogger,
     protocol::{
+        admin::group_progress::GetTimeSpans,
         code,
         consume::pull::{PullRequest, PullStatus, TOOLS_GROUP},
-        offsets::offset::{OffsetRequest, OffsetResult, SearchOffset},
+        offsets::{
+            committed_offset::{CommittedOffset, Uncommitted},
+            offset::{MaxOffset, MinOffset, OffsetRequest, OffsetResult, SearchOffset},
+        },
         operation::{self, Operation},
     },
 };
@@ -45,6 +49,55 @@ impl QueueOffsets<'_> {
         request: &O,
     ) -> Result<Option<i64>, OperationError> {
         self.call(request).await?.0.map_err(unreadable)
+    }
+
+    /// The offset that `group` has committed. If it has none, `otherwise` applies.
+    pub(crate) async fn committed(
+        &self,
+        group: &str,
+        otherwise: Uncommitted,
+    ) -> Result<Option<i64>, OperationError> {
+        let (topic, queue_id, broker) = (self.topic.into(), self.queue_id, self.broker.into());
+        let (offset, version) =
+            self.call(&CommittedOffset { group: group.into(), topic, queue_id, otherwise, broker }).await?;
+        let offset = offset.map_err(unreadable)?;
+        if offset != Some(0) || otherwise == Uncommitted::Zero || !version.lacks(Feature::NO_OFFSET) {
+            return Ok(offset);
+        }
+        match Box::pin(self.has_stored_zero(group)).await {
+            Ok(is_stored) => Ok(is_stored.then_some(0)),
+            Err(error) if may_pass(&error) => Err(error),
+            Err(error) => {
+                if self.log.is_first(Feature::NO_OFFSET, self.broker) {
+                    let (broker, topic) = (Excerpt::name(self.broker), Excerpt::name(self.topic));
+                    tracing::warn!(%broker, %topic, group, %error, "the broker does not tell no offset from offset 0: a new group begins at the first message, whatever its start");
+                }
+                Ok(offset)
+            }
+        }
+    }
+
+    /// Whether the 0 that an old broker has named is a stored offset.
+    ///
+    /// For the lag in time, the broker looks for the message at the stored offset, or at -1. If it finds none, the group has no offset, or
+    /// the first message has expired. The list of all offsets would tell, too, but can be larger than a frame.
+    async fn has_stored_zero(&self, group: &str) -> Result<bool, OperationError> {
+        let spans = self.call(&GetTimeSpans { group, topic: self.topic }).await?.0;
+        let span = spans.and_then(|spans| {
+            let mut all = spans.consume_time_span_set.into_iter();
+            all.find(|span| span.message_queue.queue_id == self.queue_id)
+                .ok_or_else(|| text("only writable queues are listed".into()))
+        });
+        let span = span.map_err(|reason| OperationError::Unreadable { content: "list of times", reason })?;
+        if !span.lacks_next_message() {
+            return Ok(true);
+        }
+        // The number of expired messages. They are all that the queue has had if it has no first one.
+        let expired = match span.min_time_stamp {
+            1.. => self.offset::<MinOffset<'_>>(&self.header()).await?,
+            _ => self.offset::<MaxOffset<'_>>(&self.header()).await?,
+        };
+        Ok(expired > Some(0))
     }
 
     /// The offset of the first message that was stored at `time_ms` or later, or else the end of the queue.
@@ -126,8 +179,10 @@ impl QueueOffsets<'_> {
         let since_epoch =
             message.and_then(|message| message.header.stored_at().duration_since(UNIX_EPOCH).ok());
         let stored_ms = since_epoch.and_then(|since| since.as_millis().try_into().ok()).ok_or_else(|| {
-            let reason = Box::<dyn Error + Send + Sync>::from(format!("offset {offset} has no time"));
-            OperationError::Unreadable { content: "record", reason: reason.into() }
+            OperationError::Unreadable {
+                content: "record",
+                reason: text(format!("offset {offset} has no time")),
+            }
         })?;
         Ok((Some(stored_ms), queue))
     }
@@ -171,4 +226,8 @@ fn may_pass(error: &OperationError) -> bool {
 
 fn unreadable(error: FieldError) -> OperationError {
     OperationError::Unreadable { content: "offset", reason: Arc::new(error) }
+}
+
+fn text(reason: String) -> Arc<dyn Error + Send + Sync> {
+    Box::<dyn Error + Send + Sync>::from(reason).into()
 }

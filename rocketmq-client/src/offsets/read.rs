@@ -24,7 +24,6 @@ use crate::{
     message::queue::MessageQueue,
     protocol::offsets::{
         commit_offset::CommitOffset,
-        committed_offset::CommittedOffset,
         offset::{MaxOffset, MinOffset},
     },
     runtime::time::until,
@@ -87,7 +86,6 @@ impl QueueReader {
             options: call_options(self.deadline),
             on_late: Some(&|late| self.hold(Arc::clone(&permit), peer, late, sent)),
         };
-        let (topic, queue_id, broker) = (at.topic.into(), at.queue_id, at.broker.into());
         match &self.operation {
             OffsetOperation::Latest => at.offset::<MaxOffset<'_>>(&at.header()).await,
             OffsetOperation::Earliest => at.offset::<MinOffset<'_>>(&at.header()).await,
@@ -98,11 +96,11 @@ impl QueueReader {
                 at.last_until(*timestamp_ms).await.map(Some)
             }
             OffsetOperation::Committed { group, otherwise } => {
-                let (group, otherwise) = (namespace.qualify(group), *otherwise);
-                at.offset(&CommittedOffset { group, topic, queue_id, otherwise, broker }).await
+                at.committed(&namespace.qualify(group), *otherwise).await
             }
             OffsetOperation::Commit { group, offsets } => {
                 let (group, offset) = (namespace.qualify(group), offsets[queue]);
+                let (topic, queue_id, broker) = (at.topic.into(), at.queue_id, at.broker.into());
                 at.offset(&CommitOffset { group, topic, queue_id, offset, broker }).await
             }
         }

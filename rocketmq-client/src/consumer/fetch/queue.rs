@@ -131,7 +131,7 @@ impl AssignedQueue {
             state.next_pull = PullStart::At(QueuePosition::Offset(offset));
             state.next_message = Some(offset);
             state.committed = committed.or(state.committed);
-            // Version 4 says 0 without storing it, and refuses a reset until each queue has an offset.
+            // Version 4 may say 0 without storing it, and refuses a reset until each queue has an offset.
             state.is_repeated |= committed == Some(0);
         }
     }

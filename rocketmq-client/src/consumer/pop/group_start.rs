@@ -26,10 +26,7 @@ use crate::{
     error::operation::OperationError,
     protocol::{
         consume::pop::{PopRequest, StartPosition},
-        offsets::{
-            commit_offset::CommitOffset,
-            committed_offset::{CommittedOffset, Uncommitted},
-        },
+        offsets::{commit_offset::CommitOffset, committed_offset::Uncommitted},
         operation,
         status::StatusClass,
     },
@@ -194,10 +191,7 @@ impl GroupAtBroker<'_> {
     }
 
     async fn committed(self, queue_id: i32) -> Result<Option<i64>, OperationError> {
-        let [group, topic, broker] = self.names();
-        self.queue(queue_id)
-            .offset(&CommittedOffset { group, topic, queue_id, otherwise: Uncommitted::NotFound, broker })
-            .await
+        self.queue(queue_id).committed(&self.settler.acks.group, Uncommitted::NotFound).await
     }
 
     async fn commit(self, queue_id: i32, offset: i64) -> Result<(), OperationError> {

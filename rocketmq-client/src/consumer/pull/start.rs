@@ -30,7 +30,7 @@ pub(super) struct GroupStart {
 enum History {
     New,
     Consumed,
-    /// A broker has not responded, or all offsets are 0, which version 4 also says for none.
+    /// A broker has not responded, or all offsets are 0, which may only be where a consumer has begun.
     Unknown,
 }
 

@@ -112,10 +112,19 @@ pub(crate) struct TimeSpan {
 }
 
 impl TimeSpan {
+    /// Whether the group has a lag, and there is no message at its offset. The broker has then subtracted -1 from the present time, which
+    /// gives more than any age.
+    pub(crate) const fn lacks_next_message(&self) -> bool {
+        self.delay_time > 1_000_000_000_000
+    }
+
     fn age(&self) -> Duration {
-        // If the message at the offset has expired, the broker has subtracted -1, and the first stored message is the next one.
-        let has_expired = self.delay_time > self.min_time_stamp;
-        let ms = if has_expired { self.delay_time - 1 - self.min_time_stamp } else { self.delay_time };
+        // If the message at the offset has expired, the first stored message is the next one.
+        let ms = if self.lacks_next_message() {
+            self.delay_time - 1 - self.min_time_stamp
+        } else {
+            self.delay_time
+        };
         Duration::from_millis(ms.try_into().unwrap_or(0))
     }
 }
