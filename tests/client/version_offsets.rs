@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use rocketmq_client::{BrokerSelection, Client, ResetPoint, TimeBoundary};
+use rocketmq_client::{BrokerSelection, Client, DeadLetterFilter, ResetPoint, TimeBoundary};
 use rocketmq_transport::{Command, HeaderEncoding, test_support::LogSink};
 
 use crate::{
@@ -185,4 +185,16 @@ async fn a_start_that_may_not_apply_is_warned_of() {
     let consumer = builder(&network.client()).build().unwrap();
     assert_eq!(receive(&consumer).await.queue_offset(), 0);
     assert_eq!(log.lines().iter().filter(|line| line.message.contains("whatever its start")).count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn operators_learn_what_version_4_7_does_to_offsets_and_dead_letters() {
+    let forbidden = answer(16, "the topic[%DLQ%billing] pulling message is forbidden");
+    let (network, _) = old_broker(355, move |request| (request.code().0 == PULL).then_some(forbidden));
+    let (admin, log) = (network.client().admin(), LogSink::install());
+    admin.delete_group("billing", &BrokerSelection::All).await.unwrap().remove(0).result.unwrap();
+    assert!(log.with_message("the offsets of a deleted group stay")[0].fields["reason"].contains("4.9.0"));
+    let letters = admin.dead_letters("billing", &DeadLetterFilter::default()).await.unwrap().remove(0).result;
+    let text = letters.unwrap_err().to_string();
+    assert!(text.contains("4.9.2") && text.contains("updateTopicPerm"), "{text}");
 }

@@ -1,6 +1,6 @@
 //! Listing, creating and deleting consumer groups.
 
-use rocketmq_transport::RequestDeadline;
+use rocketmq_transport::{Excerpt, RequestDeadline};
 
 use super::{
     brokers::BrokerSelection,
@@ -9,12 +9,15 @@ use super::{
     handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, try_all},
 };
-use crate::protocol::{
-    admin::{
-        consumer_connections::GetConsumerConnections,
-        group_config::{CreateGroup, DeleteGroup, GetAllGroups},
+use crate::{
+    compatibility::Feature,
+    protocol::{
+        admin::{
+            consumer_connections::GetConsumerConnections,
+            group_config::{CreateGroup, DeleteGroup, GetAllGroups},
+        },
+        json::JsonBody as _,
     },
-    json::JsonBody as _,
 };
 
 /// A consumer group in the list of a broker.
@@ -99,7 +102,14 @@ impl Admin {
     ) -> Result<Vec<BrokerOutcome<()>>, AdminError> {
         let group = &*self.qualify_group(group)?;
         let deadline = RequestDeadline::after(self.timeout);
-        let delete = |broker: BrokerCaller| async move { broker.call(&DeleteGroup { group }).await };
+        let delete = |broker: BrokerCaller| async move {
+            let version = broker.version().await?;
+            broker.call(&DeleteGroup { group }).await?;
+            if let Err(reason) = version.require(Feature::OFFSET_DELETION) {
+                tracing::warn!(broker = %Excerpt::name(&broker.name), group, %reason, "the offsets of a deleted group stay");
+            }
+            Ok(())
+        };
         Ok(self.fan_out(self.targets(brokers, deadline).await?, deadline, delete).await)
     }
 }

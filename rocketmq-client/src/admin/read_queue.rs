@@ -8,13 +8,15 @@ use rocketmq_transport::RequestDeadline;
 use super::{error::AdminError, handle::Admin, outcome::BrokerCaller};
 use crate::{
     cluster::routes::RouteErrorKind,
+    compatibility::Feature,
     error::operation::OperationError,
     message::{
-        queue::MessageQueue,
+        queue::{DEAD_LETTER_PREFIX, MessageQueue},
         received::{CorruptMessage, DecodeLimits, ReceivedMessage, decode},
         validate,
     },
     protocol::{
+        code,
         consume::pull::{PullRequest, PullStatus, TOOLS_GROUP},
         route::TopicRoute,
     },
@@ -71,7 +73,15 @@ impl Admin {
 
 impl BrokerCaller {
     pub(super) async fn page(&self, queue: &MessageQueue, offset: i64) -> Result<QueuePage, AdminError> {
-        let pulled = self.call(&self.page_request(queue, offset)).await?;
+        let pulled = match self.call(&self.page_request(queue, offset)).await {
+            Err(error)
+                if error.has_status(code::NO_PERMISSION) && queue.topic().starts_with(DEAD_LETTER_PREFIX) =>
+            {
+                let lack = self.version().await?.require(Feature::DEAD_LETTER_READS).err();
+                return Err(lack.map_or(error, |lack| self.failure(lack.into())));
+            }
+            pulled => pulled?,
+        };
         let (status, response) = pulled.map_err(|error| self.unreadable(error))?;
         let offsets = response.min_offset..response.max_offset;
         let mut page = QueuePage { messages: Vec::new(), next_offset: offset, offsets };
