@@ -59,6 +59,7 @@ mod pop_choices;
 mod pop_handlers;
 mod pop_outcomes;
 mod pop_scenarios;
+mod proxy_limits;
 mod proxy_sends;
 mod pull;
 mod pull_changes;

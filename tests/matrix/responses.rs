@@ -52,7 +52,7 @@ pub(crate) const RESPONSES: [ResponseRow; 7] = [
         samples: &[(16, "the broker[127.0.0.1] sending message is forbidden")],
     },
     ResponseRow {
-        codes: "16 otherwise; 1 with `AclException` in the remark (4.x)",
+        codes: "16 otherwise; 1 with a remark of [access control](acl.md#when-a-broker-refuses) (4.x, proxy)",
         meaning: "the sender is not authorised",
         certainty: Refused,
         next: Stop("no broker accepts the message"),
@@ -60,6 +60,7 @@ pub(crate) const RESPONSES: [ResponseRow; 7] = [
             (16, ""),
             (16, "no permission"),
             (1, "org.apache.rocketmq.acl.common.AclException: signature mismatch"),
+            (1, "check signature failed."),
         ],
     },
     ResponseRow {

@@ -11,6 +11,7 @@ use crate::{
         code,
         consume::consumer_list::ConsumerGroup,
         produce::recall::RecallMessage,
+        status::is_access_refusal,
     },
 };
 
@@ -33,10 +34,10 @@ pub(super) fn failed(probe: &Probe, list: &mut Checklist, step: &'static str, er
     list.finding("credentials", name, error, remedy);
 }
 
-/// The remark of a refusal by access control. Brokers before 5.3 report it as an exception.
+/// The remark of a refusal by access control.
 pub(super) fn refusal(error: &OperationError) -> Option<&str> {
     let OperationError::Answer { code, remark } = error else { return None };
-    (*code == code::NO_PERMISSION || remark.contains("AclException")).then_some(remark)
+    (*code == code::NO_PERMISSION || is_access_refusal(remark)).then_some(remark)
 }
 
 /// Whether the credentials are valid, but lack a right.

@@ -21,6 +21,9 @@ pub(crate) enum StatusClass {
 impl StatusClass {
     /// Classifies the status `code` with its `remark`.
     pub(crate) fn of(code: Code, remark: &str) -> Self {
+        if code == Code::SYSTEM_ERROR && is_access_refusal(remark) {
+            return Self::Rejected;
+        }
         CLASSES
             .iter()
             .find(|row| row.code == code && remark.contains(row.remark))
@@ -42,6 +45,22 @@ pub(crate) fn is_rejection(error: &OperationError) -> bool {
         OperationError::Answer { code, remark } => StatusClass::of(*code, remark) == StatusClass::Rejected,
         error => error.is_permanent(),
     }
+}
+
+/// Whether a remark is that of access control, which precedes each operation. Brokers since 5.3 have the status `NO_PERMISSION` for it.
+/// Older brokers and the proxy report it as any other exception.
+pub(crate) fn is_access_refusal(remark: &str) -> bool {
+    let is_unusable_user =
+        remark.starts_with("User:") && ["not found.", "is disabled."].iter().any(|end| remark.ends_with(end));
+    is_unusable_user
+        || [
+            "AclException",
+            "has no permission to access",
+            "check signature failed",
+            "username cannot be null",
+        ]
+        .iter()
+        .any(|text| remark.contains(text))
 }
 
 /// A row of the table of statuses. If several rows match, the first one counts.
@@ -71,8 +90,6 @@ const CLASSES: &[Row] = &[
     row(code::NO_PERMISSION, GROUP_IS_OFF, StatusClass::Unavailable),
     row(code::NO_PERMISSION, "is forbidden for topic[", StatusClass::Unavailable),
     row(code::NO_PERMISSION, "", StatusClass::Rejected),
-    // Brokers before 5.3: the sender is not authorised.
-    row(Code::SYSTEM_ERROR, "AclException", StatusClass::Rejected),
     // The requester that a reply is for is not connected to this broker.
     row(Code::SYSTEM_ERROR, "push reply message fail, channel of", StatusClass::Misdirected),
     // Brokers before 5.3.2: the topic has fewer queues now.

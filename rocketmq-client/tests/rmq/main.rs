@@ -5,6 +5,7 @@ mod consume;
 mod consume_group;
 mod consume_limits;
 mod doctor;
+mod doctor_proxy;
 mod explain;
 mod explain_page;
 mod fault;

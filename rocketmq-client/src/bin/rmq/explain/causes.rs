@@ -178,7 +178,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     Cause {
         id: "unknown-user",
         codes: &["RMQ-C05", "RMQ-C08", "RMQ-C19", "RMQ-C20"],
-        signs: &[Status(&[16]), Text(&["user:"]), Text(&["is not found", "is disabled"])],
+        signs: &[Status(&[1, 16]), Text(&["user:"]), Text(&["is not found", "is disabled"])],
         text: "The peer refuses the credentials: it has no such user, or has disabled it.",
         candidates: &[],
         remedy: "Check the access key, and the users of each broker.",
