@@ -80,7 +80,7 @@ features! {
     RECALL = (5, 3, 2), "a recall", "the message will be delivered";
 }
 
-/// A server lacks what an operation needs, so nothing was sent. The text names the version that has it, and what works instead.
+/// A server lacks what an operation needs, so nothing was sent. The text names the version that has it, if any, and what works instead.
 ///
 /// `docs/compatibility.md` lists the features. A repetition fails in the same way until the server is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,9 +89,13 @@ pub struct UnsupportedFeature(Lack);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lack {
     Version { feature: &'static Feature, found: Release },
+    RepliesAtProxy,
 }
 
 impl UnsupportedFeature {
+    /// A proxy does not pass the replies to requests on.
+    pub(crate) const REPLIES_AT_PROXY: Self = Self(Lack::RepliesAtProxy);
+
     /// The stable identifier of the failure: `RMQ-C24`.
     #[must_use]
     pub fn code_id(&self) -> &'static str {
@@ -105,6 +109,9 @@ impl fmt::Display for UnsupportedFeature {
             Lack::Version { feature: Feature { name, since, remedy }, found } => {
                 write!(f, "{name} needs RocketMQ {since} or later, and the broker has {found}")?;
                 if remedy.is_empty() { Ok(()) } else { write!(f, "; {remedy}") }
+            }
+            Lack::RepliesAtProxy => {
+                f.write_str("the proxy does not pass replies to requests on; use the name servers behind it")
             }
         }
     }

@@ -46,6 +46,7 @@ mod pop_outcomes;
 #[path = "../client/pop_scenarios.rs"]
 mod pop_scenarios;
 mod proxy;
+mod proxy_limits;
 mod pull;
 mod pull_changes;
 mod refused;

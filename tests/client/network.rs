@@ -115,6 +115,8 @@ pub(crate) enum Reply {
     ChangedTime(i64),
     /// A response after a delay, with a body.
     Body(Duration, &'static str),
+    /// The response of Apache's proxy with this route.
+    ProxyRoute(&'static str),
     /// A response that reports success and has no fields.
     Bare,
     /// No response.
@@ -324,6 +326,7 @@ impl Handler for Scripted {
             Reply::PulledRecords(pulled, body) => (Duration::ZERO, 0, "", Box::new(pulled) as _, body.into()),
             Reply::ChangedTime(time) => (Duration::ZERO, 0, "", Box::new(ChangedTime(time)) as _, empty),
             Reply::Body(wait, body) => (wait, 0, "", none, body.into()),
+            Reply::ProxyRoute(route) => (Duration::ZERO, 0, "", Box::new(ProxyFields) as _, route.into()),
             Reply::Bare => (Duration::ZERO, 0, "", none, empty),
             Reply::Silence => pending().await,
             Reply::Cut => {
@@ -357,6 +360,15 @@ impl Header for Stored {
         fields.str("msgId", "0A00000100002A9F0000000000001000");
         fields.int("queueId", 1);
         fields.int("queueOffset", 42);
+    }
+}
+
+/// What the proxy adds to each response.
+struct ProxyFields;
+
+impl Header for ProxyFields {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.bool("TRACE_ON", false);
     }
 }
 

@@ -1,9 +1,10 @@
 //! What Apache's proxy reports in its own way, or does not do.
 
+use rocketmq_client::{RequestError, SendOptions};
 use rocketmq_transport::Certainty;
 use tokio::time::timeout;
 
-use crate::network::{MS, Network, ONE_BROKER, SEND, answer, message};
+use crate::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, answer, message};
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_by_the_access_control_of_a_proxy_is_final() {
@@ -27,5 +28,20 @@ async fn a_refusal_by_the_access_control_of_a_proxy_is_final() {
             let error = timeout(100 * MS, consumer.receive()).await.expect(remark).unwrap_err();
             assert!(error.is_permanent() && error.to_string().contains(remark), "{error}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_goes_only_through_a_proxy_that_knows_replies() {
+    for (status, code_id, sends) in [(3, "RMQ-C24", 0), (15, RequestError::CODE_IDS[0], 1)] {
+        let network = Network::default();
+        network.always("ns:1", Reply::ProxyRoute(ONE_BROKER));
+        let proxy = network.peer(
+            "a:1",
+            move |request, _| if request.code().0 == SEND { STORED } else { answer(status, "") },
+        );
+        let error =
+            network.producer().build().unwrap().request(message(), SendOptions::default()).await.unwrap_err();
+        assert_eq!((error.code_id(), proxy.count(SEND)), (code_id, sends), "{error}");
     }
 }

@@ -11,7 +11,10 @@ use self::error::{MissingReply, RequestError};
 use super::{
     handle::Producer,
     policy::options::SendOptions,
-    send::{observed::ObservedSend, state::SendState},
+    send::{
+        observed::ObservedSend,
+        state::{MessageKind, SendState},
+    },
     state::ProducerState,
 };
 use crate::{
@@ -36,6 +39,7 @@ impl Producer {
     ///
     /// [`RequestError`] says whether a consumer may have received the request, and whether a broker has stored it. A broker cannot
     /// pass a reply on while the connection to this client is interrupted; such a reply is lost unless the consumer repeats it.
+    /// Behind a proxy that passes no replies on, the request is [not sent](crate::SendErrorKind::Unsupported).
     ///
     /// # Cancel safety
     ///
@@ -88,6 +92,7 @@ async fn request(
     let observed = ObservedSend::prepared(producer, &mut message);
     let mut reply = client.replies.expect(correlation_id.as_str());
     let mut send = SendState::new(producer, message, options);
+    send.kind = MessageKind::Request;
     tokio::select! {
         biased;
         // It may come before the response of the broker that has stored the request.

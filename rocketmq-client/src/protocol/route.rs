@@ -38,7 +38,11 @@ impl Operation for RouteRequest<'_> {
     type Response = Result<TopicRoute, Arc<dyn Error + Send + Sync>>;
 
     fn decode_response(response: &Command) -> Option<Self::Response> {
-        (response.code() == Code::SUCCESS).then(|| TopicRoute::parse(response.body()))
+        (response.code() == Code::SUCCESS).then(|| {
+            // The proxy adds this field to each of its responses (`AbstractRemotingActivity`).
+            let is_from_proxy = response.field("TRACE_ON").is_some();
+            TopicRoute::parse(response.body()).map(|route| TopicRoute { is_from_proxy, ..route })
+        })
     }
 }
 
@@ -55,6 +59,9 @@ pub(crate) struct TopicRoute {
     pub(crate) broker_datas: Vec<BrokerData>,
     #[serde(deserialize_with = "null_as_default", skip_serializing_if = "QueueMappings::is_empty")]
     pub(crate) topic_queue_mapping_by_broker: QueueMappings,
+    /// Whether Apache's proxy has returned it, and not a name server.
+    #[serde(skip)]
+    pub(crate) is_from_proxy: bool,
 }
 
 /// The queues of a topic at one broker (`QueueData`).
@@ -129,6 +136,7 @@ mod tests {
     #[test]
     fn a_route_reads_as_it_was_written() {
         let route = TopicRoute {
+            is_from_proxy: false,
             order_topic_conf: Some("a:4".into()),
             queue_datas: vec![QueueData {
                 broker_name: "a".into(),

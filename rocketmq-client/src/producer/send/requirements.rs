@@ -1,20 +1,33 @@
 //! What a message needs of its broker. A plain message needs nothing, and does not wait for the broker's version.
 
-use rocketmq_transport::{CallOptions, Excerpt, TransportError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Code, Excerpt, Request, TransportError};
 use tokio::time::Instant;
 
-use super::{exchange::Exchange, state::SendState};
+use super::{
+    exchange::Exchange,
+    state::{MessageKind, SendState},
+};
 use crate::{
     cluster::routes::PublishBroker,
     compatibility::{Feature, UnsupportedFeature},
     message::compression::CompressionFormat,
-    protocol::operation::server_version,
+    protocol::{code, operation::server_version},
 };
 
 impl SendState<'_> {
     #[inline]
     pub(super) fn has_requirements(&self) -> bool {
-        self.message.has_timer() || self.has_newer_codec()
+        self.message.has_timer() || self.has_newer_codec() || self.needs_proxy_for_replies()
+    }
+
+    #[inline]
+    fn needs_proxy_for_replies(&self) -> bool {
+        let route = || self.producer.client.routes.cached_whole(self.message.shared_topic());
+        matches!(self.kind, MessageKind::Request | MessageKind::Reply)
+            && route().is_some_and(|route| route.is_from_proxy)
     }
 
     /// Whether the body is compressed in another format than zlib.
@@ -48,6 +61,15 @@ impl SendState<'_> {
         {
             return Ok(Some(lack));
         }
+        // No proxy up to 5.5.0 has the operation, so there is no version to compare with. A reply without fields has no effect anywhere.
+        if self.needs_proxy_for_replies() {
+            let reply = Request { code: code::SEND_REPLY_MESSAGE_V2, header: &(), body: Bytes::new() };
+            let asked =
+                client.transport.call(&broker.master, reply, options.deadline.capped(PROXY_TIMEOUT)).await;
+            if asked.is_ok_and(|asked| asked.response.code() == Code::REQUEST_CODE_NOT_SUPPORTED) {
+                return Ok(Some(UnsupportedFeature::REPLIES_AT_PROXY));
+            }
+        }
         // The broker stores any body. Its consumers are likely to be of its version.
         if self.has_newer_codec()
             && let Err(reason) = version.require(Feature::CODECS)
@@ -58,3 +80,6 @@ impl SendState<'_> {
         Ok(None)
     }
 }
+
+/// How long a proxy may take to say that it lacks an operation. After that the message is sent.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(2);

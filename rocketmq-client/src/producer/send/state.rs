@@ -91,6 +91,8 @@ pub(crate) enum MessageKind {
     Batch,
     /// The message belongs to a transaction.
     Half,
+    /// The sender waits for a reply to the message.
+    Request,
     /// The broker passes the message on to the client of a requester.
     Reply,
 }
@@ -100,7 +102,7 @@ impl MessageKind {
     #[inline]
     pub(crate) const fn mark(self, header: &mut SendRequest<'_>) {
         match self {
-            Self::Single | Self::Reply => {}
+            Self::Single | Self::Request | Self::Reply => {}
             Self::Batch => header.batch = true,
             Self::Half => header.sys_flag = SendRequest::HALF_MESSAGE,
         }
@@ -109,7 +111,7 @@ impl MessageKind {
     /// The code of the requests that carry the message.
     pub(crate) const fn code(self) -> Code {
         match self {
-            Self::Single | Self::Batch | Self::Half => SendRequest::CODE,
+            Self::Single | Self::Batch | Self::Half | Self::Request => SendRequest::CODE,
             Self::Reply => code::SEND_REPLY_MESSAGE_V2,
         }
     }
