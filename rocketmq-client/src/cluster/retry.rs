@@ -172,7 +172,7 @@ pub(crate) fn certainty(error: &OperationError) -> Certainty {
         OperationError::Transport(error) => error.certainty(),
         OperationError::Answer { code, remark } => StatusClass::of(*code, remark).certainty(),
         OperationError::NoRetryQueues { .. } => Certainty::Refused,
-        OperationError::Unsupported(_) => Certainty::NotSent,
+        OperationError::Unsupported(_) | OperationError::LocalProxy { .. } => Certainty::NotSent,
         OperationError::Unreadable { .. }
         | OperationError::Silent { .. }
         | OperationError::NoNameServerList { .. } => Certainty::Unknown,
@@ -199,6 +199,7 @@ pub(crate) fn retry_after(error: &OperationError) -> Option<Duration> {
         | OperationError::Silent { .. }
         | OperationError::NoRetryQueues { .. }
         | OperationError::Unsupported(_)
+        | OperationError::LocalProxy { .. }
         | OperationError::NoNameServerList { .. } => None,
     }
 }

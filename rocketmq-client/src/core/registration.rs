@@ -239,6 +239,7 @@ impl Registration {
                 | OperationError::Silent { .. }
                 | OperationError::NoRetryQueues { .. }
                 | OperationError::Unsupported(_)
+                | OperationError::LocalProxy { .. }
                 | OperationError::NoNameServerList { .. },
             ) => Confirmation::Failed,
         }

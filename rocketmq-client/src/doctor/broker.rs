@@ -59,7 +59,7 @@ async fn run(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer) -> O
     );
     connect::check(probe, list, &peer, &remedy).await?;
     let response = greet(probe, &peer, server).await;
-    let response = response.map_err(|error| access::failed(probe, list, "request", &error)).ok()?;
+    let response = response.map_err(|error| greeting_failed(probe, list, server, &error)).ok()?;
     let version = ServerVersion(response.version());
     if probe.has_credentials {
         list.ok("credentials", "the server accepts a signed request");
@@ -93,6 +93,17 @@ async fn greet(probe: &Probe, peer: &Peer, server: &AnnouncedServer) -> Result<C
         Code::SYSTEM_ERROR if !server.is_proxy && access::refusal(&error).is_none() => Ok(response),
         _ if access::is_forbidden(&error) => Ok(response),
         _ => Err(error),
+    }
+}
+
+fn greeting_failed(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer, error: &OperationError) {
+    match error {
+        OperationError::Transport(error) if server.is_proxy && error.kind().is_http2_peer() => {
+            let detail = "the proxy runs in local mode, so its routes name its gRPC port";
+            let remedy = "Use the name server (usually port 9876) as --namesrv. The broker in the proxy serves its own port.";
+            list.finding("request", "local-proxy", detail, remedy);
+        }
+        error => access::failed(probe, list, "request", error),
     }
 }
 

@@ -95,7 +95,7 @@ fn transport_finding(kind: &TransportErrorKind) -> (&'static str, &'static str) 
         ),
         TransportErrorKind::ConnectionLost(CloseCause::Malformed(_)) => (
             "wrong-protocol",
-            "Use the remoting port: by default 9876 at a name server, and 8080 at a proxy (8081 is gRPC). \
+            "Use the remoting port: by default 9876 at a name server, and 8080 at a proxy in cluster mode (8081 is gRPC). \
              Add --tls if the port speaks TLS.",
         ),
         _ => REQUEST_FAILED,

@@ -57,13 +57,22 @@ pub enum OperationError {
     /// The version of the peer lacks the operation. Nothing was sent.
     #[error("{} {}", .0.code_id(), .0)]
     Unsupported(UnsupportedFeature),
+    /// The peer that was given as a name server is a proxy in local mode, whose routes lead to its port for gRPC.
+    #[error(
+        "is a proxy in local mode, whose routes name its gRPC port {announced}: use the name server (usually port 9876) instead"
+    )]
+    #[non_exhaustive]
+    LocalProxy {
+        /// The address in the route.
+        announced: Peer,
+    },
 }
 
 impl OperationError {
     /// Whether a repetition at the same peer fails in the same way until a certificate, a setting or the server is changed.
     pub(crate) fn is_permanent(&self) -> bool {
         matches!(self, Self::Transport(error) if error.kind().is_permanent())
-            || matches!(self, Self::Unsupported(_))
+            || matches!(self, Self::Unsupported(_) | Self::LocalProxy { .. })
     }
 
     /// Whether the peer does not have the operation, by its version or by its response.
@@ -78,7 +87,7 @@ impl OperationError {
             Self::Transport(error) => error.code_id(),
             Self::Answer { .. } | Self::NoRetryQueues { .. } => "RMQ-C08",
             Self::Unreadable { .. } => "RMQ-C09",
-            Self::NoNameServerList { .. } => "RMQ-C05",
+            Self::NoNameServerList { .. } | Self::LocalProxy { .. } => "RMQ-C05",
             Self::Silent { .. } => "RMQ-T01",
             Self::Unsupported(lack) => lack.code_id(),
         }
@@ -93,7 +102,7 @@ impl OperationError {
             | Self::Unreadable { .. }
             | Self::Silent { .. }
             | Self::NoRetryQueues { .. } => Stage::AwaitingResponse,
-            Self::NoNameServerList { .. } => Stage::Route,
+            Self::NoNameServerList { .. } | Self::LocalProxy { .. } => Stage::Route,
             Self::Unsupported(_) => Stage::Connect,
         }
     }

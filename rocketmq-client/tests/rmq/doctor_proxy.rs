@@ -1,4 +1,4 @@
-//! `rmq doctor` at Apache's proxy.
+//! What `rmq` and its doctor say about Apache's proxy.
 
 use std::{
     net::SocketAddr,
@@ -7,8 +7,16 @@ use std::{
 
 use rocketmq_transport::{Code, Command, Fields, Handler, Header, Response, Server, ServerConfig};
 use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpListener,
+    task::JoinSet,
+};
 
-use crate::doctor::finds;
+use crate::{
+    doctor::finds,
+    process::{ProcessOutput, command},
+};
 
 #[tokio::test]
 async fn the_refusals_of_a_proxy_are_findings() {
@@ -61,5 +69,31 @@ struct ProxyFields;
 impl Header for ProxyFields {
     fn write(&self, fields: &mut Fields<'_>) {
         fields.bool("TRACE_ON", false);
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_in_local_mode_is_a_quick_error_that_names_the_name_server() {
+    let grpc = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = start(Proxy { announced: grpc.local_addr().unwrap().into(), refusal: None }).await;
+    let _serving = JoinSet::from_iter([async move {
+        while let Ok((mut socket, _)) = grpc.accept().await {
+            // The settings of HTTP/2. The client then closes the connection.
+            drop(socket.write_all(&[0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 3, 0x7F, 0xFF, 0xFF, 0xFF]).await);
+            drop(socket.read_to_end(&mut Vec::new()).await);
+        }
+    }]);
+    let target = format!("{} -t t", proxy.local_addr());
+    let steps = finds(&target, &["local-proxy"]).await;
+    assert!(steps.last().unwrap()["remedy"].as_str().unwrap().starts_with("Use the name server"));
+    for action in [
+        "produce --body x",
+        "produce --body x --oneway",
+        "consume -g g --mode pull",
+        "consume -g g --mode group",
+    ] {
+        let output = command(format!("{action} --namesrv {target}").split_whitespace()).output().await;
+        let output = ProcessOutput::from(output.unwrap());
+        assert!(output.code == Some(1) && output.err.contains("use the name server"), "{action}: {output:?}");
     }
 }

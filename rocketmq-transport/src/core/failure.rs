@@ -98,6 +98,18 @@ impl TransportErrorKind {
         }
     }
 
+    /// Whether the peer has turned out to be a server of HTTP/2, such as one of gRPC: on the connection of this request, or on the one
+    /// whose end has caused the back-off.
+    #[must_use]
+    pub fn is_http2_peer(&self) -> bool {
+        let cause = match self {
+            Self::ConnectionLost(cause) => Some(cause),
+            Self::BackingOff { source, .. } => source.get_ref().and_then(|inner| inner.downcast_ref()),
+            _ => None,
+        };
+        matches!(cause, Some(CloseCause::Malformed(FrameError::HeaderTooShort { first, .. })) if first.is_http2_settings())
+    }
+
     /// The certainty of this failure in `stage`.
     pub(crate) const fn certainty(&self, stage: Stage, delivery: FrameDelivery) -> Certainty {
         match self {

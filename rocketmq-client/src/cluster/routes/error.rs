@@ -89,7 +89,8 @@ impl RouteError {
         &self.0.brokers
     }
 
-    /// Whether waiting alone does not help: the topic does not exist, or all name servers reject the request or the TLS handshake.
+    /// Whether waiting alone does not help: the topic does not exist, all name servers reject the request or the TLS handshake, or
+    /// the name server is [a proxy in local mode](OperationError::LocalProxy).
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         match self.kind() {
@@ -116,6 +117,7 @@ impl RouteError {
             | OperationError::Unreadable { .. }
             | OperationError::NoRetryQueues { .. }
             | OperationError::Unsupported(_)
+            | OperationError::LocalProxy { .. }
             | OperationError::NoNameServerList { .. } => false,
         })
     }

@@ -164,7 +164,10 @@ impl Routes {
                 *address = reachable.to_string();
             }
         }
-        Ok((route, source))
+        match self.0.servers.check_proxy(&source, &route).await {
+            Ok(()) => Ok((route, source)),
+            Err(error) => Err(vec![PeerFailure::name_server(source, error)]),
+        }
     }
 
     /// Updates the cache with the outcome of a lookup. Returns the outcome for those who wait for it.

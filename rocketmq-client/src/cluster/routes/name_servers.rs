@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rocketmq_transport::{Command, Peer, Transport, TransportErrorKind};
+use rocketmq_transport::{CallOptions, Class, Command, Peer, RequestDeadline, Transport, TransportErrorKind};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -85,6 +85,24 @@ impl NameServers {
                 }
                 None => {}
             }
+        }
+    }
+
+    /// Fails if `source` is a proxy in local mode, so that `route`, with its reachable addresses, leads to a port for gRPC. Nothing that is
+    /// sent there would be stored, and a one-way message would not even fail.
+    pub(super) async fn check_proxy(&self, source: &Peer, route: &TopicRoute) -> Result<(), OperationError> {
+        let master = route.broker_datas.iter().find_map(|broker| broker.master()?.parse::<Peer>().ok());
+        // In cluster mode the port is the proxy's own, unless it is forwarded.
+        let Some(announced) = master.filter(|master| route.is_from_proxy && master.port() != source.port())
+        else {
+            return Ok(());
+        };
+        let mut options = CallOptions::from(RequestDeadline::after(PROXY_TIMEOUT));
+        (options.class, options.connect_within) = (Class::Control, PROXY_DIAL);
+        match operation::server_version(&self.transport, &announced, options).await {
+            Err(error) if error.kind().is_http2_peer() => Err(OperationError::LocalProxy { announced }),
+            // The requests that follow the route report other failures.
+            Ok(_) | Err(_) => Ok(()),
         }
     }
 
@@ -210,3 +228,6 @@ const REPLACEMENT_TIME: Duration = Duration::from_millis(50);
 const MAX_TIMEOUT: Duration = Duration::from_secs(12);
 /// How long a query continues while nobody waits for it.
 const IDLE_LIMIT: Duration = Duration::from_secs(7);
+/// How long a lookup waits for a connection to the address that a proxy has announced, and for the first bytes from it.
+const PROXY_DIAL: Duration = Duration::from_millis(500);
+const PROXY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -25,12 +25,17 @@ impl FirstBytes {
         &self.bytes[..usize::from(self.len)]
     }
 
+    /// Whether they are the frame with which a server of HTTP/2 begins.
+    pub(crate) fn is_http2_settings(&self) -> bool {
+        matches!(self.as_slice(), [0, 0, _, 4, 0, 0, 0, 0, ..])
+    }
+
     /// The name of the known protocol that starts with these bytes. It points to a wrong port, a proxy, or TLS where
     /// none was expected.
     #[must_use]
     pub fn looks_like(&self) -> Option<&'static str> {
         let bytes = self.as_slice();
-        if let [0, 0, _, 4, 0, 0, 0, 0, ..] = bytes {
+        if self.is_http2_settings() {
             return Some("the settings of an HTTP/2 server, such as gRPC's");
         }
         PROTOCOLS.iter().find(|(first, _)| bytes.starts_with(first)).map(|&(_, name)| name)

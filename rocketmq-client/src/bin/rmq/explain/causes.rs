@@ -100,6 +100,15 @@ pub(crate) const CAUSES: &[Cause] = &[
         command: DOCTOR,
     },
     Cause {
+        id: "local-proxy",
+        codes: &["RMQ-C05"],
+        signs: &[Text(&["proxy in local mode"])],
+        text: "The address of the name server is that of a proxy in local mode, whose routes lead to its gRPC port.",
+        candidates: &[],
+        remedy: "Use the name server, usually at port 9876.",
+        command: DOCTOR,
+    },
+    Cause {
         id: "retained-limit",
         codes: &["RMQ-C07"],
         signs: &[],
