@@ -79,7 +79,10 @@ pub struct TransportConfig {
     /// How long a peer may have neither connections nor requests before all its state is released, including the pause after failed dials.
     /// Default 5 min.
     pub max_peer_idle: Duration,
-    /// The opaque of the first request of each connection. Default 0.
+    /// The opaque of the first request of each connection. Default -1,000,000.
+    ///
+    /// Apache's proxy reports some failures under a counter of its own, which begins at 0 and grows with each request. Opaques that begin
+    /// well below 0 never catch up with it, so that such a response ends no other request.
     pub first_opaque: i32,
     /// The number of requests after which a connection is replaced, since no opaque is used twice on it. Default and maximum 2^32, the number
     /// of opaques.
@@ -118,7 +121,7 @@ impl Default for TransportConfig {
             max_drain: Duration::from_secs(120),
             max_idle: Duration::from_secs(100),
             max_peer_idle: Duration::from_secs(300),
-            first_opaque: 0,
+            first_opaque: -1_000_000,
             opaques_per_connection: MAX_OPAQUES,
             header_encoding: HeaderEncoding::Json,
             version: 479,

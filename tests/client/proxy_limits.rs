@@ -1,7 +1,9 @@
 //! What Apache's proxy reports in its own way, or does not do.
 
+use bytes::Bytes;
+use futures_util::future::join_all;
 use rocketmq_client::{RequestError, SendOptions};
-use rocketmq_transport::Certainty;
+use rocketmq_transport::{Certainty, Code, Opaque, Request, Transport, TransportConfig, test_support};
 use tokio::time::timeout;
 
 use crate::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, answer, message};
@@ -44,4 +46,24 @@ async fn a_request_goes_only_through_a_proxy_that_knows_replies() {
             network.producer().build().unwrap().request(message(), SendOptions::default()).await.unwrap_err();
         assert_eq!((error.code_id(), proxy.count(SEND)), (code_id, sends), "{error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_under_the_counter_of_a_proxy_ends_no_request() {
+    let mut network = test_support::Network::new(64 << 10);
+    let transport =
+        Transport::builder(TransportConfig::default()).connector(network.connector()).build().unwrap();
+    let peer = "proxy:8080".parse().unwrap();
+    let request = || Request { code: Code(SEND), header: &(), body: Bytes::new() };
+    let calls = join_all((0..100).map(|_| transport.call(&peer, request(), 1_000 * MS)));
+    let proxy = async {
+        let mut proxy = network.accept().await;
+        for counter in 0..100 {
+            proxy.expect().await;
+            proxy.respond_to(Opaque(counter)).await;
+        }
+        proxy
+    };
+    let (results, _proxy) = tokio::join!(calls, proxy);
+    assert!(results.iter().all(|result| result.as_ref().is_err_and(|error| error.code_id() == "RMQ-T01")));
 }

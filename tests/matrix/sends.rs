@@ -105,7 +105,8 @@ impl BlockedSend {
             builder
         };
         let producer = builder.topics(["orders"]).timeout(timeout).build().unwrap();
-        Self { brokers, producer, network, signer, broker: None, next_opaque: 0, holder: None }
+        let next_opaque = TransportConfig::default().first_opaque;
+        Self { brokers, producer, network, signer, broker: None, next_opaque, holder: None }
     }
 
     /// Connects all brokers, and sends until the next message goes to the scripted broker.

@@ -248,17 +248,18 @@ fn listen() -> io::Result<TcpListener> {
     socket.listen(8)
 }
 
-/// The frame of a request. All opaques have one or two digits.
-fn encoded(opaque: usize) -> Vec<u8> {
-    let options =
-        EncodeOptions { encoding: HeaderEncoding::Json, version: TransportConfig::default().version };
-    let frame = request(0, BODY).encode(Opaque(opaque as i32), options, &FrameLimits::default());
+/// The frame of the request with this number on its connection.
+fn encoded(number: usize) -> Vec<u8> {
+    let TransportConfig { version, first_opaque, .. } = TransportConfig::default();
+    let options = EncodeOptions { encoding: HeaderEncoding::Json, version };
+    let frame =
+        request(0, BODY).encode(Opaque(first_opaque + number as i32), options, &FrameLimits::default());
     frame.expect("a small request").to_vec()
 }
 
-/// The length of a response whose opaque has as many digits.
-fn response_len(opaque: usize) -> usize {
-    let mut frame = BytesMut::from(&encoded(opaque)[..]);
+/// The length of the response to it.
+fn response_len(number: usize) -> usize {
+    let mut frame = BytesMut::from(&encoded(number)[..]);
     let request = decode_frame(&mut frame, &FrameLimits::default());
     response(&request.expect("a valid frame").expect("a complete frame")).len()
 }

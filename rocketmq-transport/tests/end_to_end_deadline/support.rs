@@ -29,7 +29,7 @@ enum Time {
 
 /// A client with default settings, and its network, whose pipes hold `pipe_bytes`.
 pub(crate) fn setup(pipe_bytes: usize) -> (Client, Network) {
-    setup_with(TransportConfig::default(), pipe_bytes)
+    setup_with(config(|_| {}), pipe_bytes)
 }
 
 /// The same with other settings.
@@ -82,6 +82,8 @@ pub(crate) fn retire_on_timeout() -> TransportConfig {
 /// Settings that differ from the defaults as `change` says.
 pub(crate) fn config(change: impl FnOnce(&mut TransportConfig)) -> TransportConfig {
     let mut config = TransportConfig::default();
+    // Tests name the opaque of a request by its position.
+    config.first_opaque = 0;
     change(&mut config);
     config
 }

@@ -153,7 +153,7 @@ fn respond(frame: &[u8], finder: &Finder<'_>, output: &mut Vec<u8>) {
     let start = output.len();
     output.extend_from_slice(&[0; 8]);
     output.extend_from_slice(BEFORE_OPAQUE);
-    decimal::write(output, opaque.into());
+    decimal::write(output, opaque.cast_signed().into());
     output.extend_from_slice(AFTER_OPAQUE);
     let header_len = (output.len() - start - 8) as u32;
     output[start..start + 4].copy_from_slice(&(header_len + 4).to_be_bytes());
@@ -180,7 +180,7 @@ mod tests {
 
     fn response_to(code: Code) -> Vec<u8> {
         let request = Request { code, header: &SendHeader::numbered(0), body: Bytes::from_static(b"body") };
-        let frame = request.encode(Opaque(77), EncodeOptions::default(), &FrameLimits::default());
+        let frame = request.encode(Opaque(-77), EncodeOptions::default(), &FrameLimits::default());
         let mut output = Vec::new();
         respond(&frame.expect("a small frame"), &Finder::new(read::OPAQUE), &mut output);
         output
@@ -191,7 +191,7 @@ mod tests {
         let response = decode_frame(&mut BytesMut::from(&response_to(SEND)[..]), &FrameLimits::default());
         let response = response.expect("a valid frame").expect("a complete frame");
         assert!(response.is_response());
-        assert_eq!((response.code(), response.opaque()), (Code::SUCCESS, Opaque(77)));
+        assert_eq!((response.code(), response.opaque()), (Code::SUCCESS, Opaque(-77)));
         assert!(response_to(NO_RESPONSE).is_empty());
     }
 }

@@ -109,8 +109,22 @@ fn read_name_slow(cursor: &mut Cursor<'_>) -> Result<Option<HeaderMember>, JsonE
 fn read_int(cursor: &mut Cursor<'_>) -> Result<Option<i32>, JsonError> {
     match cursor.plain_int() {
         Some(value) => Ok(Some(value)),
-        None => cursor.on_copy(read_int_slow),
+        None => cursor.on_copy(read_negative_int),
     }
+}
+
+/// Opaques begin below zero.
+#[inline(never)]
+fn read_negative_int(cursor: &mut Cursor<'_>) -> Result<Option<i32>, JsonError> {
+    let mut digits = *cursor;
+    if digits.consume(b"-")
+        && digits.byte().is_some_and(|byte| byte.is_ascii_digit())
+        && let Some(value) = digits.plain_int()
+    {
+        *cursor = digits;
+        return Ok(Some(-value));
+    }
+    read_int_slow(cursor)
 }
 
 #[inline(never)]

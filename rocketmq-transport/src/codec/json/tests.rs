@@ -184,6 +184,7 @@ fn integers_are_read_up_to_their_limits() {
         ("-0", 0),
         (" 7 ", 7),
         ("479", 479),
+        ("-1000000", -1_000_000),
         ("999999999", 999_999_999),
         ("1000000000", 1_000_000_000),
         ("2147483647", i32::MAX),
@@ -192,9 +193,20 @@ fn integers_are_read_up_to_their_limits() {
         let command = read(&format!(r#"{{"opaque":{sent},"code":{sent}}}"#));
         assert_eq!((command.opaque(), command.code()), (Opaque(read_as), Code(read_as)), "{sent}");
     }
-    for sent in
-        ["00", "01", "-01", "1.0", "1e3", "0x1", "12 3", "9999999999", "99999999999999999999", "", "1,"]
-    {
+    for sent in [
+        "00",
+        "01",
+        "-01",
+        "- 1",
+        "1.0",
+        "1e3",
+        "0x1",
+        "12 3",
+        "9999999999",
+        "99999999999999999999",
+        "",
+        "1,",
+    ] {
         error(format!(r#"{{"code":{sent}}}"#));
     }
 }

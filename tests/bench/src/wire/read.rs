@@ -22,13 +22,13 @@ pub(crate) fn header_bytes(frame: &[u8]) -> Result<&[u8]> {
     Ok(frame.get(8..8 + len).ok_or("a header that is longer than its frame")?)
 }
 
-/// The opaque of a complete frame. `finder` searches [`OPAQUE`], and nothing else is read.
+/// The bits of the opaque of a complete frame. `finder` searches [`OPAQUE`], and nothing else is read.
 #[inline]
 pub(crate) fn opaque(frame: &[u8], finder: &Finder<'_>) -> Result<u32> {
     let header = header_bytes(frame)?;
     let digits = finder.find(header).ok_or("no opaque")? + OPAQUE.len();
     let (opaque, _) = decimal::read(&header[digits..]).ok_or("an opaque without digits")?;
-    Ok(u32::try_from(opaque)?)
+    Ok(i32::try_from(opaque)?.cast_unsigned())
 }
 
 pub(crate) const OPAQUE: &[u8] = b"\"opaque\":";
