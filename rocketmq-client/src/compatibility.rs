@@ -127,22 +127,9 @@ const FIRST_OF_FOUR: i32 = 212;
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use rocketmq_transport::ServerConfig;
 
     use super::*;
-
-    #[test]
-    fn the_page_of_versions_lists_each_feature_with_its_release() {
-        let page =
-            fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/compatibility.md")).unwrap();
-        let table = page.lines().skip_while(|line| !line.starts_with("| feature | since |")).skip(2);
-        let rows = table.take_while(|line| line.starts_with('|'));
-        let listed = rows.map(|row| Vec::from_iter(row.split(" | ").take(2)).join(" | "));
-        let known = Feature::ALL.iter().map(|feature| format!("| {} | {}", feature.name, feature.since));
-        assert_eq!(Vec::from_iter(listed), Vec::from_iter(known));
-    }
 
     #[test]
     fn positions_are_read_as_releases() {

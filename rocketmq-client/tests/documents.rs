@@ -1,8 +1,14 @@
-//! The `rmq` commands in the project's documents. This file is not part of the package, since the documents are not.
+//! The `rmq` commands and the table of versions in the project's documents. This file is not part of the package, since the documents are not.
 
 #![cfg(feature = "cli")]
 
+#[expect(dead_code, unreachable_pub, reason = "only the private table of features is needed")]
+#[path = "../src/compatibility.rs"]
+mod compatibility;
+
 use std::{fs, path::Path, process::Command};
+
+use self::compatibility::Feature;
 
 /// The arguments of each `rmq …` between backquotes or after `cargo run … --bin rmq --`, without a comment at the end.
 fn commands(text: &str) -> impl Iterator<Item = &str> {
@@ -30,4 +36,14 @@ fn every_rmq_command_in_the_documents_is_valid() {
         }
     }
     assert!(found >= 3, "only {found}");
+}
+
+#[test]
+fn the_page_of_versions_lists_each_feature_with_its_release() {
+    let page = include_str!("../../docs/compatibility.md");
+    let table = page.lines().skip_while(|line| !line.starts_with("| feature | since |")).skip(2);
+    let rows = table.take_while(|line| line.starts_with('|'));
+    let listed = rows.map(|row| Vec::from_iter(row.split(" | ").take(2)).join(" | "));
+    let known = Feature::ALL.iter().map(|feature| format!("| {} | {}", feature.name, feature.since));
+    assert_eq!(Vec::from_iter(listed), Vec::from_iter(known));
 }
