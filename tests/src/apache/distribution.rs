@@ -26,9 +26,15 @@ pub(crate) struct Distribution {
 impl Distribution {
     /// Returns `version` from the cache, after downloading and compiling missing files.
     pub(crate) fn fetch(version: &str) -> Result<Self, HarnessError> {
-        let jars = download(version, "pom.xml")?;
+        let pom = if WITHOUT_NAME_SERVER.contains(&version) { "broker-pom.xml" } else { "pom.xml" };
+        let jars = download(version, pom)?;
         let programs = compile(version, &jars, &[&source("Dump.java")])?;
         Ok(Self { version: version.to_owned(), jars, programs })
+    }
+
+    /// The distribution whose name server runs with the brokers of this one.
+    pub(crate) fn of_name_server(&self) -> Result<Self, HarnessError> {
+        if WITHOUT_NAME_SERVER.contains(&&*self.version) { Self::fetch("5.3.3") } else { Ok(self.clone()) }
     }
 
     /// The class path of the proxy, after downloading missing files.
@@ -123,6 +129,9 @@ fn compile(version: &str, jars: &Path, sources: &[&Path]) -> Result<PathBuf, Har
         run("javac", compiler, target, COMPILE_LIMIT).map(drop)
     })
 }
+
+/// Maven finds no `rocketmq-namesrv` of these versions.
+const WITHOUT_NAME_SERVER: [&str; 3] = ["5.3.0", "5.3.1", "5.3.2"];
 
 const FETCH_LIMIT: Duration = Duration::from_secs(600);
 const RUN_LIMIT: Duration = Duration::from_secs(300);

@@ -85,7 +85,7 @@ impl Node {
         program: &'static NodeProgram,
         options: &[String],
     ) -> Result<Self, HarnessError> {
-        let class_path = distribution.class_path();
+        let class_path = distribution.of_name_server()?.class_path();
         let (settings, files, options) = (Vec::new(), Vec::new(), options.to_vec());
         NodeConfig { folder, settings, files, options, class_path, program }.start()
     }
