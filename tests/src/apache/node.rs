@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     distribution::Distribution,
@@ -28,13 +28,15 @@ pub struct BrokerSpec {
     settings: Vec<(String, String)>,
     files: Vec<(String, String)>,
     options: Vec<String>,
+    is_in_proxy: bool,
 }
 
 impl BrokerSpec {
     /// A master with settings for tests: small files, no timer wheel, and long timeouts for a slow machine.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), settings: Vec::new(), files: Vec::new(), options: Vec::new() }
+        let (settings, files, options) = Default::default();
+        Self { name: name.into(), settings, files, options, is_in_proxy: false }
     }
 
     /// Adds a setting to the configuration file, such as `autoCreateTopicEnable` and `false`.
@@ -56,6 +58,14 @@ impl BrokerSpec {
     pub fn with_options(mut self, options: impl IntoIterator<Item = String>) -> Self {
         self.options.extend(options);
         self
+    }
+
+    /// The same broker inside a proxy in local mode, and the remoting address of that proxy. It opens some time after the broker's.
+    #[must_use]
+    pub fn in_proxy(self) -> (Self, SocketAddr) {
+        let address = (Ipv4Addr::LOCALHOST, free_port(Ipv4Addr::LOCALHOST)).into();
+        let settings = proxy_settings("local", address).to_string();
+        (Self { is_in_proxy: true, ..self }.with_file("conf/rmq-proxy.json", settings), address)
     }
 
     /// Three such brokers that elect their master with DLedger, which needs no controller.
@@ -108,9 +118,14 @@ impl Node {
         let settings = fixed.iter().map(|(key, value)| (*key, value.as_str())).chain(BROKER_SETTINGS);
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let settings = settings.chain(spec.settings.iter().cloned()).collect();
-        let (files, options) = (spec.files.clone(), spec.options.clone());
-        let class_path = distribution.class_path();
-        NodeConfig { folder, settings, files, options, class_path, program: &BROKER }.start()
+        let (files, mut options) = (spec.files.clone(), spec.options.clone());
+        let (class_path, program) = if spec.is_in_proxy {
+            options.push(format!("-Drocketmq.namesrv.addr={name_servers}"));
+            (distribution.proxy_class_path()?, &BROKER_IN_PROXY)
+        } else {
+            (distribution.class_path(), &BROKER)
+        };
+        NodeConfig { folder, settings, files, options, class_path, program }.start()
     }
 
     /// Starts a proxy in cluster mode for the brokers of `name_servers`, which are separated by semicolons.
@@ -118,9 +133,11 @@ impl Node {
         distribution: &Distribution,
         folder: PathBuf,
         name_servers: &str,
+        settings: &[(&str, &str)],
     ) -> Result<Self, HarnessError> {
         let class_path = distribution.proxy_class_path()?;
-        let settings = vec![("namesrvAddr".to_owned(), name_servers.to_owned())];
+        let settings = settings.iter().copied().chain([("namesrvAddr", name_servers)]);
+        let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let options = vec![format!("-Drocketmq.namesrv.addr={name_servers}")];
         NodeConfig { folder, settings, files: Vec::new(), options, class_path, program: &PROXY }.start()
     }
@@ -270,16 +287,7 @@ impl NodeConfig {
     }
 
     fn proxy_json(&self, address: SocketAddr) -> String {
-        let mut settings = json!({
-            "proxyMode": "cluster", "rocketMQClusterName": CLUSTER_NAME, "enablePrintJstack": false,
-            "transactionHeartbeatPeriodSecond": 1,
-            "localServeAddr": address.ip(), "remotingAccessAddr": address.ip(),
-            "remotingListenPort": address.port(), "grpcServerPort": address.port() + 1,
-        });
-        // No flow control on a slow machine.
-        for queue in ["Send", "Pull", "Heartbeat", "UpdateOffset", "TopicRoute", "Default"] {
-            settings[format!("remotingWaitTimeMillsIn{queue}Queue")] = 30_000.into();
-        }
+        let mut settings = proxy_settings("cluster", address);
         for (key, value) in &self.settings {
             settings[key] = value.as_str().into();
         }
@@ -294,6 +302,21 @@ pub(crate) struct NodeProgram {
     memory: &'static [&'static str],
     settings_flag: &'static str,
     settings_file: fn(&NodeConfig, SocketAddr) -> String,
+}
+
+/// The settings of a proxy with the remoting port `address`.
+fn proxy_settings(mode: &str, address: SocketAddr) -> Value {
+    let mut settings = json!({
+        "proxyMode": mode, "rocketMQClusterName": CLUSTER_NAME, "enablePrintJstack": false,
+        "transactionHeartbeatPeriodSecond": 1,
+        "localServeAddr": address.ip(), "remotingAccessAddr": address.ip(),
+        "remotingListenPort": address.port(), "grpcServerPort": address.port() + 1,
+    });
+    // No flow control on a slow machine.
+    for queue in ["Send", "Pull", "Heartbeat", "UpdateOffset", "TopicRoute", "Default"] {
+        settings[format!("remotingWaitTimeMillsIn{queue}Queue")] = 30_000.into();
+    }
+    settings
 }
 
 /// The address of the controller in a name server.
@@ -346,6 +369,9 @@ const PROXY: NodeProgram = NodeProgram {
     settings_flag: "-pc",
     settings_file: NodeConfig::proxy_json,
 };
+
+/// A proxy in local mode. It finds its own settings in its home.
+const BROKER_IN_PROXY: NodeProgram = NodeProgram { class: PROXY.class, settings_flag: "-bc", ..BROKER };
 
 /// Each broker also has a topic of this name.
 pub(crate) const CLUSTER_NAME: &str = "c1";

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
-use super::{Cluster, GET_ROUTEINFO_BY_TOPIC, list, text};
+use super::{Cluster, GET_ROUTEINFO_BY_TOPIC, LIMIT, list, text};
 use crate::apache::{
     error::HarnessError,
     node::{CLUSTER_NAME, Node},
     rpc,
     run_folder::RunFolder,
+    wait::wait_for,
 };
 
 /// A running proxy in cluster mode. It listens on all addresses, which cannot be configured. Dropping it kills the process.
@@ -33,11 +34,39 @@ impl Cluster {
     ///
     /// [`HarnessError`] has the output of the process if it does not start.
     pub fn start_proxy(&self) -> Result<Proxy, HarnessError> {
+        self.start_proxy_with(&[])
+    }
+
+    /// The same with further `settings`. A proxy with access control is ready when it asks for a user.
+    ///
+    /// # Errors
+    ///
+    /// As [`start_proxy`](Self::start_proxy).
+    pub fn start_proxy_with(&self, settings: &[(&str, &str)]) -> Result<Proxy, HarnessError> {
         self.wait_for_index()?;
         let folder = RunFolder::new()?;
-        let node = Node::proxy(&self.distribution, folder.path().join("proxy"), &list(&self.name_servers()))?;
-        let ready =
-            |proxy| text(rpc::call(proxy, GET_ROUTEINFO_BY_TOPIC, &[("topic", CLUSTER_NAME)], "")).map(drop);
-        Ok(Proxy { node: node.wait_until_ready(ready)?, _folder: folder })
+        let node = Node::proxy(
+            &self.distribution,
+            folder.path().join("proxy"),
+            &list(&self.name_servers()),
+            settings,
+        )?;
+        Ok(Proxy { node: node.wait_until_ready(check_proxy)?, _folder: folder })
+    }
+
+    /// Waits until the proxy of a [broker inside one](crate::apache::BrokerSpec::in_proxy) serves routes.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if it serves none within two minutes.
+    pub fn wait_for_proxy(&self, address: SocketAddr) -> Result<(), HarnessError> {
+        wait_for("start of the proxy", LIMIT, || check_proxy(address))
+    }
+}
+
+fn check_proxy(proxy: SocketAddr) -> Result<(), String> {
+    match rpc::call(proxy, GET_ROUTEINFO_BY_TOPIC, &[("topic", CLUSTER_NAME)], "") {
+        Err(HarnessError::Refused { remark, .. }) if remark.contains("username cannot be null") => Ok(()),
+        route => text(route).map(drop),
     }
 }
