@@ -1,0 +1,148 @@
+//! The servers at which the checks run.
+
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result};
+use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, Proxy, wait_for};
+use serde_json::json;
+
+use crate::fixture::PATIENCE;
+
+/// A name server and the broker `broker-a`, with or without a proxy.
+pub(crate) struct Target {
+    pub(crate) cluster: Cluster,
+    pub(crate) version: String,
+    pub(crate) release: [u32; 3],
+    pub(crate) topology: Topology,
+}
+
+pub(crate) enum Topology {
+    Broker,
+    /// Clients use a proxy in cluster mode.
+    Proxy(Proxy),
+    /// The same with access control.
+    ProxyWithAcl(Proxy),
+    /// The broker runs inside a proxy with this remoting address. Clients use the name server.
+    LocalProxy(SocketAddr),
+}
+
+/// An access key and its secret.
+pub(crate) type Account = (&'static str, &'static str);
+
+impl Target {
+    /// Starts a version, or one of the modes of the proxy.
+    pub(crate) fn start(name: &str) -> Result<Self> {
+        let version =
+            if name.starts_with("proxy") { ClusterSpec::default().version } else { name.to_owned() };
+        let numbers = version.split('.').map(str::parse).collect::<Result<Vec<_>, _>>();
+        let release = numbers.ok().and_then(|numbers| numbers.try_into().ok()).context("not a version")?;
+        let (cluster, topology) = match name {
+            "proxy" => {
+                let cluster = start_cluster(&version, broker())?;
+                let proxy = cluster.start_proxy()?;
+                (cluster, Topology::Proxy(proxy))
+            }
+            "proxy-acl" => {
+                let cluster = start_cluster(&version, with_access_control(broker()))?;
+                create_user(&cluster, APPLICATION, "All", &["Topic:*", "Group:*"])?;
+                create_user(&cluster, GUEST, "SUB", &[&format!("Topic:{GUEST_TOPIC}")])?;
+                let proxy = cluster.start_proxy_with(&PROXY_ACCESS_CONTROL)?;
+                (cluster, Topology::ProxyWithAcl(proxy))
+            }
+            "proxy-local" => {
+                let (broker, address) = broker().in_proxy();
+                let cluster = start_cluster(&version, broker)?;
+                cluster.wait_for_proxy(address)?;
+                (cluster, Topology::LocalProxy(address))
+            }
+            _ => (start_cluster(&version, broker())?, Topology::Broker),
+        };
+        Ok(Self { cluster, version, release, topology })
+    }
+
+    /// The address of the proxy, if clients use it as their name server.
+    pub(crate) fn proxy(&self) -> Option<SocketAddr> {
+        match &self.topology {
+            Topology::Proxy(proxy) | Topology::ProxyWithAcl(proxy) => Some(proxy.address()),
+            Topology::Broker | Topology::LocalProxy(_) => None,
+        }
+    }
+
+    /// The account of the checks, if they need one.
+    pub(crate) fn account(&self) -> Option<Account> {
+        matches!(self.topology, Topology::ProxyWithAcl(_)).then_some(APPLICATION)
+    }
+}
+
+fn start_cluster(version: &str, broker: BrokerSpec) -> Result<Cluster> {
+    let spec = ClusterSpec { version: version.to_owned(), brokers: vec![broker], ..ClusterSpec::default() };
+    let cluster = Cluster::start(spec)?;
+    // Version 4 fails until it has taken its first sample.
+    let statistics =
+        || cluster.request(0, GET_BROKER_RUNTIME_INFO, &[], "").map_err(|error| error.to_string());
+    wait_for("statistics of the broker", PATIENCE, statistics)?;
+    Ok(cluster)
+}
+
+/// A broker with all features that its version has, and short delays. Level 2 has 3 s; retries use the levels from 3 on.
+fn broker() -> BrokerSpec {
+    BrokerSpec::new("broker-a")
+        .with("timerWheelEnable", "true")
+        .with("recallMessageEnable", "true")
+        .with("messageDelayLevel", format!("1s 3s{}", " 1s".repeat(16)))
+        .with("transactionTimeOut", "1000")
+        .with("transactionCheckInterval", "1000")
+        .with("transactionCheckMax", "300")
+        // No flow control on a slow machine, and no threads that spin until these intervals end.
+        .with("brokerFastFailureEnable", "false")
+        .with("transactionMetricFlushInterval", "500")
+        .with("transactionOpBatchInterval", "86400000")
+        .with("transactionOpMsgMaxSize", "1")
+}
+
+fn with_access_control(broker: BrokerSpec) -> BrokerSpec {
+    let users = "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider";
+    let policies = "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
+    // The harness does not sign. These are its requests about topics, settings, statistics, groups, users and policies.
+    let unsigned = "17,25,28,200,3001,3006";
+    broker
+        .with("authenticationEnabled", "true")
+        .with("authenticationMetadataProvider", users)
+        .with("authenticationWhitelist", unsigned)
+        .with("authorizationEnabled", "true")
+        .with("authorizationMetadataProvider", policies)
+        .with("authorizationWhitelist", unsigned)
+        .with("innerClientAuthenticationCredentials", PROXY_ACCOUNT)
+}
+
+/// Creates a user who has the right `action` on `resources`.
+fn create_user(cluster: &Cluster, (name, secret): Account, action: &str, resources: &[&str]) -> Result<()> {
+    let user = json!({ "username": name, "password": secret, "userType": "Normal", "userStatus": "enable" });
+    cluster.request(0, CREATE_USER, &[("username", name)], &user.to_string())?;
+    let entry = |resource| json!({ "resource": resource, "actions": [action], "decision": "ALLOW" });
+    let (subject, entries) = (format!("User:{name}"), Vec::from_iter(resources.iter().map(entry)));
+    let acl = json!({ "subject": subject, "policies": [{ "policyType": "CUSTOM", "entries": entries }] });
+    cluster.request(0, CREATE_ACL, &[("subject", &subject)], &acl.to_string())?;
+    Ok(())
+}
+
+/// May use all topics and groups.
+pub(crate) const APPLICATION: Account = ("application", "applicationsecret");
+/// May read one topic, and use no group.
+pub(crate) const GUEST: Account = ("guest", "guestsecret");
+pub(crate) const GUEST_TOPIC: &str = "guest-book";
+
+const PROXY_ACCOUNT: &str = r#"{"accessKey":"inner","secretKey":"innersecret"}"#;
+const PROXY_ACCESS_CONTROL: [(&str, &str); 6] = [
+    ("authenticationEnabled", "true"),
+    ("authenticationMetadataProvider", "org.apache.rocketmq.proxy.auth.ProxyAuthenticationMetadataProvider"),
+    ("authorizationEnabled", "true"),
+    ("authorizationMetadataProvider", "org.apache.rocketmq.proxy.auth.ProxyAuthorizationMetadataProvider"),
+    ("enableAclRpcHookForClusterMode", "true"),
+    ("innerClientAuthenticationCredentials", PROXY_ACCOUNT),
+];
+
+// Names from Apache's `RequestCode`.
+const GET_BROKER_RUNTIME_INFO: i32 = 28;
+const CREATE_USER: i32 = 3001;
+const CREATE_ACL: i32 = 3006;
