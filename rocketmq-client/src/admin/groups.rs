@@ -106,7 +106,7 @@ impl Admin {
             let version = broker.version().await?;
             broker.call(&DeleteGroup { group }).await?;
             if let Err(reason) = version.require(Feature::OFFSET_DELETION) {
-                tracing::warn!(broker = %Excerpt::name(&broker.name), group, %reason, "the offsets of a deleted group stay");
+                tracing::warn!(target: "rocketmq::compatibility", broker = %Excerpt::name(&broker.name), group, %reason, "the offsets of a deleted group stay");
             }
             Ok(())
         };

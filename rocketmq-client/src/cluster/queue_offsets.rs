@@ -70,7 +70,7 @@ impl QueueOffsets<'_> {
             Err(error) => {
                 if self.log.is_first(Feature::NO_OFFSET, self.broker) {
                     let (broker, topic) = (Excerpt::name(self.broker), Excerpt::name(self.topic));
-                    tracing::warn!(%broker, %topic, group, %error, "the broker does not tell no offset from offset 0: a new group begins at the first message, whatever its start");
+                    tracing::warn!(target: "rocketmq::compatibility", %broker, %topic, group, %error, "the broker does not tell no offset from offset 0: a new group begins at the first message, whatever its start");
                 }
                 Ok(offset)
             }
@@ -194,7 +194,7 @@ impl QueueOffsets<'_> {
         }
         if self.log.is_first(Feature::EXACT_SEARCH, self.broker) {
             let (broker, topic) = (Excerpt::name(self.broker), Excerpt::name(self.topic));
-            tracing::warn!(%broker, %topic, %error, "offsets by time are not exact: the broker is old, and its messages cannot be read as TOOLS_CONSUMER");
+            tracing::warn!(target: "rocketmq::compatibility", %broker, %topic, %error, "offsets by time are not exact: the broker is old, and its messages cannot be read as TOOLS_CONSUMER");
         }
         Ok(())
     }

@@ -3,10 +3,12 @@
 use std::net::SocketAddr;
 
 use futures_util::future::join_all;
+use rocketmq_transport::ServerConfig;
 
 use crate::{
     fixtures::closed_port,
     process::{EXPIRY_MS, ProcessOutput, command, rmq},
+    stub_broker::StubBroker,
 };
 
 /// Runs the program with the words of `line` as arguments and `RUST_LOG` set to `variable`.
@@ -43,6 +45,28 @@ async fn rust_log_sets_levels_by_target_and_has_priority_over_the_option() {
 }
 
 #[tokio::test]
+async fn a_warning_about_an_old_broker_is_printed_without_a_log() {
+    let mut config = ServerConfig::default();
+    // 4.9.0
+    config.version = 393;
+    let (server, broker) = StubBroker::start_with(None, config).await;
+    broker.allowed.add_permits(6);
+    let (namesrv, body) = (server.local_addr(), "apples".repeat(1_000));
+    let line = format!("produce --namesrv {namesrv} --topic t --count 2 --compress lz4 --body {body}");
+    for (variable, start) in
+        [("", Some("warning: ")), ("warn", Some("rocketmq::compatibility: ")), ("off", None)]
+    {
+        let ended = logged(&line, variable).await;
+        let warnings = Vec::from_iter(ended.err.lines().filter(|line| line.contains("4.9.4")));
+        assert_eq!((ended.code, warnings.len()), (Some(0), start.iter().len()), "{variable}: {ended:?}");
+        assert!(
+            start.is_none_or(|start| warnings[0].contains(&format!("{start}consumers may lose"))),
+            "{ended:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn an_invalid_rust_log_gives_code_2_and_the_valid_form() {
     let ended = logged("produce --embedded --output json", "rocketmq=loud").await;
     assert_eq!((ended.code, &*ended.out), (Some(2), ""), "{ended:?}");
@@ -65,7 +89,13 @@ async fn the_help_lists_every_log_target() {
         .filter_map(|line| line.split_whitespace().next())
         .filter(|word| word.starts_with("rocketmq"))
         .collect();
-    let expected = ["rocketmq::request", "rocketmq::span", "rocketmq_transport", "rocketmq_client"];
+    let expected = [
+        "rocketmq::request",
+        "rocketmq::compatibility",
+        "rocketmq::span",
+        "rocketmq_transport",
+        "rocketmq_client",
+    ];
     assert_eq!(targets, expected, "{help}");
     let (_socket, closed) = closed_port();
     for line in [&failing_send(closed), "produce --embedded --count 3 --output json"] {

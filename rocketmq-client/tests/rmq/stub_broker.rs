@@ -24,9 +24,14 @@ pub(crate) struct StubBroker {
 impl StubBroker {
     /// Starts to listen.
     pub(crate) async fn start(signer: Option<AclSigner>) -> (Server, Arc<Self>) {
+        Self::start_with(signer, ServerConfig::default()).await
+    }
+
+    /// The same with other settings, such as a version.
+    pub(crate) async fn start_with(signer: Option<AclSigner>, config: ServerConfig) -> (Server, Arc<Self>) {
         let (arrived, allowed) = (Semaphore::new(0), Semaphore::new(0));
         let broker = Arc::new(Self { address: OnceLock::new(), signer, arrived, allowed });
-        let server = Server::bind(([127, 0, 0, 1], 0).into(), Arc::clone(&broker), ServerConfig::default());
+        let server = Server::bind(([127, 0, 0, 1], 0).into(), Arc::clone(&broker), config);
         let server = server.await.expect("there is a free port");
         broker.address.set(server.local_addr()).expect("it is set once");
         (server, broker)

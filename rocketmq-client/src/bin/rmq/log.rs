@@ -1,9 +1,16 @@
 //! The client's log on standard error, by `-v` and `RUST_LOG`.
 
-use std::{env, io};
+use std::{env, fmt, io};
 
 use rocketmq_transport::{Excerpt, text::unquote};
-use tracing_subscriber::EnvFilter;
+use tracing::Event;
+use tracing_subscriber::{
+    EnvFilter, Registry,
+    fmt::{
+        FmtContext, FormatEvent, FormatFields,
+        format::{DefaultFields, Writer},
+    },
+};
 
 use crate::error::CommandError;
 
@@ -32,7 +39,10 @@ pub(crate) fn start(verbose: u8, format: Option<LogFormat>) -> Result<StderrLog,
         }
     };
     let directives = directives(verbose, &variable).or_else(|| format.map(|_| "warn".to_owned()));
-    let Some(directives) = directives else { return Ok(StderrLog::Off) };
+    let Some(directives) = directives else {
+        print_warnings_about_versions();
+        return Ok(StderrLog::Off);
+    };
     let filter = EnvFilter::builder().parse(directives).map_err(|error| {
         let variable = Excerpt::name(&variable);
         CommandError::usage(format_args!(
@@ -46,6 +56,29 @@ pub(crate) fn start(verbose: u8, format: Option<LogFormat>) -> Result<StderrLog,
         Some(LogFormat::Text) | None => log.init(),
     }
     Ok(StderrLog::On)
+}
+
+/// These warnings come from calls that succeed, so no report has them.
+fn print_warnings_about_versions() {
+    let log =
+        tracing_subscriber::fmt().with_writer(io::stderr).log_internal_errors(false).event_format(Remark);
+    log.with_env_filter("rocketmq::compatibility=warn").init();
+}
+
+/// Formats an event like the program's own warnings.
+struct Remark;
+
+impl FormatEvent<Registry, DefaultFields> for Remark {
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, Registry, DefaultFields>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        writer.write_str("warning: ")?;
+        context.format_fields(writer.by_ref(), event)?;
+        writeln!(writer)
+    }
 }
 
 /// The directives of the filter; none for no log. Of two directives for the same target the later one applies.
@@ -71,6 +104,8 @@ targets that it does not name. For example
 Targets:
   rocketmq::request   each failed request: where it stopped, where the time went, what
                       the broker may have (warn)
+  rocketmq::compatibility
+                      what an old broker does differently (warn); printed without a log, too
   rocketmq::span      the spans of sends and other operations, and their attempts (debug)
   rocketmq_transport  connections: dialled, retired, closed (info), late responses
                       (debug), unsolicited responses (warn); the embedded broker's too

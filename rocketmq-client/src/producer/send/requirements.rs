@@ -75,7 +75,7 @@ impl SendState<'_> {
             && let Err(reason) = version.require(Feature::CODECS)
             && client.log.is_first(Feature::CODECS, broker.name())
         {
-            tracing::warn!(broker = %Excerpt::name(broker.name()), %reason, "consumers may lose compressed messages");
+            tracing::warn!(target: "rocketmq::compatibility", broker = %Excerpt::name(broker.name()), %reason, "consumers may lose compressed messages");
         }
         Ok(None)
     }
