@@ -1,10 +1,18 @@
 //! What Apache's proxy reports in its own way, or does not do.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures_util::future::join_all;
 use rocketmq_client::{RequestError, SendOptions};
-use rocketmq_transport::{Certainty, Code, Opaque, Request, Transport, TransportConfig, test_support};
-use tokio::time::timeout;
+use rocketmq_transport::{
+    Certainty, Code, Connecting, Connector, DialOptions, Opaque, Peer, Request, Stream, Transport,
+    TransportConfig, WriteReport, test_support,
+};
+use tokio::{
+    io::{AsyncWriteExt, duplex},
+    time::{sleep, timeout},
+};
 
 use crate::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, answer, message};
 
@@ -66,4 +74,33 @@ async fn a_failure_under_the_counter_of_a_proxy_ends_no_request() {
     };
     let (results, _proxy) = tokio::join!(calls, proxy);
     assert!(results.iter().all(|result| result.as_ref().is_err_and(|error| error.code_id() == "RMQ-T01")));
+}
+
+/// A network whose port `a:8081` greets as an HTTP/2 server after 5 s, as a proxy does that has just started.
+#[derive(Debug)]
+struct SlowGrpc(Network);
+
+impl Connector for SlowGrpc {
+    fn connect<'a>(&'a self, peer: &'a Peer, options: DialOptions) -> Connecting<'a> {
+        if peer.port() != 8081 {
+            return self.0.connect(peer, options);
+        }
+        let (near, mut far) = duplex(64 << 10);
+        tokio::spawn(async move {
+            sleep(5_000 * MS).await;
+            far.write_all(b"\0\0\x12\x04\0\0\0\0\0\0\x03\x7f\xff\xff\xff\0\x04\0\x10\0\0\0\x06\0\0\x20\0")
+                .await
+        });
+        Box::pin(async { Ok(Stream::new(near, WriteReport::Exact)) })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_proxy_in_local_mode_is_recognised_although_its_grpc_port_is_slow() {
+    let network = Network::default();
+    network.always("ns:1", Reply::ProxyRoute(ONE_BROKER.replace("a:1", "a:8081").leak()));
+    let producer = network.producer().connector(Arc::new(SlowGrpc(network))).timeout(10_000 * MS);
+    let error = producer.build().unwrap().send_oneway(message()).await.unwrap_err();
+    assert!(error.to_string().contains("use the name server"), "{error}");
+    assert_eq!(error.certainty(), Certainty::NotSent);
 }

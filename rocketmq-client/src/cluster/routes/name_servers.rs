@@ -97,7 +97,8 @@ impl NameServers {
         else {
             return Ok(());
         };
-        let mut options = CallOptions::from(RequestDeadline::after(PROXY_TIMEOUT));
+        // A proxy that has just started needs seconds to greet its first connection there.
+        let mut options = CallOptions::from(RequestDeadline::after(MAX_TIMEOUT));
         (options.class, options.connect_within) = (Class::Control, PROXY_DIAL);
         match operation::server_version(&self.transport, &announced, options).await {
             Err(error) if error.kind().is_http2_peer() => Err(OperationError::LocalProxy { announced }),
@@ -228,6 +229,5 @@ const REPLACEMENT_TIME: Duration = Duration::from_millis(50);
 const MAX_TIMEOUT: Duration = Duration::from_secs(12);
 /// How long a query continues while nobody waits for it.
 const IDLE_LIMIT: Duration = Duration::from_secs(7);
-/// How long a lookup waits for a connection to the address that a proxy has announced, and for the first bytes from it.
+/// How long a lookup waits for a connection to the address that a proxy has announced.
 const PROXY_DIAL: Duration = Duration::from_millis(500);
-const PROXY_TIMEOUT: Duration = Duration::from_secs(2);
