@@ -104,3 +104,17 @@ async fn a_proxy_in_local_mode_is_recognised_although_its_grpc_port_is_slow() {
     assert!(error.to_string().contains("use the name server"), "{error}");
     assert_eq!(error.certainty(), Certainty::NotSent);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_call_for_operators_that_a_proxy_lacks_names_the_name_servers() {
+    let network = Network::default();
+    network.always("ns:1", Reply::ProxyRoute(ONE_BROKER));
+    network.always("a:1", answer(3, " request type 202 not supported"));
+    let admin = network.client().admin();
+    for error in [
+        admin.describe_topic("orders").await.unwrap().remove(0).result.unwrap_err(),
+        admin.messages_by_key("orders", "order-17").await.unwrap().remove(0).result.unwrap_err(),
+    ] {
+        assert!(error.to_string().ends_with("if this is a proxy, use the name servers behind it"), "{error}");
+    }
+}

@@ -38,7 +38,7 @@ pub enum AdminError {
     },
     /// The address is not that of a name server. Apache's proxy serves routes, but not the lists of topics and brokers.
     #[error(
-        "{peer} is a proxy or a broker: listing and creating topics needs the address of a name server (a proxy serves routes, offsets, sends and pull consumers)"
+        "{peer} is a proxy or a broker: this call needs the address of a name server (a proxy serves routes, offsets, sends, and pull and group consumers)"
     )]
     #[non_exhaustive]
     NotNameServer {
@@ -52,7 +52,7 @@ pub enum AdminError {
     #[error("consumer group not found: {0}")]
     GroupNotFound(String),
     /// A request to one broker has failed.
-    #[error("{}", List(slice::from_ref(.0)))]
+    #[error("{}{}", List(slice::from_ref(.0)), hint(.0))]
     Broker(Box<PeerFailure>),
 }
 
@@ -143,6 +143,15 @@ pub(super) fn has_status(failure: &PeerFailure, status: Code) -> bool {
 
 const fn name_servers(failures: &[PeerFailure]) -> FailureList<'_> {
     FailureList { name_servers: failures, brokers: &[] }
+}
+
+/// A proxy refuses most requests of operators as unknown.
+fn hint(failure: &PeerFailure) -> &'static str {
+    if has_status(failure, Code::REQUEST_CODE_NOT_SUPPORTED) {
+        "; if this is a proxy, use the name servers behind it"
+    } else {
+        ""
+    }
 }
 
 fn have_not(failures: &[PeerFailure]) -> &'static str {
