@@ -3,13 +3,15 @@
 use std::io::{Read as _, Write as _};
 
 use rocketmq_transport::{
-    Stream, TlsConfig, TlsConnector, Transport, TransportConfig, WriteReport,
+    Stream, TlsConfig, TlsConnector, Transport, WriteReport,
     test_support::{Authority, TlsServer},
 };
 use rustls::ServerConnection;
 
 use crate::{
-    exchange::{ExchangeResult, Once, PeerResponse, SETTLING_TURNS, decoded, number, response, start_calls},
+    exchange::{
+        ExchangeResult, Once, PeerResponse, SETTLING_TURNS, config, decoded, number, response, start_calls,
+    },
     stream::{Cut, PeerStream, ReportedBytes, Slices, stream},
 };
 
@@ -82,7 +84,7 @@ async fn exchange(
     let any = TlsConfig::new().accept_any_certificate();
     let connector = TlsConnector::new(any, Once::new(Stream::new(near, WriteReport::Exact)));
     let connector = std::sync::Arc::new(connector.expect("settings without files"));
-    let transport = Transport::builder(TransportConfig::default()).connector(connector).build();
+    let transport = Transport::builder(config()).connector(connector).build();
     let transport = transport.expect("default settings are in range");
     let mut peer = EncryptedPeer { far, tls: server.connection(), read: 0, received: Vec::new() };
     let calls = start_calls(&transport, bodies);

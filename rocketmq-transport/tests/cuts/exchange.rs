@@ -100,6 +100,13 @@ pub(crate) fn start_calls(transport: &Transport, bodies: [usize; 3]) -> [Call; 3
     })
 }
 
+/// Settings whose first opaques have the same length, so that the length of an exchange does not depend on which call gets which.
+pub(crate) fn config() -> TransportConfig {
+    let mut config = TransportConfig::default();
+    config.first_opaque = -999_999;
+    config
+}
+
 pub(crate) type Call = JoinHandle<Result<Completed, TransportError>>;
 
 impl ExchangeResult {
@@ -181,7 +188,7 @@ pub(crate) async fn totals(settings: ExchangeSettings) -> (usize, usize) {
 }
 
 fn transport(settings: ExchangeSettings, near: ControlledStream) -> Transport {
-    let mut config = TransportConfig::default();
+    let mut config = config();
     config.header_encoding = settings.encoding;
     let connector = Once::new(Stream::new(near, settings.write_report));
     Transport::builder(config).connector(connector).build().expect("default settings are in range")

@@ -20,7 +20,7 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
 };
 
-use crate::exchange::{number, request, response};
+use crate::exchange::{config, number, request, response};
 
 #[derive(Clone, Copy, Debug)]
 struct CutPlan {
@@ -119,8 +119,7 @@ impl CutPlan {
 
 async fn exchange(listener: &TcpListener, plan: CutPlan) -> Vec<CallOutcome> {
     let peer = Peer::from(listener.local_addr().expect("it listens"));
-    let transport =
-        Transport::builder(TransportConfig::default()).connector(Arc::new(SmallSendBuffer)).build();
+    let transport = Transport::builder(config()).connector(Arc::new(SmallSendBuffer)).build();
     let transport = transport.expect("default settings are in range");
     let calls: Vec<_> = (0..plan.calls)
         .map(|number| {
@@ -250,7 +249,7 @@ fn listen() -> io::Result<TcpListener> {
 
 /// The frame of the request with this number on its connection.
 fn encoded(number: usize) -> Vec<u8> {
-    let TransportConfig { version, first_opaque, .. } = TransportConfig::default();
+    let TransportConfig { version, first_opaque, .. } = config();
     let options = EncodeOptions { encoding: HeaderEncoding::Json, version };
     let frame =
         request(0, BODY).encode(Opaque(first_opaque + number as i32), options, &FrameLimits::default());
