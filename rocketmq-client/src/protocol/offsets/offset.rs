@@ -50,12 +50,10 @@ impl<const CODE: i32> Header for OffsetRequest<'_, CODE> {
         fields.str("topic", &self.topic);
         fields.int("queueId", self.queue_id.into());
         fields.opt_int("timestamp", self.timestamp);
-        match Code(CODE) {
-            code::SEARCH_OFFSET_BY_TIMESTAMP => {
-                fields.str("boundaryType", self.boundary.as_deref().unwrap_or("LOWER"));
-            }
-            code::GET_MAX_OFFSET => fields.bool("committed", true),
-            _ => {}
+        if self.timestamp.is_some() {
+            fields.str("boundaryType", self.boundary.as_deref().unwrap_or("LOWER"));
+        } else if Code(CODE) == code::GET_MAX_OFFSET {
+            fields.bool("committed", true);
         }
         fields.str("bname", &self.broker);
     }
