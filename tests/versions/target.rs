@@ -93,11 +93,6 @@ fn broker() -> BrokerSpec {
         .with("transactionTimeOut", "1000")
         .with("transactionCheckInterval", "1000")
         .with("transactionCheckMax", "300")
-        // No flow control on a slow machine, and no threads that spin until these intervals end.
-        .with("brokerFastFailureEnable", "false")
-        .with("transactionMetricFlushInterval", "500")
-        .with("transactionOpBatchInterval", "86400000")
-        .with("transactionOpMsgMaxSize", "1")
 }
 
 fn with_access_control(broker: BrokerSpec) -> BrokerSpec {
