@@ -14,6 +14,7 @@ import org.apache.rocketmq.client.consumer.PullStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.client.exception.MQBrokerException;
+import org.apache.rocketmq.client.impl.MQClientManager;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
@@ -50,6 +51,7 @@ public class Clients {
             // A retry on a busy machine would store a message twice.
             clients.producer.setSendMsgTimeout((int) PATIENCE_MS);
             clients.producer.start();
+            clients.awaitRoutes();
             clients.producerSendsInEachWayAndFindsWhatItSent();
             clients.pullConsumerIsToldWhereEachOffsetLeads();
             clients.pullConsumerIsAnsweredWhenAMessageArrives();
@@ -65,6 +67,16 @@ public class Clients {
         }
         // A regular shutdown takes seconds.
         Runtime.getRuntime().halt(0);
+    }
+
+    /** A producer whose lookup is slow sends with the route of the default topic, which has more queues. */
+    private void awaitRoutes() {
+        var instance = MQClientManager.getInstance().getOrCreateMQClientInstance(producer);
+        for (String topic : List.of("sent", "pulled", "polled", "shared", "ordered")) {
+            while (!producer.getDefaultMQProducerImpl().getTopicPublishInfoTable().containsKey(topic)) {
+                instance.updateTopicRouteInfoFromNameServer(topic);
+            }
+        }
     }
 
     private void producerSendsInEachWayAndFindsWhatItSent() throws Exception {

@@ -7,6 +7,8 @@ import java.util.Map;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.impl.MQClientManager;
+import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.tools.command.MQAdminStartup;
 
 /**
@@ -22,6 +24,7 @@ public class MqAdmin {
         Files.copy(Path.of(home, "conf/logback_broker.xml"), Path.of(home, "conf/logback_tools.xml"));
         Map<String, DefaultMQPushConsumer> members = new HashMap<>();
         try (var input = new BufferedReader(new InputStreamReader(System.in))) {
+            loadClient();
             for (String line; (line = input.readLine()) != null; System.out.println("\nend")) {
                 String[] words = line.split("\t");
                 if (words[0].equals("join")) {
@@ -37,6 +40,14 @@ public class MqAdmin {
         }
         // The threads of the client would keep the process running.
         Runtime.getRuntime().halt(0);
+    }
+
+    /** The first request of a process loads many classes, which on a busy machine takes longer than the 3 s that commands give it. */
+    private static void loadClient() throws Exception {
+        var producer = new DefaultMQProducer("mqadmin-start");
+        producer.start();
+        MQClientManager.getInstance().getOrCreateMQClientInstance(producer).getMQClientAPIImpl().getTopicRouteInfoFromNameServer("c1", 60_000);
+        producer.shutdown();
     }
 
     private static DefaultMQPushConsumer join(String[] words) throws Exception {
