@@ -16,6 +16,7 @@ use crate::{
     consumer::{from_start, next, refusal},
     doctor::assert_access_findings,
     explain::LoggedProducer,
+    pull,
     setup::{BUDGET, producer, serving_consumers, start, started, wait_until_idle},
 };
 
@@ -63,6 +64,9 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
 }
 
 async fn assert_members_of_version_five(cluster: &Cluster) {
+    // Without the right `GET`, a new member starts only in queues whose first message is in memory. The system may have dropped that page.
+    let reader = pull::from_start(&client_of(cluster, ("root", "rootsecret")), "open").build();
+    pull::receive(&reader.expect("the settings are valid"), 8).await;
     let alice = || client_of(cluster, ("alice", "alicesecret"));
     assert_eq!(group::refused_locks(alice(), "fenced").await, [""; 0]);
     let refused = group::refused_locks(alice(), "unfenced").await.concat();
