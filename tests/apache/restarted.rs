@@ -19,7 +19,9 @@ async fn the_results_of_all_sends_during_a_kill_of_the_only_broker_agree_with_it
     }
     let settings = || producer(cluster.namesrv());
     let once = Run::start("once", settings().attempts(1)).await;
-    let thrice = Run::start("thrice", settings().attempts(3).duplicates(Duplicates::Allow)).await;
+    // Its retries wait for the broker, however long the restart takes.
+    let thrice = settings().attempts(3).duplicates(Duplicates::Allow).timeout(RESTART);
+    let thrice = Run::start("thrice", thrice).await;
     let patient = Run::start("patient", settings().attempts(16).timeout(RESTART)).await;
     let runs = [&once, &thrice, &patient];
     for _ in 0..KILLS {

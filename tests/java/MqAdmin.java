@@ -46,7 +46,11 @@ public class MqAdmin {
     private static void loadClient() throws Exception {
         var producer = new DefaultMQProducer("mqadmin-start");
         producer.start();
-        MQClientManager.getInstance().getOrCreateMQClientInstance(producer).getMQClientAPIImpl().getTopicRouteInfoFromNameServer("c1", 60_000);
+        try {
+            MQClientManager.getInstance().getOrCreateMQClientInstance(producer).getMQClientAPIImpl().getTopicRouteInfoFromNameServer("c1", 60_000);
+        } catch (org.apache.rocketmq.remoting.exception.RemotingSendRequestException unsent) {
+            // Version 4 can fail so right after its start. The classes are loaded all the same.
+        }
         producer.shutdown();
     }
 
