@@ -1,15 +1,12 @@
 //! Our strategies give each member the queues that Java's classes give it.
 
-use std::path::Path;
-
 use rocketmq_client::{Allocation, AllocationStrategy as _, MessageQueue};
 use rocketmq_tests::apache::run_java;
 
 #[test]
 fn each_strategy_has_the_results_of_java_also_for_ids_that_are_listed_twice() {
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/Allocations.java");
     for version in ["5.5.0", "4.9.7"] {
-        let printed = run_java(version, &program, &["300"]).unwrap_or_else(|error| panic!("{error}"));
+        let printed = run_java(version, "Allocations", &["300"]).unwrap_or_else(|error| panic!("{error}"));
         let (mut listed_twice, mut crowded) = (0, 0);
         for line in printed.lines().filter(|line| line.contains('\t')) {
             let cells: Vec<_> = line.split('\t').collect();

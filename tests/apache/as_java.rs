@@ -20,8 +20,8 @@ use crate::setup::{BUDGET, cluster_for_consumers, cluster_of_version_four};
 /// A Java program and its situations.
 type Program = (&'static str, &'static [Situation]);
 
-const COMMON: Program = ("java/Requests.java", &[Admin, Produce, Pull, Sql, Reply, Member, Orderly]);
-const OF_FIVE: Program = ("java/RequestsOfFive.java", &[Timer, Pop, Checks]);
+const COMMON: Program = ("Requests", &[Admin, Produce, Pull, Sql, Reply, Member, Orderly]);
+const OF_FIVE: Program = ("RequestsOfFive", &[Timer, Pop, Checks]);
 /// Java's clients do not send these. Ours go to version 4 only, for the settings of a group and to tell offset 0 from none.
 const FOR_VERSION_FOUR: [i32; 2] = [201, 303];
 
@@ -48,7 +48,7 @@ async fn compare(cluster: &Cluster, version: &'static str, programs: &[Program])
         let recorders = of_java.clone();
         let java = spawn_blocking(move || {
             let addresses: Vec<_> = recorders.iter().map(|recorder| recorder.namesrv.as_str()).collect();
-            run_java(version, &folder.join(program), &addresses)
+            run_java(version, program, &addresses)
         });
         let mut ours = Vec::new();
         for situation in situations {

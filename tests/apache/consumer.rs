@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    path::Path,
     time::Duration,
 };
 
@@ -170,8 +169,7 @@ pub(crate) async fn send(client: &Client, messages: impl IntoIterator<Item = Mes
 
 /// Sends messages in each way that Apache's producer has, and returns their ids.
 pub(crate) fn send_with_java(cluster: &Cluster, topic: &str) -> Vec<String> {
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/Produce.java");
-    let printed = run_java("5.5.0", &program, &[&cluster.namesrv().to_string(), topic]);
+    let printed = run_java("5.5.0", "Produce", &[&cluster.namesrv().to_string(), topic]);
     printed.unwrap_or_else(|error| panic!("{error}")).lines().map(str::to_owned).collect()
 }
 

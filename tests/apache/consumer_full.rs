@@ -1,6 +1,6 @@
 //! A consumer whose application holds what it has received and reads nothing more, beside others of the same client.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use rocketmq_client::{Client, Consumer, Message};
 use rocketmq_tests::apache::{Cluster, run_java};
@@ -59,9 +59,8 @@ async fn delivered(client: &Client, group: &str, topic: &str) -> i64 {
 }
 
 fn send_batches(cluster: &Cluster, topic: &str) {
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/ProduceBatches.java");
     let (name_server, size) = (cluster.namesrv().to_string(), BATCH_SIZE.to_string());
-    let sent = run_java("5.5.0", &program, &[&name_server, topic, BATCHES, &size]);
+    let sent = run_java("5.5.0", "ProduceBatches", &[&name_server, topic, BATCHES, &size]);
     sent.unwrap_or_else(|error| panic!("{error}"));
 }
 

@@ -1,6 +1,6 @@
 //! Ordered messages, with the real broker.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use rocketmq_client::{Consumer, Delivery};
 use rocketmq_tests::apache::run_java;
@@ -14,9 +14,8 @@ use crate::{
 async fn messages_of_javas_ordered_producer_arrive_in_their_order_while_one_of_them_fails_twice() {
     let cluster = cluster_for_consumers();
     cluster.create_topic("in-order", 4).expect("a running broker");
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/ProduceInOrder.java");
     let namesrv = cluster.namesrv().to_string();
-    run_java("5.5.0", &program, &[&namesrv, "in-order", KEYS, NUMBER])
+    run_java("5.5.0", "ProduceInOrder", &[&namesrv, "in-order", KEYS, NUMBER])
         .unwrap_or_else(|error| panic!("{error}"));
     let stored = cluster.dump("in-order").expect("a running broker");
     let mut expected: BTreeMap<u32, Vec<String>> = BTreeMap::new();

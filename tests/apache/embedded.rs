@@ -1,7 +1,5 @@
 //! Apache's Java clients at the embedded broker.
 
-use std::path::Path;
-
 use rocketmq_client::EmbeddedBroker;
 use rocketmq_tests::apache::run_java;
 
@@ -22,8 +20,7 @@ async fn assert_served(version: &'static str) {
     let broker = builder.start().await.expect("there are free ports");
     let (_, peer) = broker.brokers().next().expect("there is one by default");
     let addresses = [broker.namesrv(), peer].map(|peer| peer.as_str().to_owned());
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/Clients.java");
-    let run = move || run_java(version, &program, &addresses.each_ref().map(String::as_str));
+    let run = move || run_java(version, "Clients", &addresses.each_ref().map(String::as_str));
     tokio::task::spawn_blocking(run)
         .await
         .expect("it does not panic")

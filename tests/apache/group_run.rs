@@ -5,13 +5,7 @@
 mod history;
 mod traffic;
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    thread,
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, path::Path, thread, time::Duration};
 
 use rocketmq_tests::{
     apache::{Cluster, Process, wait_for},
@@ -90,7 +84,9 @@ impl GroupRun {
             Program::JavaWithLastId => self.join_java(cluster, "99.99.99.99"),
             #[cfg(feature = "slow")]
             Program::Go => {
-                let program = rocketmq_tests::apache::go_program(&source("go/member.go"));
+                let program = rocketmq_tests::apache::go_program(
+                    &Path::new(env!("CARGO_MANIFEST_DIR")).join("go/member.go"),
+                );
                 self.spawn(cluster, "go", &program.unwrap_or_else(|error| panic!("{error}")))
             }
         };
@@ -166,7 +162,7 @@ impl GroupRun {
         let (member, mode) = (format!("java-{}", self.joined), format!("{:?}", self.mode));
         let jvm = self.processes.entry(JVM.to_owned()).or_insert_with(|| {
             let arguments = [&*self.address, &self.group, &mode];
-            let jvm = cluster.start_java(&self.group, &source("java/GroupMembers.java"), &arguments);
+            let jvm = cluster.start_java(&self.group, "GroupMembers", &arguments);
             jvm.unwrap_or_else(|error| panic!("{error}"))
         });
         jvm.tell(&format!("join {member} {ip}")).unwrap_or_else(|error| panic!("{error}"));
@@ -191,10 +187,6 @@ pub(crate) fn side_by_side<T: Send>(items: impl IntoIterator<Item = T>, run: imp
             scope.spawn(|| run(item));
         }
     });
-}
-
-fn source(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
 /// The process of all Java members.

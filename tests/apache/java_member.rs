@@ -1,6 +1,6 @@
 //! Our consumers in the group of a Java push consumer.
 
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use rocketmq_client::{Message, MessageFilter};
 use rocketmq_tests::apache::{Cluster, Process, wait_for};
@@ -50,11 +50,10 @@ async fn java_serves_all_its_topics_and_retries_in_a_group_that_our_consumer_was
 
 /// Starts a Java member with pairs of topic and tags.
 pub(crate) fn java_member(cluster: &Cluster, group: &str, subscriptions: &[&str]) -> Process {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/GroupMember.java");
     let namesrv = cluster.namesrv().to_string();
-    let java = cluster.start_java(group, &source, &[&[&*namesrv, group], subscriptions].concat());
+    let java = cluster.start_java(group, "GroupMember", &[&[&*namesrv, group], subscriptions].concat());
     let java = java.unwrap_or_else(|error| panic!("{error}"));
-    let started = || if java.lines().contains("started") { Ok(()) } else { Err(java.lines()) };
+    let started = || if java.lines().contains("started") { Ok(()) } else { Err(java.log()) };
     wait_for("start of Java's consumer", RESTART, started).unwrap_or_else(|error| panic!("{error}"));
     java
 }

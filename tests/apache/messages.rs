@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
     time::Duration,
 };
 
@@ -72,8 +71,7 @@ async fn a_recalled_message_is_not_delivered_and_brokers_that_cannot_recall_say_
 async fn a_sharding_key_selects_the_queue_that_java_selects() {
     let cluster = cluster_for_consumers();
     cluster.create_topic("by-key", 7).expect("a running broker");
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/ProduceInOrder.java");
-    run_java("5.5.0", &program, &[&cluster.namesrv().to_string(), "by-key", "10", "1"])
+    run_java("5.5.0", "ProduceInOrder", &[&cluster.namesrv().to_string(), "by-key", "10", "1"])
         .unwrap_or_else(|error| panic!("{error}"));
     let of_java: BTreeMap<_, _> = cluster
         .dump("by-key")

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_tests::apache::{QUICK_JVM, java_program};
+use rocketmq_tests::apache::java_arguments;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
     process::{Child, ChildStdout, Command},
@@ -32,10 +32,9 @@ impl MqAdmin {
         static STARTED: AtomicU32 = AtomicU32::new(0);
         let name = format!("mqadmin-{}-{}", process::id(), STARTED.fetch_add(1, Relaxed));
         let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/MqAdmin.java");
-        let program = java_program(version, &source, &[], &home).unwrap_or_else(|error| panic!("{error}"));
+        let program = java_arguments(version, "MqAdmin", &home).unwrap_or_else(|error| panic!("{error}"));
         let mut java = Command::new("java");
-        java.arg("-Xmx256m").args(QUICK_JVM).args(program);
+        java.args(program);
         java.arg(namesrv.to_string()).current_dir(&home).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut java = java.kill_on_drop(true).spawn().expect("Java is installed");
         let output = BufReader::new(java.stdout.take().expect("a pipe")).lines();

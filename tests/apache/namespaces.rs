@@ -1,6 +1,6 @@
 //! Namespaces, with the real broker and a Java client that has the same one.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use rocketmq_client::{Client, Message};
 use rocketmq_tests::apache::run_java;
@@ -19,8 +19,7 @@ async fn a_java_client_with_the_same_namespace_uses_the_same_topics() {
     let client = client.expect("the settings are valid");
     let mut ids = send(&client, [Message::new("orders", "from Rust")]).await;
 
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/Namespaced.java");
-    let printed = run_java("5.5.0", &program, &[&namesrv, "tenant", "orders"]);
+    let printed = run_java("5.5.0", "Namespaced", &[&namesrv, "tenant", "orders"]);
     let printed = printed.unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(printed.lines().collect::<Vec<_>>(), ["orders: from Rust", "orders: from Java"]);
 

@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeSet, HashMap},
     net::SocketAddr,
-    path::Path,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -258,10 +257,9 @@ fn offsets_in_java(
     group: &str,
     time: SystemTime,
 ) -> HashMap<(String, u32), QueueOffsets> {
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/Offsets.java");
     let time = time.duration_since(UNIX_EPOCH).expect("it is after 1970").as_millis();
     let arguments = [&*cluster.namesrv().to_string(), topic, group, &time.to_string()];
-    let printed = run_java("5.5.0", &program, &arguments).unwrap_or_else(|error| panic!("{error}"));
+    let printed = run_java("5.5.0", "Offsets", &arguments).unwrap_or_else(|error| panic!("{error}"));
     let parse = |line: &str| {
         let (broker, numbers) = line.split_once(' ')?;
         let numbers = numbers.split(' ').map(str::parse).collect::<Result<Vec<i64>, _>>().ok()?;

@@ -94,7 +94,7 @@ pub(crate) fn from_start(client: &Client, topic: &str) -> PullConsumerBuilder {
     client.pull_consumer(format!("pulling-{topic}"), topic).start(QueuePosition::Earliest)
 }
 
-async fn next(consumer: &PullConsumer) -> PulledMessage {
+pub(crate) async fn next(consumer: &PullConsumer) -> PulledMessage {
     let received = timeout(PATIENCE, consumer.receive()).await.expect("a message in time");
     received.unwrap_or_else(|error| panic!("{error}"))
 }

@@ -1,6 +1,6 @@
 //! Groups of Apache's push consumer that continue with ours.
 
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use rocketmq_client::{Message, QueuePosition};
 use rocketmq_tests::apache::run_java;
@@ -18,8 +18,7 @@ async fn a_group_of_apaches_push_consumer_continues_with_ours_and_its_retries_ca
     let client = client(cluster);
     let texts = |texts: [&str; 3]| BTreeSet::from(texts.map(str::to_owned));
     send(&client, ["one", "two", "later"].map(|body| Message::new("replaced", body))).await;
-    let (program, namesrv) = (Path::new(PROGRAM), cluster.namesrv().to_string());
-    let printed = run_java("5.5.0", program, &[&namesrv, "replaced", "replaced", "3"]);
+    let printed = run_java("5.5.0", "Push", &[&cluster.namesrv().to_string(), "replaced", "replaced", "3"]);
     let printed = printed.unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(printed.lines().map(str::to_owned).collect::<BTreeSet<_>>(), texts(["one", "two", "later"]));
 
@@ -55,5 +54,3 @@ async fn a_group_of_apaches_push_consumer_continues_with_ours_and_its_retries_ca
     let retry = retry.unwrap_or_else(|error| panic!("{error}"));
     assert_eq!((&retry.body()[..], retry.attempt(), retry.topic()), (&b"later"[..], 2, "replaced"));
 }
-
-const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/java/Push.java");

@@ -1,11 +1,13 @@
 //! Requests and their replies, with the real broker and Apache's clients.
 
-use std::path::Path;
-
 use rocketmq_client::{Client, EmbeddedBroker, Message, QueuePosition, SendOptions};
 use rocketmq_tests::apache::run_java;
+use tokio::task::spawn_blocking;
 
-use crate::setup::{BUDGET, client, cluster_for_consumers, cluster_of_version_four};
+use crate::{
+    pull,
+    setup::{BUDGET, client, cluster_for_consumers, cluster_of_version_four},
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_and_replies_pass_between_ours_and_apaches_clients() {
@@ -50,19 +52,20 @@ async fn a_request_is_answered_after_another_producer_of_its_client_has_left() {
 async fn assert_replied(namesrv: &str, version: &'static str) {
     let client = Client::builder().namesrv(namesrv).build().expect("the settings are valid");
     let namesrv = namesrv.to_owned();
-    let java = tokio::task::spawn_blocking(move || {
-        let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/RequestReply.java");
-        run_java(version, &program, &[&namesrv, TOPICS[0], TOPICS[1]])
-    });
-    reply_with_ours(client.clone(), TOPICS[1], 1).await;
-    let producer = client.producer("askers").timeout(2 * BUDGET).build().expect("the settings are valid");
-    for (body, expected) in [("two apples", 10), ("large", 11_999), ("stop", 4)] {
-        let reply = producer.request(Message::new(TOPICS[0], body), SendOptions::default()).await;
-        let reply = reply.unwrap_or_else(|error| panic!("{error}"));
-        assert_eq!((reply.body().len(), reply.property("colour")), (expected, Some("red")), "{reply:?}");
-        assert!(reply.body().starts_with(body.to_uppercase().as_bytes()));
-    }
-    let printed = java.await.expect("it does not panic").unwrap_or_else(|error| panic!("{error}"));
+    let java = spawn_blocking(move || run_java(version, "RequestReply", &[&namesrv, TOPICS[0], TOPICS[1]]));
+    // If Java fails, the test ends with its error at once.
+    let java = async { java.await.expect("it does not panic").unwrap_or_else(|error| panic!("{error}")) };
+    let ours = async {
+        reply_with_ours(client.clone(), TOPICS[1], 1).await;
+        let producer = client.producer("askers").timeout(2 * BUDGET).build().expect("the settings are valid");
+        for (body, expected) in [("two apples", 10), ("large", 11_999), ("stop", 4)] {
+            let reply = producer.request(Message::new(TOPICS[0], body), SendOptions::default()).await;
+            let reply = reply.unwrap_or_else(|error| panic!("{error}"));
+            assert_eq!((reply.body().len(), reply.property("colour")), (expected, Some("red")), "{reply:?}");
+            assert!(reply.body().starts_with(body.to_uppercase().as_bytes()));
+        }
+    };
+    let (printed, ()) = tokio::join!(java, ours);
     assert_eq!(printed.trim(), "ours: from java");
 }
 
@@ -72,7 +75,7 @@ async fn reply_with_ours(client: Client, topic: &'static str, count: usize) {
     let consumer = consumer.build().expect("the settings are valid");
     let producer = client.producer("repliers").timeout(BUDGET).build().expect("the settings are valid");
     for _ in 0..count {
-        let request = consumer.receive().await.unwrap_or_else(|error| panic!("{error}"));
+        let request = pull::next(&consumer).await;
         let reply = [b"ours: ", &request.body()[..]].concat();
         producer.reply(&request, reply).await.unwrap_or_else(|error| panic!("{error}"));
         request.ack();

@@ -1,11 +1,15 @@
 //! The trace topic, with the real broker and Apache's decoder.
 
-use std::{io, num::NonZeroUsize, path::Path, time::Duration};
+use std::{io, num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{Client, Message, ReceivedMessage, SendOptions, StartPosition};
 use rocketmq_tests::apache::{Cluster, run_java};
+use tokio::time::timeout;
 
-use crate::setup::{BUDGET, cluster_for_consumers};
+use crate::{
+    consumer::PATIENCE,
+    setup::{BUDGET, cluster_for_consumers},
+};
 
 /// A record that Apache's decoder has read, in the order of `Traces.java`.
 type Record = Vec<String>;
@@ -35,8 +39,9 @@ async fn apaches_decoder_reads_our_traces_and_those_of_a_send_equal_javas() {
         async move { if is_half { Err(io::Error::other("refused")) } else { Ok(()) } }
     };
     let end = async {
-        both.recv().await;
-        both.recv().await;
+        for _ in 0..2 {
+            timeout(PATIENCE, both.recv()).await.expect("a message in time");
+        }
         consumer.shutdown(BUDGET).await
     };
     let (run, _) = tokio::join!(consumer.run(NonZeroUsize::MIN, process), end);
@@ -68,9 +73,8 @@ async fn apaches_decoder_reads_our_traces_and_those_of_a_send_equal_javas() {
 
 /// Sends a message with Apache's producer, and returns `count` records of the trace topic.
 fn read(cluster: &Cluster, count: usize) -> Vec<Record> {
-    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/Traces.java");
     let printed =
-        run_java("5.5.0", &program, &[&cluster.namesrv().to_string(), "traced", &count.to_string()]);
+        run_java("5.5.0", "Traces", &[&cluster.namesrv().to_string(), "traced", &count.to_string()]);
     let printed = printed.unwrap_or_else(|error| panic!("{error}"));
     printed.lines().map(|line| line.split('\t').map(str::to_owned).collect()).collect()
 }

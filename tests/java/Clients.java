@@ -14,7 +14,6 @@ import org.apache.rocketmq.client.consumer.PullStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.client.exception.MQBrokerException;
-import org.apache.rocketmq.client.impl.MQClientManager;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendCallback;
 import org.apache.rocketmq.client.producer.SendResult;
@@ -43,40 +42,22 @@ public class Clients {
         this.broker = broker;
     }
 
-    public static void main(String[] args) {
-        try {
-            Clients clients = new Clients(args[0], args[1]);
-            clients.producer.setNamesrvAddr(args[0]);
-            clients.producer.setMqClientApiTimeout((int) PATIENCE_MS);
-            // A retry on a busy machine would store a message twice.
-            clients.producer.setSendMsgTimeout((int) PATIENCE_MS);
-            clients.producer.start();
-            clients.awaitRoutes();
-            clients.producerSendsInEachWayAndFindsWhatItSent();
-            clients.pullConsumerIsToldWhereEachOffsetLeads();
-            clients.pullConsumerIsAnsweredWhenAMessageArrives();
-            clients.pullConsumerCommitsOffsets();
-            clients.litePullConsumerReadsWhatItIsAssigned();
-            clients.litePullConsumerSharesASubscription();
-            clients.pushConsumerLocksItsQueue();
-            clients.adminClientCreatesAndExamines();
-            clients.whatIsNotServedIsNamed();
-        } catch (Throwable failure) {
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        }
-        // A regular shutdown takes seconds.
-        Runtime.getRuntime().halt(0);
-    }
-
-    /** A producer whose lookup is slow sends with the route of the default topic, which has more queues. */
-    private void awaitRoutes() {
-        var instance = MQClientManager.getInstance().getOrCreateMQClientInstance(producer);
-        for (String topic : List.of("sent", "pulled", "polled", "shared", "ordered")) {
-            while (!producer.getDefaultMQProducerImpl().getTopicPublishInfoTable().containsKey(topic)) {
-                instance.updateTopicRouteInfoFromNameServer(topic);
-            }
-        }
+    public static void main(String[] args) throws Exception {
+        Clients clients = new Clients(args[0], args[1]);
+        clients.producer.setNamesrvAddr(args[0]);
+        clients.producer.setMqClientApiTimeout((int) PATIENCE_MS);
+        // A retry on a busy machine would store a message twice.
+        clients.producer.setSendMsgTimeout((int) PATIENCE_MS);
+        clients.producer.start();
+        clients.producerSendsInEachWayAndFindsWhatItSent();
+        clients.pullConsumerIsToldWhereEachOffsetLeads();
+        clients.pullConsumerIsAnsweredWhenAMessageArrives();
+        clients.pullConsumerCommitsOffsets();
+        clients.litePullConsumerReadsWhatItIsAssigned();
+        clients.litePullConsumerSharesASubscription();
+        clients.pushConsumerLocksItsQueue();
+        clients.adminClientCreatesAndExamines();
+        clients.whatIsNotServedIsNamed();
     }
 
     private void producerSendsInEachWayAndFindsWhatItSent() throws Exception {

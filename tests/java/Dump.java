@@ -1,8 +1,7 @@
-import java.io.BufferedOutputStream;
-import java.io.FileDescriptor;
-import java.io.FileOutputStream;
-import java.io.PrintStream;
-import java.nio.charset.StandardCharsets;
+import java.io.PrintWriter;
+import java.io.Writer;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.security.MessageDigest;
 import java.util.Arrays;
 import java.util.Map;
@@ -15,34 +14,60 @@ import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.remoting.exception.RemotingException;
 
 /**
- * Dump NAME_SERVERS (json | brief) TOPIC...: reads every queue of the topics from its first to its last offset with Apache's
- * consumer, and prints each message as one line.
+ * Dump NAME_SERVER: follows the lines "NAME NAME_SERVER (json | brief) TOPIC..." in the file $COMMANDS. For each, a new consumer of Apache reads every
+ * queue of the topics from its first to its last offset. Then the file NAME appears in the home folder, with one line for each message, or
+ * the file NAME.error.
  */
 public class Dump {
-    private static final PrintStream OUT = new PrintStream(
-        new BufferedOutputStream(new FileOutputStream(FileDescriptor.out)), false, StandardCharsets.UTF_8);
+    private static final Path HOME = Path.of(System.getProperty("user.home"));
 
-    public static void main(String[] args) {
-        try {
-            DefaultMQPullConsumer consumer = new DefaultMQPullConsumer("dump");
-            consumer.setNamesrvAddr(args[0]);
-            consumer.start();
-            for (String topic : Arrays.copyOfRange(args, 2, args.length)) {
-                for (MessageQueue queue : retried(() -> consumer.fetchSubscribeMessageQueues(topic))) {
-                    dump(consumer, queue, args[1]);
-                }
+    public static void main(String[] args) throws Exception {
+        Path commands = Path.of(System.getenv("COMMANDS"));
+        for (int done = 0; ; Thread.sleep(50)) {
+            String[] lines = Files.readString(commands).split("\n", -1);
+            for (; done < lines.length - 1; done++) {
+                String[] command = lines[done].split(" ");
+                new Thread(() -> answer(command)).start();
             }
+        }
+    }
+
+    private static void answer(String[] command) {
+        String name = command[0];
+        Path partial = HOME.resolve(name + ".partial");
+        try {
+            try (Writer out = Files.newBufferedWriter(partial)) {
+                dump(command, out);
+            } catch (Exception failure) {
+                try (var out = new PrintWriter(Files.newBufferedWriter(partial))) {
+                    failure.printStackTrace(out);
+                }
+                name += ".error";
+            }
+            Files.move(partial, HOME.resolve(name));
         } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
             failure.printStackTrace();
             Runtime.getRuntime().halt(1);
         }
-        OUT.flush();
-        // A regular shutdown takes seconds.
-        Runtime.getRuntime().halt(OUT.checkError() ? 1 : 0);
     }
 
-    private static void dump(DefaultMQPullConsumer consumer, MessageQueue queue, String format) throws Exception {
+    private static void dump(String[] command, Writer out) throws Exception {
+        DefaultMQPullConsumer consumer = new DefaultMQPullConsumer("dump");
+        consumer.setInstanceName(command[0]);
+        consumer.setNamesrvAddr(command[1]);
+        consumer.start();
+        try {
+            for (String topic : Arrays.copyOfRange(command, 3, command.length)) {
+                for (MessageQueue queue : retried(() -> consumer.fetchSubscribeMessageQueues(topic))) {
+                    dump(consumer, queue, command[2], out);
+                }
+            }
+        } finally {
+            consumer.shutdown();
+        }
+    }
+
+    private static void dump(DefaultMQPullConsumer consumer, MessageQueue queue, String format, Writer out) throws Exception {
         long end = retried(() -> consumer.maxOffset(queue));
         for (long offset = retried(() -> consumer.minOffset(queue)); offset < end; ) {
             long from = offset;
@@ -52,7 +77,7 @@ public class Dump {
             }
             if (result.getMsgFoundList() != null) {
                 for (MessageExt message : result.getMsgFoundList()) {
-                    OUT.println(format.equals("brief") ? brief(message) : json(message));
+                    out.append(format.equals("brief") ? brief(message) : json(message)).append('\n');
                 }
             }
             offset = result.getNextBeginOffset();

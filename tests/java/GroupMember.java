@@ -11,7 +11,6 @@ import org.apache.rocketmq.common.message.MessageExt;
  */
 public class GroupMember {
     public static void main(String[] args) throws Exception {
-        Thread.currentThread().setUncaughtExceptionHandler((thread, failure) -> failure.printStackTrace(System.out));
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
         consumer.setNamesrvAddr(args[0]);
         // Its id comes first, so that its share does not depend on process ids.
@@ -39,5 +38,6 @@ public class GroupMember {
             Thread.sleep(50);
         }
         System.out.println("started");
+        Thread.sleep(Long.MAX_VALUE);
     }
 }

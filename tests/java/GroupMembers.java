@@ -20,18 +20,13 @@ import org.apache.rocketmq.common.message.MessageExt;
  * "join NAME IP" and "leave NAME" in the file $COMMANDS. The IP only begins the member's id.
  */
 public class GroupMembers {
-    public static void main(String[] args) {
+    static {
         // A proxy sends no notice of a changed group, so each change would take 20 s.
         System.setProperty("rocketmq.client.rebalance.waitInterval", "2000");
-        try {
-            follow(Path.of(System.getenv("COMMANDS")), args);
-        } catch (Exception failure) {
-            failure.printStackTrace();
-            System.exit(1);
-        }
     }
 
-    static void follow(Path file, String[] args) throws Exception {
+    public static void main(String[] args) throws Exception {
+        Path file = Path.of(System.getenv("COMMANDS"));
         Map<String, DefaultMQPushConsumer> members = new HashMap<>();
         Map<String, String> owned = new HashMap<>();
         for (int done = 0; ; Thread.sleep(100)) {

@@ -7,8 +7,6 @@ import java.util.Map;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
-import org.apache.rocketmq.client.impl.MQClientManager;
-import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.tools.command.MQAdminStartup;
 
 /**
@@ -16,42 +14,28 @@ import org.apache.rocketmq.tools.command.MQAdminStartup;
  * It has two more commands: "join GROUP (TOPIC TAGS)..." starts a push consumer, and "leave GROUP" stops it.
  */
 public class MqAdmin {
-    public static void main(String[] args) throws Exception {
+    private static final String HOME = System.getProperty("user.home");
+
+    static {
         System.setErr(System.out);
-        String home = System.getProperty("user.home");
-        System.setProperty("rocketmq.home.dir", home);
-        System.setProperty("rocketmq.namesrv.addr", args[0]);
-        Files.copy(Path.of(home, "conf/logback_broker.xml"), Path.of(home, "conf/logback_tools.xml"));
-        Map<String, DefaultMQPushConsumer> members = new HashMap<>();
-        try (var input = new BufferedReader(new InputStreamReader(System.in))) {
-            loadClient();
-            for (String line; (line = input.readLine()) != null; System.out.println("\nend")) {
-                String[] words = line.split("\t");
-                if (words[0].equals("join")) {
-                    members.put(words[1], join(words));
-                } else if (words[0].equals("leave")) {
-                    members.remove(words[1]).shutdown();
-                } else {
-                    MQAdminStartup.main(words);
-                }
-            }
-        } catch (Throwable failure) {
-            failure.printStackTrace();
-        }
-        // The threads of the client would keep the process running.
-        Runtime.getRuntime().halt(0);
+        System.setProperty("rocketmq.home.dir", HOME);
     }
 
-    /** The first request of a process loads many classes, which on a busy machine takes longer than the 3 s that commands give it. */
-    private static void loadClient() throws Exception {
-        var producer = new DefaultMQProducer("mqadmin-start");
-        producer.start();
-        try {
-            MQClientManager.getInstance().getOrCreateMQClientInstance(producer).getMQClientAPIImpl().getTopicRouteInfoFromNameServer("c1", 60_000);
-        } catch (org.apache.rocketmq.remoting.exception.RemotingSendRequestException unsent) {
-            // Version 4 can fail so right after its start. The classes are loaded all the same.
+    public static void main(String[] args) throws Exception {
+        System.setProperty("rocketmq.namesrv.addr", args[0]);
+        Files.copy(Path.of(HOME, "conf/logback_broker.xml"), Path.of(HOME, "conf/logback_tools.xml"));
+        Map<String, DefaultMQPushConsumer> members = new HashMap<>();
+        var input = new BufferedReader(new InputStreamReader(System.in));
+        for (String line; (line = input.readLine()) != null; System.out.println("\nend")) {
+            String[] words = line.split("\t");
+            if (words[0].equals("join")) {
+                members.put(words[1], join(words));
+            } else if (words[0].equals("leave")) {
+                members.remove(words[1]).shutdown();
+            } else {
+                MQAdminStartup.main(words);
+            }
         }
-        producer.shutdown();
     }
 
     private static DefaultMQPushConsumer join(String[] words) throws Exception {

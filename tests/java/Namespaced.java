@@ -14,36 +14,28 @@ import org.apache.rocketmq.common.message.MessageQueue;
 public class Namespaced {
     private static final int PATIENCE_MS = 30_000;
 
-    public static void main(String[] args) {
-        try {
-            DefaultMQProducer producer = new DefaultMQProducer("java-writers");
-            producer.setNamesrvAddr(args[0]);
-            producer.setMqClientApiTimeout(PATIENCE_MS);
-            producer.setNamespace(args[1]);
-            // A retry on a busy machine would store a message twice.
-            producer.setSendMsgTimeout(PATIENCE_MS);
-            producer.start();
-            SendResult sent = producer.send(new Message(args[2], "from Java".getBytes(StandardCharsets.UTF_8)));
-            // A broker acknowledges a message before its queue has it.
-            while (producer.maxOffset(sent.getMessageQueue()) <= sent.getQueueOffset()) {
-                Thread.sleep(20);
-            }
-
-            DefaultMQPullConsumer consumer = new DefaultMQPullConsumer("java-readers");
-            consumer.setNamesrvAddr(args[0]);
-            consumer.setMqClientApiTimeout(PATIENCE_MS);
-            consumer.setNamespace(args[1]);
-            consumer.start();
-            for (MessageQueue queue : consumer.fetchSubscribeMessageQueues(args[2])) {
-                read(consumer, queue);
-            }
-        } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
+    public static void main(String[] args) throws Exception {
+        DefaultMQProducer producer = new DefaultMQProducer("java-writers");
+        producer.setNamesrvAddr(args[0]);
+        producer.setMqClientApiTimeout(PATIENCE_MS);
+        producer.setNamespace(args[1]);
+        // A retry on a busy machine would store a message twice.
+        producer.setSendMsgTimeout(PATIENCE_MS);
+        producer.start();
+        SendResult sent = producer.send(new Message(args[2], "from Java".getBytes(StandardCharsets.UTF_8)));
+        // A broker acknowledges a message before its queue has it.
+        while (producer.maxOffset(sent.getMessageQueue()) <= sent.getQueueOffset()) {
+            Thread.sleep(20);
         }
-        // A regular shutdown takes seconds.
-        Runtime.getRuntime().halt(0);
+
+        DefaultMQPullConsumer consumer = new DefaultMQPullConsumer("java-readers");
+        consumer.setNamesrvAddr(args[0]);
+        consumer.setMqClientApiTimeout(PATIENCE_MS);
+        consumer.setNamespace(args[1]);
+        consumer.start();
+        for (MessageQueue queue : consumer.fetchSubscribeMessageQueues(args[2])) {
+            read(consumer, queue);
+        }
     }
 
     private static void read(DefaultMQPullConsumer consumer, MessageQueue queue) throws Exception {

@@ -7,27 +7,19 @@ import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
  * consumer GROUP has committed, which is 0 if there is none. TIME is in milliseconds since 1970.
  */
 public class Offsets {
-    public static void main(String[] args) {
-        try {
-            DefaultMQAdminExt admin = new DefaultMQAdminExt(30_000);
-            admin.setNamesrvAddr(args[0]);
-            admin.setMqClientApiTimeout(30_000);
-            admin.start();
-            long time = Long.parseLong(args[3]);
-            for (var entry : admin.examineConsumeStats(args[2], args[1]).getOffsetTable().entrySet()) {
-                MessageQueue queue = entry.getKey();
-                System.out.println(queue.getBrokerName() + " " + queue.getQueueId()
-                    + " " + admin.minOffset(queue) + " " + admin.maxOffset(queue)
-                    + " " + admin.searchLowerBoundaryOffset(queue, time)
-                    + " " + admin.searchUpperBoundaryOffset(queue, time)
-                    + " " + entry.getValue().getConsumerOffset());
-            }
-        } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
+    public static void main(String[] args) throws Exception {
+        DefaultMQAdminExt admin = new DefaultMQAdminExt(30_000);
+        admin.setNamesrvAddr(args[0]);
+        admin.setMqClientApiTimeout(30_000);
+        admin.start();
+        long time = Long.parseLong(args[3]);
+        for (var entry : admin.examineConsumeStats(args[2], args[1]).getOffsetTable().entrySet()) {
+            MessageQueue queue = entry.getKey();
+            System.out.println(queue.getBrokerName() + " " + queue.getQueueId()
+                + " " + admin.minOffset(queue) + " " + admin.maxOffset(queue)
+                + " " + admin.searchLowerBoundaryOffset(queue, time)
+                + " " + admin.searchUpperBoundaryOffset(queue, time)
+                + " " + entry.getValue().getConsumerOffset());
         }
-        // A regular shutdown takes seconds.
-        Runtime.getRuntime().halt(0);
     }
 }

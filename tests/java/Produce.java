@@ -12,22 +12,14 @@ import org.apache.rocketmq.common.message.MessageClientIDSetter;
 public class Produce {
     private static final int PATIENCE_MS = 30_000;
 
-    public static void main(String[] args) {
-        try {
-            DefaultMQProducer producer = new DefaultMQProducer("java-senders");
-            producer.setNamesrvAddr(args[0]);
-            producer.setMqClientApiTimeout(PATIENCE_MS);
-            // A retry on a busy machine would store a message twice.
-            producer.setSendMsgTimeout(PATIENCE_MS);
-            producer.start();
-            produce(producer, args[1]);
-        } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        }
-        // A regular shutdown takes seconds.
-        Runtime.getRuntime().halt(0);
+    public static void main(String[] args) throws Exception {
+        DefaultMQProducer producer = new DefaultMQProducer("java-senders");
+        producer.setNamesrvAddr(args[0]);
+        producer.setMqClientApiTimeout(PATIENCE_MS);
+        // A retry on a busy machine would store a message twice.
+        producer.setSendMsgTimeout(PATIENCE_MS);
+        producer.start();
+        produce(producer, args[1]);
     }
 
     private static void produce(DefaultMQProducer producer, String topic) throws Exception {

@@ -10,26 +10,18 @@ import org.apache.rocketmq.common.message.Message;
 public class ProduceInOrder {
     private static final int PATIENCE_MS = 30_000;
 
-    public static void main(String[] args) {
-        try {
-            DefaultMQProducer producer = new DefaultMQProducer("java-senders-in-order");
-            producer.setNamesrvAddr(args[0]);
-            producer.setMqClientApiTimeout(PATIENCE_MS);
-            // A retry on a busy machine would store a message twice.
-            producer.setSendMsgTimeout(PATIENCE_MS);
-            producer.start();
-            for (int number = 0; number < Integer.parseInt(args[3]); number++) {
-                for (int key = 0; key < Integer.parseInt(args[2]); key++) {
-                    byte[] body = (key + " " + number).getBytes(StandardCharsets.UTF_8);
-                    producer.send(new Message(args[1], body), new SelectMessageQueueByHash(), "key-" + key);
-                }
+    public static void main(String[] args) throws Exception {
+        DefaultMQProducer producer = new DefaultMQProducer("java-senders-in-order");
+        producer.setNamesrvAddr(args[0]);
+        producer.setMqClientApiTimeout(PATIENCE_MS);
+        // A retry on a busy machine would store a message twice.
+        producer.setSendMsgTimeout(PATIENCE_MS);
+        producer.start();
+        for (int number = 0; number < Integer.parseInt(args[3]); number++) {
+            for (int key = 0; key < Integer.parseInt(args[2]); key++) {
+                byte[] body = (key + " " + number).getBytes(StandardCharsets.UTF_8);
+                producer.send(new Message(args[1], body), new SelectMessageQueueByHash(), "key-" + key);
             }
-        } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
         }
-        // A regular shutdown takes seconds.
-        Runtime.getRuntime().halt(0);
     }
 }

@@ -10,31 +10,25 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
  * consumer. A message with the body "later" fails.
  */
 public class Push {
-    public static void main(String[] args) {
-        try {
-            CountDownLatch left = new CountDownLatch(Integer.parseInt(args[3]));
-            DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
-            consumer.setNamesrvAddr(args[0]);
-            consumer.setMqClientApiTimeout(30_000);
-            consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-            consumer.subscribe(args[2], "*");
-            consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
-                String body = new String(messages.get(0).getBody(), StandardCharsets.UTF_8);
-                System.out.println(body);
-                left.countDown();
-                context.setDelayLevelWhenNextConsume(1);
-                boolean fails = body.equals("later");
-                return fails ? ConsumeConcurrentlyStatus.RECONSUME_LATER : ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
-            });
-            consumer.setAwaitTerminationMillisWhenShutdown(10_000);
-            consumer.start();
-            left.await();
-            // It commits the offsets.
-            consumer.shutdown();
-        } catch (Throwable failure) {
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        }
-        Runtime.getRuntime().halt(0);
+    public static void main(String[] args) throws Exception {
+        CountDownLatch left = new CountDownLatch(Integer.parseInt(args[3]));
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
+        consumer.setNamesrvAddr(args[0]);
+        consumer.setMqClientApiTimeout(30_000);
+        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        consumer.subscribe(args[2], "*");
+        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+            String body = new String(messages.get(0).getBody(), StandardCharsets.UTF_8);
+            System.out.println(body);
+            left.countDown();
+            context.setDelayLevelWhenNextConsume(1);
+            boolean fails = body.equals("later");
+            return fails ? ConsumeConcurrentlyStatus.RECONSUME_LATER : ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        });
+        consumer.setAwaitTerminationMillisWhenShutdown(10_000);
+        consumer.start();
+        left.await();
+        // It commits the offsets.
+        consumer.shutdown();
     }
 }

@@ -18,23 +18,15 @@ import org.apache.rocketmq.common.message.MessageExt;
 public class RequestReply {
     private static final int PATIENCE_MS = 60_000;
 
-    public static void main(String[] args) {
-        try {
-            DefaultMQProducer producer = new DefaultMQProducer("java-requesters");
-            producer.setNamesrvAddr(args[0]);
-            producer.setMqClientApiTimeout(PATIENCE_MS);
-            producer.setSendMsgTimeout(PATIENCE_MS);
-            producer.start();
-            Message reply = producer.request(message(args[2], "from java"), PATIENCE_MS);
-            System.out.println(new String(reply.getBody(), StandardCharsets.UTF_8));
-            replyUntilStopped(producer, args[0], args[1]);
-        } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        }
-        // A regular shutdown takes seconds.
-        Runtime.getRuntime().halt(0);
+    public static void main(String[] args) throws Exception {
+        DefaultMQProducer producer = new DefaultMQProducer("java-requesters");
+        producer.setNamesrvAddr(args[0]);
+        producer.setMqClientApiTimeout(PATIENCE_MS);
+        producer.setSendMsgTimeout(PATIENCE_MS);
+        producer.start();
+        Message reply = producer.request(message(args[2], "from java"), PATIENCE_MS);
+        System.out.println(new String(reply.getBody(), StandardCharsets.UTF_8));
+        replyUntilStopped(producer, args[0], args[1]);
     }
 
     private static void replyUntilStopped(DefaultMQProducer producer, String nameServer, String topic)

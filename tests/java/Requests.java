@@ -31,21 +31,14 @@ public class Requests {
     private static final String NAME = "compared-java";
     private static final int PATIENCE_MS = 20_000;
 
-    public static void main(String[] args) {
-        try {
-            admin(args[0]);
-            produce(args[1]);
-            pull(args[2]);
-            sql(args[3]);
-            reply(args[4]);
-            member(args[5]);
-            orderly(args[6]);
-        } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        }
-        Runtime.getRuntime().halt(0);
+    public static void main(String[] args) throws Exception {
+        admin(args[0]);
+        produce(args[1]);
+        pull(args[2]);
+        sql(args[3]);
+        reply(args[4]);
+        member(args[5]);
+        orderly(args[6]);
     }
 
     private static void admin(String nameServer) throws Exception {

@@ -24,17 +24,10 @@ public class RequestsOfFive {
     private static final String NAME = "compared-java";
     private static final int PATIENCE_MS = 20_000;
 
-    public static void main(String[] args) {
-        try {
-            timer(args[0]);
-            pop(args[1]);
-            checks(args[2]);
-        } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        }
-        Runtime.getRuntime().halt(0);
+    public static void main(String[] args) throws Exception {
+        timer(args[0]);
+        pop(args[1]);
+        checks(args[2]);
     }
 
     private static void timer(String nameServer) throws Exception {

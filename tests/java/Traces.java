@@ -17,16 +17,9 @@ import org.apache.rocketmq.common.message.MessageQueue;
 public class Traces {
     private static final String TRACE_TOPIC = "RMQ_SYS_TRACE_TOPIC";
 
-    public static void main(String[] args) {
-        try {
-            send(args[0], args[1]);
-            print(args[0], Integer.parseInt(args[2]));
-        } catch (Throwable failure) {
-            // The threads of the client would keep the process running.
-            failure.printStackTrace();
-            Runtime.getRuntime().halt(1);
-        }
-        Runtime.getRuntime().halt(0);
+    public static void main(String[] args) throws Exception {
+        send(args[0], args[1]);
+        print(args[0], Integer.parseInt(args[2]));
     }
 
     private static void send(String nameServer, String topic) throws Exception {

@@ -105,10 +105,9 @@ impl Deployment {
         let (name_server, number) = (self.cluster.namesrv().to_string(), self.launched);
         let process = if let Application::Java(index) = application {
             let (group, mode) = SHARED_GROUPS[index];
-            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/GroupMembers.java");
             let mut java = self.cluster.start_java(
                 &format!("java-{group}-{number}"),
-                &source,
+                "GroupMembers",
                 &[&name_server, group, mode],
             )?;
             self.ledger.shares.remove(&format!("{group}.java"));

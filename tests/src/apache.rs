@@ -19,11 +19,10 @@ mod wait;
 
 pub use cluster::{Cluster, ClusterSpec, Member, Proxy, QueueData};
 pub use connections::connections_to;
-pub use distribution::{java_program, run_java};
+pub use distribution::{java_arguments, java_program, run_java};
 pub use dump::Dumped;
 pub use error::HarnessError;
 pub use go::go_program;
-pub use jvm::QUICK_JVM;
 pub use node::BrokerSpec;
 pub use process::Process;
 pub use wait::wait_for;

@@ -13,7 +13,7 @@ use serde_json::json;
 pub use self::{faults::Member, proxy::Proxy, routes::QueueData};
 use super::{
     distribution::Distribution,
-    dump::{self, Dumped},
+    dump::{Dumped, Reader},
     error::HarnessError,
     node::{BrokerSpec, CONTROLLER, NAME_SERVER, Node},
     process::{Process, watched},
@@ -59,6 +59,7 @@ pub struct Cluster {
     // The fields are dropped in this order: the folder must be the last one.
     brokers: Vec<Node>,
     name_servers: Vec<Node>,
+    reader: Reader,
     folder: RunFolder,
     distribution: Distribution,
 }
@@ -92,7 +93,8 @@ impl Cluster {
         let brokers = spec.brokers.iter().enumerate().map(start).collect::<Result<Vec<_>, _>>()?;
         let wait = |broker: Node| broker.wait_until_ready(|address| check_registered(&addresses, address));
         let brokers = brokers.into_iter().map(wait).collect::<Result<Vec<_>, _>>()?;
-        Ok(Self { brokers, name_servers, folder, distribution })
+        let reader = Reader::new(distribution.clone(), folder.path().join("dump"));
+        Ok(Self { brokers, name_servers, reader, folder, distribution })
     }
 
     /// The address of the first name server.
@@ -113,7 +115,7 @@ impl Cluster {
         self.brokers.iter().map(Node::address).collect()
     }
 
-    /// The ids of all processes.
+    /// The ids of the processes of all brokers and name servers.
     #[must_use]
     pub fn process_ids(&self) -> Vec<u32> {
         self.brokers.iter().chain(&self.name_servers).map(Node::process_id).collect()
@@ -317,7 +319,7 @@ impl Cluster {
     /// As [`wait_for_index`](Self::wait_for_index), or if the consumer fails.
     pub fn dump(&self, topic: &str) -> Result<Vec<Dumped>, HarnessError> {
         self.wait_for_index()?;
-        dump::dump(&self.distribution, self.folder.path(), self.namesrv(), topic)
+        self.reader.dump(self.namesrv(), topic)
     }
 
     /// The same for large topics: a line `stored <id> <topic> <body length> <broker> <queue> <offset>` for each message.
@@ -327,8 +329,7 @@ impl Cluster {
     /// As [`dump`](Self::dump).
     pub fn list(&self, topics: &[&str]) -> Result<String, HarnessError> {
         self.wait_for_index()?;
-        let lines = dump::read(&self.distribution, self.folder.path(), self.namesrv(), "brief", topics)?;
-        Ok(String::from_utf8_lossy(&lines).into_owned())
+        self.reader.read(self.namesrv(), "brief", topics)
     }
 
     /// Kills the cluster, and moves its files and those of its clients to `folder`.
@@ -337,7 +338,7 @@ impl Cluster {
     ///
     /// [`HarnessError`] if `folder` has files, or is on another file system.
     pub fn keep(self, folder: &Path) -> Result<(), HarnessError> {
-        drop((self.brokers, self.name_servers));
+        drop((self.brokers, self.name_servers, self.reader));
         let moved = fs::create_dir_all(folder).and_then(|()| fs::rename(self.folder.path(), folder));
         moved.map_err(HarnessError::io(|| format!("move the files of the cluster to {folder:?}")))
     }

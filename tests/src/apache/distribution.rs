@@ -28,7 +28,8 @@ impl Distribution {
     pub(crate) fn fetch(version: &str) -> Result<Self, HarnessError> {
         let pom = if WITHOUT_NAME_SERVER.contains(&version) { "broker-pom.xml" } else { "pom.xml" };
         let jars = download(version, pom)?;
-        let programs = compile(version, &jars, &[&source("Dump.java")])?;
+        let programs = Vec::from_iter(programs(version).map(|class| source(&format!("{class}.java"))));
+        let programs = compile(version, &jars, &Vec::from_iter(programs.iter().map(PathBuf::as_path)))?;
         Ok(Self { version: version.to_owned(), jars, programs })
     }
 
@@ -45,6 +46,29 @@ impl Distribution {
     /// The class path of the jars and our programs.
     pub(crate) fn class_path(&self) -> String {
         format!("{}:{}/*", self.programs.display(), self.jars.display())
+    }
+
+    /// The arguments with which `java` runs our program `class`, and keeps its files in `home`.
+    fn launch(&self, class: &str, home: &Path) -> Result<Vec<String>, HarnessError> {
+        let machine = jvm::arguments(home, &self.class_path());
+        let machine = machine.map_err(HarnessError::io(|| format!("write to {home:?}")))?;
+        Ok(["-Xmx256m".to_owned()]
+            .into_iter()
+            .chain(machine)
+            .chain(["Launch", class].map(str::to_owned))
+            .collect())
+    }
+
+    /// The command that runs our program `class` with `arguments`, and keeps its files in `home`.
+    pub(crate) fn command(
+        &self,
+        class: &str,
+        home: &Path,
+        arguments: &[&str],
+    ) -> Result<Command, HarnessError> {
+        let mut java = watched("java");
+        java.args(self.launch(class, home)?).args(arguments);
+        Ok(java)
     }
 }
 
@@ -72,34 +96,50 @@ pub fn java_program(
     Ok(arguments)
 }
 
-/// Runs the class in the file `source` with the jars of `version`, and returns its output. The class has the name of
-/// the file. Missing files are downloaded and compiled.
+/// Returns the arguments with which `java` runs the program `class` of `tests/java` with the jars of `version`, and keeps its files in
+/// `home`. Missing files are downloaded and compiled.
+///
+/// # Errors
+///
+/// [`HarnessError`] if the download or the compilation fails.
+pub fn java_arguments(version: &str, class: &str, home: &Path) -> Result<Vec<String>, HarnessError> {
+    Distribution::fetch(version)?.launch(class, home)
+}
+
+/// Runs the program `class` of `tests/java` with the jars of `version`, and returns its output. Missing files are downloaded and compiled.
 ///
 /// # Errors
 ///
 /// [`HarnessError`] if the download or the compilation fails, or if the program fails or takes more than five minutes.
-pub fn run_java(version: &str, source: &Path, arguments: &[&str]) -> Result<String, HarnessError> {
+pub fn run_java(version: &str, class: &str, arguments: &[&str]) -> Result<String, HarnessError> {
     let folder = RunFolder::new()?;
-    let java = java_command(version, source, folder.path(), arguments)?;
+    let java = Distribution::fetch(version)?.command(class, folder.path(), arguments)?;
     let printed = run("java", java, folder.path(), RUN_LIMIT)?;
     Ok(String::from_utf8_lossy(&printed).into_owned())
 }
 
-/// The command that runs the class in the file `source` with the jars of `version`, and keeps its files in `home`.
-pub(crate) fn java_command(
-    version: &str,
-    source: &Path,
-    home: &Path,
-    arguments: &[&str],
-) -> Result<Command, HarnessError> {
-    let Distribution { jars, .. } = Distribution::fetch(version)?;
-    let classes = compile(version, &jars, &[source])?;
-    let class_path = format!("{}:{}/*", classes.display(), jars.display());
-    let machine = jvm::arguments(home, &class_path);
-    let mut java = watched("java");
-    java.arg("-Xmx256m").args(machine.map_err(HarnessError::io(|| "write to the folder of a run"))?);
-    java.args(source.file_stem()).args(arguments);
-    Ok(java)
+/// The programs that run with the jars of `version`. They are compiled together, because the compiler takes seconds to start.
+fn programs(version: &str) -> impl Iterator<Item = &'static str> {
+    let every_version = ["Dump", "Launch"].as_slice();
+    let both = ["Allocations", "Clients", "MqAdmin", "RequestReply", "Requests"].as_slice();
+    let newest = [
+        "GroupMember",
+        "GroupMembers",
+        "Namespaced",
+        "Offsets",
+        "Produce",
+        "ProduceBatches",
+        "ProduceInOrder",
+        "Push",
+        "RequestsOfFive",
+        "Traces",
+    ];
+    match version {
+        "5.5.0" => [every_version, both, &newest].concat(),
+        "4.9.7" => [every_version, both].concat(),
+        _ => every_version.to_vec(),
+    }
+    .into_iter()
 }
 
 /// Returns the folder with the dependencies of the file `pom`.

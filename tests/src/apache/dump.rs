@@ -1,14 +1,24 @@
 //! Reads a topic with Apache's Java consumer.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::Path, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use serde::Deserialize;
 
 use super::{
     distribution::Distribution,
     error::HarnessError,
-    jvm,
-    process::{run, watched},
+    process::Process,
+    wait::{CheckFailed, wait_until},
 };
 
 /// A stored message, as the Java consumer has received it.
@@ -42,47 +52,77 @@ pub struct Dumped {
     pub properties: BTreeMap<String, String>,
 }
 
-/// Reads all messages of `topic` in the order of brokers, queues and offsets. The files of the consumer are in
-/// `folder`.
-pub(crate) fn dump(
-    distribution: &Distribution,
-    folder: &Path,
-    name_server: SocketAddr,
-    topic: &str,
-) -> Result<Vec<Dumped>, HarnessError> {
-    let lines = read(distribution, folder, name_server, "json", &[topic])?;
-    let parse = |line| {
-        serde_json::from_slice(line).map_err(|source| HarnessError::Json {
-            what: "a line of Dump",
-            text: String::from_utf8_lossy(line).into_owned(),
-            source,
-        })
-    };
-    let mut messages: Vec<Dumped> = lines
-        .split(|&byte| byte == b'\n')
-        .filter(|line| !line.is_empty())
-        .map(parse)
-        .collect::<Result<_, _>>()?;
-    messages.sort_by(|a, b| {
-        (&a.broker, a.queue_id, a.queue_offset).cmp(&(&b.broker, b.queue_id, b.queue_offset))
-    });
-    Ok(messages)
+/// `Dump.java`, which starts with the first read and serves all others, also at the same time. Its start takes longer than most reads.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    distribution: Distribution,
+    home: PathBuf,
+    java: Mutex<Option<Process>>,
+    reads: AtomicU64,
 }
 
-/// The output of `Dump.java` in `format`.
-pub(crate) fn read(
-    distribution: &Distribution,
-    folder: &Path,
-    name_server: SocketAddr,
-    format: &str,
-    topics: &[&str],
-) -> Result<Vec<u8>, HarnessError> {
-    let home = folder.join(format!("dump-{}", topics.join("-")));
-    let machine = jvm::arguments(&home, &distribution.class_path());
-    let mut java = watched("java");
-    java.arg("-Xmx256m").args(machine.map_err(HarnessError::io(|| format!("write to {home:?}")))?);
-    java.args(["Dump", &name_server.to_string(), format]).args(topics);
-    run("java", java, &home, LIMIT)
+impl Reader {
+    /// The program will keep its files in `home`.
+    pub(crate) fn new(distribution: Distribution, home: PathBuf) -> Self {
+        Self { distribution, home, java: Mutex::default(), reads: AtomicU64::default() }
+    }
+
+    /// Reads all messages of `topic` in the order of brokers, queues and offsets.
+    pub(crate) fn dump(&self, name_server: SocketAddr, topic: &str) -> Result<Vec<Dumped>, HarnessError> {
+        let parse = |line: &str| {
+            serde_json::from_str(line).map_err(|source| HarnessError::Json {
+                what: "a line of Dump",
+                text: line.to_owned(),
+                source,
+            })
+        };
+        let lines = self.read(name_server, "json", &[topic])?;
+        let mut messages: Vec<Dumped> = lines.lines().map(parse).collect::<Result<_, _>>()?;
+        messages.sort_by(|a, b| {
+            (&a.broker, a.queue_id, a.queue_offset).cmp(&(&b.broker, b.queue_id, b.queue_offset))
+        });
+        Ok(messages)
+    }
+
+    /// One line in `format` for each message of `topics`.
+    pub(crate) fn read(
+        &self,
+        name_server: SocketAddr,
+        format: &str,
+        topics: &[&str],
+    ) -> Result<String, HarnessError> {
+        let name = format!("read-{}", self.reads.fetch_add(1, Relaxed));
+        let topics = topics.join(" ");
+        self.start(name_server)?;
+        self.java()
+            .iter_mut()
+            .try_for_each(|java| java.tell(&format!("{name} {name_server} {format} {topics}")))?;
+        let file = self.home.join(name);
+        let check = || {
+            self.java().iter_mut().try_for_each(Process::check_running)?;
+            match fs::read_to_string(file.with_extension("error")) {
+                Ok(output) => Err(HarnessError::Unread { topics: topics.clone(), output }.into()),
+                Err(_) if file.exists() => Ok(()),
+                Err(_) => Err(CheckFailed::NotYet("Java still reads".to_owned())),
+            }
+        };
+        wait_until(|| format!("messages of {topics}"), LIMIT, check)?;
+        let lines = fs::read_to_string(&file).and_then(|lines| fs::remove_file(&file).map(|()| lines));
+        lines.map_err(HarnessError::io(|| format!("take {file:?}")))
+    }
+
+    fn start(&self, name_server: SocketAddr) -> Result<(), HarnessError> {
+        let mut java = self.java();
+        if java.is_none() {
+            let command = self.distribution.command("Dump", &self.home, &[&name_server.to_string()])?;
+            *java = Some(Process::spawn("java", command, &self.home)?);
+        }
+        Ok(())
+    }
+
+    fn java(&self) -> MutexGuard<'_, Option<Process>> {
+        self.java.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Enough for millions of messages.

@@ -34,11 +34,21 @@ pub enum HarnessError {
         /// The last state.
         state: String,
     },
-    /// Other processes took the selected ports before each start.
-    #[error("other processes took the selected ports at each of {starts} starts")]
-    NoPort {
+    /// Each start of a server failed for a reason that usually passes, such as a port that another process has taken.
+    #[error("each of {starts} starts has failed; output of the last one:\n{output}")]
+    NotStarted {
         /// The number of starts.
         starts: u32,
+        /// The output of the last one.
+        output: String,
+    },
+    /// Apache's consumer could not read topics.
+    #[error("Java cannot read {topics}:\n{output}")]
+    Unread {
+        /// The topics, separated by spaces.
+        topics: String,
+        /// The exception.
+        output: String,
     },
     /// A name server or broker refused a request of the harness.
     #[error("{peer} answered request {request} with {code}: {remark}")]

@@ -28,7 +28,7 @@ pub(crate) fn quiet(home: &Path, class_path: &str) -> io::Result<Vec<String>> {
 }
 
 /// The options with which a short-lived Java process needs the least processor time.
-pub const QUICK_JVM: [&str; 5] = [
+pub(crate) const QUICK_JVM: [&str; 5] = [
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
     "-XX:MetaspaceSize=128m",

@@ -29,6 +29,7 @@ pub struct BrokerSpec {
     files: Vec<(String, String)>,
     options: Vec<String>,
     is_in_proxy: bool,
+    timer_slack: Duration,
 }
 
 impl BrokerSpec {
@@ -36,7 +37,7 @@ impl BrokerSpec {
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         let (settings, files, options) = Default::default();
-        Self { name: name.into(), settings, files, options, is_in_proxy: false }
+        Self { name: name.into(), settings, files, options, is_in_proxy: false, timer_slack: Duration::ZERO }
     }
 
     /// Adds a setting to the configuration file, such as `autoCreateTopicEnable` and `false`.
@@ -58,6 +59,13 @@ impl BrokerSpec {
     pub fn with_options(mut self, options: impl IntoIterator<Item = String>) -> Self {
         self.options.extend(options);
         self
+    }
+
+    /// Lets each timer of the broker fire up to `slack` late. An idle broker has some thousand timer events per second, which take up to a
+    /// seventh of a processor. It indexes a message, and so delivers it, up to `slack` later.
+    #[must_use]
+    pub fn with_timer_slack(self, slack: Duration) -> Self {
+        Self { timer_slack: slack, ..self }
     }
 
     /// The same broker inside a proxy in local mode, and the remoting address of that proxy. It opens some time after the broker's.
@@ -97,7 +105,8 @@ impl Node {
     ) -> Result<Self, HarnessError> {
         let class_path = distribution.of_name_server()?.class_path();
         let (settings, files, options) = (Vec::new(), Vec::new(), options.to_vec());
-        NodeConfig { folder, settings, files, options, class_path, program }.start()
+        NodeConfig { folder, settings, files, options, class_path, program, timer_slack: Duration::ZERO }
+            .start()
     }
 
     /// Starts a broker that registers with all `name_servers`, which are separated by semicolons.
@@ -125,7 +134,8 @@ impl Node {
         } else {
             (distribution.class_path(), &BROKER)
         };
-        NodeConfig { folder, settings, files, options, class_path, program }.start()
+        NodeConfig { folder, settings, files, options, class_path, program, timer_slack: spec.timer_slack }
+            .start()
     }
 
     /// Starts a proxy in cluster mode for the brokers of `name_servers`, which are separated by semicolons.
@@ -139,7 +149,16 @@ impl Node {
         let settings = settings.iter().copied().chain([("namesrvAddr", name_servers)]);
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let options = vec![format!("-Drocketmq.namesrv.addr={name_servers}")];
-        NodeConfig { folder, settings, files: Vec::new(), options, class_path, program: &PROXY }.start()
+        NodeConfig {
+            folder,
+            settings,
+            files: Vec::new(),
+            options,
+            class_path,
+            program: &PROXY,
+            timer_slack: Duration::ZERO,
+        }
+        .start()
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -169,27 +188,26 @@ impl Node {
             self.process = self.config.spawn(self.address)?;
             match self.wait_for_start(&ready)? {
                 Start::Ready => return Ok(()),
-                Start::PortTaken => {}
+                Start::Failed => {}
             }
         }
-        Err(HarnessError::NoPort { starts: MAX_STARTS })
+        Err(HarnessError::NotStarted { starts: MAX_STARTS, output: self.process.output() })
     }
 
-    /// Waits until `ready` succeeds. If another process has taken the port, the node is restarted on a different one.
+    /// Waits until `ready` succeeds. After one of the [`PASSING_FAILURES`], the node is started again on another port.
     pub(crate) fn wait_until_ready(
         mut self,
         ready: impl Fn(SocketAddr) -> Result<(), String>,
     ) -> Result<Self, HarnessError> {
-        for _ in 0..MAX_STARTS {
-            match self.wait_for_start(&ready)? {
-                Start::Ready => return Ok(self),
-                Start::PortTaken => {
-                    drop(self.process);
-                    self = self.config.start()?;
-                }
+        let mut starts = 1;
+        while let Start::Failed = self.wait_for_start(&ready)? {
+            if starts == MAX_STARTS {
+                return Err(HarnessError::NotStarted { starts, output: self.process.output() });
             }
+            drop(self.process);
+            (self, starts) = (self.config.start()?, starts + 1);
         }
-        Err(HarnessError::NoPort { starts: MAX_STARTS })
+        Ok(self)
     }
 
     fn wait_for_start(
@@ -201,8 +219,8 @@ impl Node {
             // In this order, so that the output of an ended process is complete.
             let running = self.process.check_running();
             let output = self.process.output();
-            if output.contains("Address already in use") {
-                return Ok(Start::PortTaken);
+            if PASSING_FAILURES.iter().any(|failure| output.contains(failure)) {
+                return Ok(Start::Failed);
             }
             running?;
             ready(address)
@@ -222,7 +240,8 @@ pub(crate) enum NewAddress {
 
 enum Start {
     Ready,
-    PortTaken,
+    /// With one of the [`PASSING_FAILURES`].
+    Failed,
 }
 
 #[derive(Clone, Debug)]
@@ -233,6 +252,7 @@ struct NodeConfig {
     options: Vec<String>,
     class_path: String,
     program: &'static NodeProgram,
+    timer_slack: Duration,
 }
 
 impl NodeConfig {
@@ -249,6 +269,7 @@ impl NodeConfig {
         let mut command = watched("java");
         command
             .env("ROCKETMQ_HOME", &self.folder)
+            .env("TIMER_SLACK_NS", self.timer_slack.as_nanos().to_string())
             .args(self.program.memory)
             // By default a server makes itself a key for TLS, which takes longer than the rest of its start. Later options override this.
             .arg("-Dtls.server.mode=disabled")
@@ -402,3 +423,5 @@ const PORTS: u16 = 20_000;
 
 const START_LIMIT: Duration = Duration::from_secs(300);
 const MAX_STARTS: u32 = 5;
+/// Another process has taken a port, or a proxy has missed the fixed 3 s of its first requests on a busy machine.
+const PASSING_FAILURES: [&str; 2] = ["Address already in use", "create system broadcast topic"];

@@ -212,7 +212,8 @@ impl Drop for Process {
 }
 
 /// A command that starts `program` through a shell with a watcher. The watcher reads standard input, and kills the
-/// program if the input ends without a line.
+/// program if the input ends without a line. The variable `TIMER_SLACK_NS` says how late the timers of the program may fire, where
+/// the system allows that.
 pub(crate) fn watched(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", WATCH, "sh"]).arg(program);
@@ -241,6 +242,7 @@ pub(crate) fn run(
 const WATCH: &str = r#"
 exec 3<&0
 { read -r _ || kill -9 $$; } <&3 3<&- &
+{ echo "${TIMER_SLACK_NS:-0}" >/proc/$$/timerslack_ns; } 2>/dev/null
 exec "$@" </dev/null 3<&-
 "#;
 
@@ -312,6 +314,13 @@ mod tests {
         let ended = || process.try_wait()?.ok_or_else(|| CheckFailed::NotYet(process.output()));
         let status = wait_until(|| "its end".to_owned(), STOP_LIMIT, ended).unwrap();
         assert_eq!((status.code(), &*process.output()), (Some(7), "ready\nheard\n"));
+    }
+
+    #[test]
+    fn a_program_has_the_timer_slack_of_its_command() {
+        let (folder, mut command) = (RunFolder::new().unwrap(), shell("cat /proc/self/timerslack_ns"));
+        command.env("TIMER_SLACK_NS", "7000000");
+        assert_eq!(run("cat", command, folder.path(), Duration::MAX).unwrap(), b"7000000\n");
     }
 
     #[test]

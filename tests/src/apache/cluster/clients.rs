@@ -1,9 +1,9 @@
 //! Others who use a cluster: operators, and Java programs that keep running.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use super::Cluster;
-use crate::apache::{distribution::java_command, error::HarnessError, process::Process, rpc};
+use crate::apache::{distribution::Distribution, error::HarnessError, process::Process, rpc};
 
 impl Cluster {
     /// Sends the request `code` to the broker with the index `broker`, and returns the body of the response.
@@ -26,15 +26,15 @@ impl Cluster {
         Ok(String::from_utf8_lossy(&response).into_owned())
     }
 
-    /// Starts the class in the file `source` with Apache's client 5.5.0. Its output is kept in the folder `name` of the cluster, so each
+    /// Starts the program `class` of `tests/java` with Apache's client 5.5.0. Its output is kept in the folder `name` of the cluster, so each
     /// program needs another one.
     ///
     /// # Errors
     ///
     /// [`HarnessError`] if it cannot be compiled or started.
-    pub fn start_java(&self, name: &str, source: &Path, arguments: &[&str]) -> Result<Process, HarnessError> {
+    pub fn start_java(&self, name: &str, class: &str, arguments: &[&str]) -> Result<Process, HarnessError> {
         let folder = self.folder.path().join(name);
         fs::create_dir(&folder).map_err(HarnessError::io(|| format!("create {folder:?}")))?;
-        Process::spawn(name, java_command("5.5.0", source, &folder, arguments)?, &folder)
+        Process::spawn(name, Distribution::fetch("5.5.0")?.command(class, &folder, arguments)?, &folder)
     }
 }
