@@ -69,7 +69,10 @@ pub(crate) fn cluster_of(broker: BrokerSpec) -> Cluster {
 }
 
 /// Starts a cluster. A panic has the output of its processes.
-pub(crate) fn start(spec: ClusterSpec) -> Cluster {
+pub(crate) fn start(mut spec: ClusterSpec) -> Cluster {
+    // Otherwise the idle brokers of the suite would take more than half a processor.
+    let slack = Duration::from_millis(15);
+    spec.brokers = spec.brokers.into_iter().map(|broker| broker.with_timer_slack(slack)).collect();
     Cluster::start(spec).unwrap_or_else(|error| panic!("{error}"))
 }
 
