@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use rocketmq_client::{Message, Producer, Resolution, SendError, SendReceipt, SendStatus};
@@ -14,7 +15,7 @@ use rocketmq_tests::{
     audit::max_copies,
 };
 use rocketmq_transport::Certainty;
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::sleep};
 
 use crate::setup::{BUDGET, RESTART};
 
@@ -74,7 +75,12 @@ async fn send_all(producer: Producer, topic: &'static str, shared: Arc<Shared>) 
             Ok(_) => shared.stored.fetch_add(1, Relaxed),
             Err(_) => shared.unknown.fetch_add(max_copies(&outcome).min(1), Relaxed),
         };
+        let has_failed = outcome.is_err();
         outcomes.push((number, outcome));
+        // Sends that fail at once would take the processors from a broker that is starting.
+        if has_failed {
+            sleep(Duration::from_millis(50)).await;
+        }
     }
     outcomes
 }
@@ -163,11 +169,10 @@ fn assert_stored(receipt: &SendReceipt, records: &[&Dumped]) {
     assert!(records.iter().all(|record| record.msg_id == receipt.message_id()), "{receipt:?}: {records:?}");
 }
 
-/// The body length of a message. Both short and long ones, so that a killed broker has some written, some read and some
-/// stored.
+/// The body length of a message. One in five is long, so that a killed broker has some written, some read and some stored.
 fn size(number: i32) -> usize {
     let number = usize::try_from(number).expect("they are counted from 0");
-    1 + number * 7919 % 30_000
+    1 + number * 7919 % if number.is_multiple_of(5) { 30_000 } else { 1_000 }
 }
 
 const SENDERS: usize = 64;
