@@ -7,7 +7,9 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd,
+};
 
 /// A certificate authority. Its folder has its certificate and all that it has issued, and is removed when this value is dropped.
 ///
@@ -42,7 +44,7 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, format!("authority {number}"));
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let certificate = params.self_signed(&key).expect("valid parameters");
         write(&folder.join(ROOT), &certificate.pem());
         Self { issuer: Issuer::new(params, key), folder, issued: AtomicU32::new(0) }
@@ -73,7 +75,7 @@ impl Authority {
         let mut params = CertificateParams::new(names).expect("valid names");
         params.distinguished_name.push(DnType::CommonName, hosts.join(" "));
         params.not_after = date_time_ymd(year, 1, 1);
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let certificate = params.signed_by(&key, &self.issuer).expect("valid parameters");
         let number = self.issued.fetch_add(1, Ordering::Relaxed);
         let [certificate_file, key_file] =
@@ -95,6 +97,11 @@ impl Drop for Authority {
         // A folder that is left does not affect other tests.
         drop(fs::remove_dir_all(&self.folder));
     }
+}
+
+/// A handshake with the default curve, P-384, takes many times as long.
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key")
 }
 
 fn write(file: &Path, text: &str) {
