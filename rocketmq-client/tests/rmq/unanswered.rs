@@ -89,7 +89,8 @@ async fn a_consumer_says_that_it_waits_for_its_topic() {
 async fn messages_received_in_advance_count_as_returned() {
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let topic = format!("--namesrv {} --topic t", broker.namesrv());
-    assert_ended(&rmq(&format!("produce {topic} --count 5")).await, 0, "");
+    // As many as the first request asks for. The program may end before it makes a second one.
+    assert_ended(&rmq(&format!("produce {topic} --count 3")).await, 0, "");
     let ended = rmq(&format!("consume {topic} --group g --from earliest --count 1")).await;
-    assert_ended(&ended, 0, "messages written: 1, acked: 1, returned to the brokers: 4");
+    assert_ended(&ended, 0, "messages written: 1, acked: 1, returned to the brokers: 2");
 }
