@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use rocketmq_client::Message;
-use tokio::{task::JoinSet, time::timeout};
+use tokio::task::JoinSet;
 
 use crate::{
-    consumer::{from_start, next, send},
+    consumer::{assert_none_on_its_way, from_start, next, send},
     setup::{client, cluster_for_consumers},
 };
 
@@ -35,8 +35,13 @@ async fn messages_whose_acks_share_a_request_are_not_delivered_again() {
     for result in settled.join_all().await {
         result.unwrap_or_else(|error| panic!("{error}"));
     }
-    let again = timeout(INVISIBLE_TIME + Duration::from_secs(5), consumer.receive()).await;
-    assert!(again.is_err(), "{again:?}");
+    // When a later message comes again, the invisible time of all others is over.
+    let unacked = send(&client, [Message::new("acked-together", "unacked")]).await;
+    for attempt in 1..=2 {
+        let delivery = next(&consumer).await;
+        assert!(unacked.contains(delivery.message_id()) && delivery.attempt() == attempt, "{delivery:?}");
+    }
+    assert_none_on_its_way(&consumer).await;
 }
 
 const MESSAGES: usize = 100;

@@ -11,7 +11,10 @@ use rocketmq_client::{
 };
 use rocketmq_tests::apache::{Cluster, Dumped, run_java};
 use sha2::{Digest, Sha256};
-use tokio::{task::JoinSet, time::timeout};
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use crate::{
     setup::{BUDGET, client, cluster, cluster_for_consumers, cluster_of_version_four},
@@ -89,8 +92,7 @@ async fn a_message_is_delivered_again_until_it_is_acked() {
     }
     assert_eq!(again, BTreeSet::from([b"ignore".to_vec(), b"retry".to_vec()]));
     // The others would come at about the same time.
-    let another = timeout(Duration::from_secs(3), consumer.receive()).await;
-    assert!(another.is_err(), "{another:?}");
+    assert_none_on_its_way(&consumer).await;
     extended.expect("one was extended").ack().await.unwrap_or_else(|error| panic!("{error}"));
 }
 
@@ -149,6 +151,38 @@ pub(crate) async fn next(consumer: &Consumer) -> Delivery {
 /// The error of a consumer that receives nothing.
 pub(crate) async fn refusal(consumer: &Consumer) -> ReceiveError {
     timeout(PATIENCE, consumer.receive()).await.expect("an error in time").expect_err("no message can come")
+}
+
+/// Waits until the offsets of `group` have passed all messages of `topic`.
+pub(crate) async fn wait_until_passed(client: &Client, group: &str, topic: &str) {
+    let offsets = client.offsets().timeout(BUDGET);
+    let queues = offsets.queues(topic).await.expect("the topic exists");
+    let latest = offsets.latest(queues.clone()).await.into_complete().expect("a running broker");
+    let has_passed = async || {
+        let all = offsets.committed(group, queues.clone()).await.into_complete().expect("a running broker");
+        all.iter().zip(&latest).all(|((_, committed), (_, latest))| committed.unwrap_or(0) >= *latest)
+    };
+    let passed = async {
+        while !has_passed().await {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(PATIENCE, passed).await.expect("offsets at the ends of the queues");
+}
+
+/// Checks that the broker has nothing more for `consumer`, however slowly it works through the topic.
+pub(crate) async fn assert_drained(client: &Client, consumer: &Consumer, group: &str, topic: &str) {
+    tokio::select! {
+        received = consumer.receive() => panic!("{received:?}"),
+        () = wait_until_passed(client, group, topic) => {}
+    }
+    assert_none_on_its_way(consumer).await;
+}
+
+/// Checks that no message is on its way to `consumer`. Call it after an event that shows that the broker would have sent it.
+pub(crate) async fn assert_none_on_its_way(consumer: &Consumer) {
+    let another = timeout(Duration::from_secs(3), consumer.receive()).await;
+    assert!(another.is_err(), "{another:?}");
 }
 
 /// Sends all messages, and returns their ids.

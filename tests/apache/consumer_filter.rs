@@ -1,12 +1,11 @@
 //! Filters by properties, with the real broker.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use rocketmq_client::{Message, MessageFilter, ReceiveError};
-use tokio::time::timeout;
 
 use crate::{
-    consumer::{from_start, next, refusal, send},
+    consumer::{assert_drained, from_start, next, refusal, send},
     setup::{client, cluster_for_consumers},
 };
 
@@ -32,8 +31,7 @@ async fn only_messages_whose_properties_match_an_expression_are_received() {
         received.insert(String::from_utf8_lossy(delivery.body()).into_owned());
     }
     assert_eq!(received, BTreeSet::from(["10", "6", "8"].map(str::to_owned)));
-    let another = timeout(Duration::from_secs(2), consumer.receive()).await;
-    assert!(another.is_err(), "{another:?}");
+    assert_drained(&client, &consumer, "selective", "by-property").await;
 }
 
 #[tokio::test]

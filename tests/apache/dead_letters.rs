@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use rocketmq_client::Message;
-use tokio::time::timeout;
 
 use crate::{
-    consumer::{from_start, next, send},
+    consumer::{assert_none_on_its_way, from_start, next, send},
     setup::{client, cluster_for_consumers},
 };
 
@@ -29,7 +28,14 @@ async fn a_message_is_found_in_the_dead_letters_after_its_last_attempt() {
     let letter = next(&dead).await;
     assert_eq!((&letter.body()[..], letter.keys().collect()), (&b"poison"[..], vec!["k1"]));
     assert!(sent.contains(letter.message_id()), "{letter:?}");
-    let third = timeout(Duration::from_secs(1), consumer.receive()).await;
-    assert!(third.is_err(), "{third:?}");
     letter.ack().await.unwrap_or_else(|error| panic!("{error}"));
+    // A third attempt would be due before the retry of a later message.
+    let later = send(&client, [Message::new("poisoned", "later")]).await;
+    for attempt in 1..=2 {
+        let delivery = next(&consumer).await;
+        assert!(later.contains(delivery.message_id()) && delivery.attempt() == attempt, "{delivery:?}");
+        let returned = delivery.retry_after(Duration::from_millis(1)).await;
+        returned.unwrap_or_else(|error| panic!("{error}"));
+    }
+    assert_none_on_its_way(&consumer).await;
 }

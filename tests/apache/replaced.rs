@@ -1,14 +1,14 @@
 //! Groups of Apache's push consumer that continue with ours.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use rocketmq_client::{Message, QueuePosition};
 use rocketmq_tests::apache::run_java;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::{
-    consumer::{PATIENCE, from_start, next, send},
-    setup::{BUDGET, client, cluster_for_consumers},
+    consumer::{PATIENCE, assert_drained, from_start, next, send, wait_until_passed},
+    setup::{client, cluster_for_consumers},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,19 +23,7 @@ async fn a_group_of_apaches_push_consumer_continues_with_ours_and_its_retries_ca
     assert_eq!(printed.lines().map(str::to_owned).collect::<BTreeSet<_>>(), texts(["one", "two", "later"]));
 
     // Java's commit is one-way.
-    let offsets = client.offsets().timeout(BUDGET);
-    let queues = offsets.queues("replaced").await.expect("the topic exists");
-    let committed = async || {
-        let all =
-            offsets.committed("replaced", queues.clone()).await.into_complete().expect("a running broker");
-        all.iter().filter_map(|(_, offset)| *offset).sum::<i64>()
-    };
-    let has_arrived = async {
-        while committed().await < 3 {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(PATIENCE, has_arrived).await.expect("Java's commit");
+    wait_until_passed(&client, "replaced", "replaced").await;
     send(&client, ["three", "four", "five"].map(|body| Message::new("replaced", body))).await;
     let consumer = from_start(&client, "replaced", "replaced").build().expect("the settings are valid");
     let mut received = BTreeSet::new();
@@ -45,8 +33,7 @@ async fn a_group_of_apaches_push_consumer_continues_with_ours_and_its_retries_ca
         received.insert(String::from_utf8(delivery.body().to_vec()).expect("a text"));
     }
     assert_eq!(received, texts(["three", "four", "five"]));
-    let another = timeout(Duration::from_secs(2), consumer.receive()).await;
-    assert!(another.is_err(), "{another:?}");
+    assert_drained(&client, &consumer, "replaced", "replaced").await;
 
     let retries = client.pull_consumer("replaced", "%RETRY%replaced").start(QueuePosition::Earliest);
     let retries = retries.build().expect("the settings are valid");
