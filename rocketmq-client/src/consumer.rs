@@ -10,6 +10,7 @@ mod message_stream;
 mod monitor;
 mod pop;
 mod pull;
+mod retry;
 mod route_watcher;
 mod settings;
 mod status;

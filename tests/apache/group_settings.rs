@@ -6,10 +6,7 @@ use std::{fmt::Debug, net::SocketAddr, time::Duration};
 
 use rocketmq_client::{GroupConsumer, GroupConsumerBuilder, GroupDelivery, Message, MessageFilter};
 use rocketmq_tests::apache::Cluster;
-use rocketmq_transport::{
-    Certainty,
-    test_support::{LogLine, LogSink},
-};
+use rocketmq_transport::test_support::{LogLine, LogSink};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -103,44 +100,8 @@ async fn a_member_of_a_group_that_is_set_to_pop_warns_and_receives() {
     assert!(sent.contains(next(&member).await.message_id()));
 }
 
-#[tokio::test]
-async fn a_failed_message_is_kept_in_a_group_that_never_had_retry_queues() {
-    let kept = servers("no-retries")
-        .map(async |(cluster, namesrv, name)| assert_kept(cluster, namesrv, &name).await);
-    futures_util::future::join_all(kept).await;
-}
-
-#[tokio::test]
-async fn a_failed_message_is_kept_in_a_group_whose_retry_queues_were_taken_away() {
-    let kept = [cluster_for_consumers(), cluster_of_version_four()].map(async |cluster| {
-        cluster.create_topic("%RETRY%retries-ended", 1).unwrap();
-        assert_kept(cluster, cluster.namesrv(), "retries-ended").await;
-    });
-    futures_util::future::join_all(kept).await;
-}
-
-/// The broker would confirm a retry and a dead letter, and store neither.
-async fn assert_kept(cluster: &Cluster, namesrv: SocketAddr, name: &str) {
-    cluster.create_topic(name, 1).expect("a running broker");
-    update_group(cluster, json!({ "groupName": name, "retryQueueNums": 0 }));
-    let member = started(member(namesrv, name)).await;
-    let mut sent = send(&client(cluster), ["retried", "given up"].map(|body| Message::new(name, body))).await;
-    for result in [next(&member).await.retry().await, next(&member).await.dead_letter("unusable").await] {
-        let error = result.expect_err(name);
-        assert!(
-            error.to_string().contains("retryQueueNums=0") && error.certainty() == Certainty::Refused,
-            "{error}"
-        );
-    }
-    while !sent.is_empty() {
-        let again = next(&member).await;
-        assert!(sent.remove(again.message_id()));
-        again.ack();
-    }
-}
-
 /// Version 5, version 4 and the proxy, each with a name for a group and its topic.
-fn servers(name: &str) -> [(&'static Cluster, SocketAddr, String); 3] {
+pub(crate) fn servers(name: &str) -> [(&'static Cluster, SocketAddr, String); 3] {
     let ((five, proxy), four) = (proxied(), cluster_of_version_four());
     [(five, five.namesrv(), "5"), (four, four.namesrv(), "4"), (five, proxy, "proxy")]
         .map(|(cluster, namesrv, kind)| (cluster, namesrv, format!("{name}-{kind}")))
@@ -150,7 +111,7 @@ fn member(namesrv: SocketAddr, name: &str) -> GroupConsumerBuilder {
     client_at(namesrv).group_consumer(name).subscribe(name, MessageFilter::All)
 }
 
-async fn started(builder: GroupConsumerBuilder) -> GroupConsumer {
+pub(crate) async fn started(builder: GroupConsumerBuilder) -> GroupConsumer {
     let member = builder.build().expect("the settings are valid");
     member.start().await.unwrap_or_else(|error| panic!("{error}"));
     member

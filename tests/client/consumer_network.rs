@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     network::{
-        ACK, BATCH_ACK, CHANGE_TIME, HEARTBEAT, MS, Network, ONE_BROKER, POP, Reply, STORED, Scripted,
+        ACK, BATCH_ACK, CHANGE_TIME, HEARTBEAT, MS, Network, ONE_BROKER, POP, Reply, SEND, STORED, Scripted,
         TWO_BROKERS, answer, message,
     },
     records::Popped,
@@ -241,9 +241,10 @@ async fn a_batch_is_settled_once_with_its_last_message() {
     assert_eq!((cluster.broker.count(ACK), cluster.broker.count(CHANGE_TIME)), (0, 0));
     consumer.close();
     sleep(SECOND).await;
-    assert_eq!(cluster.broker.count(CHANGE_TIME), 0, "a message is still processed");
+    assert_eq!(cluster.broker.count(SEND), 2, "the buffered messages are copied");
+    assert_eq!(cluster.broker.count(ACK), 0, "a message is still processed");
     second.ack().await.unwrap();
-    assert_eq!((cluster.broker.count(ACK), cluster.broker.count(CHANGE_TIME)), (0, 1));
+    assert_eq!((cluster.broker.count(ACK), cluster.broker.count(CHANGE_TIME)), (1, 0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,7 +12,10 @@ use rocketmq_transport::Command;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::{
-    network::{ACK, CHANGE_TIME, MS, Network, POP, Reply, STORED, Scripted, TWO_BROKERS, answer, lock},
+    network::{
+        ACK, BATCH_ACK, CHANGE_TIME, MS, Network, POP, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer,
+        lock,
+    },
     records::Popped,
 };
 
@@ -188,6 +191,8 @@ impl Cluster {
             }
             CHANGE_TIME => Reply::ChangedTime(1_700_000_001_000),
             ACK => answer(0, ""),
+            // So that each ack has a request of its own.
+            BATCH_ACK => answer(3, "request type 200151 not supported"),
             _ => STORED,
         })
     }
@@ -268,7 +273,8 @@ async fn run(application: Application, acts: Vec<Act>) -> Result<(), TestCaseErr
     check_records(&ledger, &brokers, has_cuts)
 }
 
-/// Checks that each delivered record was acked if all of its messages were handed out, and else returned.
+/// Checks that each delivered record was acked if all of its messages were handed out, and else returned. A batch is acked in any case, and
+/// its other messages are copied.
 fn check_records(ledger: &Ledger, brokers: &[Scripted], has_cuts: bool) -> Result<(), TestCaseError> {
     let settled = |code| -> Vec<i64> {
         let requests = brokers.iter().flat_map(|broker| broker.seen(code));
@@ -276,13 +282,18 @@ fn check_records(ledger: &Ledger, brokers: &[Scripted], has_cuts: bool) -> Resul
         requests.filter_map(offset).collect()
     };
     let (acked, returned) = (settled(ACK), settled(CHANGE_TIME));
+    let mut expected_copies = 0;
     for Poll { popped, answer_at, may_be_lost, .. } in &ledger.polls {
+        if popped.batch > 1 && answer_at.is_some() && !may_be_lost {
+            let offsets = popped.first..popped.first + popped.records * popped.batch;
+            expected_copies += offsets.filter(|offset| !ledger.handed_out.contains(offset)).count();
+        }
         for record in (0..popped.records).map(|record| popped.first + record * popped.batch) {
             let handed_out =
                 (record..record + popped.batch).all(|offset| ledger.handed_out.contains(&offset));
             let expected = match answer_at {
                 None => (0, 0),
-                Some(_) if handed_out => (1, 0),
+                Some(_) if handed_out || popped.batch > 1 => (1, 0),
                 Some(_) => (0, 1),
             };
             let count = |settled: &[i64]| settled.iter().filter(|offset| **offset == record).count();
@@ -293,6 +304,11 @@ fn check_records(ledger: &Ledger, brokers: &[Scripted], has_cuts: bool) -> Resul
             prop_assert!(is_lost || counted == expected, "record {record}: {counted:?}, not {expected:?}");
         }
     }
+    let copies: usize = brokers.iter().map(|broker| broker.count(SEND)).sum();
+    prop_assert!(
+        copies == expected_copies || has_cuts && copies > expected_copies,
+        "{copies} of {expected_copies}"
+    );
     Ok(())
 }
 

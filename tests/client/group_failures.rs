@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{
     group_brokers::SEND_BACK,
     group_network::{Cluster, Fault, Order, ack_all, logged, receive, record_of, run, started},
-    network::{MS, PULL, lock},
+    network::{MS, PULL, SEND, lock},
     pull_network::{SECOND, number, queue},
 };
 
@@ -81,6 +81,7 @@ async fn a_message_that_is_not_sent_back_holds_its_offset_and_is_repeated_in_pla
         let (log, cluster) = (LogSink::install(), Cluster::with(1, 1));
         let host = cluster.host();
         host.fail(SEND_BACK, fault);
+        host.fail(SEND, fault);
         let consumer = started(host.member().commit_interval(SECOND)).await;
         assert_eq!(receive(&consumer).await.retry().await.unwrap_err().certainty(), certainty);
         assert_eq!(receive(&consumer).await.dead_letter("invalid").await.unwrap_err().certainty(), certainty);

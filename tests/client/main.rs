@@ -28,6 +28,7 @@ mod cuts;
 mod deprecated;
 mod error_codes;
 mod evidence;
+mod failed_messages;
 mod failure_log;
 mod group_brokers;
 mod group_buffer;

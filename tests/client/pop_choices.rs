@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     consumer_network::{Cluster, confirm, once, receive},
-    network::{ACK, CHANGE_TIME, MS, Network, ONE_BROKER, answer},
+    network::{ACK, CHANGE_TIME, MS, Network, ONE_BROKER, SEND, answer},
     records::Popped,
 };
 
@@ -36,12 +36,13 @@ async fn fail(consumer: ConsumerBuilder, handler: impl Fn() -> Result<(), Handle
 }
 
 fn assert_retry(cluster: &Cluster, delay_ms: &str) {
-    assert_eq!([SEND_BACK, ACK, CHANGE_TIME].map(|code| cluster.broker.count(code)), [0, 0, 1]);
+    assert_eq!([SEND, ACK, CHANGE_TIME].map(|code| cluster.broker.count(code)), [0, 0, 1]);
     assert_eq!(cluster.broker.seen(CHANGE_TIME)[0].field("invisibleTime").as_deref(), Some(delay_ms));
 }
 
+/// This broker does not show the settings of the group, so it gets a copy.
 fn assert_dead_letter(cluster: &Cluster) {
-    assert_eq!([SEND_BACK, ACK, CHANGE_TIME].map(|code| cluster.broker.count(code)), [1, 1, 0]);
+    assert_eq!([SEND, ACK, CHANGE_TIME].map(|code| cluster.broker.count(code)), [1, 1, 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -94,7 +95,7 @@ async fn a_dead_letter_that_the_broker_refuses_is_not_acked() {
     let network = Network::default();
     network.name_server(ONE_BROKER);
     let broker = network.peer("a:1", |request, number| match request.code().0 {
-        SEND_BACK => answer(16, "no permission"),
+        SEND | SEND_BACK => answer(16, "no permission"),
         _ => confirm(request, number, once(Popped::singles(0, 1))),
     });
     let consumer = network.client().consumer("billing", "orders").build().unwrap();

@@ -8,13 +8,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::Level;
 
 use crate::{
-    consumer_network::{Cluster, no_message, once, receive},
-    network::{ACK, CHANGE_TIME, MS, SEND, message},
+    consumer_network::{Cluster, confirm, no_message, once, receive},
+    network::{ACK, CHANGE_TIME, MS, Network, ONE_BROKER, SEND, answer, message},
     records::Popped,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
-const SEND_BACK: i32 = 36;
 
 #[derive(Debug, thiserror::Error)]
 #[error("no invoice")]
@@ -102,7 +101,7 @@ async fn the_shutdown_of_the_client_lets_handlers_send_and_ack_and_reports_the_o
 
 #[tokio::test(start_paused = true)]
 async fn the_messages_of_a_batch_count_as_acked_only_with_their_record() {
-    for (bad, expected) in [(None, (3, 0, 0)), (Some(1), (0, 1, 2))] {
+    for (bad, expected) in [(None, (3, 0, 0)), (Some(1), (2, 1, 0))] {
         let cluster = Cluster::new(once(Popped::batch(0, 3)));
         let consumer = cluster.consumer();
         let process =
@@ -117,15 +116,38 @@ async fn the_messages_of_a_batch_count_as_acked_only_with_their_record() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_is_a_dead_letter_only_after_the_application_has_seen_all_of_it() {
-    for (acked, expected) in [(2, [1, 1, 0]), (1, [0, 0, 1])] {
-        let cluster = Cluster::new(once(Popped::batch(0, 3)));
-        let consumer = cluster.builder().max_attempts(1).build().unwrap();
-        receive(&consumer).await.retry_after(SECOND).await.unwrap();
-        for _ in 0..acked {
-            receive(&consumer).await.ack().await.unwrap();
-        }
-        consumer.shutdown(SECOND).await;
-        assert_eq!([SEND_BACK, ACK, CHANGE_TIME].map(|code| cluster.broker.count(code)), expected);
-    }
+async fn only_the_failed_message_of_a_batch_is_a_dead_letter() {
+    let cluster = Cluster::new(once(Popped::batch(0, 3)));
+    let consumer = cluster.builder().max_attempts(1).build().unwrap();
+    receive(&consumer).await.retry_after(SECOND).await.unwrap();
+    receive(&consumer).await.ack().await.unwrap();
+    let report = consumer.shutdown(2 * SECOND).await;
+    assert_eq!((report.dead_letters, report.unreturned), (1, 0));
+    let topics = cluster.broker.seen(SEND).into_iter().map(|copy| copy.field("b").unwrap().into_owned());
+    assert_eq!(Vec::from_iter(topics), ["%RETRY%billing", "%RETRY%billing_orders"]);
+    assert_eq!([ACK, CHANGE_TIME].map(|code| cluster.broker.count(code)), [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_of_a_batch_that_expire_in_the_buffer_are_copied() {
+    let cluster = Cluster::new(once(Popped::batch(0, 3)));
+    let consumer = cluster.consumer();
+    receive(&consumer).await.ack().await.unwrap();
+    sleep(61 * SECOND).await;
+    timeout(SECOND, consumer.receive()).await.expect_err("both have expired");
+    assert_eq!(cluster.broker.count(SEND), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_of_a_batch_whose_retry_is_rejected_becomes_a_dead_letter() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    network.peer("a:1", |request, number| match request.field("b").as_deref() {
+        Some("%RETRY%billing_orders") => answer(26, "subscription group not exist"),
+        _ => confirm(request, number, once(Popped::batch(0, 2))),
+    });
+    let consumer = network.client().consumer("billing", "orders").build().unwrap();
+    receive(&consumer).await.retry_after(SECOND).await.unwrap();
+    receive(&consumer).await.ack().await.unwrap();
+    assert_eq!(consumer.shutdown(SECOND).await.dead_letters, 1);
 }

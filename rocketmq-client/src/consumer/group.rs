@@ -21,7 +21,6 @@ mod rebalance;
 mod report;
 mod request_mode;
 mod requests;
-mod retry_queues;
 mod rotation;
 mod routes;
 mod running_info;

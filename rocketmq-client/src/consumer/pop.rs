@@ -1,6 +1,7 @@
 //! The consumer whose brokers lend each message to one member of its group (POP).
 
 mod ack_queues;
+mod batch_message;
 mod batch_size;
 mod builder;
 mod dead_letters;
@@ -20,7 +21,7 @@ use std::{
     num::NonZeroUsize,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Once,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -55,6 +56,7 @@ use super::{
         run::{DeliverySource, run},
     },
     message_stream::MessageStream,
+    retry::RetrySender,
     status::ConsumerStatus,
     window::Window,
 };
@@ -158,6 +160,8 @@ impl ConsumerBuilder {
         Settler {
             observer: ConsumerObserver::new(topic, group),
             acks: Arc::new(ack_queues::AckQueues::new(client.transport.clone(), client.tasks.clone(), names)),
+            retries: RetrySender::new(Arc::clone(client), Arc::clone(group)).timeout(self.ack_timeout),
+            tasks: client.tasks.clone(),
             transport: client.transport.clone(),
             routes: client.routes.clone(),
             group: Arc::clone(group),
@@ -167,6 +171,7 @@ impl ConsumerBuilder {
                 attempts: AttemptLimit::new(self.max_attempts),
                 counters: Counters::default(),
                 has_abandoned_polls: AtomicBool::new(false),
+                batch_warning: Once::new(),
             },
         }
     }

@@ -44,9 +44,9 @@ pub enum OperationError {
         /// The time since the request.
         elapsed: Duration,
     },
-    /// The broker discards the retries and dead letters of the consumer group, although it confirms them.
+    /// The broker has no queue for a retry or a dead letter of the consumer group.
     #[error(
-        "broker {} stores no failed messages of the group: it has retryQueueNums=0, or its retry topic has no queue",
+        "broker {} cannot store a failed message of the group: it has retryQueueNums=0, or its retry topic has too few queues or is not writable",
         Excerpt::name(broker)
     )]
     #[non_exhaustive]

@@ -51,6 +51,8 @@ pub(crate) const INSTANCE_ID: &str = "INSTANCE_ID";
 pub(crate) const WAIT_FOR_STORE: &str = "WAIT\u{1}true\u{2}";
 /// The property for the original topic of a message in a retry topic.
 pub(crate) const RETRY_TOPIC: &str = "RETRY_TOPIC";
+/// The property for the broker's id of the first record of a message that was retried.
+pub(crate) const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
 /// The property for the region of the broker. Only brokers set it.
 pub(crate) const MSG_REGION: &str = "MSG_REGION";
 /// The property that is `false` if the broker wants no traces of the message.

@@ -10,6 +10,7 @@ mod packed;
 pub(crate) use self::{
     buffered::BufferedMessage,
     decode::{DecodeLimits, decode, decode_packed, decode_single},
+    message::Storage,
     packed::PackedMessage,
 };
 pub use self::{

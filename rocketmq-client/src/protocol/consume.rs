@@ -11,3 +11,4 @@ pub(crate) mod pull;
 pub(crate) mod query_assignment;
 pub(crate) mod receipt_handle;
 pub(crate) mod send_back;
+pub(crate) mod send_copy;

@@ -82,7 +82,7 @@ const CLASSES: &[Row] = &[
     // Replicas respond with this status, too.
     row(code::SERVICE_NOT_AVAILABLE, "", StatusClass::Misdirected),
     row(code::TOPIC_NOT_EXIST, "", StatusClass::Misdirected),
-    row(code::NO_PERMISSION, "sending message is forbidden", StatusClass::Misdirected),
+    row(code::NO_PERMISSION, NOT_WRITABLE, StatusClass::Misdirected),
     // An operator has turned off reading for the broker, the topic or the group (`PullMessageProcessor`, `PopMessageProcessor`).
     row(code::NO_PERMISSION, "pulling message is forbidden", StatusClass::Unavailable),
     row(code::NO_PERMISSION, "peeking message is forbidden", StatusClass::Unavailable),
@@ -114,5 +114,7 @@ const CLASSES: &[Row] = &[
 pub(crate) const POP_IS_OFF: &str = "because timerWheelEnable is false";
 /// In the remark about a consumer group that an operator has disabled.
 pub(crate) const GROUP_IS_OFF: &str = "subscription group no permission";
+/// In the remark of a broker or a topic that an operator has closed for writing.
+pub(crate) const NOT_WRITABLE: &str = "sending message is forbidden";
 /// The remark about a queue that the topic does not have at the broker (`AbstractSendMessageProcessor`, `PopMessageProcessor`).
-const NO_SUCH_QUEUE: &str = "queueId[";
+pub(crate) const NO_SUCH_QUEUE: &str = "queueId[";

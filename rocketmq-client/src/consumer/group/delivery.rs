@@ -2,20 +2,22 @@
 
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
-use rocketmq_transport::{Excerpt, RequestDeadline};
+use rocketmq_transport::Excerpt;
 use tokio::time::Instant;
 
 use super::{
     owned_queue::{OwnedQueue, Ticket},
-    retry_queues::SendBackTarget,
     settings::MAX_RETRY_DELAY,
 };
 use crate::{
-    cluster::retry::BrokerRetry,
-    consumer::{error::SettleError, fetch::fetcher::Fetcher, handler::error::FailureAction},
+    consumer::{
+        error::SettleError,
+        fetch::fetcher::Fetcher,
+        handler::error::FailureAction,
+        retry::{Destination, FailedMessage},
+    },
     core::trace_topic::TracedProcessing,
     message::received::ReceivedMessage,
-    protocol::consume::send_back::SendBack,
 };
 
 /// A message that [`GroupConsumer::receive`](crate::GroupConsumer::receive) has returned.
@@ -77,7 +79,7 @@ impl GroupDelivery {
     ///
     /// # Errors
     ///
-    /// The broker has not confirmed its copy within 5 s, or the group has no retry queues.
+    /// No broker has confirmed a copy: that of the message has 5 s, then all brokers of the group have 5 s more. Or the retry topic has no queues.
     /// The message is not lost: this member delivers it again 5 s later.
     ///
     /// # Cancel safety
@@ -120,13 +122,14 @@ impl GroupDelivery {
             self.repeat(delay.unwrap_or_default().min(MAX_RETRY_DELAY));
             return Ok(());
         }
-        let level = match (delay, action) {
-            (None, _) => SendBack::DEAD_LETTER,
-            (Some(_), FailureAction::Retry) => SendBack::GROWING_DELAY,
-            (Some(delay), _) => SendBack::level_of(delay),
-        };
+        let to = delay.map_or(Destination::DeadLetters, |delay| Destination::Retry {
+            delay: (!matches!(action, FailureAction::Retry)).then_some(delay),
+            max_attempts: topic.settings.attempt_limit(),
+        });
+        let failed =
+            FailedMessage { message: &self.message, server: self.queue.peer.clone(), is_in_log: true };
         let is_broadcast = topic.settings.broadcast.is_some();
-        if !is_broadcast && let Err(error) = self.send_back(level).await {
+        if !is_broadcast && let Err(error) = topic.retries.send(failed, to).await {
             topic.log.warn(
                 "a failed message was not sent back, and is repeated in place",
                 Some(&self),
@@ -155,30 +158,6 @@ impl GroupDelivery {
         }
         self.finish();
         Ok(())
-    }
-
-    /// Each request stores a copy, so none follows one whose outcome is unknown.
-    async fn send_back(&self, delay_level: i32) -> Result<(), SettleError> {
-        let (topic, broker) = (&self.queue.topic, self.queue.name().broker());
-        let Fetcher { client, settings, .. } = &*topic.fetcher;
-        let request = SendBack {
-            group: client.routes.namespace().qualify(&settings.group),
-            log_offset: self.log_offset(),
-            delay_level,
-            max_retries: Some(i32::try_from(topic.settings.attempt_limit() - 1).unwrap_or(i32::MAX)),
-            message_id: self.message_id().into(),
-            topic: client.routes.namespace().qualify(self.topic()),
-            broker: broker.into(),
-        };
-        let peer = client.routes.master(&topic.name, broker).unwrap_or_else(|| self.queue.peer.clone());
-        let deadline = RequestDeadline::after(SEND_BACK_TIMEOUT);
-        let target = SendBackTarget { fetcher: &topic.fetcher, broker, peer: peer.clone(), deadline };
-        let retry = BrokerRetry::new(&client.routes, &topic.name, broker, peer, deadline);
-        let send = async {
-            let sent = retry.at_most_once().call(&client.transport, &request).await;
-            sent.map_err(|failure| SettleError::new(failure.error().clone(), failure.certainty()))
-        };
-        Box::pin(topic.retry_queues.guard(target, send)).await
     }
 
     /// Returns whether the member still had the queue.
@@ -251,6 +230,5 @@ impl fmt::Debug for GroupDelivery {
 
 const DROPPED: &str = "it was dropped without an outcome";
 const RETRIED: &str = "the application has asked for a retry in the last attempt";
-/// Both as in Java.
-const SEND_BACK_TIMEOUT: Duration = Duration::from_secs(5);
+/// As in Java.
 const SEND_BACK_PAUSE: Duration = Duration::from_secs(5);

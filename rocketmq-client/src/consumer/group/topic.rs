@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{retry_queues::RetryQueues, settings::GroupSettings, statistics::TopicStatistics};
+use super::{settings::GroupSettings, statistics::TopicStatistics};
 use crate::{
     consumer::{
         fetch::fetcher::Fetcher,
         handler::{message_log::MessageLog, observed_process::ProcessObserver, report::Counters},
+        retry::RetrySender,
     },
     message::queue::RETRY_PREFIX,
     observe::GroupMetrics,
@@ -20,7 +21,7 @@ pub(super) struct GroupTopic {
     pub(super) observer: ProcessObserver,
     pub(super) metrics: GroupMetrics,
     pub(super) statistics: TopicStatistics,
-    pub(super) retry_queues: RetryQueues,
+    pub(super) retries: RetrySender,
     // Those of the member.
     pub(super) settings: Arc<GroupSettings>,
     pub(super) counters: Counters,
@@ -40,7 +41,7 @@ impl GroupTopic {
             ),
             metrics: GroupMetrics::new(&name, group),
             statistics: TopicStatistics::new(),
-            retry_queues: RetryQueues::default(),
+            retries: RetrySender::new(Arc::clone(client), Arc::clone(group)),
             fetcher: Arc::new(fetcher),
             name,
             settings,

@@ -15,7 +15,7 @@ use crate::message::{properties::UNIQ_KEY, received::ReceivedMessage};
 #[derive(Debug)]
 pub(super) struct DeadLetter {
     pub(super) message: ReceivedMessage,
-    /// For the log. The request that moves a message has no field for it.
+    /// For the log. The dead letter does not have it.
     pub(super) reason: String,
 }
 

@@ -74,7 +74,8 @@ impl Delivery {
     /// Confirms that the message was processed, so that it is not delivered again.
     ///
     /// Messages that their producer has sent as a batch may be stored as one record. They are confirmed with the last of them, so the acks of the
-    /// others return at once. If one of them is returned, all are delivered again.
+    /// others return at once. Brokers cannot deliver such a record again, so the consumer sends a copy of each message that it returns or drops.
+    /// Those that it holds when its process is killed do not come again. An ordered consumer gets the whole record again instead.
     ///
     /// Acks that are ready together share a request if the broker is of version 5.1.3 or later. An ack waits for the response to the request
     /// before it, but not longer than 20 ms. The request is repeated within the consumer's `ack_timeout`.
@@ -113,12 +114,12 @@ impl Delivery {
 
     /// Copies the message to the topic `%DLQ%<group>` and acks it, whatever its attempt. `reason` is for the log; the copy does not have it.
     ///
-    /// A batch that is stored as one record is moved as a whole when its last message is settled, unless one of them was returned. After its
-    /// invisible time a message is delivered again all the same, and one in its last attempt is moved only then.
+    /// After its invisible time a message is delivered again all the same, and one in its last attempt is moved only then. In an ordered
+    /// consumer, a message of a batch that is stored as one record is moved when all are settled, unless one of them was returned.
     ///
     /// # Errors
     ///
-    /// The broker has not confirmed the copy or the ack. The message may then be delivered again after its invisible time.
+    /// No broker has confirmed the copy within twice the `ack_timeout`, or the ack has failed. The message may then be delivered again after its invisible time.
     /// [`SettleError::certainty`] says whether the broker may have the copy.
     ///
     /// # Cancel safety

@@ -13,7 +13,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::dead_letters::DeadLetter;
+use super::{batch_message::BatchMessage, dead_letters::DeadLetter};
 use crate::{
     consumer::{
         error::ReceiveError,
@@ -29,6 +29,8 @@ use crate::{
 pub(super) struct Lease {
     pub(super) record: Arc<LeasedRecord>,
     pub(super) queue_offset: i64,
+    /// Set if the broker cannot deliver the record again, so that the message needs a copy unless it is acked.
+    pub(super) in_batch: Option<Arc<BatchMessage<Outcome>>>,
 }
 
 /// A record that its broker keeps from other consumers.
@@ -70,18 +72,20 @@ pub(super) enum Outcome {
     Release,
     /// It has failed, and is delivered again after this time.
     Retry(Duration),
-    DeadLetter(Arc<DeadLetter>),
+    /// Several for a batch that is delivered in order.
+    DeadLetter(Vec<Arc<DeadLetter>>),
 }
 
 impl Outcome {
     pub(super) fn dead_letter(message: &ReceivedMessage, reason: &str) -> Self {
-        Self::DeadLetter(Arc::new(DeadLetter { message: message.clone(), reason: reason.into() }))
+        Self::DeadLetter(vec![Arc::new(DeadLetter { message: message.clone(), reason: reason.into() })])
     }
 
     /// The outcome of a record with two such messages. It is no dead letter while one of them is to be delivered again.
     fn and(&self, other: Self) -> Self {
         match (self, other) {
             (Self::Retry(one), Self::Retry(other)) => Self::Retry(other.max(*one)),
+            (Self::DeadLetter(one), Self::DeadLetter(other)) => Self::DeadLetter([&one[..], &other].concat()),
             (Self::Retry(_), _) | (_, Self::Ack) | (Self::Release, Self::DeadLetter(_)) => self.clone(),
             (Self::Ack | Self::Release | Self::DeadLetter(_), other) => other,
         }
@@ -195,14 +199,26 @@ impl LeasedRecord {
 }
 
 impl Lease {
+    pub(super) const fn new(record: Arc<LeasedRecord>, queue_offset: i64) -> Self {
+        Self { record, queue_offset, in_batch: None }
+    }
+
     /// Adds another message to the record, which then is a batch.
     pub(super) fn add(&self, queue_offset: i64) -> Self {
         self.record.state().unsettled.extend([self.queue_offset, queue_offset]);
-        Self { record: Arc::clone(&self.record), queue_offset }
+        Self::new(Arc::clone(&self.record), queue_offset)
     }
 
-    /// Sets the outcome of the message. Returns whether all messages of its record are settled now.
+    /// Sets the outcome of the message. Returns whether all messages of its record are settled now. One that needs a copy is
+    /// settled in the background, once it has that.
     pub(super) fn settle(&self, outcome: Outcome) -> bool {
+        if let Some(message) = &self.in_batch {
+            if !matches!(outcome, Outcome::Ack) {
+                message.send_copy(Some(outcome));
+                return false;
+            }
+            message.settled();
+        }
         let mut state = self.record.state();
         state.unsettled.remove(&self.queue_offset);
         state.outcome = state.outcome.and(outcome);

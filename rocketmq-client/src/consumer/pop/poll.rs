@@ -217,9 +217,10 @@ impl Poller {
                 Some(previous) => previous.add(queue_offset),
                 None => {
                     let record = Arc::new(LeasedRecord::new(handle, peer.clone(), valid_until));
-                    Lease { record, queue_offset }
+                    Lease::new(record, queue_offset)
                 }
             };
+            let lease = self.settler.keep_if_in_batch(lease, &message, &self.running);
             leased.push(Leased { message, lease });
         }
         for rejected in leased.extract_if(.., |leased| !self.settings.common.accepts(&leased.message)) {

@@ -1,33 +1,39 @@
 //! Acks, releases, extensions and dead letters: requests about one delivery, each with a deadline of its own.
 
 use std::{
-    borrow::Cow,
     sync::{
-        Arc,
+        Arc, Once,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use rocketmq_transport::{Certainty, Excerpt, RequestDeadline, Transport};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::TaskTracker;
 
 use super::{
     ack_queues::AckQueues,
+    batch_message::BatchMessage,
     dead_letters::{AttemptLimit, DeadLetter},
     lease::{Lease, LeasedRecord, Outcome},
 };
 use crate::{
     address::broker::BrokerAddress,
     cluster::{retry::BrokerRetry, routes::Routes},
-    consumer::{error::SettleError, handler::report::Counters},
-    error::operation::{OperationError, PeerFailure},
-    message::received::ReceivedMessage,
-    observe::ConsumerObserver,
-    protocol::consume::{
-        ack::AckMessage, invisible_time::ChangeInvisibleTime, receipt_handle::ReceiptHandle,
-        send_back::SendBack,
+    consumer::{
+        error::SettleError,
+        handler::report::Counters,
+        retry::{Destination, FailedMessage, RetrySender},
     },
+    error::operation::{OperationError, PeerFailure},
+    message::received::{PackedMessage, ReceivedMessage, Storage},
+    observe::ConsumerObserver,
+    protocol::{
+        consume::{ack::AckMessage, invisible_time::ChangeInvisibleTime, receipt_handle::ReceiptHandle},
+        status::is_rejection,
+    },
+    runtime::tasks::BackgroundTasks,
 };
 
 /// Settles deliveries at their brokers.
@@ -35,6 +41,8 @@ use crate::{
 pub(super) struct Settler {
     pub(super) observer: ConsumerObserver,
     pub(super) acks: Arc<AckQueues>,
+    pub(super) retries: RetrySender,
+    pub(super) tasks: BackgroundTasks,
     pub(super) transport: Transport,
     pub(super) routes: Routes,
     pub(super) group: Arc<str>,
@@ -49,6 +57,7 @@ pub(super) struct SettlerState {
     pub(super) counters: Counters,
     /// Whether a broker may hold a request that a shutdown has not waited for. `Relaxed`, because it guards no memory.
     pub(super) has_abandoned_polls: AtomicBool,
+    pub(super) batch_warning: Once,
 }
 
 impl Settler {
@@ -62,8 +71,97 @@ impl Settler {
     }
 
     /// Settles a message. The request is sent with the last message of the record.
-    pub(super) async fn settle(&self, lease: &Lease, outcome: Outcome) -> Result<(), SettleError> {
+    pub(super) async fn settle(&self, lease: &Lease, mut outcome: Outcome) -> Result<(), SettleError> {
+        if !matches!(outcome, Outcome::Ack)
+            && let Some(message) = lease.in_batch.as_ref().and_then(|message| message.unsettled())
+        {
+            Box::pin(self.copy_from_batch(&lease.record, message, outcome)).await?;
+            outcome = Outcome::Ack;
+        }
         if lease.settle(outcome) { self.finish(&lease.record).await } else { Ok(()) }
+    }
+
+    /// Makes the lease of a message whose record the broker cannot deliver again send a copy, unless the message is acked. An ordered record
+    /// is delivered again from its queue. `running` tracks the copy.
+    pub(super) fn keep_if_in_batch(
+        self: &Arc<Self>,
+        lease: Lease,
+        message: &PackedMessage,
+        running: &TaskTracker,
+    ) -> Lease {
+        if message.header.storage() != Storage::BatchRecord || lease.record.outcome().0.is_ordered() {
+            return lease;
+        }
+        self.state.batch_warning.call_once(|| {
+            tracing::warn!(
+                group = &*self.group, topic = &*self.topic,
+                "the topic stores batches as one record: messages that this consumer holds if it is killed will not come again"
+            );
+        });
+        let (settler, running, of_record) = (Arc::clone(self), running.clone(), lease.clone());
+        let send_copy = move |message, outcome| {
+            let copied = Arc::clone(&settler).settle_with_copy(of_record.clone(), message, outcome);
+            settler.tasks.spawn_to_end(running.track_future(copied));
+        };
+        Lease { in_batch: Some(Arc::new(BatchMessage::new(message.clone(), send_copy))), ..lease }
+    }
+
+    /// Without an outcome, the message comes again when its invisible time ends, as any other.
+    async fn settle_with_copy(
+        self: Arc<Self>,
+        lease: Lease,
+        message: PackedMessage,
+        outcome: Option<Outcome>,
+    ) {
+        let left = lease.record.valid_until().map(|until| until.saturating_duration_since(Instant::now()));
+        let outcome = outcome.unwrap_or(Outcome::Retry(left.unwrap_or_default()));
+        let (began, shutdown) = (Instant::now(), self.tasks.shutdown_token());
+        while let Err(error) = self.copy_from_batch(&lease.record, message.clone(), outcome.clone()).await {
+            let is_final =
+                is_rejection(error.error()) || matches!(error.error(), OperationError::Unreadable { .. });
+            if is_final
+                || began.elapsed() >= MAX_COPY_TIME
+                || shutdown.run_until_cancelled(sleep(COPY_PAUSE)).await.is_none()
+            {
+                let (header, group) = (&message.header, &*self.group);
+                let message_id = &*Excerpt::name(header.message_id()).into_cow();
+                return tracing::error!(
+                    message_id, group, queue = %header.queue(), queue_offset = header.queue_offset(), %error,
+                    "a message of a batch record was not copied, and its broker cannot deliver it again"
+                );
+            }
+        }
+        if lease.settle(Outcome::Ack)
+            && let Err(error) = self.finish(&lease.record).await
+        {
+            tracing::debug!(%error, "a batch record whose messages are settled was not acked");
+        }
+    }
+
+    /// Stores one message of a batch record as a retry or a dead letter.
+    async fn copy_from_batch(
+        &self,
+        record: &LeasedRecord,
+        message: PackedMessage,
+        outcome: Outcome,
+    ) -> Result<(), SettleError> {
+        let header = message.header.clone();
+        let message = message.unpack().unwrap_or(header);
+        let (delay, next_attempt) = match outcome {
+            Outcome::Ack => return Ok(()),
+            Outcome::DeadLetter(letters) => return self.copy_dead_letters(record, &letters).await,
+            Outcome::Release => (self.release_delay(), message.attempt()),
+            Outcome::Retry(delay) => (delay.min(MAX_INVISIBLE_TIME), message.attempt().saturating_add(1)),
+        };
+        match self.retries.send_to_pop(&message, delay, next_attempt).await {
+            Err(error) if is_rejection(error.error()) => {
+                let reason = format!("it is part of a batch record, and its retry was refused: {error}");
+                self.copy_dead_letters(record, &[Arc::new(DeadLetter { message, reason })]).await?;
+            }
+            sent => sent?,
+        }
+        record.confirm_return(&self.state.counters);
+        Ok(())
     }
 
     /// Tells the broker the outcome of a record whose messages are all settled.
@@ -72,13 +170,13 @@ impl Settler {
         match outcome {
             Outcome::Ack => return self.ack(record, &handle).await,
             // The others are boxed, so that the future of an ack stays small.
-            Outcome::DeadLetter(letter) => return Box::pin(self.dead_letter(record, &handle, &letter)).await,
+            Outcome::DeadLetter(letters) => {
+                return Box::pin(self.dead_letter(record, &handle, &letters)).await;
+            }
             // The broker has taken it back. A change would make it deliver a second copy.
             Outcome::Release if !record.is_valid(Instant::now()) => {}
             Outcome::Release => {
-                let is_polled = self.state.has_abandoned_polls.load(Relaxed);
-                let delay = if is_polled { RELEASE_AFTER_EXIT } else { RELEASE_AFTER };
-                Box::pin(self.change(record, delay, NextAttempt::Same)).await?;
+                Box::pin(self.change(record, self.release_delay(), NextAttempt::Same)).await?
             }
             Outcome::Retry(delay) => Box::pin(self.change(record, delay, NextAttempt::Higher)).await?,
         }
@@ -86,46 +184,64 @@ impl Settler {
         Ok(())
     }
 
-    /// Copies a record to the dead letters of the group, and acks it then. Brokers do this by themselves only for messages that are pulled.
-    /// If a response is lost, there are two dead letters.
+    fn release_delay(&self) -> Duration {
+        if self.state.has_abandoned_polls.load(Relaxed) { RELEASE_AFTER_EXIT } else { RELEASE_AFTER }
+    }
+
+    /// Copies the failed messages of a record to the dead letters of the group, and acks it then. Brokers do this by themselves only for
+    /// messages that are pulled. If a response is lost, there are two dead letters.
     async fn dead_letter(
         &self,
         record: &LeasedRecord,
         handle: &ReceiptHandle,
-        DeadLetter { message, reason }: &DeadLetter,
+        letters: &[Arc<DeadLetter>],
     ) -> Result<(), SettleError> {
-        // If the message is delivered again after its last attempt, it is moved then.
-        self.state.attempts.remember_failure(message);
-        if self.state.attempts.is_last(message) && !record.is_valid(Instant::now()) {
+        let attempts = &self.state.attempts;
+        // If a message is delivered again after its last attempt, it is moved then.
+        letters.iter().for_each(|letter| attempts.remember_failure(&letter.message));
+        if letters.iter().all(|letter| attempts.is_last(&letter.message)) && !record.is_valid(Instant::now())
+        {
             return Ok(());
         }
-        let request = SendBack {
-            group: Cow::Borrowed(&self.acks.group),
-            log_offset: message.log_offset(),
-            delay_level: SendBack::DEAD_LETTER,
-            // Java's default. A dead letter is made whatever the count.
-            max_retries: Some(16),
-            message_id: message.message_id().into(),
-            topic: Cow::Borrowed(&self.acks.topic),
-            broker: message.queue().broker().into(),
-        };
-        let message_id = &*Excerpt::name(message.message_id()).into_cow();
-        let mut retry = self.retry(record, handle, RequestDeadline::after(self.timeout));
-        if let Err(error) = retry.call(&self.transport, &request).await {
-            let certainty = error.certainty().as_str();
-            tracing::warn!(message_id, %error, certainty, "a message was not moved to the dead letters");
-            return Err(settle_error(&error));
-        }
+        self.copy_dead_letters(record, letters).await?;
         record.copied();
-        self.state.counters.add_dead_letter();
-        let (group, topic, attempts) = (&*self.group, &*self.topic, message.attempt());
-        tracing::warn!(message_id, attempts, group, topic, reason, "a message was moved to the dead letters");
         self.ack(record, handle).await.map_err(|error| {
-            tracing::warn!(message_id, %error, "a dead letter was not acked, and is moved again");
+            for letter in letters {
+                let message_id = &*Excerpt::name(letter.message.message_id()).into_cow();
+                tracing::warn!(message_id, %error, "a dead letter was not acked, and is moved again");
+            }
             // The copy is stored, whatever has become of the ack.
             SettleError::new(error.error().clone(), Certainty::Unknown)
         })?;
-        self.state.attempts.forget(message);
+        letters.iter().for_each(|letter| attempts.forget(&letter.message));
+        Ok(())
+    }
+
+    async fn copy_dead_letters(
+        &self,
+        record: &LeasedRecord,
+        letters: &[Arc<DeadLetter>],
+    ) -> Result<(), SettleError> {
+        for letter in letters {
+            let DeadLetter { message, reason } = &**letter;
+            let message_id = &*Excerpt::name(message.message_id()).into_cow();
+            let failed = FailedMessage { message, server: record.peer.clone(), is_in_log: true };
+            if let Err(error) = self.retries.send(failed, Destination::DeadLetters).await {
+                let certainty = error.certainty().as_str();
+                tracing::warn!(message_id, %error, certainty, "a message was not moved to the dead letters");
+                return Err(error);
+            }
+            self.state.counters.add_dead_letter();
+            let (group, topic, attempts) = (&*self.group, &*self.topic, message.attempt());
+            tracing::warn!(
+                message_id,
+                attempts,
+                group,
+                topic,
+                reason,
+                "a message was moved to the dead letters"
+            );
+        }
         Ok(())
     }
 
@@ -191,6 +307,9 @@ fn settle_error(failure: &PeerFailure) -> SettleError {
     SettleError::new(failure.error().clone(), failure.certainty())
 }
 
+/// How long the copy of a message from a batch record is repeated in the background: longer than the restart of a broker.
+const MAX_COPY_TIME: Duration = Duration::from_secs(180);
+const COPY_PAUSE: Duration = Duration::from_secs(2);
 /// The invisible time of messages that are released.
 const RELEASE_AFTER: Duration = Duration::from_millis(1);
 /// The same while the broker could deliver them to a request that this consumer has abandoned. By then the process has closed the

@@ -21,10 +21,13 @@ use crate::{
     },
     message::{
         OffsetMessageId, properties,
+        queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
         stored::{BatchEntry, RecordSlices},
     },
     protocol::{
+        admin::group_config::SubscriptionGroup,
         code,
+        consume::send_copy::SendCopy,
         operation::DecodeHeader,
         produce::{
             recall::RecallHandle,
@@ -39,7 +42,8 @@ pub(super) fn send_message(
     request: &Command,
     born_host: SocketAddr,
 ) -> Result<Response, RequestRefusal> {
-    let header = SendRequest::decode(request)?;
+    let mut header = SendRequest::decode(request)?;
+    let topic = topic(&mut header, request)?;
     check_message(broker, &header, request.body())?;
     let unique_key = property(&header, properties::UNIQ_KEY).map(str::to_owned);
     let delay = schedule::delay(broker.state, &header.properties)?;
@@ -56,7 +60,7 @@ pub(super) fn send_message(
     for entry in entries {
         let message = NewMessage {
             broker: broker.index,
-            topic: TopicName::new(&header.topic)?,
+            topic: topic.clone(),
             // The messages of a batch are in one queue.
             queue_id: positions
                 .first()
@@ -70,6 +74,16 @@ pub(super) fn send_message(
             Some(delay) => store_delayed(broker, message, Instant::now() + delay)?,
         });
     }
+    Ok(stored(broker, &positions, unique_key, recall_handle))
+}
+
+/// The response for messages at `positions`. There is at least one.
+fn stored(
+    broker: BrokerContext<'_>,
+    positions: &[MessagePosition],
+    unique_key: Option<String>,
+    recall_handle: Option<String>,
+) -> Response {
     let id = |position: &MessagePosition| OffsetMessageId::new(broker.node.address, position.log_offset);
     let ids = positions.iter().map(|position| id(position).to_string());
     let offset_message_id = ids.collect::<Vec<_>>().join(",");
@@ -84,7 +98,21 @@ pub(super) fn send_message(
             }),
         },
     };
-    Ok(success(header, ""))
+    success(header, "")
+}
+
+/// The topic in which the message is stored. One for a retry topic becomes a dead letter if it has more retries than the request allows.
+fn topic(header: &mut SendRequest<'_>, request: &Command) -> Result<TopicName, RequestRefusal> {
+    let Some(group) = header.topic.strip_prefix(RETRY_PREFIX) else { return TopicName::new(&header.topic) };
+    let max_retries = request.field(SendCopy::MAX_RETRIES).and_then(|value| value.parse().ok());
+    if header.reconsume_times > max_retries.unwrap_or(SubscriptionGroup::default().retry_max_times) {
+        let is_kept = |entry: &&str| properties::get(entry, properties::DELAY).is_none();
+        header.properties =
+            header.properties.split_inclusive(properties::VALUE_END).filter(is_kept).collect();
+        header.queue_id = 0;
+        return TopicName::of_group(&format!("{DEAD_LETTER_PREFIX}{group}"));
+    }
+    TopicName::of_group(&header.topic)
 }
 
 /// The messages of a batch. At least one.
@@ -222,7 +250,7 @@ fn new_topic(broker: BrokerContext<'_>, header: &SendRequest<'_>) -> Result<Topi
         let inherited = TopicConfig::INHERITED.write_queues;
         return Ok(TopicConfig::with_queues(header.default_topic_queue_nums.min(inherited)));
     }
-    if header.topic == REPLY_TOPIC {
+    if header.topic == REPLY_TOPIC || header.topic.starts_with(RETRY_PREFIX) {
         return Ok(TopicConfig::with_queues(1));
     }
     let remark = format!("topic[{}] not exist, apply first please!", header.topic);

@@ -14,7 +14,11 @@ use crate::{
         },
         unix_time::now_ms,
     },
-    message::{OffsetMessageId, properties, queue::RETRY_PREFIX},
+    message::{
+        OffsetMessageId,
+        properties::{self, ORIGIN_MESSAGE_ID},
+        queue::RETRY_PREFIX,
+    },
     protocol::{consume::send_back::SendBack, operation::DecodeHeader},
 };
 
@@ -28,10 +32,7 @@ pub(super) fn send_back(broker: BrokerContext<'_>, request: &Command) -> Result<
     let mut content = MessageContent::clone(&message.content);
     let is_dead =
         header.delay_level < 0 || content.reconsume_times >= header.max_retries.unwrap_or(MAX_RETRIES);
-    let level = match header.delay_level {
-        0 => FIRST_RETRY_LEVEL.saturating_add(content.reconsume_times),
-        level => level,
-    };
+    let level = SendBack::effective_level(header.delay_level, content.reconsume_times);
     let prefix = if is_dead { "%DLQ%" } else { RETRY_PREFIX };
     if content.property(properties::RETRY_TOPIC).is_none() {
         properties::append(&mut content.properties, properties::RETRY_TOPIC, &topic);
@@ -58,9 +59,5 @@ pub(super) fn send_back(broker: BrokerContext<'_>, request: &Command) -> Result<
     Ok(success((), ""))
 }
 
-/// The level of the first retry if the request leaves the choice to the broker.
-const FIRST_RETRY_LEVEL: i32 = 3;
-/// The property of a copy with the broker's id of the first record.
-const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
 /// The default of brokers (`SubscriptionGroupConfig.retryMaxTimes`).
 const MAX_RETRIES: i32 = 16;

@@ -9,8 +9,7 @@ use bytes::Bytes;
 
 use super::{
     corrupt::CorruptMessage,
-    decode::BATCH,
-    message::{Content, ReceivedMessage, time},
+    message::{BATCH, Content, ReceivedMessage, time},
     packed::PackedMessage,
 };
 use crate::message::{

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::message::{Content, ReceivedMessage};
+use super::message::{Content, ReceivedMessage, Storage};
 use crate::message::{
     properties,
     queue::MessageQueue,
@@ -39,6 +39,7 @@ impl ReceivedMessageBuilder {
             queue_offset: 0,
             record_offset: 0,
             log_offset: 0,
+            storage: Storage::OwnRecord,
             flag,
             born_timestamp: now,
             born_host: host,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{
     corrupt::CorruptMessage,
-    message::{Content, ReceivedMessage},
+    message::{BATCH, Content, ReceivedMessage},
     packed::{CompressedBatch, CompressedBody, PackedBody, PackedMessage, release_shared},
 };
 use crate::message::{
@@ -204,6 +204,3 @@ impl Batch {
         Some(message)
     }
 }
-
-/// The bits of `sysFlag` for a record with several messages, which the client separates (`MessageSysFlag`).
-pub(super) const BATCH: i32 = 0x40 | 0x80;

@@ -31,6 +31,7 @@ pub(super) struct Content {
     /// The offset of the record that has the message, which differs from `queue_offset` within a batch.
     pub(super) record_offset: i64,
     pub(super) log_offset: i64,
+    pub(super) storage: Storage,
     pub(super) flag: i32,
     /// Milliseconds since the Unix epoch.
     pub(super) born_timestamp: i64,
@@ -45,6 +46,16 @@ pub(super) struct Content {
     pub(super) body: Bytes,
     /// The id from the broker. It is built when it is first used, because most messages have an id from their producer.
     pub(super) offset_message_id: OnceLock<String>,
+}
+
+/// What a broker has at the log offset of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Storage {
+    OwnRecord,
+    /// One record with all messages of a batch.
+    BatchRecord,
+    /// Possibly another message: the broker may have fetched this one from an earlier owner of the queue.
+    StaticTopic,
 }
 
 impl Content {
@@ -63,6 +74,7 @@ impl Content {
             queue_offset: record.queue_offset,
             record_offset: record.queue_offset,
             log_offset: record.log_offset,
+            storage: if record.sys_flag & BATCH == BATCH { Storage::BatchRecord } else { Storage::OwnRecord },
             flag: record.flag,
             born_timestamp: record.born_timestamp,
             born_host: record.born_host,
@@ -94,6 +106,7 @@ impl ReceivedMessage {
     pub(crate) fn located(mut self, queue: &MessageQueue, delta: i64) -> Self {
         let content = Arc::make_mut(&mut self.0);
         content.queue = queue.clone();
+        content.storage = Storage::StaticTopic;
         content.queue_offset = content.queue_offset.saturating_add(delta);
         content.record_offset = content.record_offset.saturating_add(delta);
         self
@@ -204,6 +217,10 @@ impl ReceivedMessage {
         self.0.log_offset
     }
 
+    pub(crate) fn storage(&self) -> Storage {
+        self.0.storage
+    }
+
     /// The handle that the broker has stored with the record (`POP_CK`), as it does for a retry.
     pub(crate) fn check_point(&self) -> Option<&str> {
         self.0.check_point.as_deref()
@@ -252,3 +269,6 @@ pub(super) fn time(timestamp: i64) -> SystemTime {
     let since_epoch = Duration::from_millis(u64::try_from(timestamp).unwrap_or_default());
     UNIX_EPOCH.checked_add(since_epoch).unwrap_or(UNIX_EPOCH)
 }
+
+/// The bits of `sysFlag` for a record with several messages, which the client separates (`MessageSysFlag`).
+pub(super) const BATCH: i32 = 0x40 | 0x80;

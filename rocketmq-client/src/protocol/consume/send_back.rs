@@ -32,6 +32,11 @@ impl SendBack<'static> {
     /// The level that lets the broker choose a delay that grows with each retry.
     pub(crate) const GROWING_DELAY: i32 = 0;
 
+    /// The level with which a broker delays a message that has had `retries`, if the request has `level`.
+    pub(crate) const fn effective_level(level: i32, retries: i32) -> i32 {
+        if level == Self::GROWING_DELAY { retries.saturating_add(3) } else { level }
+    }
+
     /// The first of the default levels that is at least `delay`, or else the last one.
     pub(crate) fn level_of(delay: Duration) -> i32 {
         let seconds = [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600];
@@ -76,7 +81,12 @@ impl Operation for SendBack<'_> {
     type Response = ();
 
     fn decode_response(response: &Command) -> Option<()> {
-        (response.code() == Code::SUCCESS).then_some(())
+        // As for a send, the message is stored if only the disk or a replica is late.
+        let is_late = || {
+            ["FLUSH_DISK_TIMEOUT", "FLUSH_SLAVE_TIMEOUT", "SLAVE_NOT_AVAILABLE"]
+                .contains(&&*response.remark().unwrap_or_default())
+        };
+        (response.code() == Code::SUCCESS || response.code() == Code::SYSTEM_ERROR && is_late()).then_some(())
     }
 
     /// Version 5.0.0 alone refuses a topic other than the stored one, which for a retry or a dead letter is not that of the application.

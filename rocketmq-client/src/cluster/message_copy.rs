@@ -1,0 +1,189 @@
+//! A copy of a received message for a topic of its consumer group. It takes the place of a send-back, and costs the body on the wire.
+
+use std::{
+    borrow::Cow,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Peer, Transport};
+use tokio::task::spawn_blocking;
+
+use crate::{
+    error::operation::OperationError,
+    message::{
+        OffsetMessageId,
+        compression::{Compression, compress},
+        namespace::Namespace,
+        properties::{
+            self, DELAY, DELAYS, DISPATCH, ORIGIN_MESSAGE_ID, RETRY_TOPIC, TIMER_DELAY_MS, UNIQ_KEY,
+        },
+        queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
+        received::ReceivedMessage,
+    },
+    protocol::{
+        consume::{receipt_handle::RetryFlag, send_back::SendBack, send_copy::SendCopy},
+        operation,
+        produce::send::SendRequest,
+        route::DEFAULT_TOPIC,
+        status::NO_SUCH_QUEUE,
+    },
+    runtime::tasks::joined,
+};
+
+/// A message that is ready to be sent to any broker.
+#[derive(Debug)]
+pub(crate) struct MessageCopy<'a> {
+    message: &'a ReceivedMessage,
+    /// Both with the namespace.
+    group: Cow<'a, str>,
+    original_topic: Cow<'a, str>,
+    body: Bytes,
+    sys_flag: i32,
+}
+
+/// Where a copy is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CopyTarget {
+    /// `%RETRY%<group>`, after a delay level as in a send-back. Version 5 makes it a dead letter while the group holds a queue lock.
+    Retry { delay_level: i32 },
+    /// `%RETRY%<group>_<topic>`, which POP reads. Brokers need a group `<group>_<topic>` for it, and create one by default.
+    PopRetry { delay: Duration, next_attempt: u32 },
+    /// `%DLQ%<group>`, by a send to the retry topic that is over its limit. That needs no further permission, and creates the topic.
+    DeadLetters,
+    /// `%DLQ%<group>`, by a send to that topic. It needs the permission to send, and a topic that exists or is created by a send.
+    DeadLetterTopic,
+}
+
+impl<'a> MessageCopy<'a> {
+    /// `None` if the message has no body, which is so if it cannot be read.
+    pub(crate) async fn new(
+        message: &'a ReceivedMessage,
+        group: &'a str,
+        namespace: &Namespace,
+    ) -> Option<Self> {
+        if message.body().is_empty() {
+            return None;
+        }
+        let (body, sys_flag) =
+            compressed(message.body()).await.unwrap_or_else(|| (message.body().clone(), 0));
+        let (group, original_topic) = (namespace.qualify(group), namespace.qualify(message.topic()));
+        Some(Self { message, group, original_topic, body, sys_flag })
+    }
+
+    /// Sends the copy once to `broker`, which is at `peer`. Returns its place in the log, if the response tells.
+    pub(crate) async fn send(
+        &self,
+        transport: &Transport,
+        (broker, peer): (&Arc<str>, &Peer),
+        target: CopyTarget,
+        options: CallOptions,
+    ) -> Result<Option<OffsetMessageId>, OperationError> {
+        match operation::call(transport, peer, &self.request(broker, target), self.body.clone(), options)
+            .await
+        {
+            Ok(stored) => Ok(stored.ok().and_then(|(_, stored)| stored.offset_message_id.parse().ok())),
+            // A retry topic that was created while the group had `retryQueueNums=0`.
+            Err(OperationError::Answer { remark, .. }) if remark.contains(NO_SUCH_QUEUE) => {
+                Err(OperationError::NoRetryQueues { broker: Arc::clone(broker) })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn request<'r>(&'r self, broker: &'r str, target: CopyTarget) -> SendCopy<'r> {
+        let (group, attempt) = (&*self.group, self.message.attempt());
+        let (topic, retries) = match target {
+            CopyTarget::Retry { .. } | CopyTarget::DeadLetters => {
+                (format!("{RETRY_PREFIX}{group}").into(), attempt)
+            }
+            CopyTarget::PopRetry { next_attempt, .. } => {
+                (RetryFlag::RetryV1.topic_name(group, &self.original_topic), next_attempt.saturating_sub(1))
+            }
+            CopyTarget::DeadLetterTopic => (format!("{DEAD_LETTER_PREFIX}{group}").into(), attempt),
+        };
+        let born = self.message.born_at().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let send = SendRequest {
+            // Access control asks for the permission to consume in this group.
+            group: group.into(),
+            topic,
+            default_topic: DEFAULT_TOPIC.into(),
+            default_topic_queue_nums: 1,
+            // The one queue that is read however the topic is resized.
+            queue_id: 0,
+            sys_flag: self.sys_flag,
+            born_timestamp: i64::try_from(born.as_millis()).unwrap_or(i64::MAX),
+            flag: self.message.flag(),
+            properties: self.properties(target).into(),
+            reconsume_times: i32::try_from(retries).unwrap_or(i32::MAX),
+            batch: false,
+            broker: broker.into(),
+        };
+        SendCopy { send, max_retries: if target == CopyTarget::DeadLetters { 0 } else { i32::MAX } }
+    }
+
+    fn properties(&self, target: CopyTarget) -> String {
+        let (message, mut text) = (self.message, String::new());
+        let mut push = |name: &str, value: &str| properties::push(&mut text, name, [value]);
+        message.properties().filter(|(name, _)| is_copied(name)).for_each(|(name, value)| push(name, value));
+        push(UNIQ_KEY, message.message_id());
+        push(RETRY_TOPIC, &self.original_topic);
+        if message.property(ORIGIN_MESSAGE_ID).is_none() {
+            push(ORIGIN_MESSAGE_ID, &message.offset_message_id().to_string());
+        }
+        match target {
+            CopyTarget::Retry { delay_level } => {
+                let retries = i32::try_from(message.attempt() - 1).unwrap_or(i32::MAX);
+                push(DELAY, &SendBack::effective_level(delay_level, retries).to_string());
+            }
+            CopyTarget::PopRetry { delay, .. } if delay.as_millis() > 0 => {
+                push(TIMER_DELAY_MS, &delay.as_millis().to_string());
+            }
+            CopyTarget::PopRetry { .. } | CopyTarget::DeadLetters | CopyTarget::DeadLetterTopic => {}
+        }
+        text
+    }
+}
+
+/// The body as a producer with default settings compresses it, and its `sysFlag`. Uncompressed, it may exceed the limit of brokers.
+async fn compressed(body: &Bytes) -> Option<(Bytes, i32)> {
+    let Compression { format, min_bytes } = Compression::default();
+    let body = (body.len() >= min_bytes).then(|| body.clone())?;
+    let compressed = joined(spawn_blocking(move || compress(&body, format)).await)??;
+    Some((compressed.into(), format.sys_flag()))
+}
+
+fn is_copied(property: &str) -> bool {
+    ![&DELAYS[..], &DISPATCH, &[UNIQ_KEY, RETRY_TOPIC], OF_THE_RECORD]
+        .iter()
+        .any(|names| names.contains(&property))
+}
+
+/// Properties about the way of the original through its broker (`MessageConst`). In a copy they would delay or divert it, make it a half
+/// message, or get it refused.
+const OF_THE_RECORD: &[&str] = &[
+    properties::CHECK_IMMUNITY,
+    properties::HALF_MESSAGE,
+    properties::POP_CK,
+    properties::PRODUCER_GROUP,
+    "INNER_BASE",
+    "INNER_MULTI_DISPATCH",
+    "INNER_MULTI_QUEUE_OFFSET",
+    "INNER_NUM",
+    "POP_CK_OFFSET",
+    "REAL_QID",
+    "REAL_TOPIC",
+    "TIMER_DELAY_LEVEL",
+    "TIMER_DELAY_SEC",
+    "TIMER_DEL_UNIQKEY",
+    "TIMER_DEQUEUE_MS",
+    "TIMER_ENQUEUE_MS",
+    "TIMER_OUT_MS",
+    "TIMER_ROLL_TIMES",
+    "TRANSACTION_CHECK_TIMES",
+    "TRAN_PREPARED_QUEUE_OFFSET",
+    "WAIT",
+    "__CRC32#",
+    "__transactionId__",
+];

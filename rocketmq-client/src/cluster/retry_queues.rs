@@ -1,0 +1,87 @@
+//! Whether a broker stores a message that is sent back in a queue that its group reads.
+//!
+//! A broker draws the queue from the group's `retryQueueNums`, but never enlarges the retry topic to that number. With 0 it stores
+//! nothing, not even a dead letter. It confirms the request in both cases.
+
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Peer, Transport};
+
+use crate::{
+    error::operation::OperationError,
+    protocol::{
+        admin::group_config::{GetAllGroups, GetGroup},
+        operation,
+    },
+};
+
+/// The `retryQueueNums` of a group at one broker.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RetryQueues {
+    /// `None` if the broker does not tell.
+    configured: Option<i32>,
+    /// False if the broker only returns the settings of all groups at once, as version 4 does.
+    pub(crate) is_cheap_to_read: bool,
+}
+
+/// What becomes of a send-back that the broker confirms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SendBackSafety {
+    Safe,
+    /// The message may be discarded, or stored in a queue that nobody reads.
+    Unsafe,
+    Unknown,
+}
+
+impl RetryQueues {
+    /// Reads the settings of `group`, which has the namespace. The proxy and access control may refuse that.
+    pub(crate) async fn read(
+        transport: &Transport,
+        peer: &Peer,
+        group: &str,
+        options: CallOptions,
+    ) -> Result<Self, OperationError> {
+        let (settings, is_cheap_to_read) =
+            match operation::call(transport, peer, &GetGroup { group }, Bytes::new(), options).await {
+                Err(error) if error.is_unsupported() => {
+                    let mut all =
+                        operation::call(transport, peer, &GetAllGroups, Bytes::new(), options).await?;
+                    (all.remove(group), false)
+                }
+                one => (Some(one?), true),
+            };
+        Ok(Self { configured: settings.map(|settings| settings.retry_queue_nums), is_cheap_to_read })
+    }
+
+    /// `readable` is the number of queues of the retry topic. It is `None` where they do not matter: for a dead letter, and for a topic
+    /// that the send-back will create.
+    pub(crate) const fn safety(self, readable: Option<i32>) -> SendBackSafety {
+        match (self.configured, readable) {
+            (Some(..=0), _) | (_, Some(..=0)) => SendBackSafety::Unsafe,
+            (Some(configured), Some(readable)) if readable < configured => SendBackSafety::Unsafe,
+            (Some(_), _) => SendBackSafety::Safe,
+            (None, _) => SendBackSafety::Unknown,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SendBackSafety::*, *};
+
+    #[test]
+    fn a_send_back_is_safe_if_each_queue_that_the_broker_can_draw_is_read() {
+        for (configured, readable, expected) in [
+            (Some(1), Some(1), Safe),
+            (Some(1), Some(4), Safe),
+            (Some(4), None, Safe),
+            (Some(4), Some(1), Unsafe),
+            (Some(0), Some(1), Unsafe),
+            (Some(0), None, Unsafe),
+            (None, Some(0), Unsafe),
+            (None, Some(1), Unknown),
+        ] {
+            let queues = RetryQueues { configured, is_cheap_to_read: true };
+            assert_eq!(queues.safety(readable), expected, "{configured:?} {readable:?}");
+        }
+    }
+}

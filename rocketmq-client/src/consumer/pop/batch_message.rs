@@ -1,0 +1,63 @@
+//! A message of a batch that is stored as one record.
+//!
+//! A broker delivers a record again by copying it to a retry topic, where its store refuses a batch (`HookUtils.checkInnerBatch`). Nobody is
+//! told. So the consumer keeps each such message until it is acked, and sends a copy if it is not.
+
+use std::{
+    fmt,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use crate::message::received::PackedMessage;
+
+/// Keeps a message until it is settled. `O` is its outcome.
+pub(super) struct BatchMessage<O> {
+    unsettled: Mutex<Option<PackedMessage>>,
+    /// Sends the copy in the background. The outcome is `None` if the message was dropped without one.
+    send_copy: Box<dyn Fn(PackedMessage, Option<O>) + Send + Sync>,
+}
+
+impl<O> BatchMessage<O> {
+    pub(super) fn new(
+        message: PackedMessage,
+        send_copy: impl Fn(PackedMessage, Option<O>) + Send + Sync + 'static,
+    ) -> Self {
+        Self { unsettled: Mutex::new(Some(message)), send_copy: Box::new(send_copy) }
+    }
+
+    /// The message, unless it is settled.
+    pub(super) fn unsettled(&self) -> Option<PackedMessage> {
+        self.lock().clone()
+    }
+
+    /// Records that the message needs no copy, or has one.
+    pub(super) fn settled(&self) {
+        *self.lock() = None;
+    }
+
+    /// Sends a copy in the background, unless the message is settled.
+    pub(super) fn send_copy(&self, outcome: Option<O>) {
+        let unsettled = self.lock().take();
+        if let Some(message) = unsettled {
+            (self.send_copy)(message, outcome);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<PackedMessage>> {
+        // No code that can panic runs under the lock.
+        self.unsettled.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Covers a delivery that is dropped, a handler that panics, a message that expires in the buffer, and a copy that has failed.
+impl<O> Drop for BatchMessage<O> {
+    fn drop(&mut self) {
+        self.send_copy(None);
+    }
+}
+
+impl<O> fmt::Debug for BatchMessage<O> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BatchMessage").finish_non_exhaustive()
+    }
+}
