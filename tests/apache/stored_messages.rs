@@ -147,18 +147,15 @@ async fn resend_to_members(cluster: &Cluster, admin: &mut MqAdmin) {
     );
     let java = java_member(cluster, "resenders", &["resent", "paid"]);
     assert!(!java.lines().contains(&id));
+    // The broker would discard a send-back now, so Java gets a copy that this client has made.
+    let no_retry_queues = r#"{"groupName":"resenders","retryQueueNums":0}"#;
+    cluster.request(0, 200, &[], no_retry_queues).expect("a running broker");
     assert_eq!(
         Vec::from_iter(objects(cluster, resend).iter().map(|line| text(line, "outcome"))),
         ["planned", "done"]
     );
     eventually(|| java.lines().contains(&id).then_some(()).ok_or(java.lines())).await;
     assert_eq!(objects(cluster, "message read -t resent").len(), 1, "other groups get no copy");
-
-    cluster
-        .request(0, 200, &[], r#"{"groupName":"resenders","retryQueueNums":0}"#)
-        .expect("a running broker");
-    let error = run(cluster, resend).expect_err("the broker would discard the copy");
-    assert!(error.contains("retryQueueNums=0"), "{error}");
 }
 
 /// `printMsg` must show exactly `messages`.

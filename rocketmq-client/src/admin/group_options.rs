@@ -12,7 +12,7 @@ pub struct GroupOptions {
     pub allows_broadcast: bool,
     /// Whether a proxy delivers to its gRPC consumers in order. Default `false`. Brokers before 5.0 do not store it.
     pub is_ordered: bool,
-    /// The number of queues of the retry topic. With 0, the broker discards failed messages. Default 1, at most `i32::MAX`.
+    /// The number of queues of the retry topic. With 0, the broker discards the messages that Java's consumers send back. Default 1, at most `i32::MAX`.
     pub retry_queues: u32,
     /// How often a message is retried for consumers that have no limit of their own. Default 16, at most `i32::MAX`.
     pub max_retries: u32,

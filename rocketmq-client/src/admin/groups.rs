@@ -8,15 +8,19 @@ use super::{
     group_options::GroupOptions,
     handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, try_all},
+    topic_broker::TopicBroker,
 };
 use crate::{
     compatibility::Feature,
+    message::queue::RETRY_PREFIX,
     protocol::{
         admin::{
             consumer_connections::GetConsumerConnections,
+            create_topic::CreateTopic,
             group_config::{CreateGroup, DeleteGroup, GetAllGroups},
         },
         json::JsonBody as _,
+        route::{DEFAULT_TOPIC, TopicRoute},
     },
 };
 
@@ -63,6 +67,9 @@ impl Admin {
     /// Creates `group` at the masters of `brokers`. If it exists, it keeps its offsets, and its settings are replaced: those that
     /// `options` lacks, such as a retry policy, return to the broker's defaults.
     ///
+    /// An existing retry topic with fewer queues than [`GroupOptions::retry_queues`] is enlarged first, because brokers would store retries
+    /// in queues that nobody reads. That needs the permission to create topics. A broker that refuses it keeps the old settings.
+    ///
     /// # Errors
     ///
     /// The name is invalid, or as for [`groups`](Self::groups). No broker was asked.
@@ -78,9 +85,15 @@ impl Admin {
     ) -> Result<Vec<BrokerOutcome<()>>, AdminError> {
         let body = &options.for_group(self.qualify_group(group)?).to_json();
         let deadline = RequestDeadline::after(self.timeout);
-        let create =
-            |broker: BrokerCaller| async move { broker.call_with_body(&CreateGroup, body.clone()).await };
-        Ok(self.fan_out(self.targets(brokers, deadline).await?, deadline, create).await)
+        let targets = self.targets(brokers, deadline).await?;
+        let retry_topic = &self.retry_topic(group, deadline).await?;
+        let create = |broker: BrokerCaller| async move {
+            if let Some(topic) = retry_topic.iter().find(|topic| *topic.name == *broker.name) {
+                enlarge_retry_topic(&broker, group, topic, options.retry_queues).await?;
+            }
+            broker.call_with_body(&CreateGroup, body.clone()).await
+        };
+        Ok(self.fan_out(targets, deadline, create).await)
     }
 
     /// Deletes the settings and the offsets of `group` at the masters of `brokers`. It also succeeds at those that do not have the group.
@@ -112,6 +125,44 @@ impl Admin {
         };
         Ok(self.fan_out(self.targets(brokers, deadline).await?, deadline, delete).await)
     }
+
+    /// The brokers that have the topic `%RETRY%<group>`.
+    pub(crate) async fn retry_topic(
+        &self,
+        group: &str,
+        deadline: RequestDeadline,
+    ) -> Result<Vec<TopicBroker>, AdminError> {
+        match self.route_until(&format!("{RETRY_PREFIX}{group}"), deadline).await {
+            Err(AdminError::TopicNotFound(_) | AdminError::InvalidTopic(_)) => Ok(Vec::new()),
+            route => Ok(route?.into_entries()),
+        }
+    }
+}
+
+/// Never removes queues, which may have messages.
+async fn enlarge_retry_topic(
+    broker: &BrokerCaller,
+    group: &str,
+    topic: &TopicBroker,
+    queues: u32,
+) -> Result<(), AdminError> {
+    if topic.read_queues >= queues {
+        return Ok(());
+    }
+    let queues = i32::try_from(queues.max(topic.write_queues)).unwrap_or(i32::MAX);
+    let name = format!("{RETRY_PREFIX}{group}");
+    let request = CreateTopic {
+        topic: broker.admin.qualify(&name),
+        default_topic: DEFAULT_TOPIC.into(),
+        read_queue_nums: queues,
+        write_queue_nums: queues,
+        // As brokers create it. The permissions in the route also reflect those of the broker.
+        perm: TopicRoute::PERM_READ | TopicRoute::PERM_WRITE,
+        sys_flag: 0,
+        order: false,
+        attributes: None,
+    };
+    broker.call(&request).await
 }
 
 async fn list(broker: BrokerCaller) -> Result<Vec<GroupListing>, AdminError> {

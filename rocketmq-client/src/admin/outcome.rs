@@ -155,7 +155,7 @@ impl BrokerCaller {
         self.queue(topic, queue_id).first_from(time_ms).await.map_err(|error| self.failure(error))
     }
 
-    fn options(&self) -> CallOptions {
+    pub(super) fn options(&self) -> CallOptions {
         let mut options = CallOptions::from(self.deadline);
         options.admission = Admission::Wait;
         options

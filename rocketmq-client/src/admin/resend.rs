@@ -1,9 +1,12 @@
 //! Delivering dead letters to their group again.
 //!
-//! The broker makes the copy, as for a failed message. A send to the retry topic would become a dead letter again whenever the group
-//! holds a queue lock, and a send to the original topic would reach every group.
+//! The broker makes the copy, as for a failed message, unless it would lose it. A send to the retry topic is the second choice, because it
+//! becomes a dead letter again whenever the group holds a queue lock. A send to the original topic would reach every group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    time::Duration,
+};
 
 use rocketmq_transport::RequestDeadline;
 
@@ -14,12 +17,13 @@ use super::{
     outcome::{BrokerCaller, BrokerOutcome, Target},
 };
 use crate::{
-    error::operation::OperationError,
-    message::{queue::DEAD_LETTER_PREFIX, received::ReceivedMessage},
-    protocol::{
-        admin::group_config::{GetAllGroups, GetGroup},
-        consume::send_back::SendBack,
+    cluster::{
+        message_copy::{CopyTarget, MessageCopy},
+        retry_queues::{RetryQueues, SendBackSafety},
     },
+    error::operation::OperationError,
+    message::{queue::DEAD_LETTER_PREFIX, received::ReceivedMessage, stored::StoredRecord},
+    protocol::{admin::view_message::ViewMessage, consume::send_back::SendBack},
 };
 
 /// How a group receives its retries. Brokers cannot tell, and a copy in the wrong retry topic is not delivered.
@@ -44,8 +48,8 @@ pub enum ResendMode {
 pub struct ResentLetters {
     /// Each dead letter with its result. After a failure, [`AdminError::certainty`] says whether it may have been resent.
     pub letters: Vec<(ReceivedMessage, Result<(), AdminError>)>,
-    /// Whether the broker has shown that the group has retry queues. Without any, it confirms each copy and stores none. False if it has
-    /// refused to show the settings, as the proxy does.
+    /// Whether the broker has shown the settings of the group. False if it has refused to, as the proxy does. It then confirms copies that
+    /// never arrive if `retryQueueNums` is 0, or more than the retry topic has.
     pub has_checked_retry_queues: bool,
 }
 
@@ -58,8 +62,11 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// As for [`dead_letters`](Self::dead_letters); nothing was resent. Nor has a broker whose outcome is an error resent anything, such as
-    /// one at which the group has [no retry queues](OperationError::NoRetryQueues).
+    /// As for [`dead_letters`](Self::dead_letters); nothing was resent. Nor has a broker whose outcome is an error resent anything.
+    ///
+    /// If `retryQueueNums` is 0, or more than the retry topic has, the client sends the copies itself. A letter then fails with
+    /// [`OperationError::NoRetryQueues`] if the topic has no queue, or if an ordered member holds a queue lock at a broker of version 5,
+    /// which makes the copy another dead letter. [`create_group`](Self::create_group) repairs both.
     ///
     /// # Cancel safety
     ///
@@ -111,24 +118,22 @@ async fn resend(
     let own = Vec::from_iter(letters.iter().filter(|letter| *letter.queue().broker() == *broker.name));
     let requests = Vec::from_iter(own.iter().map(|letter| request(letter, group, mode)));
     let groups = BTreeSet::from_iter(requests.iter().map(|request| &*request.group));
-    let mut resent = ResentLetters { letters: Vec::new(), has_checked_retry_queues: true };
+    let mut safeties = BTreeMap::new();
     for group in groups {
-        match retry_queues(&broker, group).await? {
-            Some(1..) => {}
-            Some(_) => {
-                return Err(broker.failure(OperationError::NoRetryQueues { broker: broker.name.clone() }));
-            }
-            None => resent.has_checked_retry_queues = false,
-        }
+        safeties.insert(group, safety(&broker, group).await?);
     }
-    // The messages of a batch may be one record, which is copied whole.
+    let has_checked_retry_queues = safeties.values().all(|safety| *safety != SendBackSafety::Unknown);
+    let mut resent = ResentLetters { letters: Vec::new(), has_checked_retry_queues };
+    // The messages of a batch may be one record, which a send-back copies whole.
     let mut records = BTreeMap::new();
     for (letter, request) in own.into_iter().zip(&requests) {
-        let result = match records.remove(&request.log_offset) {
-            Some(result) => result,
-            None => broker.call(request).await,
+        let result = match records.entry(request.log_offset) {
+            _ if safeties[&*request.group] == SendBackSafety::Unsafe => {
+                send_copy(&broker, group, letter, mode).await
+            }
+            Entry::Occupied(record) => Result::clone(record.get()),
+            Entry::Vacant(record) => record.insert(broker.call(request).await).clone(),
         };
-        records.insert(request.log_offset, result.clone());
         resent.letters.push((letter.clone(), result));
     }
     Ok(resent)
@@ -142,7 +147,7 @@ fn request<'a>(letter: &'a ReceivedMessage, group: &'a str, mode: ResendMode) ->
             ResendMode::Pop => format!("{group}_{topic}").into(),
         },
         log_offset: letter.log_offset(),
-        delay_level: 1,
+        delay_level: FIRST_LEVEL,
         max_retries: Some(i32::MAX),
         message_id: letter.message_id().into(),
         topic: topic.into(),
@@ -150,18 +155,51 @@ fn request<'a>(letter: &'a ReceivedMessage, group: &'a str, mode: ResendMode) ->
     }
 }
 
-/// The number of retry queues of `group`. `None` if the broker does not tell.
-async fn retry_queues(broker: &BrokerCaller, group: &str) -> Result<Option<i32>, AdminError> {
-    let settings = match broker.call(&GetGroup { group }).await {
-        Err(AdminError::Broker(failure)) if failure.error().is_unsupported() => {
-            broker.call(&GetAllGroups).await.map(|mut all| all.remove(group))
-        }
-        one => one.map(Some),
+async fn safety(broker: &BrokerCaller, group: &str) -> Result<SendBackSafety, AdminError> {
+    let queues = match RetryQueues::read(
+        &broker.admin.client.transport,
+        &broker.peer,
+        group,
+        broker.options(),
+    )
+    .await
+    {
+        Err(OperationError::Answer { .. }) => return Ok(SendBackSafety::Unknown),
+        queues => queues.map_err(|error| broker.failure(error))?,
     };
-    match settings {
-        Err(AdminError::Broker(failure)) if matches!(failure.error(), OperationError::Answer { .. }) => {
-            Ok(None)
+    let topic = broker.admin.retry_topic(group, broker.deadline).await?;
+    let topic = topic.iter().find(|topic| *topic.name == *broker.name);
+    Ok(queues.safety(topic.map(|topic| i32::try_from(topic.read_queues).unwrap_or(i32::MAX))))
+}
+
+async fn send_copy(
+    broker: &BrokerCaller,
+    group: &str,
+    letter: &ReceivedMessage,
+    mode: ResendMode,
+) -> Result<(), AdminError> {
+    let client = &broker.admin.client;
+    let no_queues = || broker.failure(OperationError::NoRetryQueues { broker: broker.name.clone() });
+    let mut letter = letter.clone();
+    letter.set_topic(original_topic(&letter, group).into());
+    let copy = MessageCopy::new(&letter, group, client.routes.namespace()).await.ok_or_else(no_queues)?;
+    let target = match mode {
+        ResendMode::Group => CopyTarget::Retry { delay_level: FIRST_LEVEL },
+        ResendMode::Pop => {
+            CopyTarget::PopRetry { delay: Duration::ZERO, next_attempt: letter.attempt().saturating_add(1) }
         }
-        settings => Ok(settings?.map(|settings| settings.retry_queue_nums)),
+    };
+    let sent = copy.send(&client.transport, (&broker.name, &broker.peer), target, broker.options()).await;
+    let Some(id) = sent.map_err(|error| broker.failure(error))? else { return Ok(()) };
+    // The response does not say whether a queue lock has diverted the copy. If its record cannot be read, the confirmation counts.
+    let topic = format!("{DEAD_LETTER_PREFIX}{group}");
+    let record =
+        broker.call(&ViewMessage { topic: &topic, log_offset: id.log_offset }).await.unwrap_or_default();
+    if StoredRecord::decode(&record).is_ok_and(|record| record.topic == topic) {
+        Err(no_queues())
+    } else {
+        Ok(())
     }
 }
+
+const FIRST_LEVEL: i32 = 1;

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use rocketmq_transport::Code;
+use rocketmq_transport::{Code, RequestDeadline};
 use tokio::time::sleep;
 
 use super::{
@@ -47,14 +47,42 @@ async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Symptoms)
     let options = &probe.options;
     let admin = Admin::new(Arc::clone(&probe.client)).timeout(options.timeout);
     let group = admin.describe_group(name).await?;
-    let first = Look { group: &group, options }.symptoms();
+    let first =
+        &Look { group: &group, options }.symptoms() | &retry_queues(&admin, name, &group, options).await;
     if first.is_empty() {
         return Ok((group, first));
     }
     sleep(options.watch).await;
     let group = admin.describe_group(name).await?;
-    let second = Look { group: &group, options }.symptoms();
+    let second =
+        &Look { group: &group, options }.symptoms() | &retry_queues(&admin, name, &group, options).await;
     Ok((group, &first & &second))
+}
+
+/// The brokers that discard the messages that are sent back, or store them in queues that the retry topic lacks.
+async fn retry_queues(
+    admin: &Admin,
+    name: &str,
+    group: &GroupDescription,
+    options: &DoctorOptions,
+) -> Symptoms {
+    let look = Look { group, options };
+    if look.is_broadcast() {
+        return Symptoms::new();
+    }
+    // The name servers have checks of their own.
+    let topic = admin.retry_topic(name, RequestDeadline::after(options.timeout)).await.unwrap_or_default();
+    let case = |(broker, found): (&str, &GroupAtBroker)| {
+        let configured = found.options?.retry_queues;
+        match topic.iter().find(|topic| topic.name == broker).map(|topic| topic.read_queues) {
+            _ if configured == 0 => Some(format!("{broker} (retryQueueNums=0)")),
+            Some(queues) if queues < configured => {
+                Some(format!("{broker} (retryQueueNums={configured}, the topic has {queues})"))
+            }
+            Some(_) | None => None,
+        }
+    };
+    look.brokers().filter_map(case).map(|case| (RETRY_QUEUES, case)).collect()
 }
 
 fn report(list: &mut Checklist, look: &Look<'_>, symptoms: &Symptoms) {
@@ -277,6 +305,13 @@ const DISABLED: Problem = Problem {
     name: "group-disabled",
     summary: "the group gets no messages from these brokers",
     remedy: "Enable it again (consumeEnable) with `rmq group create --update`.",
+};
+const RETRY_QUEUES: Problem = Problem {
+    step: "members",
+    name: "retry-queues",
+    summary: "messages that Java's consumers send back to these brokers may never come again",
+    remedy: "Run `rmq group create --update --retry-queues N` with the group's other settings. N is its retryQueueNums, or 1 in place of 0. \
+             That enlarges the retry topic, and the retries that wait in its new queues are delivered.",
 };
 const NO_MEMBERS: Problem = Problem {
     step: "members",

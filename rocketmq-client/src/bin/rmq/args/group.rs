@@ -78,7 +78,7 @@ pub(crate) struct CreateGroupArgs {
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = value_parser!(u32).range(..=i64::from(i32::MAX)))]
     pub(crate) max_retries: u32,
 
-    /// Number of queues of the retry topic, from 1 to 1024
+    /// Number of queues of the retry topic, from 1 to 1024. An existing topic is enlarged, and never reduced
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1024))]
     pub(crate) retry_queues: u32,
 

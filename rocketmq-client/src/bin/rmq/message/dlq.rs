@@ -135,7 +135,7 @@ async fn resend(
     for (broker, _) in successes(&outcomes).filter(|(_, resent)| !resent.has_checked_retry_queues) {
         let broker = Excerpt::name(broker);
         stderr::print(&format!(
-            "warning: {broker} does not show the settings of the group; with retryQueueNums=0 it stores no copy"
+            "warning: {broker} does not show the settings of the group; no copy arrives with retryQueueNums=0, or more than the retry topic has"
         ));
     }
     match reports.iter().filter(|report| report.error.is_some()).count() {
