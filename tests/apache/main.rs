@@ -21,6 +21,7 @@ mod dead_letters;
 mod doctor;
 mod embedded;
 mod explain;
+mod failed_messages;
 mod failing;
 #[cfg(feature = "slow")]
 mod failover;
