@@ -150,16 +150,40 @@ impl Reset {
             ResetResponse::Accepted(offsets) => offsets,
             ResetResponse::NoMembers | ResetResponse::NoOffset => Vec::new(),
         };
-        let mut unstored = Vec::new();
+        let (mut unstored, mut passed_on) = (Vec::new(), Vec::new());
         for reset in &mut queues {
             let accepted = accepted.iter().find(|it| it.queue.queue_id == reset.queue.id().cast_signed());
             reset.to = accepted.filter(|_| !is_corrected).map_or(reset.to, |it| it.offset);
             if is_ignored || accepted.is_none() {
                 unstored.push(reset.clone());
+            } else if !ids.is_empty() {
+                passed_on.push(reset.clone());
             }
         }
+        unstored.extend(self.unmoved(broker, passed_on).await.map_err(after_a_change)?);
         self.commit(broker, &unstored).await?;
         Ok(queues)
+    }
+
+    /// The `queues` whose committed offset shows nothing of the reset. A broker that leaves a reset to the members stores nothing, so a
+    /// queue without a live owner would lose it. The others are not committed, because that could set back a member that has followed.
+    async fn unmoved(
+        &self,
+        broker: &BrokerCaller,
+        queues: Vec<QueueReset>,
+    ) -> Result<Vec<QueueReset>, AdminError> {
+        let read =
+            |reset: &QueueReset| broker.committed(&self.group, &self.topic, reset.queue.id().cast_signed());
+        let committed = try_all(queues.iter().map(read).collect()).await?;
+        let is_unmoved = |QueueReset { from, to, .. }: &QueueReset, committed: Option<i64>| {
+            if *from > Some(*to) { committed >= *from } else { committed < Some(*to) }
+        };
+        Ok(queues
+            .into_iter()
+            .zip(committed)
+            .filter(|(reset, now)| is_unmoved(reset, *now))
+            .map(|(reset, _)| reset)
+            .collect())
     }
 
     async fn plan(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
