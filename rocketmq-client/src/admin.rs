@@ -16,6 +16,10 @@ mod outcome;
 mod read_queue;
 mod resend;
 mod reset;
+mod reset_check;
+mod reset_evidence;
+mod reset_report;
+mod reset_watch;
 mod topic_broker;
 mod topic_options;
 
@@ -37,6 +41,8 @@ pub use self::{
     read_queue::QueuePage,
     resend::{ResendMode, ResentLetters},
     reset::{QueueReset, ResetPoint},
+    reset_check::ResetCheckOptions,
+    reset_report::{CheckedReset, MemberReset, ResetStatus, UncheckedReason},
     topic_broker::TopicBroker,
     topic_options::{TopicMessageType, TopicOptions, TopicPermission},
 };

@@ -86,11 +86,11 @@ pub use self::core::{
 };
 pub use address::AddressMapError;
 pub use admin::{
-    Admin, AdminError, BrokerDescription, BrokerOutcome, BrokerRuntimeInfo, BrokerSelection,
+    Admin, AdminError, BrokerDescription, BrokerOutcome, BrokerRuntimeInfo, BrokerSelection, CheckedReset,
     DeadLetterFilter, FoundMessages, GroupAtBroker, GroupDescription, GroupListing, GroupOptions, GroupQueue,
-    GroupSubscription, Listing, MemberDescription, MemberReport, QueuePage, QueueRange, QueueReset,
-    ResendMode, ResentLetters, ResetPoint, TopicBroker, TopicDeletion, TopicMessageType, TopicOptions,
-    TopicPermission,
+    GroupSubscription, Listing, MemberDescription, MemberReport, MemberReset, QueuePage, QueueRange,
+    QueueReset, ResendMode, ResentLetters, ResetCheckOptions, ResetPoint, ResetStatus, TopicBroker,
+    TopicDeletion, TopicMessageType, TopicOptions, TopicPermission, UncheckedReason,
 };
 pub use client::{Client, ClientBuilder};
 pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};

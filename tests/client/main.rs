@@ -3,6 +3,7 @@
 mod addresses;
 mod admin;
 mod admin_outcomes;
+mod admin_resets;
 mod application_tests;
 mod attempts;
 mod auto_batch;

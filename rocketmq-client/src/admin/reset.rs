@@ -67,17 +67,18 @@ impl Admin {
         to: ResetPoint,
         brokers: &BrokerSelection,
     ) -> Result<Vec<BrokerOutcome<Vec<QueueReset>>>, AdminError> {
-        let reset = &Reset { group: self.qualify_group(group)?, topic: self.qualify(topic).into(), to };
+        let reset = &Reset::new(self, group, topic, to)?;
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.selected_of_topic(topic, brokers, deadline).await?;
         Ok(self.fan_out(targets, deadline, |broker| async move { reset.plan(&broker).await }).await)
     }
 
-    /// Moves the offsets of `group` in the queues of `topic` at `brokers`, backward or forward. Running members follow.
+    /// Moves the offsets of `group` in the queues of `topic` at `brokers`, backward or forward. Running members follow later;
+    /// [`reset_and_check`](Self::reset_and_check) also waits for that.
     ///
-    /// A broker of version 4 passes the reset on to the members, which store it with their next commit. Stop consumers that are not
-    /// registered there, because they overwrite it. Members that broadcast keep their own offsets, and may miss a reset. Static topics
-    /// need [`Offsets::commit`](crate::Offsets::commit).
+    /// A broker before 5.2 only passes the reset on to the members, so this call also commits the offsets there, for queues that have no
+    /// owner at the moment. Stop consumers that are not registered there, because they overwrite it. Members that broadcast keep their own
+    /// offsets, and may miss a reset. Static topics need [`Offsets::commit`](crate::Offsets::commit).
     ///
     /// # Errors
     ///
@@ -94,13 +95,13 @@ impl Admin {
         to: ResetPoint,
         brokers: &BrokerSelection,
     ) -> Result<Vec<BrokerOutcome<Vec<QueueReset>>>, AdminError> {
-        let reset = &Reset { group: self.qualify_group(group)?, topic: self.qualify(topic).into(), to };
+        let reset = &Reset::new(self, group, topic, to)?;
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.selected_of_topic(topic, brokers, deadline).await?;
         Ok(self.fan_out(targets, deadline, |broker| async move { reset.run(&broker).await }).await)
     }
 
-    async fn selected_of_topic(
+    pub(super) async fn selected_of_topic(
         &self,
         topic: &str,
         brokers: &BrokerSelection,
@@ -120,14 +121,18 @@ impl Admin {
 }
 
 /// The arguments of a reset. The names have the namespace.
-struct Reset {
-    group: String,
-    topic: String,
+pub(super) struct Reset {
+    pub(super) group: String,
+    pub(super) topic: String,
     to: ResetPoint,
 }
 
 impl Reset {
-    async fn run(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
+    pub(super) fn new(admin: &Admin, group: &str, topic: &str, to: ResetPoint) -> Result<Self, AdminError> {
+        Ok(Self { group: admin.qualify_group(group)?, topic: admin.qualify(topic).into(), to })
+    }
+
+    pub(super) async fn run(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
         let (group, topic) = (&*self.group, &*self.topic);
         let mut queues = self.plan(broker).await?;
         let members = broker.call(&GetConsumerConnections { group }).await?;

@@ -87,6 +87,25 @@ async fn the_filter_of_a_member_stays_text_and_its_group_is_not_deleted() {
     assert!(run(&broker, "group delete -g g --yes", 1).await.err.contains("has members; stop them first"));
 }
 
+#[tokio::test]
+async fn a_reset_names_the_members_that_it_cannot_check() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    // The embedded broker knows neither resets nor requests to members. With this status, `rmq` commits the offsets.
+    broker.set_faults(FaultSite::EveryBroker, ["code=222,answer=206".parse().unwrap()]).unwrap();
+    let member = client(&broker).group_consumer("g").subscribe("t", MessageFilter::All).build().unwrap();
+    member.start().await.unwrap();
+    let (line, id) = ("group reset -g g -t t --to earliest --yes", member.member_id());
+    let out = run(&broker, line, 0).await.out;
+    assert!(
+        out.contains("g reset at broker-0\n") && out.contains(&format!("{id}  -       not checked: ")),
+        "{out}"
+    );
+    let out = run(&broker, &format!("{line} --wait 0 --output json"), 0).await.out;
+    let outcome: Value = out.lines().last().unwrap().parse().unwrap();
+    let unchecked = json!({ "id": id, "status": "unchecked", "queue_ids": [], "reason": "it was not asked" });
+    assert_eq!((&outcome["outcome"], &outcome["members"]), (&json!("done"), &json!([unchecked])));
+}
+
 fn client(broker: &EmbeddedBroker) -> Client {
     Client::builder().namesrv(&broker.namesrv().to_string()).build().expect("the settings are valid")
 }

@@ -1,6 +1,6 @@
 //! The state of one member of a consumer group. A broker passes the request of an operator on to the member, and its response back.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Fields, Header};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::{
     code,
     heartbeat::SubscriptionData,
-    json::{JsonBody, Parsed},
+    json::{JsonBody, Parsed, QueueName},
     operation::Operation,
     queue_map::{QueueMap, to_json_with_object_keys},
 };
@@ -49,6 +49,28 @@ pub(crate) struct RunningInfo {
     /// By topic.
     pub(crate) status_table: BTreeMap<String, TopicRates>,
 }
+
+impl RunningInfo {
+    /// Whether the member reports the resets that it follows.
+    pub(crate) fn reports_resets(&self) -> bool {
+        self.properties.get(REPORTS_RESETS).is_some_and(|value| value == "true")
+    }
+
+    /// The offset of the last reset that the member has followed in `queue`, and how long ago that was.
+    pub(crate) fn followed_reset(&self, queue: &QueueName) -> Option<(i64, Duration)> {
+        let (offset, age_ms) = self.properties.get(&reset_key(queue))?.as_str()?.split_once(',')?;
+        Some((offset.parse().ok()?, Duration::from_millis(age_ms.parse().ok()?)))
+    }
+}
+
+/// The property in which a member of this crate reports the last reset that it has followed since it took `queue`. The value is
+/// `<offset>,<age in ms>`. Other versions rely on both formats.
+pub(crate) fn reset_key(queue: &QueueName) -> String {
+    format!("reset:{}@{}:{}", queue.topic, queue.broker_name, queue.queue_id)
+}
+
+/// The property that is `true` at a member that sets those of [`reset_key`].
+pub(crate) const REPORTS_RESETS: &str = "reportsResets";
 
 impl JsonBody for RunningInfo {
     fn to_json(&self) -> Bytes {

@@ -1,10 +1,13 @@
 //! The arguments of `rmq cluster` and `rmq group`.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand, value_parser};
 
 use super::{
     OffsetPoint,
     client::{ClientArgs, OutputFormat},
+    values::seconds_or_zero,
 };
 use crate::plan::ConfirmArgs;
 
@@ -46,9 +49,11 @@ pub(crate) enum GroupCommand {
     /// Moves the offsets of a consumer group in a topic, with or without running members
     ///
     /// The offsets are calculated again for the change, so `latest` includes messages that arrive after the plan. --timeout
-    /// applies to the plan, and again to the change.
+    /// applies to the plan, again to the change, and to each request to the members.
     ///
-    /// Exit code: 0 reset everywhere, 1 not reset at some brokers, or no --yes, 2 invalid arguments.
+    /// It waits until the running members have followed, and names those that have not, and those that it cannot check.
+    ///
+    /// Exit code: 0 reset everywhere, 1 not reset at some brokers, a member has not followed, or no --yes, 2 invalid arguments.
     Reset(ResetGroupArgs),
 }
 
@@ -132,6 +137,10 @@ pub(crate) struct ResetGroupArgs {
     /// Where the group continues: `earliest`, `latest`, or a time as for `rmq offsets --at`
     #[arg(long, value_name = "TIME")]
     pub(crate) to: OffsetPoint,
+
+    /// How long running members may take to follow; 0 checks none. A bare number is seconds
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds_or_zero)]
+    pub(crate) wait: Duration,
 
     #[command(flatten)]
     pub(crate) change: ChangeGroupArgs,

@@ -1,0 +1,160 @@
+//! Resetting the offsets of a consumer group, and watching its members until they have followed.
+//!
+//! The check only reads. A pull would use up a pending reset, and a commit could set back a member that has followed.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use rocketmq_transport::RequestDeadline;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    brokers::BrokerSelection,
+    error::AdminError,
+    handle::Admin,
+    outcome::{BrokerCaller, BrokerOutcome},
+    reset::{Reset, ResetPoint},
+    reset_report::{CheckedReset, UncheckedReason},
+    reset_watch::{Reports, Watch},
+};
+use crate::{
+    address::identity::takes_a_share,
+    protocol::admin::{
+        consumer_connections::GetConsumerConnections, group_progress::GetConsumeStats,
+        running_info::GetRunningInfo,
+    },
+};
+
+/// The options of [`Admin::reset_and_check`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ResetCheckOptions {
+    /// The brokers at which the offsets are reset. Default: all.
+    pub brokers: BrokerSelection,
+    /// How long members may take to follow. Default: 60 s; an idle Java member needs about 20 s. With zero, no member is asked.
+    pub wait: Duration,
+}
+
+impl Default for ResetCheckOptions {
+    fn default() -> Self {
+        Self { brokers: BrokerSelection::All, wait: Duration::from_secs(60) }
+    }
+}
+
+impl Admin {
+    /// Does the same as [`reset_offsets`](Self::reset_offsets), and waits until the running members have followed.
+    ///
+    /// Members are asked for their offsets before the reset, and then five times a second until they have followed or
+    /// [`wait`](ResetCheckOptions::wait) is over. The timeout applies to the reset, and to each of these requests. Members that cannot be
+    /// asked are [`Unchecked`](crate::ResetStatus::Unchecked), and are not waited for. Consumers that are not registered are not seen.
+    ///
+    /// # Errors
+    ///
+    /// As for [`reset_offsets`](Self::reset_offsets). A member that has not followed is no error: see [`CheckedReset::not_followed`].
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, some or all of the queues may be reset.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use rocketmq_client::{Admin, AdminError, ResetCheckOptions, ResetPoint};
+    /// # async fn doc(admin: Admin) -> Result<(), AdminError> {
+    /// let options = ResetCheckOptions::default();
+    /// for outcome in admin.reset_and_check("billing", "orders", ResetPoint::Earliest, &options).await? {
+    ///     for member in outcome.result?.not_followed() {
+    ///         println!("{} has not followed at {}", member.id, outcome.broker);
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn reset_and_check(
+        &self,
+        group: &str,
+        topic: &str,
+        to: ResetPoint,
+        options: &ResetCheckOptions,
+    ) -> Result<Vec<BrokerOutcome<CheckedReset>>, AdminError> {
+        let reset = &Reset::new(self, group, topic, to)?;
+        let deadline = RequestDeadline::after(self.timeout);
+        let targets = self.selected_of_topic(topic, &options.brokers, deadline).await?;
+        let check = |broker| Check { reset, broker, wait: options.wait }.run();
+        Ok(self.fan_out(targets, deadline, check).await)
+    }
+}
+
+/// The requests of a reset and its check at one broker.
+struct Check<'a> {
+    reset: &'a Reset,
+    broker: BrokerCaller,
+    wait: Duration,
+}
+
+impl Check<'_> {
+    async fn run(self) -> Result<CheckedReset, AdminError> {
+        let before = self.ask(self.member_ids().await?).await;
+        let began = Instant::now();
+        let queues = self.reset.run(&self.caller()).await?;
+        let mut watch = Watch::new(&self.reset.topic, &queues, before);
+        let waiting = Instant::now();
+        while !self.wait.is_zero() {
+            self.look(&mut watch, began).await;
+            if !watch.is_waiting() || waiting.elapsed() >= self.wait {
+                break;
+            }
+            sleep(INTERVAL).await;
+        }
+        let members = watch.into_members();
+        Ok(CheckedReset { queues, members })
+    }
+
+    /// Asks the members once more. If the broker fails, what is known of the members stays.
+    async fn look(&self, watch: &mut Watch<'_>, began: Instant) {
+        if let Ok(ids) = self.member_ids().await {
+            watch.set_members(&ids);
+        }
+        let reports = self.ask(watch.to_ask()).await;
+        if reports.is_empty() {
+            return;
+        }
+        let elapsed = began.elapsed();
+        let request = GetConsumeStats { group: &self.reset.group, topic: Some(&self.reset.topic) };
+        let stats = self.caller().read("list of offsets", &request).await;
+        watch.stats = stats.map(|stats| stats.offset_table.0).unwrap_or_default();
+        for (id, report) in reports {
+            watch.observe(&id, report, elapsed);
+        }
+    }
+
+    async fn member_ids(&self) -> Result<Vec<String>, AdminError> {
+        Ok(self.caller().call(&GetConsumerConnections { group: &self.reset.group }).await?.member_ids())
+    }
+
+    async fn ask(&self, ids: Vec<String>) -> Reports {
+        let broker = &self.caller();
+        let ask = |id: String| async move {
+            let report = if self.wait.is_zero() {
+                Err(UncheckedReason::NotAsked)
+            } else if takes_a_share(&id) {
+                let request = GetRunningInfo { group: &self.reset.group, client_id: &id };
+                broker.read("state of a member", &request).await.map_err(UncheckedReason::Failed)
+            } else {
+                Err(UncheckedReason::NoReport)
+            };
+            (id, report)
+        };
+        join_all(ids.into_iter().map(ask)).await
+    }
+
+    /// The broker with a new deadline, so that a silent member does not use up the time of later requests.
+    fn caller(&self) -> BrokerCaller {
+        let BrokerCaller { admin, name, peer, .. } = &self.broker;
+        let deadline = RequestDeadline::after(admin.timeout);
+        BrokerCaller { admin: admin.clone(), name: Arc::clone(name), peer: peer.clone(), deadline }
+    }
+}
+
+/// Shorter than the 500 ms for which a Java member of version 5 stays at the new offset before it pulls.
+const INTERVAL: Duration = Duration::from_millis(200);
