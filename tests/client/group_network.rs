@@ -24,12 +24,12 @@ use rocketmq_transport::{
 use tokio::{
     sync::Notify,
     task::JoinHandle,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use crate::{
-    group_brokers::{Brokers, Caller, status, text, with_body},
-    network::{MS, PULL, ROUTE, lock, seed_once},
+    group_brokers::{Brokers, Caller, Server, status, text, with_body},
+    network::{MS, POP, PULL, ROUTE, lock, seed_once},
     pull_network::{SECOND, number, queue},
 };
 
@@ -37,7 +37,7 @@ pub(crate) const GROUP: &str = "billing";
 /// Stands for the codes of all requests to brokers.
 pub(crate) const ANY: i32 = -1;
 
-/// A name server at `ns:1`, and brokers at `<name>:1`.
+/// A name server at `ns:1`, and brokers at `<name>:1`. Replicas begin at `<name>:2`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cluster {
     brokers: Arc<Mutex<Brokers>>,
@@ -127,6 +127,38 @@ impl Cluster {
         Host { cluster: self.clone(), path: Arc::default(), cut: Arc::default() }
     }
 
+    /// Waits until `server` has stopped.
+    async fn stopped(&self, server: &Server) {
+        let went_down = self.brokers().went_down.clone();
+        while !self.brokers().is_down(server) {
+            went_down.notified().await;
+        }
+    }
+
+    /// Waits until a pull is due, and runs it. A server that stops forgets it.
+    async fn hold_pull(self, caller: Caller, pull: Command, arrived: Arc<Notify>) -> Option<Response> {
+        let poll_time = Duration::from_millis(number(&pull, "suspendTimeoutMillis").cast_unsigned());
+        // The message may have arrived before this task began.
+        if self.brokers().hold(&caller.server, &pull).is_some() {
+            tokio::select! {
+                biased;
+                () = self.stopped(&caller.server) => return None,
+                _ = timeout(poll_time, arrived.notified()) => {}
+            }
+        }
+        Some(self.brokers().respond(&caller, &pull))
+    }
+
+    /// Waits until a POP is due.
+    async fn hold_pop(&self, broker: &str, pop: &Command) {
+        let deadline = Instant::now() + Duration::from_millis(number(pop, "pollTime").cast_unsigned());
+        let changed = self.brokers().changed.clone();
+        loop {
+            let Some(until) = self.brokers().hold_pop(broker, pop, deadline) else { return };
+            let _ = timeout_at(until, changed.notified()).await;
+        }
+    }
+
     /// The settings of a member on a new host.
     pub(crate) fn member(&self) -> GroupConsumerBuilder {
         self.host().member()
@@ -179,14 +211,16 @@ impl Host {
         self.path().seen.iter().filter(|it| it.code().0 == code).cloned().collect()
     }
 
-    async fn serve(self, server: String, stream: Stream) {
+    async fn serve(self, server: Server, stream: Stream) {
         let id = self.cluster.connections.fetch_add(1, Ordering::Relaxed);
-        let connection = Connection { host: self.clone(), id, server, caller: OnceLock::new() };
+        let connection =
+            Connection { host: self.clone(), id, server: server.clone(), caller: OnceLock::new() };
         let mut config = ServerConfig::default();
         config.max_drain = Duration::ZERO;
         tokio::select! {
             biased;
             () = self.cut.notified() => {}
+            () = self.cluster.stopped(&server) => {}
             _ = serve(stream, SocketAddr::from(([127, 0, 0, 1], 1)), Arc::new(connection), config) => {}
         }
         let linger = self.path().linger;
@@ -210,11 +244,12 @@ impl Host {
 impl Connector for Host {
     fn connect<'a>(&'a self, peer: &'a Peer, _: DialOptions) -> Connecting<'a> {
         Box::pin(async move {
-            if self.path().refuses_connections {
+            let (broker, port) = peer.as_str().split_once(':').expect("a port");
+            let server = Server { broker: broker.to_owned(), port: port.parse().expect("a number") };
+            if self.path().refuses_connections || self.cluster.brokers().is_down(&server) {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
             let (near, far) = tokio::io::duplex(64 << 10);
-            let server = peer.as_str().trim_end_matches(":1").to_owned();
             tokio::spawn(self.clone().serve(server, Stream::new(far, WriteReport::Exact)));
             Ok(Stream::new(near, WriteReport::Exact))
         })
@@ -225,7 +260,7 @@ impl Connector for Host {
 struct Connection {
     host: Host,
     id: usize,
-    server: String,
+    server: Server,
     caller: OnceLock<Caller>,
 }
 
@@ -234,7 +269,7 @@ impl Connection {
     fn admit(&self, request: &Command) -> Option<Fault> {
         let (mut path, code) = (self.host.path(), request.code().0);
         path.seen.push(request.clone());
-        if path.faulty_broker.is_some_and(|broker| broker != self.server) {
+        if path.faulty_broker.is_some_and(|broker| broker != self.server.broker) {
             return None;
         }
         let code = if code == ROUTE || path.faults.contains_key(&code) { code } else { ANY };
@@ -244,19 +279,22 @@ impl Connection {
         }
     }
 
-    async fn respond(&self, request: &Command) -> Response {
+    async fn respond(&self, request: Command) -> Option<Response> {
+        let (cluster, caller) = (&self.host.cluster, self.caller.get().expect("it has connected"));
         match request.code().0 {
-            ROUTE => return self.host.route(text(request, "topic")),
+            ROUTE => return Some(self.host.route(text(&request, "topic"))),
             PULL => {
-                let hold = self.host.cluster.brokers().hold(&self.server, request);
+                let hold = cluster.brokers().hold(&self.server, &request);
                 if let Some(arrived) = hold {
-                    let poll_time = number(request, "suspendTimeoutMillis").cast_unsigned();
-                    let _ = timeout(Duration::from_millis(poll_time), arrived.notified()).await;
+                    // In a task, because a held pull also runs if its connection has ended.
+                    let held = cluster.clone().hold_pull(caller.clone(), request, arrived);
+                    return tokio::spawn(held).await.ok()?;
                 }
             }
+            POP => cluster.hold_pop(&self.server.broker, &request).await,
             _ => {}
         }
-        self.host.cluster.brokers().respond(self.caller.get().expect("it has connected"), request)
+        Some(cluster.brokers().respond(caller, &request))
     }
 }
 
@@ -271,13 +309,13 @@ impl Handler for Connection {
             None => (self.host.latency(), self.host.latency()),
         };
         wait(before).await;
-        let response = self.respond(&request).await;
+        let response = self.respond(request).await;
         wait(after).await;
-        Some(response)
+        response
     }
 
     fn connected(&self, _: SocketAddr, client: ClientHandle) {
-        self.caller.get_or_init(|| Caller { connection: self.id, broker: self.server.clone(), client });
+        self.caller.get_or_init(|| Caller { connection: self.id, server: self.server.clone(), client });
     }
 }
 

@@ -1,0 +1,159 @@
+//! The master and the replica of each broker: their addresses, clocks, outages and elections.
+//!
+//! A replica has the messages of its master, unless replication has stalled. It has offsets of its own.
+
+use std::collections::BTreeMap;
+
+use rocketmq_client::MessageQueue;
+use rocketmq_transport::Response;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::{Brokers, Queue, retries::SendBacks, with_body};
+
+/// The servers that share a broker name, and their settings.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Broker {
+    pub(crate) has_replica: bool,
+    pub(crate) is_master_down: bool,
+    /// The time of its clock when the cluster was made, in milliseconds since the Unix epoch.
+    pub(crate) epoch_ms: i64,
+    pub(crate) send_backs: SendBacks,
+    /// The group's `retryQueueNums`.
+    pub(crate) retry_queues: u32,
+    /// It does not know the group, and does not create it.
+    pub(crate) lacks_group: bool,
+    /// 1 or 2. The replica has the other port.
+    master_port: u16,
+    /// The last restart of the server at each port.
+    restarted_ms: [Option<i64>; 2],
+}
+
+impl Default for Broker {
+    fn default() -> Self {
+        Self {
+            has_replica: false,
+            is_master_down: false,
+            epoch_ms: 1_700_000_000_005,
+            send_backs: SendBacks::Accepted,
+            retry_queues: 1,
+            lacks_group: false,
+            master_port: 1,
+            restarted_ms: [None; 2],
+        }
+    }
+}
+
+/// The address of a master or a replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Server {
+    pub(crate) broker: String,
+    pub(crate) port: u16,
+}
+
+/// When the cluster was made. The clocks of brokers follow the paused time from there.
+#[derive(Debug)]
+pub(super) struct Created(Instant);
+
+impl Default for Created {
+    fn default() -> Self {
+        Self(Instant::now())
+    }
+}
+
+impl Brokers {
+    pub(crate) fn broker(&self, name: &str) -> Broker {
+        self.settings.get(name).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn broker_mut(&mut self, name: &str) -> &mut Broker {
+        self.settings.entry(name.to_owned()).or_default()
+    }
+
+    /// The time by the clock of `broker`.
+    pub(super) fn now_ms(&self, broker: &str) -> i64 {
+        self.broker(broker).epoch_ms + self.created.0.elapsed().as_millis() as i64
+    }
+
+    pub(super) fn master(&self, broker: &str) -> Server {
+        Server { broker: broker.to_owned(), port: self.broker(broker).master_port }
+    }
+
+    pub(super) fn is_replica(&self, server: &Server) -> bool {
+        server.port != self.broker(&server.broker).master_port
+    }
+
+    pub(crate) fn is_down(&self, server: &Server) -> bool {
+        self.broker(&server.broker).is_master_down && !self.is_replica(server)
+    }
+
+    pub(crate) fn queues_at(&mut self, broker: &str) -> impl Iterator<Item = (&MessageQueue, &mut Queue)> {
+        self.queues.iter_mut().filter(move |(name, _)| name.broker() == broker)
+    }
+
+    /// Replaces the offsets of the replica with those of the master.
+    pub(crate) fn copy_offsets(&mut self, broker: &str) {
+        self.queues_at(broker).for_each(|(_, queue)| queue.replica_committed = queue.committed);
+    }
+
+    /// Ends the master with its connections, and with what it has only in memory.
+    pub(crate) fn stop_master(&mut self, broker: &str) {
+        self.broker_mut(broker).is_master_down = true;
+        self.locks.retain(|(_, queue), _| queue.broker() != broker);
+        self.queues_at(broker).for_each(|(_, queue)| queue.reset = None);
+        self.went_down.notify_waiters();
+    }
+
+    pub(crate) fn restart_master(&mut self, broker: &str) {
+        let (now, settings) = (self.now_ms(broker), self.broker_mut(broker));
+        settings.restarted_ms[usize::from(settings.master_port) - 1] = Some(now);
+        settings.is_master_down = false;
+    }
+
+    /// Makes the replica the master. The stopped master returns as its replica. Returns the records that are lost.
+    pub(crate) fn elect(&mut self, broker: &str) -> Vec<usize> {
+        let mut lost = Vec::new();
+        for (_, queue) in self.queues_at(broker) {
+            let end = queue.replica_end.take().unwrap_or(queue.records.len());
+            lost.extend(queue.records.drain(end..));
+            queue.committed = queue.replica_committed;
+        }
+        lost.iter().for_each(|index| self.log[*index].is_lost = true);
+        self.restart_master(broker);
+        let settings = self.broker_mut(broker);
+        settings.master_port = 3 - settings.master_port;
+        lost
+    }
+
+    /// The route of `topic`, if it exists.
+    pub(crate) fn route(&self, topic: &str) -> Option<String> {
+        let all = self.queues.keys().chain(self.dead_letters.iter().map(|letter| &letter.queue));
+        let queues = all.filter(|queue| queue.topic() == topic);
+        let counts: BTreeMap<_, _> = queues.map(|queue| (queue.broker(), queue.id() + 1)).collect();
+        let datas = counts.iter().map(|(name, count)| {
+            let perm = if self.broker(name).send_backs == SendBacks::ReadOnly { 4 } else { 6 };
+            (
+                json!({"brokerName": name, "brokerAddrs": self.addresses(name)}),
+                json!({"brokerName": name, "perm": perm, "readQueueNums": count, "writeQueueNums": count}),
+            )
+        });
+        let (brokers, queues): (Vec<_>, Vec<_>) = datas.unzip();
+        (!counts.is_empty()).then(|| json!({"brokerDatas": brokers, "queueDatas": queues}).to_string())
+    }
+
+    fn addresses(&self, name: &str) -> Value {
+        let Broker { has_replica, is_master_down, master_port, .. } = self.broker(name);
+        let servers = [("0", master_port, !is_master_down), ("1", 3 - master_port, has_replica)];
+        let running = servers.into_iter().filter(|(.., is_running)| *is_running);
+        running.map(|(id, port, _)| (id, format!("{name}:{port}"))).collect()
+    }
+
+    pub(super) fn runtime_info(&self, server: &Server) -> Response {
+        let Broker { epoch_ms, restarted_ms, .. } = self.broker(&server.broker);
+        let booted = restarted_ms[usize::from(server.port) - 1].unwrap_or(epoch_ms - UPTIME_MS);
+        with_body(json!({"table": {"bootTimestamp": booted.to_string()}}))
+    }
+}
+
+/// How long the servers had been running when the cluster was made.
+pub(crate) const UPTIME_MS: i64 = 30 * 60_000;
