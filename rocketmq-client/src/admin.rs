@@ -16,10 +16,6 @@ mod outcome;
 mod read_queue;
 mod resend;
 mod reset;
-mod reset_check;
-mod reset_evidence;
-mod reset_report;
-mod reset_watch;
 mod topic_broker;
 mod topic_options;
 
@@ -40,9 +36,9 @@ pub use self::{
     outcome::BrokerOutcome,
     read_queue::QueuePage,
     resend::{ResendMode, ResentLetters},
-    reset::{QueueReset, ResetPoint},
-    reset_check::ResetCheckOptions,
-    reset_report::{CheckedReset, MemberReset, ResetStatus, UncheckedReason},
+    reset::{
+        CheckedReset, MemberReset, QueueReset, ResetCheckOptions, ResetPoint, ResetStatus, UncheckedReason,
+    },
     topic_broker::TopicBroker,
     topic_options::{TopicMessageType, TopicOptions, TopicPermission},
 };

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use super::{error::AdminError, reset::QueueReset};
-use crate::message::queue::MessageQueue;
+use super::request::QueueReset;
+use crate::{admin::error::AdminError, message::queue::MessageQueue};
 
-/// A reset at one broker: the result of [`Admin::reset_and_check`](super::Admin::reset_and_check).
+/// A reset at one broker: the result of [`Admin::reset_and_check`](crate::Admin::reset_and_check).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CheckedReset {

@@ -9,16 +9,18 @@ use rocketmq_transport::RequestDeadline;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    brokers::BrokerSelection,
-    error::AdminError,
-    handle::Admin,
-    outcome::{BrokerCaller, BrokerOutcome},
-    reset::{Reset, ResetPoint},
-    reset_report::{CheckedReset, UncheckedReason},
-    reset_watch::{Reports, Watch},
+    report::{CheckedReset, UncheckedReason},
+    request::{Reset, ResetPoint},
+    watch::{Reports, Watch},
 };
 use crate::{
     address::identity::takes_a_share,
+    admin::{
+        brokers::BrokerSelection,
+        error::AdminError,
+        handle::Admin,
+        outcome::{BrokerCaller, BrokerOutcome},
+    },
     protocol::admin::{
         consumer_connections::GetConsumerConnections, group_progress::GetConsumeStats,
         running_info::GetRunningInfo,

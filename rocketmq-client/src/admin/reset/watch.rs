@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{
-    reset::QueueReset,
-    reset_evidence::{Conclusion, Evidence, Sample},
-    reset_report::{MemberReset, ResetStatus, UncheckedReason},
+    evidence::{Conclusion, Evidence, Sample},
+    report::{MemberReset, ResetStatus, UncheckedReason},
+    request::QueueReset,
 };
 use crate::protocol::{
     admin::{group_progress::QueueStats, running_info::RunningInfo},

@@ -1,0 +1,253 @@
+//! Moving the offsets of a consumer group, with or without running members.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rocketmq_transport::{Certainty, Code, Excerpt, RequestDeadline};
+
+use crate::{
+    address::identity::is_ours,
+    admin::{
+        brokers::BrokerSelection,
+        delete_topic::QueueRange,
+        error::AdminError,
+        handle::Admin,
+        outcome::{BrokerCaller, BrokerOutcome, Target, try_all},
+    },
+    compatibility::Feature,
+    message::queue::MessageQueue,
+    protocol::{
+        admin::{consumer_connections::GetConsumerConnections, group_config::GetAllGroups},
+        offsets::{
+            commit_offset::CommitOffset,
+            reset_offset::{RequestReset, ResetResponse},
+        },
+    },
+};
+
+/// Where a consumer group continues after a reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ResetPoint {
+    /// At the first message that is still stored.
+    Earliest,
+    /// After the last message.
+    Latest,
+    /// At the first message that was stored at this time or later.
+    ///
+    /// At brokers before 5.1.1, running members of other clients may begin with the last message or batch before the time.
+    Time(SystemTime),
+}
+
+/// The move of the offset of a consumer group in one queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueReset {
+    /// The queue.
+    pub queue: MessageQueue,
+    /// The committed offset before the reset, as [`GroupQueue::committed`](crate::GroupQueue::committed).
+    pub from: Option<i64>,
+    /// The next offset that the group reads.
+    pub to: i64,
+}
+
+impl Admin {
+    /// Returns what [`reset_offsets`](Self::reset_offsets) would do now. It changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// As for [`reset_offsets`](Self::reset_offsets).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn plan_reset(
+        &self,
+        group: &str,
+        topic: &str,
+        to: ResetPoint,
+        brokers: &BrokerSelection,
+    ) -> Result<Vec<BrokerOutcome<Vec<QueueReset>>>, AdminError> {
+        let reset = &Reset::new(self, group, topic, to)?;
+        let deadline = RequestDeadline::after(self.timeout);
+        let targets = self.selected_of_topic(topic, brokers, deadline).await?;
+        Ok(self.fan_out(targets, deadline, |broker| async move { reset.plan(&broker).await }).await)
+    }
+
+    /// Moves the offsets of `group` in the queues of `topic` at `brokers`, backward or forward. Running members follow later;
+    /// [`reset_and_check`](Self::reset_and_check) also waits for that.
+    ///
+    /// A broker before 5.2 only passes the reset on to the members, so this call also commits the offsets there, for queues that have no
+    /// owner at the moment. Stop consumers that are not registered there, because they overwrite it. Members that broadcast keep their own
+    /// offsets, and may miss a reset. Static topics need [`Offsets::commit`](crate::Offsets::commit).
+    ///
+    /// # Errors
+    ///
+    /// A name is invalid, the selected brokers do not have the topic, or as for [`route`](Self::route). No broker was asked. The outcome
+    /// of a broker that does not have the group is [`AdminError::GroupNotFound`].
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, some of the queues may be reset.
+    pub async fn reset_offsets(
+        &self,
+        group: &str,
+        topic: &str,
+        to: ResetPoint,
+        brokers: &BrokerSelection,
+    ) -> Result<Vec<BrokerOutcome<Vec<QueueReset>>>, AdminError> {
+        let reset = &Reset::new(self, group, topic, to)?;
+        let deadline = RequestDeadline::after(self.timeout);
+        let targets = self.selected_of_topic(topic, brokers, deadline).await?;
+        Ok(self.fan_out(targets, deadline, |broker| async move { reset.run(&broker).await }).await)
+    }
+
+    pub(super) async fn selected_of_topic(
+        &self,
+        topic: &str,
+        brokers: &BrokerSelection,
+        deadline: RequestDeadline,
+    ) -> Result<Vec<Target>, AdminError> {
+        let (of_topic, selected) =
+            tokio::join!(self.targets_of_topic(topic, deadline), self.targets(brokers, deadline));
+        let (mut targets, selected) = (of_topic?, selected?);
+        targets.retain(|target| {
+            *brokers == BrokerSelection::All || selected.iter().any(|it| it.name == target.name)
+        });
+        if targets.is_empty() {
+            return Err(AdminError::TopicNotFound(format!("{topic} at the selected brokers")));
+        }
+        Ok(targets)
+    }
+}
+
+/// The arguments of a reset. The names have the namespace.
+pub(super) struct Reset {
+    pub(super) group: String,
+    pub(super) topic: String,
+    to: ResetPoint,
+}
+
+impl Reset {
+    pub(super) fn new(admin: &Admin, group: &str, topic: &str, to: ResetPoint) -> Result<Self, AdminError> {
+        Ok(Self { group: admin.qualify_group(group)?, topic: admin.qualify(topic).into(), to })
+    }
+
+    pub(super) async fn run(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
+        let (group, topic) = (&*self.group, &*self.topic);
+        let mut queues = self.plan(broker).await?;
+        let members = broker.call(&GetConsumerConnections { group }).await?;
+        // Version 4 accepts a reset if there is any member, even one that does not read the topic and so ignores it.
+        let is_ignored =
+            !members.connection_set.is_empty() && !members.subscription_table.contains_key(topic);
+        // An old broker names the message nearest to the time. Our members correct that. The others must not get one past the time.
+        let is_nearest =
+            matches!(self.to, ResetPoint::Time(_)) && broker.version().await?.lacks(Feature::EXACT_SEARCH);
+        let ids = members.member_ids();
+        let is_corrected = is_nearest && (is_ignored || !ids.is_empty() && ids.iter().all(|id| is_ours(id)));
+        let timestamp = self.timestamp() - i64::from(is_nearest && !is_corrected && self.timestamp() > 0);
+        let request = RequestReset { group, topic, timestamp };
+        let mut response = broker.call(&request).await?;
+        if response == ResetResponse::NoOffset {
+            self.commit(broker, &queues).await?;
+            response = broker.call(&request).await.map_err(after_a_change)?;
+        }
+        let accepted = match response {
+            ResetResponse::Accepted(offsets) => offsets,
+            ResetResponse::NoMembers | ResetResponse::NoOffset => Vec::new(),
+        };
+        let (mut unstored, mut passed_on) = (Vec::new(), Vec::new());
+        for reset in &mut queues {
+            let accepted = accepted.iter().find(|it| it.queue.queue_id == reset.queue.id().cast_signed());
+            reset.to = accepted.filter(|_| !is_corrected).map_or(reset.to, |it| it.offset);
+            if is_ignored || accepted.is_none() {
+                unstored.push(reset.clone());
+            } else if !ids.is_empty() {
+                passed_on.push(reset.clone());
+            }
+        }
+        unstored.extend(self.unmoved(broker, passed_on).await.map_err(after_a_change)?);
+        self.commit(broker, &unstored).await?;
+        Ok(queues)
+    }
+
+    /// The `queues` whose committed offset shows nothing of the reset. A broker that leaves a reset to the members stores nothing, so a
+    /// queue without a live owner would lose it. The others are not committed, because that could set back a member that has followed.
+    async fn unmoved(
+        &self,
+        broker: &BrokerCaller,
+        queues: Vec<QueueReset>,
+    ) -> Result<Vec<QueueReset>, AdminError> {
+        let read =
+            |reset: &QueueReset| broker.committed(&self.group, &self.topic, reset.queue.id().cast_signed());
+        let committed = try_all(queues.iter().map(read).collect()).await?;
+        let is_unmoved = |QueueReset { from, to, .. }: &QueueReset, committed: Option<i64>| {
+            if *from > Some(*to) { committed >= *from } else { committed < Some(*to) }
+        };
+        Ok(queues
+            .into_iter()
+            .zip(committed)
+            .filter(|(reset, now)| is_unmoved(reset, *now))
+            .map(|(reset, _)| reset)
+            .collect())
+    }
+
+    async fn plan(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
+        let (groups, ranges) =
+            tokio::try_join!(broker.call(&GetAllGroups), broker.queue_ranges(&self.topic))?;
+        if !groups.contains_key(&self.group) {
+            let (group, broker) = (broker.admin.strip(&self.group), Excerpt::name(&broker.name));
+            return Err(AdminError::GroupNotFound(format!("{group} at broker {broker}")));
+        }
+        try_all(ranges.into_iter().map(|range| self.plan_queue(broker, range)).collect()).await
+    }
+
+    async fn plan_queue(
+        &self,
+        broker: &BrokerCaller,
+        QueueRange { queue, offsets }: QueueRange,
+    ) -> Result<QueueReset, AdminError> {
+        let queue_id = queue.id().cast_signed();
+        let to = match self.to {
+            ResetPoint::Earliest => offsets.start,
+            ResetPoint::Latest => offsets.end,
+            ResetPoint::Time(_) => {
+                broker.first_from(&self.topic, queue_id, self.timestamp()).await?.max(offsets.start)
+            }
+        };
+        Ok(QueueReset { from: broker.committed(&self.group, &self.topic, queue_id).await?, queue, to })
+    }
+
+    /// One queue after the other, because a broker can lose one of the first two commits of a group if they overlap.
+    async fn commit(&self, broker: &BrokerCaller, queues: &[QueueReset]) -> Result<(), AdminError> {
+        for QueueReset { queue, to, .. } in queues {
+            let (group, topic, queue_id) =
+                ((&self.group).into(), (&self.topic).into(), queue.id().cast_signed());
+            let commit = CommitOffset { group, topic, queue_id, offset: *to, broker: queue.broker().into() };
+            // An error with the status of success means that the broker has stored the reset itself.
+            if let Err(error) = broker.offset(&commit).await
+                && !error.has_status(Code::SUCCESS)
+            {
+                return Err(after_a_change(error));
+            }
+        }
+        Ok(())
+    }
+
+    fn timestamp(&self) -> i64 {
+        match self.to {
+            ResetPoint::Earliest => 0,
+            ResetPoint::Latest => RequestReset::LATEST,
+            ResetPoint::Time(time) => {
+                time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis().try_into().unwrap_or(i64::MAX)
+            }
+        }
+    }
+}
+
+/// Records that earlier requests may have reset some queues.
+fn after_a_change(mut error: AdminError) -> AdminError {
+    if let AdminError::Broker(failure) = &mut error {
+        failure.earlier = Certainty::Unknown;
+    }
+    error
+}
