@@ -104,9 +104,9 @@ impl Client {
     /// unregisters all groups, and closes the connections. Sends that are still in progress then end with an error of
     /// their own.
     ///
-    /// Consumers hand out no more messages, and return their buffered ones. Messages that [`Consumer::run`](crate::Consumer::run) processes
-    /// are finished first, and sends are accepted until then. Those that are left 500 ms before the bound (at most a tenth of it) are stopped
-    /// and returned. So a handler must not wait for this call. Deliveries from `receive` are not waited for.
+    /// Consumers hand out no more messages, and return their buffered ones. Messages that handlers process, or that the application
+    /// has received and not settled, are finished first, and sends are accepted until then. Those that are left 500 ms before the bound (at most a tenth of it) count as
+    /// unfinished, and their handlers are stopped. So neither a handler nor a task that holds a message should wait for this call.
     ///
     /// After that, sends of all producers of this client fail at once as closed. A second call returns the report of
     /// the first. If the first call takes longer than the bound of the second, the second call ends what is left and

@@ -37,6 +37,16 @@
 //!
 //! Several producers for the same name servers can share a [`Client`], with one connection to each broker.
 //!
+//! # Receiving
+//!
+//! | consumer | the members of a group |
+//! |---|---|
+//! | [`GroupConsumer`] | divide the queues, also with Java's push consumers. If in doubt, take this one. |
+//! | [`Consumer`], also named [`PopConsumer`] | share each queue, message by message. It needs brokers of version 5.0 or later. |
+//! | [`PullConsumer`] | do not share work: the application chooses queues and offsets. |
+//!
+//! [`MessageConsumer`] has what they have in common: handlers, batches, streams, pauses and the shutdown.
+//!
 //! # Features
 //!
 //! | feature | adds | default |
@@ -101,10 +111,10 @@ pub use config::sections::{
 };
 pub use consumer::{
     Allocation, AllocationStrategy, BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport,
-    ConsumerShutdownReport, ConsumerStatus, Delivery, FailureAction, GroupConsumer, GroupConsumerBuilder,
-    GroupDelivery, GroupShutdownReport, HandlerError, InvalidOffset, MessageFilter, PullConsumer,
-    PullConsumerBuilder, PullShutdownReport, PulledMessage, QueuePosition, ReceiveError, SettleError,
-    UnackedMessage,
+    ConsumerShutdownReport, ConsumerState, ConsumerStatus, Delivery, FailureAction, GroupConsumer,
+    GroupConsumerBuilder, GroupDelivery, GroupShutdownReport, HandlerError, InvalidOffset, MessageConsumer,
+    MessageDelivery, MessageFilter, PopConsumer, PopConsumerBuilder, PullConsumer, PullConsumerBuilder,
+    PullShutdownReport, PulledMessage, QueuePosition, ReceiveError, SettleError, UnackedMessage,
 };
 pub use deprecated::*;
 #[cfg(feature = "embedded-broker")]

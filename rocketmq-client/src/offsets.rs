@@ -17,6 +17,7 @@ use std::{
 };
 
 use rocketmq_transport::RequestDeadline;
+use tokio::time::Instant;
 
 use self::{
     brokers::Servers,
@@ -80,6 +81,8 @@ enum Logging {
     Each,
     /// One a minute for each broker, because the caller repeats them.
     Repeated,
+    /// None, because the caller reports their failures.
+    Never,
 }
 
 impl Offsets {
@@ -95,6 +98,11 @@ impl Offsets {
     /// For a caller that repeats its calls until they succeed.
     pub(crate) fn repeated(client: Arc<ClientCore>) -> Self {
         Self { logging: Logging::Repeated, ..Self::new(client) }
+    }
+
+    /// For a caller that reports failures itself.
+    pub(crate) fn unlogged(client: Arc<ClientCore>) -> Self {
+        Self { logging: Logging::Never, ..Self::new(client) }
     }
 
     /// Reads from a replica while the master is down. Its offsets may be outdated.
@@ -173,6 +181,16 @@ impl Offsets {
         queues: impl IntoIterator<Item = MessageQueue>,
     ) -> OffsetResults<i64> {
         self.run(OffsetOperation::at_time(time, boundary), queues, position).await
+    }
+
+    /// Returns an offset of each queue that is not past the end that it had at `time`. One message of each is read as `group`.
+    pub(crate) async fn end_before(
+        &self,
+        time: Instant,
+        group: &str,
+        queues: Vec<MessageQueue>,
+    ) -> OffsetResults<i64> {
+        self.run(OffsetOperation::EndBefore { time, group: group.into() }, queues, position).await
     }
 
     /// Returns the offset that the consumer `group` has committed for each queue. `None` if it has committed none, or does not exist.
@@ -261,7 +279,11 @@ impl Offsets {
         let name = operation.name();
         let queues: DistinctQueues = queues.into_iter().collect();
         let outcomes = run(&self.client, self.limits, operation, queues).await;
-        let is_logged = |broker: &str| self.logging == Logging::Each || self.client.log.is_due(broker);
+        let is_logged = |broker: &str| match self.logging {
+            Logging::Each => true,
+            Logging::Repeated => self.client.log.is_due(broker),
+            Logging::Never => false,
+        };
         let results = OffsetResults::new(self.limits.timeout, outcomes, value);
         results.log(name, is_logged);
         results

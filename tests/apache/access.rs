@@ -99,8 +99,9 @@ async fn version_four_refuses_unauthorised_sends_at_once() {
         let alice = || client_of(&cluster, ("alice01", "alicesecret"));
         assert_eq!(group::refused_locks(alice(), "fenced").await, [""; 0]);
         stop_creating_groups(&cluster, "rootuser").await;
-        let error = group::refusal(alice(), "missing").await;
-        assert!(error.contains("group [missing] does not exist"), "{error}");
+        // Version 4 stores the start all the same, so the doctor is asked about another group.
+        let error = group::refusal(alice(), "absent").await;
+        assert!(error.contains("group [absent] does not exist"), "{error}");
     });
     // Only a send shows the right to send.
     assert_access_findings(&cluster, "rootuser", "alice01", &[]).await;
@@ -247,6 +248,7 @@ accounts:
     groupPerms:
       - fenced=SUB
       - missing=SUB
+      - absent=SUB
 ";
 
 // Names from Apache's `RequestCode`.

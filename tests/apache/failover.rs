@@ -72,12 +72,10 @@ async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_
     let mut cluster = master_and_replica();
     cluster.create_topic(TOPIC, 2).expect("running brokers");
     let before = client(&cluster);
-    let [running, popped, new, resumed, uncopied] =
-        ["running", "popped", "new", "resumed", "uncopied"].map(Audit::new);
+    let [running, popped, new, resumed] = ["running", "popped", "new", "resumed"].map(Audit::new);
     let _popped = popping(from_start(&before, "popped", TOPIC).invisible_time(BUDGET), &popped);
     let first = send_ten(&before).await;
     commit_ten(&before, "resumed").await;
-    commit_ten(&before, "uncopied").await;
     commit_ten_at_replica(&cluster, "resumed");
     // It is paused from its tenth message until the master is down.
     let behind = pull_from_start(&before, "running", TOPIC).build().unwrap();
@@ -96,7 +94,7 @@ async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_
     wait_for_replica(&cluster);
     new.sent(&first);
     popped.sent(&first);
-    let all = [&running, &popped, &new, &resumed, &uncopied];
+    let all = [&running, &popped, &new, &resumed];
     all.iter().for_each(|audit| audit.sent(&second));
 
     cluster.kill(Member::Broker(0)).expect("a running process");
@@ -105,8 +103,7 @@ async fn pull_consumers_read_the_replica_while_the_master_is_down_and_all_go_on_
     let during = client(&cluster);
     let _new = pulling(pull_from_start(&during, "new", TOPIC), &new);
     let _resumed = pulling(during.pull_consumer("resumed", TOPIC), &resumed);
-    let _uncopied = pulling(during.pull_consumer("uncopied", TOPIC), &uncopied);
-    for audit in [&new, &resumed, &uncopied] {
+    for audit in [&new, &resumed] {
         audit.assert_complete(&cluster).await;
     }
     assert_eq!(resumed.unexpected(), 0, "it begins at its committed offsets");
@@ -197,14 +194,14 @@ fn commit_ten_at_replica(cluster: &Cluster, group: &str) {
     }
 }
 
-fn master_and_replica() -> Cluster {
+pub(crate) fn master_and_replica() -> Cluster {
     let master = serving_consumers("broker-a").with("slaveReadEnable", "true");
     let replica = master.clone().with("brokerId", "1").with("brokerRole", "SLAVE");
     start(ClusterSpec { brokers: vec![master, replica], ..ClusterSpec::default() })
 }
 
 /// Waits until the replica has the messages that the master has now.
-fn wait_for_replica(cluster: &Cluster) {
+pub(crate) fn wait_for_replica(cluster: &Cluster) {
     let ask = |broker, code| cluster.request(broker, code, &[], "").expect("a running broker");
     let end_of_log = |broker| {
         let info: Value = serde_json::from_str(&ask(broker, GET_BROKER_RUNTIME_INFO)).expect("it is JSON");

@@ -48,7 +48,7 @@ async fn a_group_gets_the_messages_of_queues_that_were_added_while_it_was_stoppe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_offset_one_past_the_end_replays_no_more_than_the_last_message() {
+async fn an_offset_one_past_the_end_replays_what_the_broker_has_stored_since_its_boot() {
     for cluster in both_versions() {
         fill(cluster, "overshot", 1, 10).await;
         cluster.create_group("pulling-overshot").expect("a running broker");
@@ -56,16 +56,8 @@ async fn an_offset_one_past_the_end_replays_no_more_than_the_last_message() {
         let queue = offsets.queues("overshot").await.unwrap().remove(0);
         offsets.commit("pulling-overshot", [(queue, 11)]).await.into_complete().unwrap();
         let consumer = consumer(cluster, "overshot", QueuePosition::Latest);
-        // Version 4 finds the nearest message for a time, and never the end of the queue.
-        let replay = async {
-            loop {
-                assert_eq!(receive(&consumer, 1).await, [9]);
-            }
-        };
-        tokio::select! {
-            () = replay => {}
-            () = wait_for_commit(cluster, "overshot", 10) => {}
-        }
+        assert_eq!(receive(&consumer, 10).await, Vec::from_iter(0..10));
+        wait_for_commit(cluster, "overshot", 10).await;
         fill(cluster, "overshot", 1, 1).await;
         assert_eq!(receive(&consumer, 1).await, [10]);
     }

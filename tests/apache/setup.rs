@@ -58,6 +58,30 @@ pub(crate) fn pair() -> &'static Mutex<Cluster> {
     PAIR.get_or_init(|| Mutex::new(start(spec)))
 }
 
+/// A switch of a running broker that a test has turned. The drop turns it back, also after a panic.
+pub(crate) struct ChangedSetting<'a> {
+    cluster: &'a Cluster,
+    broker: usize,
+    undo: String,
+}
+
+impl<'a> ChangedSetting<'a> {
+    /// Sets `key` to `value`. It must have had the opposite one.
+    pub(crate) fn new(cluster: &'a Cluster, broker: usize, key: &str, value: bool) -> Self {
+        cluster
+            .request(broker, UPDATE_BROKER_CONFIG, &[], &format!("{key}={value}"))
+            .expect("a running broker");
+        Self { cluster, broker, undo: format!("{key}={}", !value) }
+    }
+}
+
+impl Drop for ChangedSetting<'_> {
+    fn drop(&mut self) {
+        let undone = self.cluster.request(self.broker, UPDATE_BROKER_CONFIG, &[], &self.undo);
+        assert!(undone.is_ok() || thread::panicking(), "{undone:?}");
+    }
+}
+
 /// A broker that serves consumers, and recalls delayed messages. Version 5 needs its timer wheel for both.
 pub(crate) fn serving_consumers(name: &str) -> BrokerSpec {
     BrokerSpec::new(name).with("timerWheelEnable", "true").with("recallMessageEnable", "true")
@@ -111,3 +135,5 @@ pub(crate) fn wait_until_idle(producer: &Producer) {
 pub(crate) const BUDGET: Duration = Duration::from_secs(20);
 /// Longer than a broker may take to stop and to start again.
 pub(crate) const RESTART: Duration = Duration::from_secs(150);
+
+const UPDATE_BROKER_CONFIG: i32 = 25;

@@ -27,11 +27,14 @@ async fn a_new_group_receives_what_was_sent_to_a_new_topic_before() {
 }
 
 #[tokio::test]
-async fn a_new_group_begins_an_old_topic_at_its_last_message() {
+async fn a_new_group_begins_an_old_topic_after_its_last_message() {
     let broker = EmbeddedBroker::builder().topic("orders", 1).old_topics().start().await.unwrap();
     send(&broker, order()).await;
     let client = send(&broker, order()).await;
-    assert_eq!(next(&build(client.consumer("billing", "orders"))).await.queue_offset(), 1);
+    let consumer = build(client.consumer("billing", "orders"));
+    consumer.start().await.unwrap();
+    send(&broker, order()).await;
+    assert_eq!(next(&consumer).await.queue_offset(), 2);
 }
 
 #[tokio::test]

@@ -62,7 +62,7 @@ async fn an_error_behind_a_batch_is_left_for_the_next_call() {
     let consumer = consumer.invalid_offset(InvalidOffset::Fail).build().unwrap();
     consumer.start().await.unwrap();
     sleep(SECOND).await;
-    consumer.seek([queue(0)], QueuePosition::Offset(3));
+    consumer.seek([queue(1)], QueuePosition::Offset(3));
     sleep(60 * SECOND).await;
     assert_eq!(offsets(&consumer.receive_batch(FOUR).await.unwrap()), [29]);
     let next = timeout(SECOND, consumer.receive_batch(FOUR)).await;

@@ -167,8 +167,10 @@ async fn a_request_for_ordered_messages_without_its_response_is_repeated_with_it
 
 #[tokio::test(start_paused = true)]
 async fn the_next_message_of_a_queue_is_requested_when_the_previous_one_is_settled_or_expired() {
-    let cluster = Cluster::new(first_queue(|number| {
-        (number < 4).then(|| Reply::Popped(Duration::ZERO, Popped::singles(number, 1)))
+    // During the delay of a retry, the queue is asked every 3 s for the sake of a reset. The broker blocks it.
+    let cluster = Cluster::new(first_queue(|request| {
+        let offset = [0, 1, 8, 9].iter().position(|number| *number == request)?;
+        Some(Reply::Popped(Duration::ZERO, Popped::singles(offset as i64, 1)))
     }));
     let consumer = cluster.builder().ordered().invisible_time(60 * SECOND).build().unwrap();
     let began = Instant::now();
@@ -183,7 +185,7 @@ async fn the_next_message_of_a_queue_is_requested_when_the_previous_one_is_settl
     let last = consumer.receive().await.unwrap();
     assert_eq!(last.queue_offset(), 3);
     let times: Vec<_> = requests(&cluster).iter().map(|(at, _)| (*at - began).as_secs()).collect();
-    assert_eq!(times, [0, 10, 30, 120]);
+    assert_eq!(times, [0, 10, 13, 16, 19, 22, 25, 28, 30, 120]);
     assert_eq!((cluster.broker.count(ACK), cluster.broker.count(CHANGE_TIME)), (1, 2));
 }
 

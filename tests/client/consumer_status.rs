@@ -228,12 +228,24 @@ async fn a_broker_that_has_left_the_route_is_reported_for_a_minute() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_start_succeeds_if_only_one_of_two_brokers_refuses() {
+    for mode in MODES {
+        let network = two_empty_brokers();
+        network.always("b:1", answer(16, "check signature failed"));
+        mode(&network.client()).start().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_start_fails_at_once_with_a_permanent_error() {
-    for (address, reply) in [("ns:1", answer(17, "no route")), ("b:1", answer(16, "check signature failed"))]
-    {
+    let failures: [(&[&str], _); 2] =
+        [(&["ns:1"], answer(17, "no route")), (&["a:1", "b:1"], answer(16, "check signature failed"))];
+    for (addresses, reply) in failures {
         for mode in MODES {
             let network = two_empty_brokers();
-            network.always(address, reply);
+            for address in addresses {
+                network.always(address, reply);
+            }
             let began = Instant::now();
             assert!(mode(&network.client()).start().await.unwrap_err().is_permanent());
             assert!(began.elapsed() < SECOND);

@@ -26,8 +26,8 @@ use tokio::{
 use crate::{
     consumer_network::receive,
     network::{
-        ACK, BATCH_ACK, CHANGE_TIME, COMMIT, MS, ONE_BROKER, POP, ROUTE, SEND, Stored, lock, message,
-        seed_once,
+        ACK, BATCH_ACK, CHANGE_TIME, COMMIT, GROUP_SETTINGS, MS, ONE_BROKER, ONE_RETRY_QUEUE, POP, ROUTE,
+        SEND, Stored, lock, message, seed_once,
     },
     records::{ChangedTime, Popped, record},
 };
@@ -136,6 +136,7 @@ impl Handler for Server {
             "clusterAddrTable":{"c":["a"]}}"#;
         let (header, body): (Box<dyn Header>, Bytes) = match code {
             ROUTE => (Box::new(()), ONE_BROKER.into()),
+            GROUP_SETTINGS => (Box::new(()), ONE_RETRY_QUEUE.into()),
             CLUSTER => (Box::new(()), brokers.into()),
             POP if state.has_delivered => return None,
             POP => {

@@ -39,11 +39,10 @@ async fn an_offset_is_committed_once_in_each_interval_and_once_a_second_while_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_start_of_a_new_group_is_committed_after_a_short_wait_for_other_queues() {
+async fn the_start_of_a_new_group_is_committed_before_the_call_returns() {
     let host = Cluster::with(1, 0).host();
     let _consumer = started(host.member().start(QueuePosition::Latest)).await;
-    assert!(!within(100 * MS, || commits(&host) > 0).await);
-    assert!(within(SECOND, || commits(&host) == 1).await);
+    assert_eq!(commits(&host), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -175,3 +175,17 @@ async fn a_reset_moves_the_owner_and_earlier_results_do_not_count() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_with_a_replica_gets_a_copy_because_it_does_not_wait_for_the_replication_of_a_send_back() {
+    for has_replica in [false, true] {
+        let cluster = Cluster::with(1, 1);
+        cluster.brokers().broker_mut("a").has_replica = has_replica;
+        let host = cluster.host();
+        let consumer = started(host.member()).await;
+        receive(&consumer).await.retry().await.unwrap();
+        assert_eq!(receive(&consumer).await.attempt(), 2);
+        let requests = [SEND_BACK, SEND].map(|code| host.seen(code).len());
+        assert_eq!(requests, if has_replica { [0, 1] } else { [1, 0] });
+    }
+}

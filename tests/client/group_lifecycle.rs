@@ -10,7 +10,9 @@ use tokio::{
 
 use crate::{
     group_brokers::{UNLOCK, retry_queue},
-    group_network::{ANY, Cluster, Fault, GROUP, Order, ack_all, member, receive, record_of, run, started},
+    group_network::{
+        ANY, Cluster, Fault, GROUP, Order, ack_all, member, receive, record_of, run, started, within,
+    },
     network::{COMMIT, MS, UNREGISTER},
     pull_network::{SECOND, queue},
 };
@@ -209,4 +211,19 @@ async fn a_dropped_member_commits_leaves_and_leaks_no_task() {
         sleep(120 * SECOND).await;
         assert_eq!(Handle::current().metrics().num_alive_tasks(), 0, "{order:?} {is_reachable}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_has_left_the_route_is_not_expected_to_confirm_the_end() {
+    let cluster = Cluster::with(1, 0);
+    cluster.brokers().broker_mut("a").has_replica = true;
+    let host = cluster.host();
+    let consumer = started(host.member()).await;
+    sleep(10 * SECOND).await;
+    host.fail(UNREGISTER, Fault::Refuse(1, "shutting down"));
+    cluster.brokers().broker_mut("a").has_replica = false;
+    assert!(within(60 * SECOND, || host.seen(UNREGISTER).len() == 2).await);
+    sleep(SECOND).await;
+    host.heal();
+    assert!(consumer.shutdown(10 * SECOND).await.left);
 }

@@ -114,7 +114,7 @@ async fn a_broker_that_is_missing_at_the_start_of_a_group_skips_no_later_message
     // The client looks the route up again for a queue that it does not know.
     let offsets = client.offsets();
     offsets.latest(late.client().offsets().queues("orders").await.unwrap()).await.into_complete().unwrap();
-    assert_eq!(ack_all(&running, 0..10).await.len(), 10, "not the message from before the start");
+    assert_eq!(ack_all(&running, 0..10).await.len(), 11, "in doubt, also the message from before the start");
 }
 
 async fn send_compressed(topic: &Topic<'_>, count: usize, bytes: usize) {

@@ -29,6 +29,9 @@ struct Store {
 const OLD: i64 = 1_000;
 const NEW: i64 = 9_000_000_000_000;
 
+/// By its response, the broker was started just before it stored offset 18.
+const RUNTIME_INFO: i32 = 28;
+
 impl Store {
     fn with(messages: i64, committed: &[(i64, i64)]) -> Arc<Mutex<Self>> {
         let committed = committed.iter().copied().collect();
@@ -36,6 +39,9 @@ impl Store {
     }
 
     fn reply(&mut self, request: &Command) -> Reply {
+        if request.code().0 == RUNTIME_INFO {
+            return Reply::Body(Duration::ZERO, r#"{"table":{"bootTimestamp":"1018"}}"#);
+        }
         let (id, end) = (number(request, "queueId"), self.times.len() as i64);
         let offset = |offset| Reply::Offset(Duration::ZERO, offset);
         match request.code().0 {
@@ -156,8 +162,9 @@ async fn a_shutdown_counts_exactly_the_offsets_of_a_silent_broker_as_uncommitted
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_committed_offset_just_past_the_end_replays_nothing_and_one_far_past_it_everything() {
-    for (committed, expected) in [(21, 20..22), (1_000, 0..22)] {
+async fn a_committed_offset_just_past_the_end_replays_what_came_since_the_boot_and_one_far_past_it_everything()
+ {
+    for (committed, expected) in [(21, 18..22), (1_000, 0..22)] {
         let (network, store) = (network(ONE_BROKER), Store::with(20, &[(0, committed)]));
         serve(&network, "a:1", &store);
         let consumer = builder(&network.client()).build().unwrap();
@@ -247,12 +254,18 @@ async fn a_consumer_starts_at_a_replica_which_may_not_have_copied_the_offset_yet
     const ACTING_MASTER: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"a:2"},"enableActingMaster":true}],
         "queueDatas":[{"brokerName":"a","perm":4,"readQueueNums":1,"writeQueueNums":1}]}"#;
     for route in [REPLICA, ACTING_MASTER] {
-        for (committed, expected) in [(&[(0, 4)][..], 4..10), (&[], 0..10)] {
-            let network = network(route);
-            let replica = serve(&network, "a:2", &Store::with(10, committed));
-            assert_eq!(drain(&of_all_queues(&network)).await, Vec::from_iter(expected));
-            assert_eq!(replica.count(COMMIT) > 0, route == ACTING_MASTER);
-        }
+        let network = network(route);
+        let replica = Store::with(10, &[(0, 4)]);
+        serve(&network, "a:2", &replica);
+        assert_eq!(drain(&of_all_queues(&network)).await, Vec::from_iter(4..10));
+        assert_eq!(lock(&replica).committed[&0], 10);
+
+        // Without an offset, it first waits for the master.
+        let network = self::network(route);
+        serve(&network, "a:2", &Store::with(10, &[]));
+        let consumer = of_all_queues(&network);
+        timeout(290 * SECOND, consumer.receive()).await.unwrap_err();
+        assert_eq!(drain(&consumer).await, Vec::from_iter(0..10));
     }
 }
 

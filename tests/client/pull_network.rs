@@ -1,6 +1,6 @@
 //! The pull consumer with scripted brokers.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use rocketmq_client::{
     Client, MessageQueue, PullConsumer, PullConsumerBuilder, PulledMessage, QueuePosition,
@@ -10,7 +10,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::Level;
 
 use crate::{
-    network::{ACK, COMMIT, COMMITTED, MS, Network, ONE_BROKER, PULL, Reply, Scripted, TWO_BROKERS, answer},
+    network::{
+        ACK, COMMIT, COMMITTED, MS, Network, ONE_BROKER, PULL, Reply, Scripted, TWO_BROKERS, answer, lock,
+    },
     records::{Popped, Pulled},
 };
 
@@ -57,9 +59,17 @@ pub(crate) fn broker(
     committed: i64,
     pulls: impl Fn(&Command, usize) -> Reply + Send + Sync + 'static,
 ) -> Scripted {
-    network.peer(address, move |request, number| match request.code().0 {
-        PULL => pulls(request, number),
-        COMMITTED => Reply::Offset(Duration::ZERO, committed),
+    let commits = Mutex::new(BTreeMap::new());
+    network.peer(address, move |request, count| match request.code().0 {
+        PULL => pulls(request, count),
+        COMMITTED => Reply::Offset(
+            Duration::ZERO,
+            *lock(&commits).entry(number(request, "queueId")).or_insert(committed),
+        ),
+        COMMIT => {
+            lock(&commits).insert(number(request, "queueId"), number(request, "commitOffset"));
+            answer(0, "")
+        }
         _ => answer(0, ""),
     })
 }
@@ -116,15 +126,17 @@ const WITH_REPLICA: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"
     "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":2,"writeQueueNums":2}]}"#;
 
 #[tokio::test(start_paused = true)]
-async fn a_suggested_replica_is_read_until_it_fails_and_never_gets_a_commit() {
+async fn a_suggested_replica_is_read_until_it_fails() {
     let network = Network::default();
     network.name_server(WITH_REPLICA);
+    // After a change of the server, a request that is not held checks the last message.
+    let is_check = |request: &Command| number(request, "sysFlag") & 2 == 0;
     let master = broker(&network, "a:1", 0, |request, _| suggesting(pull(request, 0, 1_000), 1));
-    let replica = broker(&network, "a:2", 0, |request, number| match number {
-        0..3 => suggesting(pull(request, 0, 1_000), 1),
-        3 => Reply::Cut,
+    let replica = broker(&network, "a:2", 0, move |request, _| match number(request, "queueOffset") {
+        offset if offset < 4 || is_check(request) => suggesting(pull(request, 0, 1_000), 1),
+        4 => Reply::Cut,
         // It lacks the last messages.
-        4 => pull(request, 0, 1),
+        5 => pull(request, 0, 1),
         _ => answer(1, "went wrong"),
     });
     let consumer = builder(&network.client()).max_buffered(1).build().unwrap();
@@ -135,10 +147,15 @@ async fn a_suggested_replica_is_read_until_it_fails_and_never_gets_a_commit() {
         assert!(began.elapsed() <= 110 * MS, "{offset}: {:?}", began.elapsed());
         message.ack();
     }
-    assert_eq!(offsets(&replica, PULL, "queueOffset")[..6], [1, 2, 3, 4, 5, 6]);
-    assert_eq!(offsets(&master, PULL, "queueOffset")[..4], [0, 4, 5, 6]);
+    let pulled = |server: &Scripted| {
+        Vec::from_iter(
+            server.seen(PULL).iter().filter(|it| !is_check(it)).map(|it| number(it, "queueOffset")),
+        )
+    };
+    assert_eq!(pulled(&replica)[..6], [1, 2, 3, 4, 5, 6]);
+    assert_eq!(pulled(&master)[..4], [0, 4, 5, 6]);
     consumer.shutdown(SECOND).await;
-    assert_eq!((master.count(COMMIT) > 0, replica.count(COMMIT), replica.count(ACK)), (true, 0, 0));
+    assert_eq!((offsets(&master, COMMIT, "commitOffset").pop(), replica.count(ACK)), (Some(12), 0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -94,8 +94,7 @@ async fn a_consumer_of_new_messages_misses_none_of_a_queue_that_is_added_later()
     let broker = network.peer("a:1", |request, _| match request.code().0 {
         PULL => pull(request, 0, 10),
         COMMITTED => answer(22, "not found"),
-        // The offset at the start of the consumer, and the latest one.
-        AT_TIME => Reply::Offset(Duration::ZERO, 7),
+        EARLIEST => Reply::Offset(Duration::ZERO, 7),
         LATEST => Reply::Offset(Duration::ZERO, 10),
         _ => answer(0, ""),
     });
@@ -105,7 +104,7 @@ async fn a_consumer_of_new_messages_misses_none_of_a_queue_that_is_added_later()
     routes.set(Reply::Body(Duration::ZERO, THREE_QUEUES));
     let message = receive(&consumer).await;
     assert_eq!((message.queue().id(), message.queue_offset()), (2, 7));
-    assert_eq!((broker.count(LATEST), broker.count(AT_TIME)), (2, 1));
+    assert_eq!((broker.count(LATEST), broker.count(AT_TIME)), (2, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,3 +159,4 @@ async fn messages_of_a_batch_before_the_position_are_not_received() {
 
 const AT_TIME: i32 = 29;
 const LATEST: i32 = 30;
+const EARLIEST: i32 = 31;

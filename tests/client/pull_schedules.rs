@@ -256,7 +256,10 @@ async fn run(window: usize, steps: Vec<Step>, acts: Vec<Act>) -> Result<(), Test
                 ledger.pulls += 1;
                 ledger.pull(request, act, window)
             }
-            COMMITTED => Reply::Offset(Duration::ZERO, 0),
+            COMMITTED => {
+                let queue = u32::try_from(field("queueId")).expect("a small number");
+                Reply::Offset(Duration::ZERO, ledger.committed.get(&queue).copied().unwrap_or(0))
+            }
             COMMIT => {
                 let queue = u32::try_from(field("queueId")).expect("a small number");
                 ledger.commit(queue, field("commitOffset"));

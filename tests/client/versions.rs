@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     network::{
-        HEARTBEAT, MS, Network, ONE_BROKER, POP, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message,
+        GROUP_SETTINGS, HEARTBEAT, MS, Network, ONE_BROKER, ONE_RETRY_QUEUE, POP, Reply, SEND, STORED,
+        Scripted, TWO_BROKERS, answer, message,
     },
     records::Popped,
 };
@@ -183,6 +184,7 @@ async fn version_5_0_0_copies_a_message_whose_stored_topic_is_another_one() {
     let (network, broker) = network_of(V5_0_0, |request, number| match request.code().0 {
         POP if number == 0 => Reply::Popped(MS, Popped::singles(0, 1)),
         POP => Reply::Silence,
+        GROUP_SETTINGS => Reply::Body(MS, ONE_RETRY_QUEUE),
         SEND_BACK if request.field("originTopic").is_some() => {
             answer(1, "look message by offset failed to check the topic name4096")
         }

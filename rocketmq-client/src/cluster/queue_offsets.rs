@@ -4,6 +4,7 @@ use std::{borrow::Cow, error::Error, ops::Range, sync::Arc, time::UNIX_EPOCH};
 
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Excerpt, FieldError, LateAnswer, Peer, Transport};
+use tokio::time::Instant;
 
 use super::retry::retry_after;
 use crate::{
@@ -128,6 +129,28 @@ impl QueueOffsets<'_> {
         }
     }
 
+    /// An offset that is not past the end that the queue had at `time`. The last message is read as `group`.
+    ///
+    /// The clocks of client and broker may differ. But the broker's has reached the time of its last message, so `time` was no longer before
+    /// that than it is ago.
+    pub(crate) async fn end_before(&self, time: Instant, group: &str) -> Result<i64, OperationError> {
+        let end = self.offset::<MaxOffset<'_>>(&self.header()).await?.unwrap_or(0);
+        if end <= 0 {
+            return Ok(0);
+        }
+        match self.store_time(group, end - 1).await {
+            Ok((Some(last_ms), _)) => {
+                let elapsed_ms = i64::try_from(time.elapsed().as_millis()).unwrap_or(i64::MAX);
+                self.first_from(last_ms.saturating_sub(elapsed_ms).saturating_sub(1).max(0)).await
+            }
+            Ok((None, queue)) => Ok(queue.start),
+            Err(OperationError::Unreadable { .. }) => {
+                Ok(self.offset::<MinOffset<'_>>(&self.header()).await?.unwrap_or(0))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     async fn search(
         &self,
         time_ms: i64,
@@ -145,7 +168,7 @@ impl QueueOffsets<'_> {
     async fn stored_before(&self, time_ms: i64, near: i64) -> Result<Range<i64>, OperationError> {
         let (mut low, mut high, mut next, mut step) = (0, i64::MAX, near, 1_i64);
         loop {
-            let (stored_ms, queue) = self.store_time(next).await?;
+            let (stored_ms, queue) = self.store_time(TOOLS_GROUP, next).await?;
             (low, high) = (low.max(queue.start), high.min(queue.end));
             match stored_ms {
                 Some(stored_ms) if stored_ms < time_ms => {
@@ -165,9 +188,12 @@ impl QueueOffsets<'_> {
     }
 
     /// When the message at `offset` was stored, unless it is outside of the queue, and the offsets of the queue.
-    async fn store_time(&self, offset: i64) -> Result<(Option<i64>, Range<i64>), OperationError> {
-        let pull =
-            PullRequest::new(TOOLS_GROUP.into(), self.topic.into(), self.broker, self.queue_id, offset);
+    async fn store_time(
+        &self,
+        group: &str,
+        offset: i64,
+    ) -> Result<(Option<i64>, Range<i64>), OperationError> {
+        let pull = PullRequest::new(group.into(), self.topic.into(), self.broker, self.queue_id, offset);
         let (status, response) = self.call(&pull).await?.0.map_err(unreadable)?;
         let queue = response.min_offset..response.max_offset;
         if !queue.contains(&offset) {

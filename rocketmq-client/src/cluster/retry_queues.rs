@@ -18,7 +18,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RetryQueues {
     /// `None` if the broker does not tell.
-    configured: Option<i32>,
+    pub(crate) configured: Option<i32>,
     /// False if the broker only returns the settings of all groups at once, as version 4 does.
     pub(crate) is_cheap_to_read: bool,
 }

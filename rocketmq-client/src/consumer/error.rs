@@ -18,7 +18,7 @@ use crate::{
 ///
 /// [`Consumer::receive`](crate::Consumer::receive) and [`PullConsumer::receive`](crate::PullConsumer::receive) only return errors that are
 /// [permanent](Self::is_permanent). The others are in the log and the [status](crate::ConsumerStatus), and `start` returns them if they last. The
-/// consumer continues in both cases: a later call can succeed.
+/// consumer continues in both cases: a later call can succeed. The refusal of a broker is only returned if all brokers of the consumer refuse.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReceiveError {
@@ -106,6 +106,15 @@ impl ReceiveError {
             Self::Refused(error)
         } else {
             Self::Unavailable { broker: Arc::clone(broker), error }
+        }
+    }
+
+    /// Whether one broker refuses the consumer, while others may serve it.
+    pub(super) fn is_refusal(&self) -> bool {
+        match self {
+            Self::Refused(_) | Self::NoSuchGroup { .. } => true,
+            Self::Position { error: OffsetError::Operation(error), .. } => is_rejection(error),
+            _ => false,
         }
     }
 

@@ -1,14 +1,15 @@
-//! Pulling the messages of queues from an offset on, for pull consumers and group consumers.
+//! What pull consumers and group consumers share: the pulls, the buffer, the deliveries and the commits. They differ in who assigns the
+//! queues.
 
+pub(super) mod buffer;
+pub(super) mod commit;
+pub(super) mod delivery;
 pub(super) mod fetcher;
 mod filter_check;
-pub(super) mod moment;
-pub(super) mod poll;
-pub(super) mod position;
-pub(super) mod pulled;
-pub(super) mod queue;
+pub(super) mod pipeline;
 mod read;
 mod request;
-pub(super) mod sink;
+pub(super) mod settings;
+pub(super) mod source;
+mod statistics;
 mod truncation;
-mod unacked;

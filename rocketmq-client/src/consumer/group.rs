@@ -1,62 +1,39 @@
 //! The consumer that divides the queues of its topics with the other members of its group.
 
 mod allocation;
-mod backlog;
+mod assignment;
 mod builder;
-mod claim;
 mod delivery;
-mod differences;
-mod direct;
-mod division;
-mod handler;
-mod holding;
-mod keeper;
-mod lease;
-mod locks;
 mod member;
 mod membership;
-mod offset_file;
-mod owned_queue;
+mod operators;
 mod rebalance;
-mod report;
-mod request_mode;
-mod requests;
-mod rotation;
 mod routes;
-mod running_info;
-mod sampling;
-mod settings;
-mod sink;
-mod statistics;
-mod topic;
 
 use std::{fmt, num::NonZeroUsize, pin::Pin, sync::Arc, time::Duration};
 
 use futures_core::Stream;
-use futures_util::future::try_join_all;
-use tokio::{
-    task::coop::consume_budget,
-    time::{Instant, timeout},
-};
-use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::TaskTracker;
 
+use self::member::Member;
 pub use self::{
     allocation::{Allocation, AllocationStrategy},
     builder::GroupConsumerBuilder,
     delivery::GroupDelivery,
-    report::GroupShutdownReport,
+    member::GroupShutdownReport,
 };
-use self::{member::Member, owned_queue::OwnedQueue};
 use super::{
     error::ReceiveError,
-    handler::{
-        report::{ConsumerReport, InProgress},
-        run::{DeliverySource, run},
-    },
+    fetch::{delivery::Fetched, fetcher::stop_time, source::FetchSource},
+    handler::report::ConsumerReport,
     long_poll::MIN_PAUSE,
     message_stream::MessageStream,
     monitor::START_TIMEOUT,
-    status::ConsumerStatus,
+    run::{run, run_batches},
+    source::{BatchLimit, DeliverySource, receive, receive_batch},
+    status::{ConsumerState, ConsumerStatus},
 };
 use crate::{
     core::{DrainedConsumer, ShutdownReport},
@@ -139,8 +116,11 @@ impl GroupConsumer {
         let ready = async {
             loop {
                 let is_divided = *division.borrow_and_update();
-                try_join_all(member.subscribed().map(|topic| topic.fetcher.monitor.ready())).await?;
+                member.fetcher.monitor().ready().await?;
                 if is_divided {
+                    // It may have no queue of a topic. If no broker responds, the owners of the queues report that.
+                    join_all(member.subscribed().map(|topic| topic.start.decide())).await;
+                    member.fetcher.monitor().started();
                     return Ok(());
                 } else if began.elapsed() >= 2 * START_TIMEOUT {
                     let broker = self.status().brokers.pop().map(|broker| broker.name).unwrap_or_default();
@@ -152,13 +132,13 @@ impl GroupConsumer {
                 drop(timeout(MIN_PAUSE, division.changed()).await);
             }
         };
-        let ready = member.closing.run_until_cancelled(ready).await;
-        ready.filter(|_| !member.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed))
+        let ready = member.fetcher.closing.run_until_cancelled(ready).await;
+        ready.filter(|_| !member.fetcher.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed))
     }
 
     fn ensure_running(&self) -> &Member {
         let GroupConsumerState { member, task } = &*self.0;
-        if !member.closing.is_cancelled() {
+        if !task.is_running() && !member.fetcher.closing.is_cancelled() {
             member.client.ensure_running();
             member.client.tasks.ensure_running(task, || {
                 member.began();
@@ -173,6 +153,10 @@ impl GroupConsumer {
         member
     }
 
+    fn source(&self) -> impl DeliverySource<Delivery = Fetched> {
+        FetchSource { fetcher: &self.0.member.fetcher, ensure_running: || _ = self.ensure_running() }
+    }
+
     /// The id under which brokers and `mqadmin` list this member. Each consumer has a new one.
     #[must_use]
     pub fn member_id(&self) -> &str {
@@ -182,81 +166,71 @@ impl GroupConsumer {
     /// The queues that the member has taken and not released yet, in order. They include those of the topic `%RETRY%<group>`.
     #[must_use]
     pub fn assignment(&self) -> Vec<MessageQueue> {
-        self.0.member.state().owned.keys().cloned().collect()
+        self.0.member.fetcher.window.read(|buffer| buffer.queues().map(|queue| queue.name.clone()).collect())
     }
 
-    /// Returns which name servers and brokers cannot be asked at the moment, and why, over all topics.
+    /// Returns the state of the consumer, and which name servers and brokers cannot be asked at the moment, over all topics.
     #[must_use]
     pub fn status(&self) -> ConsumerStatus {
-        let none = ConsumerStatus { has_route: true, route_error: None, brokers: Vec::new() };
-        self.0
-            .member
-            .topics
-            .iter()
-            .map(|topic| topic.fetcher.monitor.status())
-            .fold(none, ConsumerStatus::merge)
+        let Member { fetcher, is_divided, .. } = &*self.0.member;
+        fetcher.monitor().status(match (fetcher.closing.is_cancelled(), *is_divided.borrow()) {
+            (true, _) => ConsumerState::Closed,
+            (false, true) => ConsumerState::Running,
+            (false, false) => ConsumerState::NotStarted,
+        })
     }
 
     /// Waits for the next message that may begin. In an ordered consumer, that is once the previous one of its queue or key is settled.
     ///
     /// # Errors
     ///
-    /// Only [permanent](ReceiveError::is_permanent) ones: a broker rejects the consumer, or a topic or the group does not exist. The consumer
+    /// Only [permanent](ReceiveError::is_permanent) ones: all brokers reject the consumer or lack its group, or a topic does not exist. The consumer
     /// keeps its queues, and a later call can succeed. Other failures are logged, and [`status`](Self::status) has them.
     ///
     /// # Cancel safety
     ///
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive(&self) -> Result<GroupDelivery, ReceiveError> {
-        // A receiver that always finds a message must not keep the pulls from its thread.
-        consume_budget().await;
-        let mut delivery = self.next_delivery(OwnedQueue::needs_receiver).await?;
-        delivery.trace();
-        Ok(delivery)
+        receive(&self.source()).await.map(GroupDelivery)
     }
 
-    fn try_next(&self) -> Option<GroupDelivery> {
-        let now = Instant::now();
-        while let Some((queue, ticket, packed)) = self.0.member.turns.next(now) {
-            match packed.unpack() {
-                Ok(message) => {
-                    queue.topic.fetcher.observer.consumed();
-                    return Some(GroupDelivery::new(message, queue, ticket, now));
-                }
-                Err(error) => queue.topic.fetcher.report_unreadable(&error),
-            }
-            queue.finish(ticket);
-        }
-        None
+    /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
+    ///
+    /// In an ordered consumer, a batch has consecutive messages of one queue, except for those whose key is in progress elsewhere. Later ones
+    /// wait until all of these are settled, and those that fail are repeated in their order. A batch ends once its bodies have
+    /// [`GroupConsumerBuilder::max_buffered_bytes`] after their decompression.
+    ///
+    /// # Errors
+    ///
+    /// As for [`receive`](Self::receive). An error after the first message is left for the next call.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no message is lost if the future is dropped.
+    pub async fn receive_batch(&self, max: NonZeroUsize) -> Result<Vec<GroupDelivery>, ReceiveError> {
+        self.receive_batch_within(max, Duration::ZERO).await
     }
 
-    /// A closed consumer is waited for while one of its queues `is_awaited`.
-    async fn next_delivery(
+    /// Waits for the next message, and then up to `wait` until there are `max`. It is [`receive_batch`](Self::receive_batch) otherwise.
+    ///
+    /// A batch may be larger than `max_buffered`. It has at most [`GroupConsumerBuilder::max_span`] messages of a queue, and does not delay a
+    /// hand-over. In an ordered consumer, it does not wait for new messages while another queue has a backlog.
+    ///
+    /// # Errors
+    ///
+    /// As for [`receive_batch`](Self::receive_batch).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: if the future is dropped, the messages that it has collected go back into the buffer.
+    #[doc(alias("linger", "chunks_timeout"))]
+    pub async fn receive_batch_within(
         &self,
-        is_awaited: fn(&OwnedQueue) -> bool,
-    ) -> Result<GroupDelivery, ReceiveError> {
-        if let Some(delivery) = self.try_next() {
-            return Ok(delivery);
-        }
-        let member = self.ensure_running();
-        loop {
-            let (arrived, released) = (member.window.arrived(), member.released.notified());
-            if let Some(delivery) = self.try_next() {
-                return Ok(delivery);
-            }
-            let is_closed = member.closing.is_cancelled();
-            if is_closed && !member.state().owned.values().any(|queue| is_awaited(queue)) {
-                return Err(ReceiveError::Closed);
-            } else if !is_closed && let Some(failure) = member.window.take_failure() {
-                return Err(failure);
-            }
-            tokio::select! {
-                biased;
-                () = member.window.wait(arrived) => {}
-                () = released, if is_closed => {}
-                () = member.closing.cancelled(), if !is_closed => {}
-            }
-        }
+        max: NonZeroUsize,
+        wait: Duration,
+    ) -> Result<Vec<GroupDelivery>, ReceiveError> {
+        let batch = receive_batch(&self.source(), BatchLimit { max, wait }).await?;
+        Ok(batch.into_iter().map(GroupDelivery).collect())
     }
 
     /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
@@ -276,7 +250,8 @@ impl GroupConsumer {
     ///
     /// A message is finished when its future returns `Ok`. An error, a panic or the [`GroupConsumerBuilder::process_timeout`] is logged as by
     /// [`Consumer::run`](crate::Consumer::run), and leads to a [retry](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError)
-    /// chooses otherwise. A future is dropped if the member loses its queue, or after the [`GroupConsumerBuilder::handover_timeout`].
+    /// chooses otherwise. A future is dropped if the member loses its queue, after the [`GroupConsumerBuilder::handover_timeout`], or 5 s after a
+    /// reset of the offsets.
     ///
     /// Each future gets a task. But after 64 in a row have ended within 20 µs without waiting, the next ones begin in the task of this call. So a
     /// handler that blocks its thread can delay all others: use `tokio::task::spawn_blocking`.
@@ -299,30 +274,55 @@ impl GroupConsumer {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display + Send + 'static,
     {
-        run(self, &self.0.member.counters, concurrency, process).await
+        run(&self.source(), concurrency, process).await
+    }
+
+    /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
+    ///
+    /// The result of `process` applies to each message of its batch. So in their last attempt, one bad message makes dead letters of the
+    /// others, too. To settle them one by one, receive the batch.
+    ///
+    /// In an ordered consumer, a batch that fails is repeated in its order, before any later message of its queue.
+    ///
+    /// # Errors
+    ///
+    /// As for [`run`](Self::run), whose cancel safety applies as well.
+    #[doc(alias("consumeMessageBatchMaxSize", "bulk"))]
+    pub async fn run_batches<F, E>(
+        &self,
+        concurrency: NonZeroUsize,
+        max: NonZeroUsize,
+        wait: Duration,
+        process: impl Fn(Vec<ReceivedMessage>) -> F,
+    ) -> Result<ConsumerReport, ReceiveError>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display + Send + 'static,
+    {
+        run_batches(&self.source(), concurrency, BatchLimit { max, wait }, process).await
     }
 
     /// Delivers no messages of `queues` until [`resume`](Self::resume), also if the member takes them later. It stays their owner.
     ///
     /// If a paused queue is handed over, the next owner repeats the messages that had overtaken an unfinished one. That is logged.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
-        queues.into_iter().for_each(|queue| self.0.member.set_paused(queue, true));
+        self.0.member.fetcher.set_paused(queues, true);
     }
 
     /// Continues `queues` after [`pause`](Self::pause) or [`pause_all`](Self::pause_all).
     pub fn resume(&self, queues: impl IntoIterator<Item = MessageQueue>) {
-        queues.into_iter().for_each(|queue| self.0.member.set_paused(queue, false));
+        self.0.member.fetcher.set_paused(queues, false);
     }
 
     /// [Pauses](Self::pause) every queue.
     #[doc(alias = "suspend")]
     pub fn pause_all(&self) {
-        self.0.member.set_all_paused(true);
+        self.0.member.fetcher.update(|buffer| buffer.set_all_paused(true));
     }
 
     /// [Resumes](Self::resume) every queue.
     pub fn resume_all(&self) {
-        self.0.member.set_all_paused(false);
+        self.0.member.fetcher.update(|buffer| buffer.set_all_paused(false));
     }
 
     /// Hands all queues over and leaves the group, in the background. Messages in progress get the [`GroupConsumerBuilder::handover_timeout`].
@@ -348,41 +348,20 @@ impl GroupConsumer {
 
 /// Closes the member before the first poll.
 fn shut_down(member: Arc<Member>, bound: Duration) -> impl Future<Output = GroupShutdownReport> {
-    member.close(Some(bound - LEAVE_TIME.min(bound / 4)));
+    member.close(Some(stop_time(bound)));
     async move {
-        drop(timeout(bound, async { tokio::join!(member.running.wait(), member.handlers.wait()) }).await);
+        drop(
+            timeout(bound, async { tokio::join!(member.running.wait(), member.fetcher.handlers.wait()) })
+                .await,
+        );
         member.report()
-    }
-}
-
-impl DeliverySource for GroupConsumer {
-    type Delivery = GroupDelivery;
-
-    /// A handler in progress may still fail, and its message be repeated before the hand-over.
-    async fn next(&self) -> Result<GroupDelivery, ReceiveError> {
-        self.next_delivery(|queue| !queue.released.is_cancelled()).await
-    }
-
-    fn admit(&self, delivery: &mut GroupDelivery) -> Option<TaskTrackerToken> {
-        delivery.is_armed = false;
-        Some(self.0.member.handlers.token())
-    }
-
-    fn handle<E: fmt::Display + Send + 'static>(
-        &self,
-        delivery: GroupDelivery,
-        process: impl Future<Output = Result<(), E>> + Send + 'static,
-        in_progress: InProgress,
-    ) -> impl Future<Output = ()> + Send + 'static {
-        self.0.member.handlers.track_future(handler::handle(delivery, process, in_progress))
     }
 }
 
 impl DrainedConsumer for Member {
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
-        let before = self.counters.ended();
-        let report = shut_down(self, bound);
-        Box::pin(async move { report.await.processed.since(before) })
+        let fetcher = Arc::clone(&self.fetcher);
+        Box::pin(fetcher.drain_with(bound, move || shut_down(self, bound)))
     }
 
     /// Further handlers may begin until the last queue is released.
@@ -402,6 +381,3 @@ impl fmt::Debug for GroupConsumer {
         self.0.member.fmt(f)
     }
 }
-
-/// The part of the bound of a shutdown that is kept for the commit, the unlock and the end of the membership.
-const LEAVE_TIME: Duration = Duration::from_secs(1);

@@ -1,8 +1,8 @@
-//! Processing messages with a function of the application, for the consumers that have `run`.
+//! Processing messages with a function of the application, for all kinds of consumer.
 
+pub(super) mod context;
 pub(super) mod error;
 pub(super) mod message_log;
-pub(super) mod observed_process;
+pub(super) mod process;
 pub(super) mod report;
-pub(super) mod run;
-mod tasks;
+pub(super) mod tasks;

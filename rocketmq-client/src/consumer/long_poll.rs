@@ -7,17 +7,17 @@ use rocketmq_transport::{Admission, CallOptions, Class, RequestDeadline};
 use super::{
     error::ReceiveError,
     monitor::SourceMonitor,
-    window::{Buffered, Room, Window},
+    window::{Buffered, Credit, Window},
 };
 use crate::runtime::time::Backoff;
 
-/// The options of a request for the messages in `room`. A broker without messages may hold it for [`CallOptions::suspend`], which is
-/// `poll_time`, or less if others wait for the room.
-pub(super) fn call_options<M>(poll_time: Duration, room: &Room<'_, M>) -> CallOptions {
-    let suspend = if room.is_contended { MAX_TURN.min(poll_time) } else { poll_time };
+/// The options of a request for the messages of `credit`. A broker without messages may hold it for [`CallOptions::suspend`], which is
+/// `poll_time`, or less if others wait for the credit.
+pub(super) fn call_options<B: Buffered>(poll_time: Duration, credit: &Credit<'_, B>) -> CallOptions {
+    let suspend = if credit.is_contended { SHORT_POLL.min(poll_time) } else { poll_time };
     let mut options = CallOptions::from(RequestDeadline::after(suspend + POLL_MARGIN));
-    if room.is_contended {
-        options.connect_within = MAX_TURN;
+    if credit.is_contended {
+        options.connect_within = SHORT_POLL;
     }
     (options.class, options.admission, options.suspend) = (Class::LongPoll, Admission::Wait, suspend);
     options
@@ -28,10 +28,9 @@ pub(super) fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Records a failure of `source`, and makes a receiver fail if it is permanent.
-pub(super) fn report_failure<M: Buffered>(error: ReceiveError, source: &SourceMonitor, window: &Window<M>) {
-    source.failed(error.clone());
-    if error.is_permanent() {
+/// Records a failure of `source`, and makes a receiver fail if the consumer cannot go on.
+pub(super) fn report_failure<B: Buffered>(error: ReceiveError, source: &SourceMonitor, window: &Window<B>) {
+    if source.failed(error.clone()) {
         window.fail(error);
     }
 }
@@ -41,7 +40,7 @@ pub(super) const POLL_PAUSES: Backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
 /// How long after the poll time a response counts as lost.
 const POLL_MARGIN: Duration = Duration::from_secs(10);
 /// The poll time, and the limit for a dial, if the window is too small for all requests at the same time.
-const MAX_TURN: Duration = Duration::from_secs(1);
+const SHORT_POLL: Duration = Duration::from_secs(1);
 /// The first pause. A broker that responds at once that it has no message is asked again after the same time.
 pub(super) const MIN_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(3);

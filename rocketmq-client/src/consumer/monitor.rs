@@ -3,10 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -18,48 +15,75 @@ use tokio::{
 
 use super::{
     error::ReceiveError,
-    status::{BrokerStatus, ConsumerStatus},
+    status::{BrokerStatus, ConsumerState, ConsumerStatus},
 };
 use crate::{
     cluster::routes::{RouteError, RouteErrorKind},
     error::operation::OperationError,
     observe::log::FailureLogger,
-    protocol::{code, consume::pop::StartPosition, route::TopicRoute},
+    protocol::{code, route::TopicRoute},
 };
 
-/// Records the outcome of the lookups and requests of one consumer. Cheap to clone.
+/// Records the outcome of the lookups and requests for one topic of a consumer. The status and the readiness are those of all its topics.
+/// Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Monitor {
     pub(super) settings: Arc<MonitorSettings>,
+    consumer: ConsumerMonitor,
+    /// The index of the topic in [`MonitorState::topics`].
+    topic: usize,
+    route_history: Arc<Mutex<RouteHistory>>,
+}
+
+/// What the monitors of the topics of a consumer share.
+#[derive(Clone, Debug)]
+pub(crate) struct ConsumerMonitor {
     state: watch::Sender<MonitorState>,
-    /// Whether the consumer has waited for its topic to be created. It synchronises no other memory.
-    is_new_topic: Arc<AtomicBool>,
+    progress: Arc<Mutex<ConsumerState>>,
 }
 
 #[derive(Debug)]
-pub(super) struct MonitorSettings {
+pub(crate) struct MonitorSettings {
     pub(super) log: FailureLogger,
     pub(super) group: Arc<str>,
     pub(super) topic: Arc<str>,
     /// The brokers that the application has chosen. `None` for all of the topic.
     pub(super) brokers: Option<BTreeSet<Arc<str>>>,
     pub(super) wait_for_topic: bool,
+    /// Whether the consumer is ready without this topic.
+    pub(super) is_optional: bool,
+}
+
+/// How a consumer has come by the first route of its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RouteHistory {
+    /// No lookup has failed before.
+    Found,
+    Delayed,
+    /// It has waited for the topic to be created.
+    Created,
 }
 
 #[derive(Debug, Default)]
 struct MonitorState {
+    topics: Vec<TopicState>,
+    sources: BTreeMap<u64, SourceState>,
+}
+
+#[derive(Debug)]
+struct TopicState {
+    settings: Arc<MonitorSettings>,
     /// Whether the sources of a route were added.
     has_route: bool,
     route_error: Option<RouteError>,
     /// The brokers in the route, and whether the topic can be read there.
     listed: BTreeMap<Arc<str>, bool>,
-    sources: BTreeMap<u64, SourceState>,
 }
 
 #[derive(Debug)]
 struct SourceState {
     broker: Arc<str>,
-    /// Whether it is fixed where the source begins.
+    /// Whether the start of the consumer does not wait for it, because it is fixed where the source begins, or its topic is optional.
     is_positioned: bool,
     /// Whether nothing is expected of the source: it is paused, or its broker has left.
     is_idle: bool,
@@ -69,36 +93,78 @@ struct SourceState {
 
 /// The entry of one task that requests messages from a broker. Its drop removes the entry.
 #[derive(Debug)]
-pub(super) struct SourceMonitor {
+pub(crate) struct SourceMonitor {
     monitor: Monitor,
     id: u64,
     pub(super) broker: Arc<str>,
 }
 
+impl ConsumerMonitor {
+    /// Adds a topic.
+    pub(super) fn topic(&self, settings: MonitorSettings) -> Monitor {
+        let settings = Arc::new(settings);
+        let route_history = Arc::new(Mutex::new(RouteHistory::Found));
+        Monitor { topic: self.add(&settings), settings, consumer: self.clone(), route_history }
+    }
+
+    fn add(&self, settings: &Arc<MonitorSettings>) -> usize {
+        let topic = TopicState {
+            settings: Arc::clone(settings),
+            has_route: false,
+            route_error: None,
+            listed: BTreeMap::new(),
+        };
+        self.state.send_modify(|state| state.topics.push(topic));
+        self.state.borrow().topics.len() - 1
+    }
+
+    /// Returns the state that the consumer is in then.
+    fn advance(&self, to: ConsumerState) -> ConsumerState {
+        let mut progress = lock(&self.progress);
+        *progress = to.max(*progress);
+        *progress
+    }
+}
+
 impl Monitor {
-    pub(super) fn new(settings: MonitorSettings) -> Self {
-        Self { settings: Arc::new(settings), state: watch::Sender::default(), is_new_topic: Arc::default() }
+    /// The monitor of a consumer without topics yet.
+    pub(super) fn consumer() -> ConsumerMonitor {
+        ConsumerMonitor {
+            state: watch::Sender::default(),
+            progress: Arc::new(Mutex::new(ConsumerState::NotStarted)),
+        }
     }
 
-    /// A monitor of the same consumer, without its route and its sources.
+    /// A monitor of the same consumer and topic, without its route and its sources.
     pub(super) fn fork(&self) -> Self {
-        Self { state: watch::Sender::default(), ..self.clone() }
+        let consumer = ConsumerMonitor { state: watch::Sender::default(), ..self.consumer.clone() };
+        Self { topic: consumer.add(&self.settings), consumer, ..self.clone() }
     }
 
-    /// Where a new group begins. All messages of a topic that the consumer has waited for were sent after its start.
-    pub(super) fn start_position(&self, chosen: StartPosition) -> StartPosition {
-        if self.is_new_topic.load(Relaxed) { StartPosition::Earliest } else { chosen }
+    /// Records that the consumer has been started.
+    pub(super) fn begin(&self) {
+        self.consumer.advance(ConsumerState::Starting);
+    }
+
+    /// Records that the start of the consumer is complete.
+    pub(super) fn started(&self) {
+        self.consumer.advance(ConsumerState::Running);
+    }
+
+    pub(super) fn route_history(&self) -> RouteHistory {
+        *lock(&self.route_history)
     }
 
     /// Adds a source at `broker`.
     pub(super) fn source(&self, broker: &Arc<str>) -> SourceMonitor {
         let mut id = 0;
-        self.state.send_modify(|state| {
+        self.consumer.state.send_modify(|state| {
             id = state.sources.last_key_value().map_or(0, |(last, _)| last + 1);
-            let broker = Arc::clone(broker);
-            let new =
-                SourceState { broker, is_positioned: false, is_idle: false, responded: None, error: None };
-            state.sources.insert(id, new);
+            let (broker, is_positioned) = (Arc::clone(broker), self.settings.is_optional);
+            state.sources.insert(
+                id,
+                SourceState { broker, is_positioned, is_idle: false, responded: None, error: None },
+            );
         });
         SourceMonitor { monitor: self.clone(), id, broker: Arc::clone(broker) }
     }
@@ -116,19 +182,19 @@ impl Monitor {
             self.log(broker, &error);
         }
         let is_readable = unreadable(&listed).next().is_none();
-        self.state.send_modify(|state| state.listed = listed);
+        self.update(|topic| topic.listed = listed);
         is_readable
     }
 
     /// Records that each queue of the route has its source.
     pub(super) fn sources_added(&self) {
-        self.state.send_modify(|state| state.has_route = true);
+        self.update(|topic| topic.has_route = true);
     }
 
     /// Records how the last lookup has ended. Returns its error if the consumer does not wait for that to pass.
     pub(super) fn looked_up(&self, error: Option<RouteError>) -> Option<ReceiveError> {
         let MonitorSettings { log, group, topic, .. } = &*self.settings;
-        let had_failed = self.state.borrow().route_error.is_some();
+        let had_failed = self.consumer.state.borrow().topics[self.topic].route_error.is_some();
         match &error {
             Some(error) if log.is_due(&format!("{} {topic}", error.code_id())) => {
                 tracing::warn!(%group, %topic, %error, "a consumer gets no route of its topic");
@@ -136,20 +202,27 @@ impl Monitor {
             None if had_failed => tracing::info!(%group, %topic, "a consumer has the route of its topic"),
             Some(_) | None => {}
         }
-        self.state.send_modify(|state| state.route_error = error);
-        self.final_route_error(&self.state.borrow())
+        self.update(|topic| topic.route_error = error);
+        let state = self.consumer.state.borrow();
+        let topic = &state.topics[self.topic];
+        if topic.route_error.is_some() && topic.listed.is_empty() {
+            let mut history = lock(&self.route_history);
+            *history = (*history).max(if topic.is_awaited() {
+                RouteHistory::Created
+            } else {
+                RouteHistory::Delayed
+            });
+        }
+        topic.final_error()
     }
 
-    /// A topic that had a route may only be missing because a name server has restarted.
-    fn final_route_error(&self, state: &MonitorState) -> Option<ReceiveError> {
-        let error = state.route_error.as_ref().filter(|error| !state.has_route && error.is_permanent())?;
-        let is_awaited = self.settings.wait_for_topic && error.kind() == RouteErrorKind::TopicNotFound;
-        self.is_new_topic.fetch_or(is_awaited, Relaxed);
-        (!is_awaited).then(|| ReceiveError::Route(error.clone()))
+    fn update(&self, change: impl FnOnce(&mut TopicState)) {
+        self.consumer.state.send_modify(|state| change(&mut state.topics[self.topic]));
     }
 
-    pub(super) fn status(&self) -> ConsumerStatus {
-        let state = self.state.borrow();
+    /// The status of the consumer. Its state is `limit` if that is the close, or nothing is in the way of its start.
+    pub(super) fn status(&self, limit: ConsumerState) -> ConsumerStatus {
+        let state = self.consumer.state.borrow();
         let new = |name: &Arc<str>, since_response| BrokerStatus {
             name: Arc::clone(name),
             since_response,
@@ -161,40 +234,29 @@ impl Monitor {
             let broker = brokers.entry(&source.broker).or_insert_with(|| new(&source.broker, since));
             broker.merge(since, source.error.as_ref());
         }
-        for (name, error) in unreadable(&state.listed) {
+        for (name, error) in state.topics.iter().flat_map(|topic| unreadable(&topic.listed)) {
             brokers.entry(name).or_insert_with(|| new(name, None)).error = Some(error);
         }
-        let brokers = brokers.into_values().collect();
-        ConsumerStatus { has_route: state.has_route, route_error: state.route_error.clone(), brokers }
+        let is_started = state.obstacle().is_none() && state.final_error().is_none();
+        let reached =
+            if is_started || limit == ConsumerState::Closed { limit } else { ConsumerState::NotStarted };
+        ConsumerStatus {
+            state: self.consumer.advance(reached),
+            has_route: state.topics.iter().all(|topic| topic.has_route),
+            route_error: state.topics.iter().find_map(|topic| topic.route_error.clone()),
+            brokers: brokers.into_values().collect(),
+        }
     }
 
-    /// Waits until each source has its position. Fails at once with a permanent error, and after [`START_TIMEOUT`] with what is in the way.
+    /// Waits until each source has its position, or its broker refuses it. Fails at once if the consumer cannot go on, and after
+    /// [`START_TIMEOUT`] with what is in the way.
     pub(super) async fn ready(&self) -> Result<(), ReceiveError> {
-        let final_error = |state: &MonitorState| {
-            let mut errors = state.active().filter_map(|source| source.error.as_ref());
-            errors.find(|error| error.is_permanent()).cloned().or_else(|| self.final_route_error(state))
-        };
-        let is_decided =
-            |state: &MonitorState| self.obstacle(state).is_none() || final_error(state).is_some();
-        let mut changes = self.state.subscribe();
+        let is_decided = |state: &MonitorState| state.obstacle().is_none() || state.final_error().is_some();
+        let mut changes = self.consumer.state.subscribe();
         // The state that has ended the wait counts: another thread may add a source right after it.
         let decided = timeout(START_TIMEOUT, changes.wait_for(is_decided)).await;
-        let state = decided.ok().and_then(Result::ok).unwrap_or_else(|| self.state.borrow());
-        final_error(&state).or_else(|| self.obstacle(&state)).map_or(Ok(()), Err)
-    }
-
-    /// Why the consumer is not ready, as the error for the end of [`START_TIMEOUT`].
-    fn obstacle(&self, state: &MonitorState) -> Option<ReceiveError> {
-        if !state.has_route {
-            let silent =
-                || RouteError::new(RouteErrorKind::Unavailable, self.settings.topic.clone(), Vec::new());
-            return Some(ReceiveError::Route(state.route_error.clone().unwrap_or_else(silent)));
-        }
-        let Some(source) = state.active().find(|source| !source.is_positioned) else {
-            return unreadable(&state.listed).next().map(|(_, error)| error);
-        };
-        let silent = || ReceiveError::at(&source.broker, OperationError::Silent { elapsed: START_TIMEOUT });
-        Some(source.error.clone().unwrap_or_else(silent))
+        let state = decided.ok().and_then(Result::ok).unwrap_or_else(|| self.consumer.state.borrow());
+        state.final_error().or_else(|| state.obstacle()).map_or(Ok(()), Err)
     }
 
     /// Writes a line a minute for a broker that is down. One that refuses gets a line for each group and topic.
@@ -226,6 +288,75 @@ impl MonitorState {
     fn active(&self) -> impl Iterator<Item = &SourceState> {
         self.sources.values().filter(|source| !source.is_idle)
     }
+
+    fn required(&self) -> impl Iterator<Item = &TopicState> {
+        self.topics.iter().filter(|topic| !topic.settings.is_optional)
+    }
+
+    /// Why the consumer cannot go on.
+    fn final_error(&self) -> Option<ReceiveError> {
+        let mut errors = self.active().filter_map(|source| source.error.as_ref());
+        let error =
+            errors.find(|error| error.is_permanent() && (!error.is_refusal() || self.is_refused_by_all()));
+        error.cloned().or_else(|| self.required().find_map(TopicState::final_error))
+    }
+
+    fn is_refused_by_all(&self) -> bool {
+        let refusing: BTreeSet<_> =
+            self.active().filter(|source| source.is_refused()).map(|source| &source.broker).collect();
+        let refuse = |topic: &TopicState| {
+            topic.listed.iter().all(|(broker, is_readable)| !is_readable || refusing.contains(broker))
+        };
+        // The route of another topic may have further brokers.
+        self.required().all(|topic| {
+            (topic.has_route || topic.route_error.is_some() || !topic.listed.is_empty()) && refuse(topic)
+        })
+    }
+
+    /// Why the consumer is not ready, as the error for the end of [`START_TIMEOUT`].
+    fn obstacle(&self) -> Option<ReceiveError> {
+        if let Some(TopicState { settings, route_error, .. }) = self.required().find(|topic| !topic.has_route)
+        {
+            let silent = || RouteError::new(RouteErrorKind::Unavailable, settings.topic.clone(), Vec::new());
+            return Some(ReceiveError::Route(route_error.clone().unwrap_or_else(silent)));
+        }
+        let Some(source) = self.active().find(|source| !source.is_positioned && !source.is_refused()) else {
+            return self
+                .required()
+                .flat_map(|topic| unreadable(&topic.listed))
+                .next()
+                .map(|(_, error)| error);
+        };
+        let silent = || ReceiveError::at(&source.broker, OperationError::Silent { elapsed: START_TIMEOUT });
+        Some(source.error.clone().unwrap_or_else(silent))
+    }
+}
+
+impl TopicState {
+    fn is_awaited(&self) -> bool {
+        self.settings.wait_for_topic
+            && self.route_error.as_ref().is_some_and(|error| error.kind() == RouteErrorKind::TopicNotFound)
+    }
+
+    /// A topic that had a route may only be missing because a name server has restarted.
+    fn final_error(&self) -> Option<ReceiveError> {
+        let error = self
+            .route_error
+            .as_ref()
+            .filter(|error| !self.has_route && error.is_permanent() && !self.is_awaited())?;
+        Some(ReceiveError::Route(error.clone()))
+    }
+}
+
+impl SourceState {
+    fn is_refused(&self) -> bool {
+        self.error.as_ref().is_some_and(ReceiveError::is_refusal)
+    }
+}
+
+fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No code that can panic runs under the locks.
+    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn unreadable(listed: &BTreeMap<Arc<str>, bool>) -> impl Iterator<Item = (&Arc<str>, ReceiveError)> {
@@ -246,7 +377,7 @@ impl SourceMonitor {
             source.error.take().is_some()
         });
         let is_failing = |source: &SourceState| source.broker == self.broker && source.error.is_some();
-        if had_failed && !self.monitor.state.borrow().active().any(is_failing) {
+        if had_failed && !self.monitor.consumer.state.borrow().active().any(is_failing) {
             let (MonitorSettings { group, topic, .. }, broker) =
                 (&*self.monitor.settings, Excerpt::name(&self.broker));
             tracing::info!(%broker, %group, %topic, "a broker delivers messages again");
@@ -259,19 +390,22 @@ impl SourceMonitor {
         self.positioned();
     }
 
-    /// Records and logs a failure.
-    pub(super) fn failed(&self, error: ReceiveError) {
+    /// Records and logs a failure. Returns whether the consumer cannot go on: the refusal of one broker does not end it.
+    pub(super) fn failed(&self, error: ReceiveError) -> bool {
         self.monitor.log(&self.broker, &error);
+        let (is_permanent, is_refusal) = (error.is_permanent(), error.is_refusal());
         self.update(|source| {
             (source.error, source.is_idle) = (Some(error), false);
             true
         });
+        is_permanent && (!is_refusal || self.monitor.consumer.state.borrow().is_refused_by_all())
     }
 
     /// Records that the route has had no address of the broker for the time `absence`.
     pub(super) fn absent(&self, absence: Duration) {
-        let Monitor { settings, state, .. } = &self.monitor;
-        let is_expected = settings.brokers.is_some() || state.borrow().listed.contains_key(&self.broker);
+        let Monitor { settings, consumer, topic, .. } = &self.monitor;
+        let is_expected = settings.brokers.is_some()
+            || consumer.state.borrow().topics[*topic].listed.contains_key(&self.broker);
         if is_expected || absence < MAX_ABSENCE {
             self.failed(ReceiveError::NoMaster { broker: Arc::clone(&self.broker) });
         } else {
@@ -295,18 +429,25 @@ impl SourceMonitor {
 
     /// The poll time of the next request. After a failure it is zero, so that the recovery is known at once.
     pub(super) fn poll_time(&self, usual: Duration) -> Duration {
-        if self.monitor.state.borrow().sources[&self.id].error.is_some() { Duration::ZERO } else { usual }
+        if self.monitor.consumer.state.borrow().sources[&self.id].error.is_some() {
+            Duration::ZERO
+        } else {
+            usual
+        }
     }
 
     /// Changes the entry. If `change` returns true, so does this method, and the readiness is checked again.
     fn update(&self, change: impl FnOnce(&mut SourceState) -> bool) -> bool {
-        self.monitor.state.send_if_modified(|state| state.sources.get_mut(&self.id).is_some_and(change))
+        self.monitor
+            .consumer
+            .state
+            .send_if_modified(|state| state.sources.get_mut(&self.id).is_some_and(change))
     }
 }
 
 impl Drop for SourceMonitor {
     fn drop(&mut self) {
-        self.monitor.state.send_modify(|state| drop(state.sources.remove(&self.id)));
+        self.monitor.consumer.state.send_modify(|state| drop(state.sources.remove(&self.id)));
     }
 }
 

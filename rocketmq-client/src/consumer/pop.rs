@@ -3,14 +3,15 @@
 mod ack_queues;
 mod batch_message;
 mod batch_size;
+mod buffer;
 mod builder;
 mod dead_letters;
 mod delivery;
-mod group_start;
 mod handler;
 mod lease;
 mod poll;
 mod proxy;
+mod receive;
 mod receive_all;
 mod settle;
 mod source;
@@ -22,50 +23,51 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Once,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use futures_core::Stream;
 use rocketmq_transport::Excerpt;
-use tokio::time::{Instant, timeout};
-use tokio_util::{
-    sync::CancellationToken,
-    task::{TaskTracker, task_tracker::TaskTrackerToken},
-};
-use tracing::Instrument;
+use tokio::time::timeout;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
     batch_size::BatchSize,
+    buffer::LeaseBuffer,
     dead_letters::AttemptLimit,
-    group_start::GroupStart,
     handler::Handlers,
     poll::{PollSettings, Poller},
-    receive_all::{follow_resets, receive_from_all},
+    receive::PopShared,
     settle::{Settler, SettlerState},
-    source::DeliveryOrder,
+    start::BrokerStarts,
 };
 pub use self::{builder::ConsumerBuilder, delivery::Delivery};
 use super::{
     error::ReceiveError,
     handler::{
-        message_log::MessageLog,
-        observed_process::ProcessObserver,
-        report::{ConsumerReport, ConsumerShutdownReport, Counters, InProgress},
-        run::{DeliverySource, run},
+        context::HandlerContext,
+        process::Supervisor,
+        report::{ConsumerReport, ConsumerShutdownReport, Counters},
     },
     message_stream::MessageStream,
+    monitor::Monitor,
+    offset_store::OffsetStore,
+    position::QueuePosition,
     retry::RetrySender,
-    status::ConsumerStatus,
+    run::{run, run_batches},
+    source::{BatchLimit, receive, receive_batch},
+    start::{GroupStart, StartRule},
+    status::{ConsumerState, ConsumerStatus},
     window::Window,
 };
 use crate::{
-    core::{ClientCore, DrainedConsumer, ShutdownReport, subscriptions::Subscription},
+    core::{DrainedConsumer, ShutdownReport},
     error::build::BuildError,
     message::received::ReceivedMessage,
-    observe::{ConsumerObserver, ConsumerOperation},
-    offsets::Offsets,
+    observe::ConsumerObserver,
+    protocol::{consume::pop::StartPosition, offsets::committed_offset::Uncommitted},
     runtime::tasks::RestartableTask,
 };
 
@@ -96,18 +98,13 @@ use crate::{
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct Consumer(Arc<ConsumerState>);
+pub struct Consumer(Arc<PopShared>);
 
-struct ConsumerState {
-    client: Arc<ClientCore>,
-    subscription: Arc<Subscription>,
-    poller: Poller,
-    polling: RestartableTask,
-    handlers: Handlers,
-    order: DeliveryOrder,
-    /// Ends the requests in flight.
-    stop: CancellationToken,
-}
+/// A second name for [`Consumer`], which says how it receives its messages.
+pub type PopConsumer = Consumer;
+
+/// A second name for [`ConsumerBuilder`].
+pub type PopConsumerBuilder = ConsumerBuilder;
 
 impl ConsumerBuilder {
     /// Checks the settings and creates the consumer. No message is requested before the first [`Consumer::receive`].
@@ -118,39 +115,56 @@ impl ConsumerBuilder {
     /// the topic.
     pub fn build(self) -> Result<Consumer, BuildError> {
         self.check()?;
-        let (settler, client, common) = (self.settler(), self.client, self.common);
+        let (client, common) = (&self.client, &self.common);
         let subscription = client.subscribe(common.subscription(self.order.sharing()))?;
+        let context = HandlerContext::new(client, common);
         let poller = Poller {
-            log: MessageLog::new(Arc::clone(&common.group), Arc::clone(&common.topic), client.tasks.clone()),
-            settler: Arc::new(settler),
-            monitor: common.monitor(&client, None),
+            log: Arc::clone(&context.log),
+            settler: Arc::new(self.settler()),
+            monitor: Monitor::consumer().topic(common.monitor_settings(client, None)),
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),
             closing: client.tasks.shutdown_token(),
-            window: Arc::new(Window::new(common.limits)),
+            window: Arc::new(Window::new(LeaseBuffer::default(), common.limits)),
             settings: Arc::new(PollSettings {
-                common,
-                feature: self.order.feature(),
-                start: self.start,
-                group_start: GroupStart::default(),
+                common: common.clone(),
+                ordered_messages: AtomicUsize::new(1),
                 invisible_time: self.invisible_time,
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
             }),
         };
-        let (observer, group) = (poller.settler.observer.clone(), Arc::clone(&poller.settler.group));
-        let observer = ProcessObserver::new(observer, group, self.before_process, client.trace.clone());
-        let handlers = Handlers::new(poller.clone(), observer, self.on_expired, self.retry_delays);
-        let state = Arc::new(ConsumerState {
-            client,
+        let shared = Arc::new(PopShared {
+            starts: Arc::new(self.starts(&poller)),
+            handlers: Arc::new(Handlers::new(poller.clone(), context, self.on_expired, self.retry)),
+            client: self.client,
             subscription,
             poller,
             polling: RestartableTask::default(),
-            handlers,
+            held: Arc::default(),
             order: self.order,
             stop: CancellationToken::new(),
         });
-        state.client.consumers.add(&state);
-        Ok(Consumer(state))
+        shared.client.consumers.add(&shared);
+        // By itself, since deliveries can outlive the handles.
+        shared.client.consumers.add(&shared.held);
+        Ok(Consumer(shared))
+    }
+
+    fn starts(&self, poller: &Poller) -> BrokerStarts {
+        let position = match self.start {
+            StartPosition::Earliest => QueuePosition::Earliest,
+            StartPosition::Latest => QueuePosition::Latest,
+        };
+        // A broker would begin a young queue at 0, too.
+        let rule = StartRule { position, young_queues: Uncommitted::Zero, queues: None, is_stored: true };
+        let store = OffsetStore::new(Arc::clone(&self.client), Arc::clone(&self.common.group), None);
+        let group = GroupStart::new(Arc::new(store), poller.monitor.clone(), rule);
+        BrokerStarts::new(
+            group,
+            Arc::clone(&poller.settler),
+            self.common.filter.clone(),
+            self.order.feature(),
+        )
     }
 
     fn settler(&self) -> Settler {
@@ -192,45 +206,42 @@ impl Consumer {
     ///
     /// Cancel safe.
     pub async fn start(&self) -> Result<(), ReceiveError> {
-        let ConsumerState { client, poller, .. } = &*self.0;
+        let PopShared { client, poller, starts, .. } = &*self.0;
         client.ensure_running();
-        let started = start::start(poller);
+        let started = starts.start(&poller.monitor);
         poller.closing.run_until_cancelled(started).await.unwrap_or(Err(ReceiveError::Closed))
     }
 
-    /// Returns which name servers and brokers cannot be asked for messages at the moment, and why.
+    /// Returns the state of the consumer, and which name servers and brokers cannot be asked for messages at the moment.
     #[must_use]
     pub fn status(&self) -> ConsumerStatus {
-        self.0.poller.monitor.status()
+        let Poller { monitor, closing, .. } = &self.0.poller;
+        monitor.status(if closing.is_cancelled() { ConsumerState::Closed } else { ConsumerState::Running })
     }
 
     /// Waits for the next message.
     ///
     /// # Errors
     ///
-    /// Only [permanent](ReceiveError::is_permanent) ones: a broker rejects the consumer, or the topic does not exist. During other failures the
+    /// Only [permanent](ReceiveError::is_permanent) ones: all brokers reject the consumer, or the topic does not exist. During other failures the
     /// consumer continues at the remaining brokers. They are logged, and [`status`](Self::status) has them.
     ///
     /// # Cancel safety
     ///
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive(&self) -> Result<Delivery, ReceiveError> {
-        let receiving = self.0.poller.settler.observer.begin(ConsumerOperation::Receive, None);
-        let mut received = self.next().instrument(receiving.span.clone()).await;
-        if let Ok(delivery) = &mut received {
-            receiving.add_message(delivery);
-            delivery.trace(self.0.client.trace.as_ref());
-        }
-        receiving.end(&received);
-        received
+        receive(&*self.0).await
     }
 
     /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
     ///
     /// A batch ends once its bodies have [`ConsumerBuilder::max_buffered_bytes`] after their decompression, so it exceeds that by less than one
-    /// body. For large batches, raise [`ConsumerBuilder::max_buffered`].
+    /// body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
     ///
     /// Each delivery is settled by itself. Acks that are awaited together share requests.
+    ///
+    /// In an [ordered](ConsumerBuilder::ordered) consumer, a batch has the consecutive messages of one queue that one response has brought: at
+    /// most 32, and no more than the queue's share of [`ConsumerBuilder::max_buffered`].
     ///
     /// # Errors
     ///
@@ -240,14 +251,27 @@ impl Consumer {
     ///
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive_batch(&self, max: NonZeroUsize) -> Result<Vec<Delivery>, ReceiveError> {
-        let first = self.receive().await?;
-        let ConsumerState { client, poller, .. } = &*self.0;
-        let hand_out = |leased| {
-            let mut delivery = poller.hand_out(leased)?;
-            delivery.trace(client.trace.as_ref());
-            Some(delivery)
-        };
-        Ok(poller.window.batch(first, max, |next| next.lease.record.is_valid(Instant::now()), hand_out))
+        self.receive_batch_within(max, Duration::ZERO).await
+    }
+
+    /// Waits for the next message, and then up to `wait` until there are `max`. It is [`receive_batch`](Self::receive_batch) otherwise.
+    ///
+    /// A batch may be larger than `max_buffered`. It waits for at most half of the invisible time, and not at all in an ordered consumer.
+    ///
+    /// # Errors
+    ///
+    /// As for [`receive_batch`](Self::receive_batch).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: if the future is dropped, the messages that it has collected go back into the buffer.
+    #[doc(alias("linger", "chunks_timeout"))]
+    pub async fn receive_batch_within(
+        &self,
+        max: NonZeroUsize,
+        wait: Duration,
+    ) -> Result<Vec<Delivery>, ReceiveError> {
+        receive_batch(&*self.0, BatchLimit { max, wait }).await
     }
 
     /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
@@ -288,7 +312,7 @@ impl Consumer {
     /// A message is acked when its future returns `Ok`. After an error it is delivered again after the [`ConsumerBuilder::retry_delays`],
     /// unless a [`HandlerError`](crate::HandlerError) chooses another delay or a dead letter.
     /// After a panic it is delivered again when its invisible time ends. That is extended while a
-    /// message is processed, however long that takes. [`ConsumerBuilder::on_expired`] says if that has failed.
+    /// message is processed, up to the [`ConsumerBuilder::process_timeout`]. [`ConsumerBuilder::on_expired`] says if that has failed.
     ///
     /// Each failure is logged as a warning, and many share a line. The line has the causes of a [`HandlerError`](crate::HandlerError), a `Box<dyn Error + Send + Sync>` or an
     /// `io::Error`. Other types are formatted with `{:#}`, which has the causes for `anyhow` and `eyre`. So box an error of your own to
@@ -331,7 +355,47 @@ impl Consumer {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display + Send + 'static,
     {
-        run(self, &self.0.poller.settler.state.counters, concurrency, process).await
+        run(&*self.0, concurrency, process).await
+    }
+
+    /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
+    ///
+    /// The result of `process` applies to each message of its batch. So in their last attempt, one bad message makes dead letters of the
+    /// others, too. To settle them one by one, receive the batch.
+    ///
+    /// In an ordered consumer, a batch that fails is repeated in its order, before any later message of its queue.
+    ///
+    /// # Errors
+    ///
+    /// As for [`run`](Self::run), whose cancel safety applies as well.
+    #[doc(alias("consumeMessageBatchMaxSize", "bulk"))]
+    pub async fn run_batches<F, E>(
+        &self,
+        concurrency: NonZeroUsize,
+        max: NonZeroUsize,
+        wait: Duration,
+        process: impl Fn(Vec<ReceivedMessage>) -> F,
+    ) -> Result<ConsumerReport, ReceiveError>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display + Send + 'static,
+    {
+        run_batches(&*self.0, concurrency, BatchLimit { max, wait }, process).await
+    }
+
+    /// Requests no messages until [`resume_all`](Self::resume_all), and returns the buffered ones to their brokers for other consumers.
+    /// Messages that the application has can still be settled.
+    ///
+    /// Single queues cannot be paused, since the broker chooses them.
+    #[doc(alias("pause", "suspend"))]
+    pub fn pause_all(&self) {
+        self.0.poller.release(self.0.poller.window.update(|buffer| buffer.set_paused(true)));
+    }
+
+    /// Requests messages again after [`pause_all`](Self::pause_all).
+    #[doc(alias = "resume")]
+    pub fn resume_all(&self) {
+        self.0.poller.window.update(|buffer| buffer.set_paused(false));
     }
 
     /// Ends all requests for messages, and returns buffered messages to the brokers. Calls of [`receive`](Self::receive) then fail as closed.
@@ -370,54 +434,12 @@ impl Consumer {
     }
 }
 
-impl DeliverySource for Consumer {
-    type Delivery = Delivery;
-
-    async fn next(&self) -> Result<Delivery, ReceiveError> {
-        let ConsumerState { client, poller, polling, order, stop, .. } = &*self.0;
-        if poller.closing.is_cancelled() {
-            return Err(ReceiveError::Closed);
-        }
-        client.ensure_running();
-        let receive = || {
-            poller.settings.group_start.begin();
-            let resets = follow_resets(Arc::clone(&self.0.subscription), Offsets::new(Arc::clone(client)));
-            let received = receive_from_all(poller.clone(), *order, stop.clone(), resets);
-            poller.running.track_future(received)
-        };
-        client.tasks.ensure_running(polling, receive);
-        loop {
-            let next = tokio::select! {
-                biased;
-                next = poller.window.next() => next?,
-                () = poller.closing.cancelled() => return Err(ReceiveError::Closed),
-            };
-            if let Some(delivery) = poller.hand_out(next) {
-                return Ok(delivery);
-            }
-        }
-    }
-
-    fn admit(&self, delivery: &mut Delivery) -> Option<TaskTrackerToken> {
-        self.0.handlers.admit(delivery)
-    }
-
-    fn handle<E: fmt::Display + Send + 'static>(
-        &self,
-        delivery: Delivery,
-        process: impl Future<Output = Result<(), E>> + Send + 'static,
-        in_progress: InProgress,
-    ) -> impl Future<Output = ()> + Send + 'static {
-        self.0.handlers.handle(delivery, process, in_progress)
-    }
-}
-
-impl ConsumerState {
+impl PopShared {
     fn close(&self) {
         self.poller.closing.cancel();
         self.stop.cancel();
         self.subscription.close();
-        self.poller.release(self.poller.window.close());
+        self.poller.release(self.poller.window.update(LeaseBuffer::close));
     }
 
     async fn shut_down(&self, bound: Duration) -> ConsumerShutdownReport {
@@ -444,7 +466,7 @@ impl ConsumerState {
     }
 }
 
-impl DrainedConsumer for ConsumerState {
+impl DrainedConsumer for PopShared {
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
         self.poller.closing.cancel();
         let before = self.poller.settler.state.counters.ended();
@@ -458,15 +480,15 @@ impl DrainedConsumer for ConsumerState {
     }
 
     fn processing(&self) -> &TaskTracker {
-        &self.handlers.running
+        self.handlers.handlers()
     }
 }
 
-impl Drop for ConsumerState {
+impl Drop for PopShared {
     fn drop(&mut self) {
         self.poller.closing.cancel();
         self.stop.cancel();
-        self.poller.release(self.poller.window.close());
+        self.poller.release(self.poller.window.update(LeaseBuffer::close));
         self.client.unsubscribe(&self.subscription);
     }
 }

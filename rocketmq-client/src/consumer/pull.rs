@@ -1,34 +1,43 @@
 //! Receiving the messages of queues from an offset on.
 
-mod assignment;
 mod background;
 mod builder;
 mod message;
-mod shared;
-mod sink;
-mod start;
 
-use std::{fmt, num::NonZeroUsize, sync::Arc, time::Duration};
+use std::{fmt, num::NonZeroUsize, pin::Pin, sync::Arc, time::Duration};
 
+use futures_core::Stream;
 use rocketmq_transport::Excerpt;
-use tokio::{
-    task::coop::consume_budget,
-    time::{Instant, timeout},
-};
-use tokio_util::sync::DropGuard;
-use tracing::Instrument;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::TaskTracker;
 
-use self::{assignment::Assignment, background::run, shared::PullShared};
-pub use self::{assignment::PullShutdownReport, builder::PullConsumerBuilder, message::PulledMessage};
+use self::{background::PullShared, message::first_unacked};
+pub use self::{
+    builder::PullConsumerBuilder,
+    message::{PulledMessage, UnackedMessage},
+};
 use super::{
     error::ReceiveError,
-    fetch::{fetcher::Fetcher, position::QueuePosition, pulled::Pulled, queue::UnackedMessage},
-    status::ConsumerStatus,
-    window::Window,
+    fetch::{
+        buffer::{Move, Phase, QueueState},
+        commit,
+        delivery::Fetched,
+        fetcher::{Fetcher, QueueSource, stop_time},
+        source::FetchSource,
+    },
+    handler::report::ConsumerReport,
+    message_stream::MessageStream,
+    position::QueuePosition,
+    run::{run, run_batches},
+    source::{BatchLimit, DeliverySource, receive, receive_batch},
+    status::{ConsumerState, ConsumerStatus},
 };
 use crate::{
-    core::subscriptions::Sharing, error::build::BuildError, message::queue::MessageQueue,
-    observe::ConsumerOperation, offsets::OffsetResults, runtime::tasks::RestartableTask,
+    core::{DrainedConsumer, ShutdownReport, subscriptions::Sharing},
+    error::build::BuildError,
+    message::{queue::MessageQueue, received::ReceivedMessage},
+    offsets::OffsetResults,
+    runtime::tasks::RestartableTask,
 };
 
 /// Receives the messages of queues in the order of their offsets, from brokers of version 4.9 or later. A handle is cheap to clone.
@@ -68,7 +77,34 @@ pub struct PullConsumer(Arc<PullConsumerState>);
 struct PullConsumerState {
     shared: Arc<PullShared>,
     pulling: RestartableTask,
-    _close_on_drop: DropGuard,
+}
+
+/// The result of [`PullConsumer::shutdown`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PullShutdownReport {
+    /// The messages of all calls of [`run`](PullConsumer::run) since the consumer was built. One is `acked` if it was finished before the last
+    /// commit, and `unconfirmed` if later. Those that were `stopped` are received again.
+    pub processed: ConsumerReport,
+    /// Messages that this consumer has moved to the dead letters.
+    pub dead_letters: u64,
+    /// Queues whose offset is committed. Brokers save offsets every 5 s, so one that is killed right afterwards can still lose them.
+    pub committed: usize,
+    /// Queues whose offset may not be committed, because their broker has not confirmed it in time. Messages that were acked may be received
+    /// again.
+    pub uncommitted: usize,
+    /// Queues whose position was not found, for example because their broker has not responded. No offset was committed for them.
+    pub unpositioned: usize,
+    /// Messages that were received and not acked. They are received again.
+    pub unacked: u64,
+    /// Messages that were passed over because they cannot be read, see [`PullConsumerBuilder::on_unreadable`].
+    pub unreadable: u64,
+    /// Messages that the broker deleted before they were pulled, and those after them that [`InvalidOffset::Latest`](crate::InvalidOffset::Latest)
+    /// has passed over.
+    pub skipped: u64,
+    /// How often a queue had lost its last messages, as after a failover. If that happened before the start of the consumer, it has missed the
+    /// messages that took their offsets until then.
+    pub truncated: u64,
 }
 
 impl PullConsumerBuilder {
@@ -80,24 +116,13 @@ impl PullConsumerBuilder {
     /// The first invalid setting.
     pub fn build(self) -> Result<PullConsumer, BuildError> {
         self.check()?;
-        let Self { client, settings, pull } = self;
-        let closing = client.tasks.shutdown_token();
+        let Self { client, settings, fetch, queues } = self;
         let subscription = client.subscribe(settings.subscription(Sharing::None))?;
-        let window = Arc::new(Window::new(settings.limits));
-        let fetcher = Fetcher::new(client, settings, pull.queues.as_deref(), window, closing.clone());
-        let shared = PullShared {
-            fetcher: Arc::new(Fetcher { invalid_offset: pull.invalid_offset, ..fetcher }),
-            subscription,
-            pull,
-            assignment: Assignment::default(),
-            started: tokio::sync::Notify::new(),
-            commits: tokio::sync::Mutex::default(),
-        };
-        Ok(PullConsumer(Arc::new(PullConsumerState {
-            shared: Arc::new(shared),
-            pulling: RestartableTask::default(),
-            _close_on_drop: closing.drop_guard(),
-        })))
+        let fetcher =
+            Fetcher::new(client, vec![settings], fetch, QueueSource { queues: queues.clone(), file: None });
+        fetcher.client.consumers.add(&fetcher);
+        let shared = Arc::new(PullShared { fetcher, subscription, queues });
+        Ok(PullConsumer(Arc::new(PullConsumerState { shared, pulling: RestartableTask::default() })))
     }
 }
 
@@ -116,22 +141,29 @@ impl PullConsumer {
     ///
     /// Cancel safe.
     pub async fn start(&self) -> Result<(), ReceiveError> {
-        let shared = self.ensure_running()?;
-        let ready = shared.fetcher.closing.run_until_cancelled(shared.fetcher.monitor.ready()).await;
-        ready.filter(|_| !shared.fetcher.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed))
+        self.ensure_running();
+        let fetcher = self.fetcher();
+        let ready = fetcher.closing.run_until_cancelled(fetcher.monitor().ready()).await;
+        let ready = ready.filter(|_| !fetcher.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed));
+        ready.inspect(|()| fetcher.monitor().started())
     }
 
-    /// Returns which name servers and brokers cannot be asked for messages at the moment, and why.
+    /// Returns the state of the consumer, and which name servers and brokers cannot be asked for messages at the moment.
     #[must_use]
     pub fn status(&self) -> ConsumerStatus {
-        self.0.shared.fetcher.monitor.status()
+        let is_closed = self.fetcher().closing.is_cancelled();
+        self.fetcher().monitor().status(if is_closed {
+            ConsumerState::Closed
+        } else {
+            ConsumerState::Running
+        })
     }
 
     /// Waits for the next message.
     ///
     /// # Errors
     ///
-    /// The topic or a queue does not exist, a broker refuses to deliver messages, or a queue does not have the offset and the consumer has
+    /// The topic or a queue does not exist, all brokers refuse to deliver messages, or a queue does not have the offset and the consumer has
     /// [`InvalidOffset::Fail`](crate::InvalidOffset::Fail). The consumer continues with the other queues: a later call can succeed. Failures that are not
     /// [permanent](ReceiveError::is_permanent) are no errors of this call. They are logged, and [`status`](Self::status) has them.
     ///
@@ -139,24 +171,16 @@ impl PullConsumer {
     ///
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive(&self) -> Result<PulledMessage, ReceiveError> {
-        let receiving = self.0.shared.fetcher.observer.begin(ConsumerOperation::Receive, None);
-        let mut received = self.next().instrument(receiving.span.clone()).await;
-        if let Ok(message) = &mut received {
-            let Fetcher { observer, client, settings, .. } = &*self.0.shared.fetcher;
-            observer.consumed();
-            receiving.add_message(message);
-            message.trace(client.trace.as_ref(), &settings.group);
-        }
-        receiving.end(&received);
-        received
+        receive(&self.source()).await.map(PulledMessage)
     }
 
     /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
     ///
     /// A batch ends once its bodies have [`PullConsumerBuilder::max_buffered_bytes`] after their decompression, so it exceeds that by less than one
-    /// body. For large batches, raise [`PullConsumerBuilder::max_buffered`].
+    /// body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
     ///
-    /// The messages can be of several queues, and those of each queue are in order. Each one is acked by itself.
+    /// The messages of each queue are in order. They can be of several queues, unless the consumer is [ordered](PullConsumerBuilder::ordered).
+    /// Each one is acked by itself.
     ///
     /// # Errors
     ///
@@ -166,49 +190,118 @@ impl PullConsumer {
     ///
     /// Cancel safe: no message is lost if the future is dropped.
     pub async fn receive_batch(&self, max: NonZeroUsize) -> Result<Vec<PulledMessage>, ReceiveError> {
-        let first = self.receive().await?;
-        let (shared, now) = (&self.0.shared, Instant::now());
-        let hand_out = |pulled: Pulled| {
-            let mut message = pulled.hand_out(now, |error| shared.fetcher.report_unreadable(error))?.ok()?;
-            shared.fetcher.observer.consumed();
-            message.trace(shared.fetcher.client.trace.as_ref(), &shared.fetcher.settings.group);
-            Some(message)
-        };
-        Ok(shared.fetcher.window.batch(first, max, |next| !next.is_failure(), hand_out))
+        self.receive_batch_within(max, Duration::ZERO).await
     }
 
-    fn ensure_running(&self) -> Result<&Arc<PullShared>, ReceiveError> {
-        let PullConsumerState { shared, pulling, .. } = &*self.0;
-        if shared.fetcher.closing.is_cancelled() {
-            return Err(ReceiveError::Closed);
-        }
-        shared.fetcher.client.ensure_running();
-        shared.fetcher.client.tasks.ensure_running(pulling, || run(Arc::clone(shared)));
-        Ok(shared)
+    /// Waits for the next message, and then up to `wait` until there are `max`. It is [`receive_batch`](Self::receive_batch) otherwise.
+    ///
+    /// A batch may be larger than `max_buffered`. Messages of a queue that is moved or paused meanwhile leave it again. In an ordered
+    /// consumer, it does not wait for new messages while another queue has a backlog.
+    ///
+    /// # Errors
+    ///
+    /// As for [`receive_batch`](Self::receive_batch).
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: if the future is dropped, the messages that it has collected go back into the buffer.
+    #[doc(alias("linger", "chunks_timeout"))]
+    pub async fn receive_batch_within(
+        &self,
+        max: NonZeroUsize,
+        wait: Duration,
+    ) -> Result<Vec<PulledMessage>, ReceiveError> {
+        let batch = receive_batch(&self.source(), BatchLimit { max, wait }).await?;
+        Ok(batch.into_iter().map(PulledMessage).collect())
     }
 
-    async fn next(&self) -> Result<PulledMessage, ReceiveError> {
-        // A receiver that always finds a message must not keep the pulls from its thread.
-        consume_budget().await;
-        let shared = self.ensure_running()?;
-        let report = |error: &_| shared.fetcher.report_unreadable(error);
-        if let Some(next) = shared.fetcher.window.try_next(report) {
-            return next;
-        }
-        tokio::select! {
-            biased;
-            next = shared.fetcher.window.next(report) => next,
-            () = shared.fetcher.closing.cancelled() => Err(ReceiveError::Closed),
+    /// The messages as a stream, which ends when the consumer is closed. After an error it continues.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: no message is lost if the stream, or the future of its next item, is dropped.
+    pub fn messages(&self) -> impl Stream<Item = Result<PulledMessage, ReceiveError>> + Send + Unpin + use<> {
+        let consumer = self.clone();
+        MessageStream::new(move || {
+            let consumer = consumer.clone();
+            async move { consumer.receive().await }
+        })
+    }
+
+    /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
+    ///
+    /// A message is acked when its future returns `Ok`. An error, a panic or the [`PullConsumerBuilder::process_timeout`] is logged as by
+    /// [`Consumer::run`](crate::Consumer::run). The message is then repeated after the [`PullConsumerBuilder::retry_delays`], unless a
+    /// [`HandlerError`](crate::HandlerError) chooses otherwise. It holds the offset of its queue meanwhile, and later messages overtake it unless
+    /// the consumer is [ordered](PullConsumerBuilder::ordered).
+    ///
+    /// Futures run as in [`GroupConsumer::run`](crate::GroupConsumer::run), so they should not block their thread.
+    ///
+    /// # Errors
+    ///
+    /// As for [`receive`](Self::receive), once the messages in progress are finished. A closed consumer is no error.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the messages in progress are stopped, and delivered again.
+    pub async fn run<F, E>(
+        &self,
+        concurrency: NonZeroUsize,
+        process: impl Fn(ReceivedMessage) -> F,
+    ) -> Result<ConsumerReport, ReceiveError>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display + Send + 'static,
+    {
+        run(&self.source(), concurrency, process).await
+    }
+
+    /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
+    ///
+    /// The result of `process` applies to each message of its batch. So in their last attempt, one bad message makes dead letters of the
+    /// others, too. To settle them one by one, receive the batch.
+    ///
+    /// In an ordered consumer, a batch that fails is repeated in its order, before any later message of its queue.
+    ///
+    /// # Errors
+    ///
+    /// As for [`run`](Self::run), whose cancel safety applies as well.
+    #[doc(alias("consumeMessageBatchMaxSize", "bulk"))]
+    pub async fn run_batches<F, E>(
+        &self,
+        concurrency: NonZeroUsize,
+        max: NonZeroUsize,
+        wait: Duration,
+        process: impl Fn(Vec<ReceivedMessage>) -> F,
+    ) -> Result<ConsumerReport, ReceiveError>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display + Send + 'static,
+    {
+        run_batches(&self.source(), concurrency, BatchLimit { max, wait }, process).await
+    }
+
+    fn fetcher(&self) -> &Arc<Fetcher> {
+        &self.0.shared.fetcher
+    }
+
+    fn source(&self) -> impl DeliverySource<Delivery = Fetched> {
+        FetchSource { fetcher: self.fetcher(), ensure_running: || self.ensure_running() }
+    }
+
+    fn ensure_running(&self) {
+        let (PullConsumerState { shared, pulling }, fetcher) = (&*self.0, self.fetcher());
+        if !pulling.is_running() && !fetcher.closing.is_cancelled() {
+            fetcher.begin();
+            fetcher.client.ensure_running();
+            fetcher.client.tasks.ensure_running(pulling, || background::run(Arc::clone(shared)));
         }
     }
 
     /// Returns the message that has waited longest for its ack. While it does, the committed offset of its queue stands still.
     #[must_use]
     pub fn oldest_unacked(&self) -> Option<UnackedMessage> {
-        self.0
-            .shared
-            .assignment
-            .unacked()
+        first_unacked(self.fetcher())
             .into_iter()
             .map(|(message, _)| message)
             .max_by_key(|message| message.age)
@@ -224,7 +317,7 @@ impl PullConsumer {
     ///
     /// If the future is dropped, some of the offsets may be committed. The next commit repeats them.
     pub async fn commit(&self) -> OffsetResults<()> {
-        self.0.shared.commit().await
+        commit::commit_changed(self.fetcher()).await
     }
 
     /// Continues each of `queues` at `position`.
@@ -233,47 +326,101 @@ impl PullConsumer {
     /// [`receive`](Self::receive), this sets where the queues begin. Queues of other consumers are not affected.
     pub fn seek(&self, queues: impl IntoIterator<Item = MessageQueue>, position: QueuePosition) {
         for queue in queues {
-            self.0.shared.assignment.queue(queue).seek(position);
+            self.fetcher().update(|buffer| buffer.move_queue(queue, Move::Seek(position), Instant::now()));
         }
     }
 
     /// Stops receiving messages of `queues` until [`resume`](Self::resume). Those in the buffer are requested again then. Messages that were received
     /// can still be acked.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
-        for queue in queues {
-            self.0.shared.assignment.queue(queue).pause();
-        }
+        self.fetcher().set_paused(queues, true);
     }
 
     /// Continues to receive messages of `queues` after [`pause`](Self::pause).
     pub fn resume(&self, queues: impl IntoIterator<Item = MessageQueue>) {
-        for queue in queues {
-            self.0.shared.assignment.queue(queue).resume();
-        }
+        self.fetcher().set_paused(queues, false);
     }
 
-    /// Ends all requests for messages, and commits the offsets in the background. Calls of [`receive`](Self::receive) then fail as closed. Messages
-    /// that are acked later are only committed by [`commit`](Self::commit).
+    /// [Pauses](Self::pause) every queue, also those that are added later.
+    pub fn pause_all(&self) {
+        self.fetcher().update(|buffer| buffer.set_all_paused(true));
+    }
+
+    /// [Resumes](Self::resume) every queue.
+    pub fn resume_all(&self) {
+        self.fetcher().update(|buffer| buffer.set_all_paused(false));
+    }
+
+    /// Ends all requests for messages, and commits the offsets in the background. Calls of [`receive`](Self::receive) then fail as closed. Handlers
+    /// in progress are finished and committed. Messages from `receive` that are acked later are only committed by [`commit`](Self::commit) and
+    /// by a shutdown.
     pub fn close(&self) {
-        self.0.shared.fetcher.closing.cancel();
+        self.fetcher().close();
     }
 
-    /// Closes the consumer, and waits up to `bound` until its offsets are committed.
+    /// Closes the consumer, and waits up to `bound` until its handlers have ended and its offsets are committed.
+    ///
+    /// Handlers are stopped a second before the bound, or after three quarters of a short one. It does not wait for messages from
+    /// [`receive`](Self::receive) that the application holds; [`Client::shutdown`](crate::Client::shutdown) does.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, the consumer is closed, and commits its offsets in the background.
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> PullShutdownReport {
-        self.close();
-        let _ = timeout(bound, self.0.shared.commit_all()).await;
-        self.0.shared.assignment.report(&self.0.shared.fetcher)
+        shut_down(Arc::clone(self.fetcher()), bound).await
+    }
+}
+
+/// Closes the consumer before the first poll.
+fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = PullShutdownReport> {
+    fetcher.close();
+    async move {
+        let end = async {
+            if timeout(stop_time(bound), fetcher.handlers.wait()).await.is_err() {
+                fetcher.update(|buffer| buffer.close(Phase::Released));
+            }
+            tokio::join!(commit::commit_last(&fetcher), fetcher.handlers.wait())
+        };
+        drop(timeout(bound, end).await);
+        let (commits, unacked) = fetcher
+            .window
+            .read(|buffer| (buffer.commit_counts(), buffer.queues().map(QueueState::unacked).sum()));
+        let (counted, (skipped, truncated)) = (fetcher.counters.report(), fetcher.skipped_and_truncated());
+        PullShutdownReport {
+            processed: counted.processed,
+            dead_letters: counted.dead_letters,
+            committed: commits.committed,
+            uncommitted: commits.uncommitted,
+            unpositioned: commits.unpositioned,
+            unacked,
+            unreadable: counted.unreadable,
+            skipped,
+            truncated,
+        }
+    }
+}
+
+/// A pull consumer is drained as long as it has a handle, a task, or a message in the application.
+impl DrainedConsumer for Fetcher {
+    fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
+        Box::pin(Arc::clone(&self).drain_with(bound, move || shut_down(self, bound)))
+    }
+
+    fn processing(&self) -> &TaskTracker {
+        &self.handlers
+    }
+}
+
+impl Drop for PullConsumerState {
+    fn drop(&mut self) {
+        self.shared.fetcher.close();
     }
 }
 
 impl fmt::Debug for PullConsumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let settings = &self.0.shared.fetcher.settings;
+        let settings = &self.fetcher().topics[0].settings;
         f.debug_struct("PullConsumer")
             .field("group", &Excerpt::name(&settings.group))
             .field("topic", &Excerpt::name(&settings.topic))

@@ -2,6 +2,10 @@
 
 mod copy_brokers;
 mod group_settings;
+mod policy;
 mod sender;
 
-pub(super) use self::sender::{Destination, FailedMessage, RetrySender};
+pub(super) use self::{
+    policy::{DelayLimit, RetryPolicy},
+    sender::{Destination, FailedMessage, RetrySender},
+};

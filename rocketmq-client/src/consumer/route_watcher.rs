@@ -21,16 +21,15 @@ pub(super) struct RouteWatcher<'a> {
     /// `None` for at once.
     next_check: Option<Instant>,
     has_route: bool,
-    has_failed: bool,
 }
 
 impl<'a> RouteWatcher<'a> {
     pub(super) const fn new(routes: &'a Routes, monitor: &'a Monitor) -> Self {
-        Self { routes, monitor, pauses: POLL_PAUSES, next_check: None, has_route: false, has_failed: false }
+        Self { routes, monitor, pauses: POLL_PAUSES, next_check: None, has_route: false }
     }
 
     /// As [`try_next`](Self::try_next), but errors go to the receivers of `window`.
-    pub(super) async fn next<M: Buffered>(&mut self, window: &Window<M>) -> Arc<TopicRoute> {
+    pub(super) async fn next<B: Buffered>(&mut self, window: &Window<B>) -> Arc<TopicRoute> {
         let mut has_failed = false;
         loop {
             match self.try_next().await {
@@ -71,7 +70,6 @@ impl<'a> RouteWatcher<'a> {
                     return Ok(route);
                 }
                 Err(error) => {
-                    self.has_failed = true;
                     self.next_check = Some(Instant::now() + self.pauses.next());
                     if let Some(error) = self.monitor.looked_up(Some(error.into_route_error(topic))) {
                         return Err(error);
@@ -79,11 +77,6 @@ impl<'a> RouteWatcher<'a> {
                 }
             }
         }
-    }
-
-    /// Whether a lookup has failed, so that messages may have been sent while the consumer waited for its route.
-    pub(super) const fn has_failed(&self) -> bool {
-        self.has_failed
     }
 
     /// Makes the next check without a wait.

@@ -8,12 +8,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use tracing::Span;
 
-use super::{
-    filter::MessageFilter,
-    monitor::{Monitor, MonitorSettings},
-    window::WindowLimits,
-};
+use super::{filter::MessageFilter, monitor::MonitorSettings, window::Size};
 use crate::{
     core::{
         ClientCore,
@@ -25,7 +22,9 @@ use crate::{
         namespace::Namespace,
         properties,
         queue::MessageQueue,
-        received::{BufferedMessage, CorruptMessage, DecodeLimits, PackedMessage, decode_packed},
+        received::{
+            BufferedMessage, CorruptMessage, DecodeLimits, PackedMessage, ReceivedMessage, decode_packed,
+        },
         validate,
     },
 };
@@ -39,10 +38,17 @@ pub(crate) struct ConsumerSettings {
     pub(super) wait_for_topic: bool,
     /// How long a broker holds a request while it has no message.
     pub(super) poll_time: Duration,
-    pub(super) limits: WindowLimits,
+    pub(super) limits: Size,
     pub(super) decode: DecodeLimits,
     pub(super) on_unreadable: Option<OnUnreadable>,
+    pub(super) before_process: Option<BeforeProcess>,
+    pub(super) process_timeout: Duration,
+    /// Whether the topic is the retry topic of a member, which may not exist yet.
+    pub(super) is_optional: bool,
 }
+
+/// A function of the application that completes the span in which a message is processed.
+pub(crate) type BeforeProcess = Arc<dyn Fn(&ReceivedMessage, &Span) + Send + Sync>;
 
 type OnUnreadable = Arc<dyn Fn(&CorruptMessage) + Send + Sync>;
 
@@ -55,9 +61,12 @@ impl ConsumerSettings {
             filter: MessageFilter::All,
             wait_for_topic: false,
             poll_time: Duration::from_secs(15),
-            limits: WindowLimits { messages: max_buffered, bytes: 16 << 20 },
+            limits: Size { messages: max_buffered, bytes: 16 << 20 },
             decode: DecodeLimits::default(),
             on_unreadable: None,
+            before_process: None,
+            process_timeout: Duration::from_secs(15 * 60),
+            is_optional: false,
         }
     }
 
@@ -72,6 +81,7 @@ impl ConsumerSettings {
                            that is not blank";
         check("filter", self.filter.is_valid(), filter_rule)?;
         check("poll_time", self.poll_time <= Duration::from_secs(30), "must be at most 30 s")?;
+        check("process_timeout", !self.process_timeout.is_zero(), "must be longer than zero")?;
         check("max_buffered", self.limits.messages > 0, "must be at least 1")?;
         check("max_buffered_bytes", self.limits.bytes > 0, "must be at least 1")?;
         check("max_body_bytes", self.decode.max_body_bytes > 0, "must be at least 1")
@@ -79,7 +89,7 @@ impl ConsumerSettings {
 
     /// The same settings for another topic.
     pub(super) fn for_topic(&self, topic: Arc<str>, filter: MessageFilter) -> Self {
-        Self { topic, filter, ..self.clone() }
+        Self { topic, filter, is_optional: false, ..self.clone() }
     }
 
     pub(super) fn subscription(&self, sharing: Sharing) -> Subscription {
@@ -92,15 +102,20 @@ impl ConsumerSettings {
         )
     }
 
-    /// The monitor for these `queues`, or for all of the topic.
-    pub(super) fn monitor(&self, client: &ClientCore, queues: Option<&[MessageQueue]>) -> Monitor {
-        Monitor::new(MonitorSettings {
+    /// For a consumer of these `queues`, or of all of the topic.
+    pub(super) fn monitor_settings(
+        &self,
+        client: &ClientCore,
+        queues: Option<&[MessageQueue]>,
+    ) -> MonitorSettings {
+        MonitorSettings {
             log: client.log.clone(),
             group: Arc::clone(&self.group),
             topic: Arc::clone(&self.topic),
             brokers: queues.map(|queues| queues.iter().map(MessageQueue::shared_broker).cloned().collect()),
             wait_for_topic: self.wait_for_topic,
-        })
+            is_optional: self.is_optional,
+        }
     }
 
     /// The messages in a response of `broker`, under the names that the application uses. One of which only the body is corrupt fails when it is
@@ -146,6 +161,13 @@ impl fmt::Debug for ConsumerSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ConsumerSettings").finish_non_exhaustive()
     }
+}
+
+/// Calls the function that the application has given as `setting`. Its panic does not end a task of the consumer.
+pub(super) fn guarded<T>(setting: &str, call: impl FnOnce() -> T) -> Option<T> {
+    catch_unwind(AssertUnwindSafe(call))
+        .inspect_err(|_| tracing::error!(setting, "a function of the application has panicked"))
+        .ok()
 }
 
 /// An error if the value of `setting` is not valid.

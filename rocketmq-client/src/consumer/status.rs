@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use super::error::ReceiveError;
 use crate::cluster::routes::RouteError;
 
-/// What a consumer knows about its name servers and brokers. It tells a topic without messages from one that cannot be read.
+/// The state of a consumer, and what it knows about its name servers and brokers. It tells a topic without messages from one that cannot be read.
 ///
 /// The status follows the requests for messages. So it is empty before the first one, and does not change while the buffer is full. A silent
 /// broker is noticed 10 s after the poll time, and silent name servers within 45 s.
@@ -14,7 +14,9 @@ use crate::cluster::routes::RouteError;
 ///
 /// ```no_run
 /// # fn doc(consumer: rocketmq_client::Consumer) {
-/// for error in consumer.status().errors() {
+/// let status = consumer.status();
+/// println!("ready: {}", status.is_ready());
+/// for error in status.errors() {
 ///     println!("messages may be waiting: {error}");
 /// }
 /// # }
@@ -22,6 +24,8 @@ use crate::cluster::routes::RouteError;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ConsumerStatus {
+    /// How far the consumer is in its life.
+    pub state: ConsumerState,
     /// Whether the consumer has found the brokers of its topic.
     pub has_route: bool,
     /// Why the last lookup of the route has failed. The consumer continues with the brokers that it knows.
@@ -29,6 +33,20 @@ pub struct ConsumerStatus {
     /// The brokers, ordered by name. Those with only paused queues are left out. So is one that the route has lacked for a minute, unless
     /// [`PullConsumerBuilder::queues`](crate::PullConsumerBuilder::queues) names it.
     pub brokers: Vec<BrokerStatus>,
+}
+
+/// How far a consumer is in its life. It never goes back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum ConsumerState {
+    /// It was built, and neither started nor asked for a message.
+    NotStarted,
+    /// It is looking for its brokers, its group, or the position of a queue.
+    Starting,
+    /// It has got as far as [`start`](crate::MessageConsumer::start) waits for. It stays in this state during outages and pauses.
+    Running,
+    /// It was closed or shut down, and requests no more messages.
+    Closed,
 }
 
 /// A broker in a [`ConsumerStatus`].
@@ -53,17 +71,14 @@ impl BrokerStatus {
 }
 
 impl ConsumerStatus {
-    /// Adds the status of another topic.
-    pub(super) fn merge(mut self, other: Self) -> Self {
-        self.has_route &= other.has_route;
-        self.route_error = self.route_error.or(other.route_error);
-        for broker in other.brokers {
-            match self.brokers.binary_search_by(|known| known.name.cmp(&broker.name)) {
-                Ok(index) => self.brokers[index].merge(broker.since_response, broker.error.as_ref()),
-                Err(index) => self.brokers.insert(index, broker),
-            }
-        }
-        self
+    /// Whether the consumer is [running](ConsumerState::Running), and not all of its brokers are failing. It is meant for a readiness probe.
+    ///
+    /// A consumer that is ready may still have [`errors`](Self::errors), for which some messages wait.
+    #[must_use]
+    #[doc(alias("health", "is_healthy", "readiness"))]
+    pub fn is_ready(&self) -> bool {
+        let is_failing = !self.brokers.is_empty() && self.brokers.iter().all(|broker| broker.error.is_some());
+        self.state == ConsumerState::Running && !is_failing
     }
 
     /// The errors of the route and of the brokers.

@@ -1,9 +1,6 @@
-//! The messages that a consumer has received and not handed out, and the room for more.
+//! The lock around the buffer of a consumer: it gives requests their credit, and wakes receivers.
 
 use std::{
-    collections::VecDeque,
-    num::NonZeroUsize,
-    ops::Deref,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -15,38 +12,48 @@ use tokio::{
 };
 
 use super::error::ReceiveError;
-use crate::message::received::ReceivedMessage;
 
-/// The buffer of a consumer, with a limit by messages and by bytes.
+/// The buffer `B` of a consumer, with a limit by messages and by bytes.
 ///
 /// Requests ask for no more messages than there is room for. Everything that arrives is stored, also beyond the limits, so that no
 /// response has to wait for the application.
 #[derive(Debug)]
-pub(crate) struct Window<M> {
-    limits: WindowLimits,
-    state: Mutex<WindowState<M>>,
-    /// Notified when a message arrives, or a request fails.
+pub(crate) struct Window<B> {
+    /// No request is made while the buffer has this many bytes.
+    pub(crate) limits: Size,
+    state: Mutex<WindowState<B>>,
+    /// Wakes one receiver, because a message has become ready or a request has failed.
     arrived: Notify,
-    /// Notified when there is room again.
+    /// Wakes all who have called [`changed`](Self::changed).
+    changed: Notify,
+    /// Wakes the requester that waits for credit.
     freed: Notify,
-    /// Held by the requester that gets the next room, so that requesters take turns.
-    turn: tokio::sync::Mutex<()>,
+    /// Held by the requester that gets the next credit, so that all get theirs in order.
+    reserve_lock: tokio::sync::Mutex<()>,
 }
 
-/// The limits of a window.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct WindowLimits {
-    pub(super) messages: usize,
-    /// No request is made while the bodies in the buffer have this many bytes.
-    pub(super) bytes: usize,
+/// An amount of buffered messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Size {
+    pub(crate) messages: usize,
+    pub(crate) bytes: usize,
+}
+
+/// The messages in a window.
+pub(crate) trait Buffered {
+    /// What counts toward the limits.
+    fn size(&self) -> Size;
+
+    /// Whether a receiver may find a message.
+    fn has_ready(&self) -> bool;
+
+    /// Whether messages may be requested.
+    fn is_open(&self) -> bool;
 }
 
 #[derive(Debug)]
-struct WindowState<M> {
-    messages: VecDeque<M>,
-    /// The number of buffered messages that are not in `messages`. They count in `bytes` as well.
-    external: usize,
-    bytes: usize,
+struct WindowState<B> {
+    buffer: B,
     /// The current limit by messages, which is lower than that of the settings if messages have waited for too long. Each requester may ask
     /// for one in any case.
     max_messages: usize,
@@ -56,11 +63,12 @@ struct WindowState<M> {
     held: usize,
     /// The number of requesters that share the room.
     requesters: usize,
-    /// The room that a requester waits for. `None` once it is woken.
+    /// What a requester waits for. `None` once it is woken.
     wanted: Option<Demand>,
     /// When a receiver has woken another one, until that runs.
     woken: Option<Instant>,
-    is_closed: bool,
+    /// Whether anybody waits for the next change.
+    is_watched: bool,
     failure: Option<ReceiveError>,
 }
 
@@ -71,16 +79,10 @@ struct Demand {
     may_be_held: bool,
 }
 
-/// A message in a window.
-pub(crate) trait Buffered {
-    /// The bytes that it takes while it is buffered.
-    fn body_len(&self) -> usize;
-}
-
-/// Room for the messages that one request asks for. Its drop gives it back.
+/// The room for the messages that one request asks for. Its drop gives it back.
 #[derive(Debug)]
-pub(crate) struct Room<'a, M> {
-    window: &'a Window<M>,
+pub(crate) struct Credit<'a, B: Buffered> {
+    window: &'a Window<B>,
     pub(super) messages: usize,
     /// Whether the window is too small for requests of all requesters at the same time.
     pub(super) is_contended: bool,
@@ -88,26 +90,63 @@ pub(crate) struct Room<'a, M> {
     held: usize,
 }
 
-impl<M: Buffered> Window<M> {
-    pub(super) fn new(limits: WindowLimits) -> Self {
+impl<B: Buffered> Window<B> {
+    pub(super) fn new(buffer: B, limits: Size) -> Self {
         Self {
             limits,
             state: Mutex::new(WindowState {
-                messages: VecDeque::new(),
-                external: 0,
-                bytes: 0,
+                buffer,
                 max_messages: limits.messages,
                 requested: 0,
                 held: 0,
                 requesters: 1,
                 wanted: None,
                 woken: None,
-                is_closed: false,
+                is_watched: false,
                 failure: None,
             }),
             arrived: Notify::new(),
+            changed: Notify::new(),
             freed: Notify::new(),
-            turn: tokio::sync::Mutex::default(),
+            reserve_lock: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&B) -> T) -> T {
+        read(&self.state().buffer)
+    }
+
+    /// Changes the buffer, and wakes those who wait for that.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut B) -> T) -> T {
+        let mut state = self.state();
+        let had_ready = state.buffer.has_ready();
+        let output = change(&mut state.buffer);
+        let needs_receiver = !had_ready && state.buffer.has_ready();
+        let is_watched = std::mem::take(&mut state.is_watched);
+        self.unlock(state, needs_receiver);
+        if is_watched {
+            self.changed.notify_waiters();
+        }
+        output
+    }
+
+    /// Lets a receiver take from the buffer at `now`, and wakes another one if messages are left.
+    pub(super) fn take<T>(&self, now: Instant, take: impl FnOnce(&mut B) -> T) -> T {
+        let mut state = self.state();
+        let output = take(&mut state.buffer);
+        let needs_receiver = state.buffer.has_ready() && state.needs_receiver(now);
+        self.unlock(state, needs_receiver);
+        output
+    }
+
+    fn unlock(&self, mut state: MutexGuard<'_, WindowState<B>>, needs_receiver: bool) {
+        let has_room = state.ends_wait(self.limits);
+        drop(state);
+        if needs_receiver {
+            self.arrived.notify_one();
+        }
+        if has_room {
+            self.freed.notify_one();
         }
     }
 
@@ -118,34 +157,33 @@ impl<M: Buffered> Window<M> {
         self.freed.notify_one();
     }
 
-    /// Waits for room for at least half of the requester's share or of `max`, and takes up to all of it. There is none once the window is
-    /// closed. Cancel safe.
-    pub(super) async fn reserve(&self, max: usize) -> Room<'_, M> {
+    /// Waits for room for at least half of the requester's share or of `max`, and takes up to all of it. Cancel safe.
+    pub(super) async fn reserve(&self, max: usize) -> Credit<'_, B> {
         self.wait_for_room(Demand { max, may_be_held: true }).await
     }
 
     /// The same for a request that is not held, because the queue has messages. It may exceed its share, so that many queues do not mean
     /// small requests.
-    pub(super) async fn reserve_briefly(&self, max: usize) -> Room<'_, M> {
+    pub(super) async fn reserve_briefly(&self, max: usize) -> Credit<'_, B> {
         self.wait_for_room(Demand { max, may_be_held: false }).await
     }
 
-    async fn wait_for_room(&self, demand: Demand) -> Room<'_, M> {
-        let _turn = self.turn.lock().await;
+    async fn wait_for_room(&self, demand: Demand) -> Credit<'_, B> {
+        let _first = self.reserve_lock.lock().await;
         loop {
             self.until_free(demand).await;
-            if let Some(room) = self.try_reserve(demand, WindowState::share) {
-                return room;
+            if let Some(credit) = self.try_reserve(demand, WindowState::share) {
+                return credit;
             }
             // Receivers that are ready to run make room for a larger request.
             yield_now().await;
-            if let Some(room) = self.try_reserve(demand, WindowState::least) {
-                return room;
+            if let Some(credit) = self.try_reserve(demand, WindowState::least) {
+                return credit;
             }
         }
     }
 
-    /// Only the requester with the turn may wait here.
+    /// Only the holder of the reserve lock may wait here.
     async fn until_free(&self, demand: Demand) {
         loop {
             let freed = self.freed.notified();
@@ -164,8 +202,8 @@ impl<M: Buffered> Window<M> {
     fn try_reserve(
         &self,
         demand: Demand,
-        needed: fn(&WindowState<M>, WindowLimits, Demand) -> usize,
-    ) -> Option<Room<'_, M>> {
+        needed: fn(&WindowState<B>, Size, Demand) -> usize,
+    ) -> Option<Credit<'_, B>> {
         let mut state = self.state();
         if !state.has_room(self.limits, needed(&state, self.limits, demand)) {
             return None;
@@ -175,53 +213,18 @@ impl<M: Buffered> Window<M> {
         state.requested += messages;
         state.held += held;
         let is_contended = state.requesters > self.limits.messages;
-        Some(Room { window: self, messages, is_contended, held })
+        Some(Credit { window: self, messages, is_contended, held })
     }
 
-    /// Stores the messages of a response. Returns them if the window is closed.
-    pub(super) fn push(&self, messages: Vec<M>) -> Vec<M> {
-        let mut state = self.state();
-        if state.is_closed {
-            return messages;
-        }
-        state.bytes += messages.iter().map(M::body_len).sum::<usize>();
-        state.messages.extend(messages);
-        state.failure = None;
-        drop(state);
-        self.arrived.notify_one();
-        Vec::new()
-    }
-
-    /// Counts messages that the caller keeps itself, because they are not handed out in the order of their arrival. Their number and bytes
-    /// have changed from `before` to `after`.
-    pub(super) fn recount(&self, before: (usize, usize), after: (usize, usize)) {
-        let mut state = self.state();
-        (state.external, state.bytes) =
-            (state.external + after.0 - before.0, state.bytes + after.1 - before.1);
-        let has_room = state.ends_wait(self.limits);
-        drop(state);
-        if has_room {
-            self.freed.notify_one();
-        }
-    }
-
-    /// Wakes a receiver for such a message.
-    pub(super) fn wake(&self) {
-        self.arrived.notify_one();
-    }
-
-    /// A receiver has taken such a message at `now`, and left others.
-    pub(super) fn wake_another(&self, now: Instant) {
-        let needs_receiver = self.state().needs_receiver(now);
-        if needs_receiver {
-            self.wake();
-        }
-    }
-
-    /// Makes one receiver fail, unless a message arrives first.
+    /// Makes one receiver fail that finds no message.
     pub(super) fn fail(&self, failure: ReceiveError) {
         self.state().failure = Some(failure);
         self.arrived.notify_one();
+    }
+
+    /// Takes the failure for one receiver.
+    pub(super) fn take_failure(&self) -> Option<ReceiveError> {
+        self.state().failure.take()
     }
 
     /// Waits for a message or a failure. One of the receivers that wait is woken, and wakes the next one if there is more.
@@ -235,47 +238,11 @@ impl<M: Buffered> Window<M> {
         self.state().woken = None;
     }
 
-    /// Adds buffered messages to `first` while they are `ready`, up to `max` messages and the limit by bytes. That counts the bodies as
-    /// they are handed out, since they expand then. `ready` runs under the lock.
-    pub(super) fn batch<T: Deref<Target = ReceivedMessage>>(
-        &self,
-        first: T,
-        max: NonZeroUsize,
-        ready: impl Fn(&M) -> bool,
-        hand_out: impl Fn(M) -> Option<T>,
-    ) -> Vec<T> {
-        let (mut bytes, mut batch, now) = (first.body().len(), vec![first], Instant::now());
-        while batch.len() < max.get()
-            && bytes < self.limits.bytes
-            && let Some(next) = self.pop_if(now, &ready)
-        {
-            if let Some(message) = hand_out(next) {
-                bytes += message.body().len();
-                batch.push(message);
-            }
-        }
-        batch
-    }
-
-    /// Takes the next message.
-    pub(super) fn pop(&self, now: Instant) -> Option<M> {
-        self.pop_if(now, |_| true)
-    }
-
-    fn pop_if(&self, now: Instant, ready: impl Fn(&M) -> bool) -> Option<M> {
-        let mut state = self.state();
-        let message = state.messages.pop_front_if(|next| ready(next))?;
-        state.bytes -= message.body_len();
-        let needs_receiver = !state.messages.is_empty() && state.needs_receiver(now);
-        let has_room = state.ends_wait(self.limits);
-        drop(state);
-        if needs_receiver {
-            self.arrived.notify_one();
-        }
-        if has_room {
-            self.freed.notify_one();
-        }
-        Some(message)
+    /// Waits for the next [`update`](Self::update) after this call.
+    pub(super) fn changed(&self) -> Notified<'_> {
+        let changed = self.changed.notified();
+        self.state().is_watched = true;
+        changed
     }
 
     /// Adapts the limit to the receivers: lowers it by the number of messages that have waited for too long. If there are none, a receiver
@@ -283,7 +250,7 @@ impl<M: Buffered> Window<M> {
     pub(super) fn adapt(&self, expired: usize) {
         let mut state = self.state();
         state.max_messages = match expired {
-            0 => self.limits.messages.min(state.max_messages + 1),
+            0 => self.limits.messages.min(state.max_messages.saturating_add(1)),
             _ => state.max_messages.saturating_sub(expired),
         };
         if state.wanted.is_some() {
@@ -293,34 +260,19 @@ impl<M: Buffered> Window<M> {
         }
     }
 
-    /// Takes the failure for one receiver.
-    pub(super) fn take_failure(&self) -> Option<ReceiveError> {
-        self.state().failure.take()
-    }
-
-    /// Closes the window and returns its messages. It stores no more.
-    pub(super) fn close(&self) -> VecDeque<M> {
-        let mut state = self.state();
-        state.is_closed = true;
-        state.bytes = 0;
-        std::mem::take(&mut state.messages)
-    }
-}
-
-impl<M> Window<M> {
-    fn state(&self) -> MutexGuard<'_, WindowState<M>> {
-        // No code that can panic runs under the lock while the state is inconsistent.
+    fn state(&self) -> MutexGuard<'_, WindowState<B>> {
+        // No code of the application runs under the lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<M> WindowState<M> {
-    fn max_messages(&self, limits: WindowLimits) -> usize {
+impl<B: Buffered> WindowState<B> {
+    fn max_messages(&self, limits: Size) -> usize {
         self.max_messages.max(self.requesters.min(limits.messages))
     }
 
     /// The most messages that one request may ask for.
-    fn share(&self, limits: WindowLimits, Demand { max, may_be_held }: Demand) -> usize {
+    fn share(&self, limits: Size, Demand { max, may_be_held }: Demand) -> usize {
         let limit = self.max_messages(limits);
         let burst =
             if may_be_held { 0 } else { (limit / MIN_BRIEF_REQUESTS).min(limit.saturating_sub(self.held)) };
@@ -328,18 +280,18 @@ impl<M> WindowState<M> {
     }
 
     /// The fewest messages that are worth a request. While many responses are on their way, a smaller request would only cost time.
-    fn least(&self, limits: WindowLimits, demand: Demand) -> usize {
+    fn least(&self, limits: Size, demand: Demand) -> usize {
         let share = self.share(limits, demand);
         if self.requested - self.held >= MANY_REQUESTS * share { share } else { share.div_ceil(2) }
     }
 
     /// The number of messages that may be requested.
-    fn free(&self, limits: WindowLimits) -> usize {
-        self.max_messages(limits).saturating_sub(self.messages.len() + self.external + self.requested)
+    fn free(&self, limits: Size) -> usize {
+        self.max_messages(limits).saturating_sub(self.buffer.size().messages + self.requested)
     }
 
-    fn has_room(&self, limits: WindowLimits, messages: usize) -> bool {
-        !self.is_closed && self.free(limits) >= messages && self.bytes < limits.bytes
+    fn has_room(&self, limits: Size, messages: usize) -> bool {
+        self.buffer.is_open() && self.free(limits) >= messages && self.buffer.size().bytes < limits.bytes
     }
 
     /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer before the one that it has
@@ -353,22 +305,18 @@ impl<M> WindowState<M> {
     }
 
     /// Whether a requester waits and now has its room. The caller has to wake it then.
-    fn ends_wait(&mut self, limits: WindowLimits) -> bool {
+    fn ends_wait(&mut self, limits: Size) -> bool {
         self.wanted.is_some_and(|wanted| self.has_room(limits, self.least(limits, wanted)))
             && self.wanted.take().is_some()
     }
 }
 
-impl<M> Drop for Room<'_, M> {
+impl<B: Buffered> Drop for Credit<'_, B> {
     fn drop(&mut self) {
         let mut state = self.window.state();
         state.requested -= self.messages;
         state.held -= self.held;
-        let has_room = state.ends_wait(self.window.limits);
-        drop(state);
-        if has_room {
-            self.window.freed.notify_one();
-        }
+        self.window.unlock(state, false);
     }
 }
 

@@ -17,11 +17,11 @@ use crate::runtime::time::until;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownReport {
-    /// Sends that were in progress when the shutdown began, and ended by themselves. For a client, also such messages of
-    /// [`Consumer::run`](crate::Consumer::run).
+    /// Sends that were in progress when the shutdown began, and ended by themselves. For a client, also such messages of its
+    /// consumers: those in a handler, and those that the application had received and not settled.
     pub finished: usize,
-    /// Sends that were still in progress at the bound. Each ends with an error of its own. For a client, also the messages of
-    /// [`Consumer::run`](crate::Consumer::run) that were stopped, or whose ack was not confirmed during the shutdown.
+    /// Sends that were still in progress at the bound. Each ends with an error of its own. For a client, also the messages whose
+    /// handler was stopped, whose ack was not confirmed during the shutdown, or that the application still held. They are delivered again.
     ///
     /// If the shutdown is that of one producer of a [`Client`](crate::Client), a request that was sent before the bound
     /// continues until its response or its deadline, because the connections stay open for the other producers.

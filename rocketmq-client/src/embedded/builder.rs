@@ -138,9 +138,9 @@ impl EmbeddedBrokerBuilder {
         self
     }
 
-    /// Begins a new group with [`StartPosition::Latest`](crate::StartPosition::Latest) at the last message of each queue, as real brokers do
+    /// Begins a new group with [`StartPosition::Latest`](crate::StartPosition::Latest) after the last message of each queue, as at real brokers
     /// once the first one is deleted or no longer in memory. By default it begins at the first message, as in a new topic of a real broker.
-    /// A new group of a [`GroupConsumer`](crate::GroupConsumer) then begins after the last message.
+    /// The same applies to a [`GroupConsumer`](crate::GroupConsumer).
     pub const fn old_topics(mut self) -> Self {
         self.has_old_topics = true;
         self

@@ -6,6 +6,8 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use tokio::time::Instant;
+
 use super::error::OffsetError;
 use crate::{
     message::{queue::MessageQueue, validate},
@@ -29,6 +31,7 @@ pub(super) enum OffsetOperation {
     Earliest,
     Latest,
     AtTime { timestamp_ms: i64, boundary: TimeBoundary },
+    EndBefore { time: Instant, group: Arc<str> },
     Committed { group: Arc<str>, otherwise: Uncommitted },
     Commit { group: Arc<str>, offsets: HashMap<MessageQueue, i64> },
 }
@@ -61,7 +64,7 @@ impl OffsetOperation {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Earliest => "earliest",
-            Self::Latest => "latest",
+            Self::Latest | Self::EndBefore { .. } => "latest",
             Self::AtTime { .. } => "at_time",
             Self::Committed { .. } => "committed",
             Self::Commit { .. } => "commit",

@@ -95,6 +95,9 @@ impl QueueReader {
             OffsetOperation::AtTime { timestamp_ms, boundary: TimeBoundary::Upper } => {
                 at.last_until(*timestamp_ms).await.map(Some)
             }
+            OffsetOperation::EndBefore { time, group } => {
+                at.end_before(*time, &namespace.qualify(group)).await.map(Some)
+            }
             OffsetOperation::Committed { group, otherwise } => {
                 at.committed(&namespace.qualify(group), *otherwise).await
             }

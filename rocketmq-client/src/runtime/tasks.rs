@@ -42,6 +42,13 @@ pub(crate) struct RestartableTask {
     is_running: Arc<AtomicBool>,
 }
 
+impl RestartableTask {
+    pub(crate) fn is_running(&self) -> bool {
+        // Pairs with the release in the drop of `Running`.
+        self.is_running.load(Acquire)
+    }
+}
+
 impl BackgroundTasks {
     /// Creates an empty set of tasks that run in the runtime of `transport`.
     pub(crate) fn new(transport: Transport) -> Self {
@@ -92,8 +99,7 @@ impl BackgroundTasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        // Pairs with the release in the drop of `Running`.
-        if !background.is_running.load(Acquire) {
+        if !background.is_running() {
             self.start(background, start);
         }
     }

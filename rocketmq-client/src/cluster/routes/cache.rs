@@ -135,6 +135,18 @@ impl Routes {
         address(&id).or_else(|| known.broker_addrs.keys().find_map(address))
     }
 
+    /// The replicas of `broker` in the cached route of `topic`, also one that acts as its master. Behind a proxy there are none.
+    pub(crate) fn replicas(&self, topic: &str, broker: &str) -> BTreeSet<Peer> {
+        let Some(route) = self.cached_whole(topic) else { return BTreeSet::new() };
+        let Some(known) = route.broker_datas.iter().find(|known| known.broker_name == broker) else {
+            return BTreeSet::new();
+        };
+        let master = known.master().filter(|_| !route.lacks_master(broker));
+        let addresses =
+            known.broker_addrs.values().flatten().filter(|address| Some(address.as_str()) != master);
+        addresses.filter_map(|address| address.parse().ok()).collect()
+    }
+
     /// Whether a replica serves `topic` in the place of the master of `broker`.
     pub(crate) fn lacks_master(&self, topic: &str, broker: &str) -> bool {
         let route = self.topics().get(topic).and_then(|cached| cached.route.clone());

@@ -1,83 +1,291 @@
-//! What the pulls of one topic share.
+//! What the handles, the tasks and the deliveries of a consumer that pulls share.
 
 use std::{
+    collections::BTreeMap,
     error::Error,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
-use tokio_util::sync::CancellationToken;
+use tokio::time::Instant;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{position::InvalidOffset, pulled::Pulled, queue::AssignedQueue};
+use super::{
+    buffer::{BrokerSignals, Buffer, Epoch, Move, Phase, QueueId, QueueSignals, QueueState},
+    settings::{FetchSettings, Kind},
+    statistics::TopicStatistics,
+};
 use crate::{
-    consumer::{monitor::Monitor, settings::ConsumerSettings, window::Window},
-    core::ClientCore,
+    consumer::{
+        handler::{context::HandlerContext, report::Counters},
+        held::HeldMessages,
+        monitor::Monitor,
+        offset_store::{OffsetFile, OffsetStore},
+        position::{QueuePosition, log_move},
+        retry::RetrySender,
+        settings::ConsumerSettings,
+        start::{GroupStart, StartRule},
+        window::Window,
+    },
+    core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
-    observe::ConsumerObserver,
-    offsets::{OffsetResults, Offsets},
+    protocol::offsets::committed_offset::Uncommitted,
 };
 
-/// One topic of a consumer that pulls. It keeps the client alive.
-#[derive(Debug)]
+/// The core of a pull consumer or a group consumer. It keeps the client alive.
 pub(crate) struct Fetcher {
     pub(crate) client: Arc<ClientCore>,
-    pub(crate) observer: ConsumerObserver,
-    pub(crate) monitor: Monitor,
-    pub(crate) offsets: Offsets,
-    pub(crate) settings: ConsumerSettings,
-    pub(crate) invalid_offset: InvalidOffset,
-    /// Of all topics of the consumer.
-    pub(crate) window: Arc<Window<Pulled>>,
+    pub(crate) group: Arc<str>,
+    pub(crate) settings: FetchSettings,
+    /// At least one.
+    pub(crate) topics: Vec<Topic>,
+    pub(crate) window: Arc<Window<Buffer>>,
+    pub(crate) store: Arc<OffsetStore>,
+    pub(super) retries: RetrySender,
     /// Cancelled when the consumer closes.
     pub(crate) closing: CancellationToken,
+    pub(crate) handlers: TaskTracker,
+    pub(crate) held: Arc<HeldMessages>,
+    pub(crate) counters: Counters,
     // Counters of the report, which synchronise nothing.
-    pub(crate) unreadable: AtomicU64,
     pub(crate) skipped: AtomicU64,
     pub(crate) truncated: AtomicU64,
+    brokers: Mutex<BTreeMap<Arc<str>, Arc<BrokerSignals>>>,
+}
+
+/// One topic of a consumer.
+pub(crate) struct Topic {
+    pub(crate) name: Arc<str>,
+    pub(crate) settings: ConsumerSettings,
+    pub(crate) monitor: Monitor,
+    pub(crate) start: GroupStart,
+    pub(crate) context: HandlerContext,
+    pub(crate) statistics: TopicStatistics,
+}
+
+/// Where the queues of a consumer come from, and where their offsets are kept.
+#[derive(Default)]
+pub(crate) struct QueueSource {
+    /// The queues that the application has chosen. `None` for all of each topic.
+    pub(crate) queues: Option<Vec<MessageQueue>>,
+    /// `None` if brokers keep the offsets.
+    pub(crate) file: Option<Arc<OffsetFile>>,
+}
+
+/// A queue in the buffer of a consumer. Cheap to clone. Once the queue is removed, it leads to nothing.
+#[derive(Clone)]
+pub(crate) struct Queue {
+    pub(crate) fetcher: Arc<Fetcher>,
+    pub(crate) id: QueueId,
+    pub(crate) name: MessageQueue,
+    pub(crate) signals: Arc<QueueSignals>,
 }
 
 impl Fetcher {
-    /// `queues` are those that the application has chosen, if it has.
     pub(crate) fn new(
         client: Arc<ClientCore>,
-        settings: ConsumerSettings,
-        queues: Option<&[MessageQueue]>,
-        window: Arc<Window<Pulled>>,
-        closing: CancellationToken,
-    ) -> Self {
-        Self {
-            observer: ConsumerObserver::new(&settings.topic, &settings.group),
-            monitor: settings.monitor(&client, queues),
-            offsets: Offsets::repeated(Arc::clone(&client)).with_replicas(),
-            invalid_offset: InvalidOffset::Earliest,
-            unreadable: AtomicU64::new(0),
+        topics: Vec<ConsumerSettings>,
+        settings: FetchSettings,
+        QueueSource { queues, file }: QueueSource,
+    ) -> Arc<Self> {
+        let (group, limits) = (Arc::clone(&topics[0].group), topics[0].limits);
+        let store = Arc::new(OffsetStore::new(Arc::clone(&client), Arc::clone(&group), file));
+        let consumer = Monitor::consumer();
+        let topic = |topic: ConsumerSettings| {
+            let monitor = consumer.topic(topic.monitor_settings(&client, queues.as_deref()));
+            let rule = StartRule {
+                // As in Java. Asking for the first offset of the retry topic would need a further permission.
+                position: if monitor.settings.is_optional {
+                    QueuePosition::Offset(0)
+                } else {
+                    settings.start
+                },
+                // A Java member may have begun a young queue at 0, and not have committed yet.
+                young_queues: if settings.kind == Kind::Member {
+                    Uncommitted::Zero
+                } else {
+                    Uncommitted::NotFound
+                },
+                queues: queues.clone(),
+                is_stored: settings.commits_by_itself(),
+            };
+            Topic {
+                name: Arc::clone(&topic.topic),
+                start: GroupStart::new(Arc::clone(&store), monitor.clone(), rule),
+                context: HandlerContext::new(&client, &topic),
+                statistics: TopicStatistics::new(),
+                settings: topic,
+                monitor,
+            }
+        };
+        Arc::new(Self {
+            topics: topics.into_iter().map(topic).collect(),
+            window: Arc::new(Window::new(Buffer::new(settings.buffer_rules(limits)), limits)),
+            retries: RetrySender::new(Arc::clone(&client), Arc::clone(&group)),
+            closing: client.tasks.shutdown_token(),
+            handlers: TaskTracker::new(),
+            held: Arc::default(),
+            counters: Counters::default(),
             skipped: AtomicU64::new(0),
             truncated: AtomicU64::new(0),
+            brokers: Mutex::default(),
             client,
+            group,
             settings,
-            window,
-            closing,
+            store,
+        })
+    }
+
+    /// Records that the consumer has been started. Only the first call counts.
+    pub(crate) fn begin(&self) {
+        self.topics.iter().for_each(|topic| topic.start.begin());
+    }
+
+    /// The monitor of all topics.
+    pub(crate) fn monitor(&self) -> &Monitor {
+        &self.topics[0].monitor
+    }
+
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Buffer) -> T) -> T {
+        self.window.apply(change)
+    }
+
+    /// Adds a queue of the topic with the index `topic`, unless the consumer has it.
+    pub(crate) fn assign(self: &Arc<Self>, name: MessageQueue, topic: usize) -> Queue {
+        let signals = QueueSignals { broker: self.broker(name.shared_broker()), ..QueueSignals::default() };
+        self.update(|buffer| {
+            let id = buffer.assign(name, topic, signals, Instant::now());
+            self.handle(buffer.get(id).expect("it was just added"))
+        })
+    }
+
+    /// The assigned queues that `filter` accepts, in the order of their names.
+    pub(crate) fn queues(self: &Arc<Self>, filter: impl Fn(&QueueState) -> bool) -> Vec<Queue> {
+        self.window.read(|buffer| {
+            buffer.queues().filter(|queue| filter(queue)).map(|queue| self.handle(queue)).collect()
+        })
+    }
+
+    pub(crate) fn handle(self: &Arc<Self>, queue: &QueueState) -> Queue {
+        Queue {
+            fetcher: Arc::clone(self),
+            id: queue.id,
+            name: queue.name.clone(),
+            signals: Arc::clone(&queue.signals),
         }
     }
 
-    pub(crate) fn report_unreadable(&self, error: &CorruptMessage) {
-        let (ConsumerSettings { group, topic, .. }, cause) = (&self.settings, error.source());
-        tracing::warn!(%group, %topic, %error, cause, "a message cannot be read and is skipped");
-        self.unreadable.fetch_add(1, Relaxed);
-        self.settings.report_unreadable(error);
+    pub(crate) fn broker(&self, name: &Arc<str>) -> Arc<BrokerSignals> {
+        // No code that can panic runs under the lock.
+        let mut brokers = self.brokers.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(brokers.entry(Arc::clone(name)).or_default())
     }
 
-    /// Commits offsets of the group, of any topic, and records the confirmations.
-    pub(crate) async fn commit(&self, uncommitted: &[(Arc<AssignedQueue>, i64)]) -> OffsetResults<()> {
-        let offsets = uncommitted.iter().map(|(queue, offset)| (queue.queue.clone(), *offset));
-        let results = self.offsets.commit(&self.settings.group, offsets).await;
-        for ((queue, offset), (_, result)) in uncommitted.iter().zip(results.iter()) {
-            if result.is_ok() {
-                queue.committed(*offset);
+    /// Follows a reset that a broker has left to the consumers. A queue that the consumer does not have yet begins there.
+    pub(crate) fn follow_reset(&self, name: MessageQueue, next_offset: i64) {
+        let offset = self.update(|buffer| {
+            let offset = buffer.find(&name).and_then(|id| buffer.get(id)?.offset());
+            buffer.move_queue(name.clone(), Move::Reset(next_offset), Instant::now());
+            offset
+        });
+        log_move(&name, offset, next_offset, "reset");
+    }
+
+    pub(crate) fn set_paused(&self, queues: impl IntoIterator<Item = MessageQueue>, is_paused: bool) {
+        queues.into_iter().for_each(|queue| self.update(|buffer| buffer.set_paused(queue, is_paused)));
+    }
+
+    /// Ends the pulls. The buffer is closed first, so that each queue that is released from now on is counted.
+    pub(crate) fn close(&self) {
+        self.update(|buffer| buffer.close(Phase::Draining));
+        self.closing.cancel();
+        self.handlers.close();
+    }
+
+    /// The part of the shutdown of a client that `shut_down` begins and waits for. It also waits for the messages that the application holds,
+    /// and counts them with those of the handlers.
+    pub(crate) fn drain_with<F: Future, S: FnOnce() -> F>(
+        self: Arc<Self>,
+        bound: Duration,
+        shut_down: S,
+    ) -> impl Future<Output = ShutdownReport> + use<F, S> {
+        let before = self.counters.ended();
+        let held = self.handlers.track_future(Arc::clone(&self.held).drain(stop_time(bound)));
+        let ended = shut_down();
+        async move {
+            let (held, _) = tokio::join!(held, async { drop(ended.await) });
+            let run = self.counters.report().processed.since(before);
+            ShutdownReport {
+                finished: run.finished + held.finished,
+                unfinished: run.unfinished + held.unfinished,
+                ..run
             }
         }
-        results
     }
+
+    pub(super) fn report_unreadable(&self, topic: usize, error: &CorruptMessage) {
+        let (group, Topic { name, settings, .. }, cause) = (&self.group, &self.topics[topic], error.source());
+        tracing::warn!(%group, topic = %name, %error, cause, "a message cannot be read and is skipped");
+        self.counters.add_unreadable();
+        settings.report_unreadable(error);
+    }
+
+    pub(crate) fn skipped_and_truncated(&self) -> (u64, u64) {
+        (self.skipped.load(Relaxed), self.truncated.load(Relaxed))
+    }
+}
+
+impl Queue {
+    pub(crate) fn topic(&self) -> &Topic {
+        &self.fetcher.topics[self.id.topic]
+    }
+
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&QueueState) -> T) -> Option<T> {
+        self.fetcher.window.read(|buffer| buffer.get(self.id).map(read))
+    }
+
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut QueueState) -> T) -> Option<T> {
+        self.fetcher.update(|buffer| buffer.update(self.id, change))
+    }
+
+    /// Waits until `check` returns a value. It is called again after each change of the epoch, the phase or the pause. `None` once the queue
+    /// is removed. Cancel safe.
+    pub(super) async fn until<T>(&self, check: impl Fn(&QueueState) -> Option<T>) -> Option<T> {
+        loop {
+            let changed = self.signals.changed.notified();
+            if let Some(output) = self.read(&check)? {
+                return Some(output);
+            }
+            changed.await;
+        }
+    }
+}
+
+impl Window<Buffer> {
+    /// Changes the buffer, and then sends its signals.
+    pub(super) fn apply<T>(&self, change: impl FnOnce(&mut Buffer) -> T) -> T {
+        let (output, signals) = self.update(|buffer| (change(buffer), buffer.take_signals()));
+        signals.into_iter().for_each(|(queue, signal)| queue.send(signal));
+        output
+    }
+
+    /// Follows a reset that a broker has told to a pull of the epoch `asked`.
+    pub(super) fn follow_reset(&self, id: QueueId, asked: Epoch, next_offset: i64) {
+        let reset = |queue: &mut QueueState| {
+            let offset = queue.offset();
+            queue.reset(asked, next_offset, Instant::now()).then(|| (queue.name.clone(), offset))
+        };
+        if let Some((name, offset)) = self.apply(|buffer| buffer.update(id, reset)).flatten() {
+            log_move(&name, offset, next_offset, "reset");
+        }
+    }
+}
+
+/// After which time a shutdown within `bound` stops the messages in progress. The rest is for the commit, the unlock and the end of a
+/// membership.
+pub(crate) fn stop_time(bound: Duration) -> Duration {
+    bound - Duration::from_secs(1).min(bound / 4)
 }

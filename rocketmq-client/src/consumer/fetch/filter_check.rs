@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rocketmq_transport::{Code, Peer, RequestDeadline};
 
-use super::{fetcher::Fetcher, request::PullTarget};
+use super::{fetcher::Queue, request::PullTarget};
 use crate::{
     consumer::filter::MessageFilter,
     error::operation::OperationError,
@@ -38,8 +38,9 @@ impl FilterState {
 }
 
 /// Asks the peer to check the filter.
-pub(super) async fn check(fetcher: &Fetcher, peer: &Peer) -> Result<FilterState, OperationError> {
-    let (Fetcher { client, settings, .. }, options) = (fetcher, RequestDeadline::after(TIMEOUT));
+pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, OperationError> {
+    let (client, settings, options) =
+        (&queue.fetcher.client, &queue.topic().settings, RequestDeadline::after(TIMEOUT));
     let (namespace, (expression_type, expression)) =
         (client.routes.namespace(), settings.filter.expression());
     let topic = namespace.qualify(&settings.topic);
@@ -63,10 +64,10 @@ pub(super) async fn check(fetcher: &Fetcher, peer: &Peer) -> Result<FilterState,
 }
 
 /// Repeats a pull from `offset` that has found messages, with a filter that matches none if it can be read.
-pub(super) async fn prove(target: PullTarget<'_>, offset: i64) -> Result<FilterState, OperationError> {
+pub(super) async fn prove(target: &PullTarget<'_>, offset: i64) -> Result<FilterState, OperationError> {
     // The line break ends a comment.
     let nothing =
-        MessageFilter::Sql(format!("FALSE AND ({}\n)", target.fetcher.settings.filter.expression().1));
+        MessageFilter::Sql(format!("FALSE AND ({}\n)", target.queue.topic().settings.filter.expression().1));
     match target.peek(offset, &nothing).await?.0 {
         PullStatus::Found(_) => Err(OperationError::Answer {
             code: code::SUBSCRIPTION_PARSE_FAILED,

@@ -2,9 +2,12 @@
 
 use bytes::Bytes;
 
-use super::pulled::PulledContent;
+use super::{
+    buffer::{Content, Entry, Pulled, StoredMessage},
+    fetcher::Queue,
+};
 use crate::{
-    consumer::{long_poll::MAX_BATCH, settings::ConsumerSettings},
+    consumer::long_poll::MAX_BATCH,
     message::{
         queue::MessageQueue,
         received::{BufferedMessage, CorruptMessage, CorruptMessageKind, PackedMessage},
@@ -12,24 +15,40 @@ use crate::{
     protocol::consume::pull::PullResponse,
 };
 
-/// The messages of a response to a pull of `queue` from `offset` on, and the offset for the next pull.
-pub(super) fn read(
-    settings: &ConsumerSettings,
-    body: Bytes,
-    queue: &MessageQueue,
-    offset: i64,
-    response: &PullResponse,
-) -> (Vec<PulledContent>, i64) {
-    if response.offset_delta.is_none()
-        && let Some(messages) = settings.in_response(&body, queue)
-        && let Some(last) = messages.last()
-    {
-        let next_offset = response.next_offset.max(offset).max(last.queue_offset().saturating_add(1));
-        return (messages.into_iter().map(PulledContent::Message).collect(), next_offset);
+/// Reads the response to a pull of `queue` from `offset` on. Messages that the filter rejects are left out.
+pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullResponse) -> Pulled {
+    let (settings, name) = (&queue.topic().settings, &queue.name);
+    let in_response = response.offset_delta.is_none().then(|| settings.in_response(&body, name)).flatten();
+    let (mut entries, next_offset) = match in_response {
+        Some(messages) => {
+            (messages.into_iter().map(|message| Entry::new(message, None)).collect(), response.next_offset)
+        }
+        None => read_packed(settings.messages(body, name.shared_broker()), name, offset, response),
+    };
+    let bounds = entries.iter().find_map(stored).zip(entries.iter().rev().find_map(stored));
+    entries.retain(|entry| match &entry.content {
+        Content::Message(BufferedMessage::Packed(message)) => settings.accepts(message),
+        Content::Message(BufferedMessage::InResponse(_)) | Content::Unreadable(_) | Content::Failure(_) => {
+            true
+        }
+    });
+    if queue.fetcher.settings.is_ordered() {
+        let keyed = |entry: Entry| match entry.content {
+            Content::Message(message) => queue.fetcher.settings.order.entry(message),
+            Content::Unreadable(_) | Content::Failure(_) => entry,
+        };
+        entries = entries.into_iter().map(keyed).collect();
     }
-    read_packed(settings.messages(body, queue.shared_broker()), queue, offset, response)
+    Pulled { entries, next_offset, end: response.max_offset, bounds }
 }
 
+fn stored(entry: &Entry) -> Option<StoredMessage> {
+    let Content::Message(message) = &entry.content else { return None };
+    Some(StoredMessage { offset: entry.offset, stored_at: message.stored_at() })
+}
+
+/// The entries, and the offset for the next pull.
+///
 /// After an entry with an impossible length, the messages behind it cannot be found. So the next pull begins there, or behind it if it is the first
 /// one.
 fn read_packed(
@@ -37,8 +56,8 @@ fn read_packed(
     queue: &MessageQueue,
     offset: i64,
     response: &PullResponse,
-) -> (Vec<PulledContent>, i64) {
-    let (mut contents, mut read_to) = (Vec::with_capacity(MAX_BATCH), offset);
+) -> (Vec<Entry>, i64) {
+    let (mut entries, mut read_to) = (Vec::with_capacity(MAX_BATCH), offset);
     for message in messages {
         match message.and_then(PackedMessage::intact) {
             Ok(mut message) => {
@@ -46,13 +65,13 @@ fn read_packed(
                     message.header = message.header.located(queue, delta);
                 }
                 read_to = read_to.max(message.header.queue_offset().saturating_add(1));
-                contents.push(PulledContent::Message(BufferedMessage::Packed(message)));
+                entries.push(Entry::new(BufferedMessage::Packed(message), None));
             }
             Err(error) => {
                 let hides_the_rest =
                     error.kind() == CorruptMessageKind::Length && error.queue_offset().is_none();
                 if hides_the_rest && read_to > offset {
-                    return (contents, read_to);
+                    return (entries, read_to);
                 }
                 // Its offset may be corrupt as well, and must not move the position past other messages.
                 let claimed = error
@@ -60,14 +79,14 @@ fn read_packed(
                     .map(|stored| stored.saturating_add(response.offset_delta.unwrap_or(0)));
                 let at = claimed.map_or(read_to, |claimed| claimed.min(read_to));
                 read_to = read_to.max(at.saturating_add(1));
-                contents.push(PulledContent::Unreadable(at, Box::new(error)));
+                entries.push(Entry { offset: at, key: None, content: Content::Unreadable(Box::new(error)) });
                 if hides_the_rest {
-                    return (contents, read_to);
+                    return (entries, read_to);
                 }
             }
         }
     }
-    (contents, response.next_offset.max(read_to))
+    (entries, response.next_offset.max(read_to))
 }
 
 #[cfg(test)]
@@ -84,16 +103,16 @@ mod tests {
         offset: i64,
         response: &PullResponse,
     ) -> (Vec<ReceivedMessage>, i64) {
-        let (contents, next_offset) = read_packed(
+        let (entries, next_offset) = read_packed(
             decode_packed(body, queue.shared_broker(), DecodeLimits::default()),
             queue,
             offset,
             response,
         );
-        let readable = |content| {
-            if let PulledContent::Message(message) = content { message.unpack().ok() } else { None }
+        let readable = |entry: Entry| {
+            if let Content::Message(message) = entry.content { message.unpack().ok() } else { None }
         };
-        (contents.into_iter().filter_map(readable).collect(), next_offset)
+        (entries.into_iter().filter_map(readable).collect(), next_offset)
     }
 
     fn record(queue_offset: i64) -> Vec<u8> {

@@ -3,73 +3,117 @@
 //! After a failover, a crash, or in a topic that was created again, new messages get the offsets of lost ones. A consumer that went on at its
 //! offset would skip them.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use rocketmq_transport::Peer;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
-    position::QueuePosition,
-    queue::{LastMessage, PullSeries},
+    buffer::{Epoch, QueueState, StoredMessage},
+    fetcher::Queue,
     request::PullTarget,
 };
 use crate::{
+    consumer::filter::MessageFilter,
     error::operation::OperationError,
     protocol::consume::pull::{PullResponse, PullStatus},
 };
 
-/// The last response of a master, if no request has failed since.
+/// The last response of a server, if no request has failed since.
 #[derive(Debug, Default)]
-pub(super) struct Contact(Option<(Peer, PullSeries, Instant)>);
+pub(super) struct Contact(Option<(Peer, Epoch, Instant)>);
 
 impl Contact {
-    pub(super) fn new(master: &Peer, series: PullSeries) -> Self {
-        Self(Some((master.clone(), series, Instant::now())))
+    pub(super) fn new(server: &Peer, epoch: Epoch) -> Self {
+        Self(Some((server.clone(), epoch, Instant::now())))
     }
 
     /// Whether the queue was watched without a gap, so that it need not be checked.
-    pub(super) fn is_unbroken(&self, master: &Peer, series: PullSeries) -> bool {
-        self.0
-            .as_ref()
-            .is_some_and(|(peer, of, at)| (peer, *of) == (master, series) && at.elapsed() < MAX_GAP)
+    pub(super) fn is_unbroken(&self, server: &Peer, epoch: Epoch) -> bool {
+        self.0.as_ref().is_some_and(|(peer, of, at)| (peer, *of) == (server, epoch) && at.elapsed() < MAX_GAP)
     }
 }
 
-/// Reads `last` again. Returns the response if the queue ends before it, or has another message in its place.
+/// Reads `known` again. Returns the response if the queue ends before it, or has another message in its place.
 pub(super) async fn detect(
-    target: PullTarget<'_>,
-    last: LastMessage,
+    target: &PullTarget<'_>,
+    known: StoredMessage,
 ) -> Result<Option<PullResponse>, OperationError> {
-    let settings = &target.fetcher.settings;
-    let (status, response) = target.peek(last.offset, &settings.filter).await?;
-    let is_lost = match status {
-        PullStatus::Found(body) => !settings
-            .messages(body, target.queue.queue.shared_broker())
-            .flatten()
-            .any(|message| message.header.stored_at() == last.stored_at),
-        PullStatus::NoneMatches => true,
-        PullStatus::NotFound | PullStatus::OffsetInvalid => response.max_offset <= last.offset,
-        PullStatus::OffsetReset => false,
-    };
+    let (found, response) = message_at(target, known.offset).await?;
+    let is_lost = found.map_or(response.max_offset <= known.offset, |found| found != known);
     Ok(is_lost.then_some(response))
 }
 
-/// Where the new messages of a truncated queue begin, for a consumer that is at `offset` and has read it `since` that time.
-pub(super) fn first_new(
-    last: Option<LastMessage>,
+/// Whether the master says that it no longer has the last message that was pulled.
+pub(super) async fn has_lost_last(queue: &Queue) -> bool {
+    let known = PullTarget::master(queue).zip(queue.read(|state| state.last_message).flatten());
+    let Some((master, last)) = known else { return false };
+    matches!(detect(&master, last).await, Ok(Some(_)))
+}
+
+async fn message_at(
+    target: &PullTarget<'_>,
     offset: i64,
-    since: SystemTime,
-    response: PullResponse,
-) -> QueuePosition {
-    let (missing, length) =
-        (offset.abs_diff(response.max_offset), response.max_offset.abs_diff(response.min_offset));
-    match last {
-        Some(last) => QueuePosition::Time(last.stored_at + Duration::from_millis(1)),
-        // Only the offset is known. A queue that lacks a little has lost its end, and one that lacks much is a new one.
-        None if missing <= length / 5 => QueuePosition::Time(since),
-        None => QueuePosition::Offset(response.min_offset),
+) -> Result<(Option<StoredMessage>, PullResponse), OperationError> {
+    let (status, response) = target.peek(offset, &MessageFilter::All).await?;
+    let PullStatus::Found(body) = status else { return Ok((None, response)) };
+    let mut messages =
+        target.queue.topic().settings.messages(body, target.queue.name.shared_broker()).flatten();
+    let found = messages
+        .find(|it| it.header.queue_offset().saturating_add(response.offset_delta.unwrap_or(0)) == offset);
+    Ok((found.map(|it| StoredMessage { offset, stored_at: it.header.stored_at() }), response))
+}
+
+/// Notices a topic that is deleted and created again between two pulls, or while one is held: no request fails then. Never ends.
+pub(super) async fn watch(queue: &Queue) {
+    let mut searched = None;
+    sleep(FIRST_CHECK).await;
+    loop {
+        let state = queue.read(|state| {
+            (state.seek_epoch(), state.checked_message.zip(state.last_message), waits_at(state))
+        });
+        // After a failure, the next check asks again.
+        match state {
+            Some((epoch, Some((checked, last)), _)) if checked != last => {
+                _ = check(queue, epoch, checked, last).await
+            }
+            Some((epoch, None, Some(offset @ 1..))) if searched != Some(epoch) => {
+                searched = find_last(queue, epoch, offset - 1).await.map(|()| epoch);
+            }
+            _ => {}
+        }
+        sleep(MAX_GAP).await;
     }
 }
 
+/// The offset of the pull in flight.
+fn waits_at(queue: &QueueState) -> Option<i64> {
+    queue.next_offset().filter(|_| queue.activity.idle_since.is_none())
+}
+
+/// If the queue still has `checked`, it had `last` as well when that was pulled. Otherwise the next pull begins by looking for `checked`.
+async fn check(queue: &Queue, epoch: Epoch, checked: StoredMessage, last: StoredMessage) -> Option<()> {
+    let is_lost = detect(&PullTarget::master(queue)?, checked).await.ok()?.is_some();
+    queue.update(|state| match (state.seek_epoch() == epoch, is_lost) {
+        (true, true) => {
+            state.last_message = Some(checked);
+            state.interrupt();
+        }
+        (true, false) => state.checked_message = Some(last),
+        (false, _) => {}
+    })
+}
+
+/// Remembers the message before the position of a queue that has pulled none.
+async fn find_last(queue: &Queue, epoch: Epoch, offset: i64) -> Option<()> {
+    let (found, _) = message_at(&PullTarget::master(queue)?, offset).await.ok()?;
+    queue.update(|state| {
+        if state.seek_epoch() == epoch && state.last_message.is_none() {
+            (state.last_message, state.checked_message) = (found, found);
+        }
+    })
+}
+
+const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// Shorter than the restart of a broker.
 const MAX_GAP: Duration = Duration::from_secs(5);

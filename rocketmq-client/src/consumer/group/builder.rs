@@ -5,14 +5,12 @@ use std::{collections::BTreeSet, fmt, hash::Hash, path::PathBuf, sync::Arc, time
 use rocketmq_transport::Excerpt;
 use tracing::Span;
 
-use super::{
-    allocation::AllocationStrategy,
-    settings::{GroupSettings, Order, key_hash},
-};
+use super::allocation::{Allocation, AllocationStrategy};
 use crate::{
     consumer::{
-        fetch::position::QueuePosition,
+        fetch::settings::{FetchSettings, Kind, Order},
         filter::MessageFilter,
+        position::QueuePosition,
         settings::{ConsumerSettings, check},
     },
     core::ClientCore,
@@ -33,15 +31,45 @@ pub struct GroupConsumerBuilder {
     pub(super) client: Arc<ClientCore>,
     /// With the retry topic.
     pub(super) common: ConsumerSettings,
+    pub(super) fetch: FetchSettings,
     pub(super) settings: GroupSettings,
     subscriptions: Vec<(Arc<str>, MessageFilter)>,
 }
 
+/// The settings that only a group consumer has.
+#[derive(Clone)]
+pub(super) struct GroupSettings {
+    pub(super) strategy: Arc<dyn AllocationStrategy>,
+    /// The offsets file of a broadcasting member.
+    pub(super) broadcast: Option<PathBuf>,
+    pub(super) handover_timeout: Duration,
+    pub(super) rebalance_interval: Duration,
+    pub(super) on_assigned: Option<QueueHook>,
+    pub(super) on_revoked: Option<QueueHook>,
+}
+
+pub(super) type QueueHook = Arc<dyn Fn(&[MessageQueue]) + Send + Sync>;
+
 impl GroupConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>) -> Self {
         let retry_topic = format!("{RETRY_PREFIX}{group}").into();
-        let common = ConsumerSettings::new(&client, group, retry_topic, 2_048);
-        Self { client, common, settings: GroupSettings::default(), subscriptions: Vec::new() }
+        let mut common = ConsumerSettings::new(&client, group, retry_topic, 2_048);
+        common.is_optional = true;
+        let settings = GroupSettings {
+            strategy: Arc::new(Allocation::Average),
+            broadcast: None,
+            handover_timeout: Duration::from_secs(10),
+            rebalance_interval: Duration::from_secs(2),
+            on_assigned: None,
+            on_revoked: None,
+        };
+        Self {
+            client,
+            common,
+            fetch: FetchSettings::new(Kind::Member, 2_000),
+            settings,
+            subscriptions: Vec::new(),
+        }
     }
 
     /// Adds a topic. At least one is needed, and none may be added twice. Messages that do not pass `filter` count as processed.
@@ -52,15 +80,15 @@ impl GroupConsumerBuilder {
 
     /// Sets where a queue begins for which the group has no offset. Default [`QueuePosition::Latest`].
     ///
-    /// As in Java, `Latest` begins a young queue at offset 0: one whose broker still has its first message in memory. A queue that appears
-    /// later begins at its first message. Brokers before 5.0 name offset 0 for a young queue whatever is set here. With a new
+    /// `Latest` is for a new group: if another queue of the topic has an offset, or a broker cannot be asked, the queue begins at its first
+    /// message. As in Java, a new group begins a young queue at offset 0: one whose broker still has its first message in memory. With a new
     /// [`broadcast`](Self::broadcast) file, `Latest` is always the end.
     pub const fn start(mut self, position: QueuePosition) -> Self {
-        self.settings.start = position;
+        self.fetch.start = position;
         self
     }
 
-    /// Sets how the members divide the queues. Default [`Allocation::Average`](crate::Allocation::Average).
+    /// Sets how the members divide the queues. Default [`Allocation::Average`].
     pub fn strategy(mut self, strategy: impl AllocationStrategy) -> Self {
         self.settings.strategy = Arc::new(strategy);
         self
@@ -71,7 +99,7 @@ impl GroupConsumerBuilder {
     /// The member locks its queues at the brokers, and no message begins once a lock may have expired. The queues of a member that has crashed wait
     /// up to 60 s. A failed message is repeated in place, and those behind it wait.
     pub fn ordered(mut self) -> Self {
-        self.settings.order = Order::Queue;
+        self.fetch.order = Order::Queue;
         self
     }
 
@@ -79,7 +107,7 @@ impl GroupConsumerBuilder {
     ///
     /// The messages of a queue that have no such key, as those of Java's `MessageQueueSelector`, keep their order among themselves.
     pub fn ordered_by_key(mut self) -> Self {
-        self.settings.order = Order::ShardingKey;
+        self.fetch.order = Order::ShardingKey;
         self
     }
 
@@ -90,7 +118,7 @@ impl GroupConsumerBuilder {
         mut self,
         key: impl Fn(&ReceivedMessage) -> K + Send + Sync + 'static,
     ) -> Self {
-        self.settings.order = Order::Key(Arc::new(move |message| key_hash(key(message))));
+        self.fetch.order = Order::by(key);
         self
     }
 
@@ -99,7 +127,7 @@ impl GroupConsumerBuilder {
     /// Each member needs a file of its own that outlives it. A missing one is created. `<file>.lock` and `<file>.tmp` lie beside it. There are no
     /// retry topic and no dead letters: a failed message is repeated in place, and one that is given up is logged and passed.
     pub fn broadcast(mut self, file: impl Into<PathBuf>) -> Self {
-        self.settings.broadcast = Some(file.into());
+        (self.settings.broadcast, self.fetch.kind) = (Some(file.into()), Kind::Broadcast);
         self
     }
 
@@ -107,22 +135,31 @@ impl GroupConsumerBuilder {
     ///
     /// Default 17, or no limit if the consumer is ordered or broadcasts. Attempts in place are counted in memory only.
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
-        self.settings.max_attempts = Some(attempts);
+        self.fetch.retry.max_attempts = Some(attempts);
         self
     }
 
-    /// Sets the pause before a message is repeated in place. Default 1 s, from 1 ms to 2 hours.
-    ///
-    /// The delays of the retry topic are those of the broker, by default from 10 s to 2 hours.
+    /// Sets one of the [`retry_delays`](Self::retry_delays) for all attempts.
     pub const fn retry_delay(mut self, delay: Duration) -> Self {
-        self.settings.retry_delay = delay;
+        self.fetch.retry.delay = Some(delay);
+        self
+    }
+
+    /// Sets when a message is delivered again after a failure in its first attempt, its second one, and so on. The last delay repeats. 1 to
+    /// 1,024 delays of 1 ms to 2 hours each.
+    ///
+    /// By default a message is repeated in place after 1 s, and comes from the retry topic after the broker's delays, 10 s to 2 hours. For the
+    /// retry topic, a delay is rounded up as by [`GroupDelivery::retry_after`](crate::GroupDelivery::retry_after).
+    #[doc(alias = "backoff")]
+    pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
+        self.fetch.retry.set_delays(delays);
         self
     }
 
     /// Sets after which time [`run`](crate::GroupConsumer::run) stops a handler, and counts its message as failed. Default 15 minutes.
     /// [`Duration::MAX`] means never.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.process_timeout = timeout;
+        self.common.process_timeout = timeout;
         self
     }
 
@@ -143,14 +180,14 @@ impl GroupConsumerBuilder {
 
     /// Sets how often the offsets are committed. A crash repeats the messages since then. Default 5 s, from 1 ms to 1 hour.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
-        self.settings.commit_interval = interval;
+        self.fetch.commit_interval = interval;
         self
     }
 
     /// Sets how many offsets a queue is read beyond its first unfinished message, which limits the duplicates behind a slow one. Default 2,000,
     /// at least 1. The offsets of filtered messages count, too.
     pub const fn max_span(mut self, offsets: u32) -> Self {
-        self.settings.max_span = offsets;
+        self.fetch.max_span = offsets;
         self
     }
 
@@ -200,7 +237,7 @@ impl GroupConsumerBuilder {
         mut self,
         complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,
     ) -> Self {
-        self.settings.before_process = Some(Arc::new(complete));
+        self.common.before_process = Some(Arc::new(complete));
         self
     }
 
@@ -220,9 +257,21 @@ impl GroupConsumerBuilder {
         self
     }
 
+    fn check(&self) -> Result<(), BuildError> {
+        let (fetch, settings) = (&self.fetch, &self.settings);
+        let is_within =
+            |time, seconds| (Duration::from_millis(1)..=Duration::from_secs(seconds)).contains(time);
+        fetch.retry.check()?;
+        check("start", !matches!(fetch.start, QueuePosition::Offset(..0)), "must be no negative offset")?;
+        check("max_span", fetch.max_span > 0, "must be at least 1")?;
+        check("handover_timeout", is_within(&settings.handover_timeout, 30), "must be 1 ms to 30 s")?;
+        check("rebalance_interval", is_within(&settings.rebalance_interval, 20), "must be 1 ms to 20 s")?;
+        check("commit_interval", is_within(&fetch.commit_interval, 3_600), "must be 1 ms to 1 hour")
+    }
+
     /// The settings of each topic. The retry topic is the last one.
     pub(super) fn checked_topics(&self) -> Result<Vec<ConsumerSettings>, BuildError> {
-        self.settings.check()?;
+        self.check()?;
         let names: BTreeSet<_> = self.subscriptions.iter().map(|(topic, _)| topic).collect();
         check("subscribe", !names.is_empty(), "must name at least one topic")?;
         check("subscribe", names.len() == self.subscriptions.len(), "must name each topic once")?;

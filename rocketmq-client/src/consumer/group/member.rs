@@ -1,37 +1,41 @@
 //! What the handles and the tasks of a group consumer share.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap},
     fmt,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::Ordering::Relaxed},
-    time::Duration,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use rocketmq_transport::{Excerpt, Peer};
+use rocketmq_transport::{CallOptions, Excerpt, Peer, RequestDeadline};
 use tokio::{
     sync::{Notify, watch},
-    time::Instant,
+    time::{Instant, sleep_until},
 };
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::task::TaskTracker;
 
-use super::{
-    builder::GroupConsumerBuilder,
-    offset_file::OffsetFile,
-    owned_queue::{OwnedQueue, Turns},
-    report::GroupShutdownReport,
-    settings::GroupSettings,
-    topic::GroupTopic,
-};
+use super::builder::{GroupConsumerBuilder, GroupSettings};
 use crate::{
     address::identity::member_id,
     consumer::{
-        fetch::{fetcher::Fetcher, moment::Moment, pulled::Pulled},
-        handler::report::Counters,
-        window::Window,
+        fetch::{
+            buffer::{Buffer, Phase, QueueState},
+            fetcher::{Fetcher, Queue, QueueSource, Topic},
+            settings::Kind,
+        },
+        handler::report::ConsumerReport,
+        long_poll::{MIN_PAUSE, millis},
+        offset_store::OffsetFile,
+        position::QueuePosition,
     },
-    core::ClientCore,
+    core::{ClientCore, control},
     error::build::BuildError,
     message::queue::MessageQueue,
+    observe::GroupMetrics,
+    protocol::{
+        heartbeat::{ConsumerData, SubscriptionData},
+        json::QueueName,
+    },
 };
 
 /// A member of a consumer group. It keeps the client alive. The tasks that hold it end once it is closed.
@@ -39,79 +43,95 @@ pub(super) struct Member {
     pub(super) client: Arc<ClientCore>,
     pub(super) id: String,
     pub(super) group: Arc<str>,
-    pub(super) settings: Arc<GroupSettings>,
-    /// At least one. The retry topic is the last one.
-    pub(super) topics: Vec<Arc<GroupTopic>>,
-    pub(super) file: Option<Arc<OffsetFile>>,
-    /// It only counts the messages, which are kept by their queues.
-    pub(super) window: Arc<Window<Pulled>>,
-    pub(super) turns: Arc<Turns>,
-    pub(super) counters: Counters,
-    pub(super) handlers: TaskTracker,
+    pub(super) settings: GroupSettings,
+    /// The retry topic is the last of its topics.
+    pub(super) fetcher: Arc<Fetcher>,
+    /// For each topic.
+    pub(super) metrics: Vec<GroupMetrics>,
     /// Has the task that all others belong to.
     pub(super) running: TaskTracker,
     /// Whether each topic of the application has been divided.
     pub(super) is_divided: watch::Sender<bool>,
-    pub(super) closing: CancellationToken,
     /// When the handlers of a closed member are stopped.
     pub(super) stop_at: watch::Sender<Option<Instant>>,
-    /// Notifies all waiters when queues were released.
-    pub(super) released: Notify,
-    began: OnceLock<(Moment, Instant)>,
+    began: OnceLock<SystemTime>,
     state: Mutex<MemberState>,
 }
 
 #[derive(Default)]
 pub(super) struct MemberState {
-    pub(super) owned: BTreeMap<MessageQueue, Arc<OwnedQueue>>,
-    /// Whether queues are paused, and the exceptions.
-    paused: (bool, BTreeSet<MessageQueue>),
+    /// The queues that the member has taken, or is going to.
+    pub(super) share: BTreeSet<MessageQueue>,
     /// Notified when the server says that the members have changed.
     pub(super) notices: HashMap<Peer, Arc<Notify>>,
     /// The other members that hand queues over, and since when each is no longer listed.
     pub(super) siblings: HashMap<String, Option<Instant>>,
-    /// What the tasks add to the report.
-    pub(super) report: GroupShutdownReport,
+    /// The messages that were in progress when a queue of the closed member ran out of time.
+    pub(super) unfinished: u64,
+    pub(super) has_left: bool,
+}
+
+/// The result of [`GroupConsumer::shutdown`](crate::GroupConsumer::shutdown).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupShutdownReport {
+    /// The messages of all calls of [`run`](crate::GroupConsumer::run) since the consumer was built. One is `acked` if it was finished while
+    /// the member had its queue, and `unconfirmed` if later. The next owner receives those that were `stopped`.
+    pub processed: ConsumerReport,
+    /// Queues whose offset was committed at the end.
+    pub committed: usize,
+    /// Queues whose offset was not confirmed in time. Messages that were processed may be received again.
+    pub uncommitted: usize,
+    /// Messages that were still in progress when the time was up. The next owner receives them, and those after them.
+    pub unfinished: u64,
+    /// Messages that this member has moved to the dead letters, or has given up if it broadcasts.
+    pub dead_letters: u64,
+    /// Messages that were passed over because they [cannot be read](crate::GroupConsumerBuilder::on_unreadable).
+    pub unreadable: u64,
+    /// Messages that a broker deleted before they were pulled.
+    pub skipped: u64,
+    /// How often a queue had lost its last messages, as after a failover.
+    pub truncated: u64,
+    /// Whether all brokers have confirmed that the member has left. Otherwise its share has no owner until its connections close, or for 120 s.
+    pub left: bool,
 }
 
 impl Member {
     pub(super) fn new(builder: GroupConsumerBuilder) -> Result<Self, BuildError> {
         let topics = builder.checked_topics()?;
-        let GroupConsumerBuilder { client, common, settings, .. } = builder;
+        let GroupConsumerBuilder { client, common, fetch, settings, .. } = builder;
         let open =
             |path| OffsetFile::open(path, client.routes.namespace().qualify(&common.group).into_owned());
         let file = settings.broadcast.as_deref().map(open).transpose()?.map(Arc::new);
-        let (settings, counters) = (Arc::new(settings), Counters::default());
-        let (window, closing) = (Arc::new(Window::new(common.limits)), client.tasks.shutdown_token());
-        let topic = |topic| {
-            let fetcher =
-                Fetcher::new(Arc::clone(&client), topic, None, Arc::clone(&window), closing.clone());
-            Arc::new(GroupTopic::new(fetcher, Arc::clone(&settings), counters.clone()))
-        };
         Ok(Self {
-            topics: topics.into_iter().map(topic).collect(),
+            metrics: topics.iter().map(|topic| GroupMetrics::new(&topic.topic, &topic.group)).collect(),
+            fetcher: Fetcher::new(Arc::clone(&client), topics, fetch, QueueSource { queues: None, file }),
             id: member_id(client.address),
             group: common.group,
-            turns: Arc::default(),
-            handlers: TaskTracker::new(),
             running: TaskTracker::new(),
             is_divided: watch::Sender::default(),
             stop_at: watch::Sender::default(),
-            released: Notify::new(),
             began: OnceLock::new(),
             state: Mutex::default(),
             client,
             settings,
-            file,
-            window,
-            counters,
-            closing,
         })
     }
 
     /// When the member was started. The first call is then.
-    pub(super) fn began(&self) -> (Moment, Instant) {
-        *self.began.get_or_init(|| (Moment::now(), Instant::now()))
+    pub(super) fn began(&self) -> SystemTime {
+        *self.began.get_or_init(|| {
+            self.fetcher.begin();
+            SystemTime::now()
+        })
+    }
+
+    pub(super) fn is_broadcast(&self) -> bool {
+        self.fetcher.settings.kind == Kind::Broadcast
+    }
+
+    pub(super) fn needs_locks(&self) -> bool {
+        self.fetcher.settings.needs_locks()
     }
 
     /// The name of the group at brokers.
@@ -119,95 +139,87 @@ impl Member {
         self.client.routes.namespace().qualify(&self.group).into_owned()
     }
 
+    /// The queue as brokers name it.
+    pub(super) fn queue_name(&self, queue: &MessageQueue) -> QueueName {
+        let topic = self.client.routes.namespace().qualify(queue.topic()).into_owned();
+        QueueName { topic, broker_name: queue.broker().into(), queue_id: queue.id().cast_signed() }
+    }
+
     /// The topics of the application.
-    pub(super) fn subscribed(&self) -> impl Iterator<Item = &Arc<GroupTopic>> {
-        self.topics.iter().filter(|topic| !topic.is_retry())
+    pub(super) fn subscribed(&self) -> impl Iterator<Item = &Topic> {
+        self.fetcher.topics.iter().filter(|topic| !topic.settings.is_optional)
     }
 
-    /// The owned queues of `topic`.
-    pub(super) fn queues_of(&self, topic: &Arc<GroupTopic>) -> Vec<Arc<OwnedQueue>> {
-        self.state().owned.values().filter(|queue| Arc::ptr_eq(&queue.topic, topic)).cloned().collect()
+    /// The member's queues of the topic with this index.
+    pub(super) fn queues_of(&self, topic: usize) -> Vec<Queue> {
+        self.fetcher.queues(|queue| queue.id.topic == topic)
     }
 
-    pub(super) fn add(&self, queue: &Arc<OwnedQueue>) {
-        let mut state = self.state();
-        queue.set_paused(state.paused.0 != state.paused.1.contains(queue.name()));
-        if self.closing.is_cancelled() {
-            queue.drain();
+    /// The member as brokers know it.
+    pub(super) fn consumer_data(&self) -> ConsumerData {
+        let sub_version = millis(self.began().duration_since(UNIX_EPOCH).unwrap_or_default());
+        let subscriptions = self.fetcher.topics.iter().map(|topic| {
+            let (expression_type, expression) = topic.settings.filter.expression();
+            let topic = self.client.routes.namespace().qualify(&topic.name).into_owned();
+            SubscriptionData { sub_version, ..SubscriptionData::new(topic, expression_type, &expression) }
+        });
+        let start = match self.fetcher.settings.start {
+            QueuePosition::Latest => "CONSUME_FROM_LAST_OFFSET",
+            QueuePosition::Earliest | QueuePosition::Offset(_) => "CONSUME_FROM_FIRST_OFFSET",
+            QueuePosition::Time(_) => "CONSUME_FROM_TIMESTAMP",
+        };
+        ConsumerData {
+            group_name: self.qualified_group(),
+            consume_type: "CONSUME_PASSIVELY".into(),
+            message_model: if self.is_broadcast() { "BROADCASTING" } else { "CLUSTERING" }.into(),
+            consume_from_where: start.into(),
+            subscription_data_set: subscriptions.collect(),
+            unit_mode: false,
         }
-        state.owned.insert(queue.name().clone(), Arc::clone(queue));
-    }
-
-    pub(super) fn set_paused(&self, queue: MessageQueue, is_paused: bool) {
-        let mut state = self.state();
-        if let Some(owned) = state.owned.get(&queue) {
-            owned.set_paused(is_paused);
-        }
-        if is_paused == state.paused.0 {
-            state.paused.1.remove(&queue);
-        } else {
-            state.paused.1.insert(queue);
-        }
-    }
-
-    pub(super) fn set_all_paused(&self, is_paused: bool) {
-        let mut state = self.state();
-        state.paused = (is_paused, BTreeSet::new());
-        state.owned.values().for_each(|queue| queue.set_paused(is_paused));
     }
 
     /// Begins to leave the group. Handlers are stopped after `time`. Without one, an earlier time stays.
     pub(super) fn close(&self, time: Option<Duration>) {
         let after = |time: Duration| Instant::now() + time.min(FOR_EVER);
+        // The tasks release queues as soon as they see the time, and only a closed buffer counts those for the report.
+        self.fetcher.update(|buffer| buffer.close(Phase::Draining));
         self.stop_at
             .send_modify(|at| *at = time.map(after).or(*at).or(Some(after(self.settings.handover_timeout))));
-        let state = self.state();
-        state.owned.values().for_each(OwnedQueue::drain);
-        self.closing.cancel();
-        drop(state);
+        self.fetcher.close();
         self.running.close();
-        self.handlers.close();
-        if self.running.is_empty()
-            && let Some(file) = &self.file
-        {
-            file.close();
+        if self.running.is_empty() {
+            self.close_file();
         }
+    }
+
+    pub(super) fn close_file(&self) {
+        self.fetcher.store.file.iter().for_each(|file| file.close());
     }
 
     pub(super) fn report(&self) -> GroupShutdownReport {
-        let (state, counted) = (self.state(), self.counters.report());
-        let mut report = GroupShutdownReport {
-            processed: counted.processed,
-            dead_letters: counted.dead_letters,
-            ..state.report
+        let running = |buffer: &Buffer| -> u64 {
+            buffer.queues().filter(|queue| queue.phase() < Phase::Released).map(QueueState::in_progress).sum()
         };
-        report.left |= self.began.get().is_none();
-        for queue in state.owned.values() {
-            report.count_commit(queue);
-            report.unfinished += if queue.released.is_cancelled() { 0 } else { queue.in_progress() };
+        let (state, counted) = (self.state(), self.fetcher.counters.report());
+        let (commits, running) = self.fetcher.window.read(|buffer| (buffer.commit_counts(), running(buffer)));
+        let (skipped, truncated) = self.fetcher.skipped_and_truncated();
+        GroupShutdownReport {
+            processed: counted.processed,
+            committed: commits.committed,
+            uncommitted: commits.uncommitted,
+            unfinished: state.unfinished + running,
+            dead_letters: counted.dead_letters,
+            unreadable: counted.unreadable,
+            skipped,
+            truncated,
+            left: state.has_left || self.began.get().is_none(),
         }
-        for topic in &self.topics {
-            report.unreadable += topic.fetcher.unreadable.load(Relaxed);
-            report.skipped += topic.fetcher.skipped.load(Relaxed);
-            report.truncated += topic.fetcher.truncated.load(Relaxed);
-        }
-        report
     }
 
-    /// The locks of queues are taken under this one, and never the other way round.
+    /// The lock of the buffer is taken under this one, and never the other way round.
     pub(super) fn state(&self) -> MutexGuard<'_, MemberState> {
         // No code of the application runs under the lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl GroupShutdownReport {
-    pub(super) fn count_commit(&mut self, queue: &OwnedQueue) {
-        match queue.progress.is_committed() {
-            Some(true) => self.committed += 1,
-            Some(false) => self.uncommitted += 1,
-            None => {}
-        }
     }
 }
 
@@ -220,5 +232,26 @@ impl fmt::Debug for Member {
     }
 }
 
+/// The options of a request about members or locks.
+pub(super) fn control_options() -> CallOptions {
+    control(RequestDeadline::after(Duration::from_secs(3)))
+}
+
+/// Makes a last request of a member, whose loss would block queues for a minute or two. It is repeated once if it fails quickly, as at a busy
+/// broker or with its connection. Returns whether it has succeeded.
+pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl Fn() -> F) -> bool {
+    let again_at = Instant::now() + MIN_PAUSE;
+    let has_succeeded = request().await;
+    if has_succeeded || again_at.elapsed() >= QUICK_FAILURE {
+        return has_succeeded;
+    }
+    sleep_until(again_at).await;
+    request().await
+}
+
+/// How long after its timeout a slow broker is expected to carry a request out. The protocol cannot withdraw one.
+pub(super) const LATE_REQUEST: Duration = Duration::from_secs(5);
+/// A slower broker is not asked again, since the member leaves the others only afterwards.
+const QUICK_FAILURE: Duration = Duration::from_secs(1);
 /// Can be added to any instant.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3_600);

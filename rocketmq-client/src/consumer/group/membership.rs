@@ -3,30 +3,27 @@
 //! A server lists an id once for each connection that has sent a heartbeat, and the share of a second entry has no owner. An old connection
 //! cannot always be told to leave: it may be silent. So a new one registers only when the id is no longer listed.
 
-use std::{
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+mod differences;
+pub(super) mod request_mode;
+
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Code, Peer, PendingRequestOwner, RequestDeadline, TransportErrorKind};
+use rocketmq_transport::{Code, Peer, PendingRequestOwner, TransportErrorKind};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{differences::Comparison, member::Member};
+use self::differences::Comparison;
+use super::member::{LATE_REQUEST, Member, control_options, with_second_attempt};
 use crate::{
-    consumer::{
-        fetch::position::QueuePosition,
-        long_poll::{MIN_PAUSE, POLL_PAUSES, millis},
-    },
-    core::control,
+    consumer::long_poll::{MIN_PAUSE, POLL_PAUSES},
     error::operation::OperationError,
     protocol::{
         consume::consumer_list::ConsumerGroup,
-        heartbeat::{ConsumerData, Heartbeat, SubscriptionData, Unregister},
+        heartbeat::{Heartbeat, Unregister},
         json::JsonBody,
         operation::{self, Operation},
     },
@@ -193,7 +190,12 @@ impl Membership {
 
     /// It is not sent again on another connection.
     async fn send_heartbeat(&mut self) -> Result<(), OperationError> {
-        let (transport, heartbeat) = (&self.member.client.transport, self.member.heartbeat());
+        let (Member { client, id, .. }, consumer_data_set) =
+            (&*self.member, vec![self.member.consumer_data()]);
+        let (transport, heartbeat) = (
+            &client.transport,
+            Heartbeat { client_id: id.clone(), consumer_data_set, ..Heartbeat::default() },
+        );
         self.connection = transport.generation(&self.peer);
         let completed =
             transport.call(&self.peer, heartbeat.request(heartbeat.to_json()), control_options()).await;
@@ -219,61 +221,6 @@ impl Membership {
     }
 }
 
-impl Member {
-    fn heartbeat(&self) -> Heartbeat {
-        Heartbeat {
-            client_id: self.id.clone(),
-            producer_data_set: Vec::new(),
-            consumer_data_set: vec![self.consumer_data()],
-            ..Heartbeat::default()
-        }
-    }
-
-    /// The member as brokers know it.
-    pub(super) fn consumer_data(&self) -> ConsumerData {
-        let sub_version = millis(self.began().0.time.duration_since(UNIX_EPOCH).unwrap_or_default());
-        let subscriptions = self.topics.iter().map(|topic| {
-            let (expression_type, expression) = topic.fetcher.settings.filter.expression();
-            let topic = self.client.routes.namespace().qualify(&topic.name).into_owned();
-            SubscriptionData { sub_version, ..SubscriptionData::new(topic, expression_type, &expression) }
-        });
-        let start = match self.settings.start {
-            QueuePosition::Latest => "CONSUME_FROM_LAST_OFFSET",
-            QueuePosition::Earliest | QueuePosition::Offset(_) => "CONSUME_FROM_FIRST_OFFSET",
-            QueuePosition::Time(_) => "CONSUME_FROM_TIMESTAMP",
-        };
-        ConsumerData {
-            group_name: self.qualified_group(),
-            consume_type: "CONSUME_PASSIVELY".into(),
-            message_model: if self.file.is_some() { "BROADCASTING" } else { "CLUSTERING" }.into(),
-            consume_from_where: start.into(),
-            subscription_data_set: subscriptions.collect(),
-            unit_mode: false,
-        }
-    }
-}
-
-/// The options of a request about members or locks.
-pub(super) fn control_options() -> CallOptions {
-    control(RequestDeadline::after(Duration::from_secs(3)))
-}
-
-/// Makes a last request of a member, whose loss would block queues for a minute or two. It is repeated once if it fails quickly, as at a busy
-/// broker or with its connection. Returns whether it has succeeded.
-pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl Fn() -> F) -> bool {
-    let again_at = Instant::now() + MIN_PAUSE;
-    let has_succeeded = request().await;
-    if has_succeeded || again_at.elapsed() >= QUICK_FAILURE {
-        return has_succeeded;
-    }
-    sleep_until(again_at).await;
-    request().await
-}
-
-/// How long after its timeout a slow broker is expected to carry a request out. The protocol cannot withdraw one.
-pub(super) const LATE_REQUEST: Duration = Duration::from_secs(5);
-/// A slower broker is not asked again, since the member leaves the others only afterwards.
-const QUICK_FAILURE: Duration = Duration::from_secs(1);
 /// Brokers remove a member after 120 s without a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const CONNECTION_CHECK: Duration = Duration::from_millis(250);

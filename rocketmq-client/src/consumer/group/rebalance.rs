@@ -2,26 +2,34 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    mem,
+    sync::Arc,
 };
 
 use rocketmq_transport::Peer;
-use tokio::{sync::mpsc, task::JoinSet, time::Instant};
+use tokio::{
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
-    claim::Claim,
-    division::{merged_members, share, sorted_queues},
-    keeper::{Change, Keeper},
-    lease::LOCK_LIFE,
+    allocation::{merged_members, share, sorted_queues},
+    assignment::{BrokerAssignment, Change, PendingQueue},
     member::Member,
-    membership::{Listing, Membership},
-    request_mode, routes, sampling,
-    topic::GroupTopic,
+    membership::{Listing, Membership, request_mode},
+    operators::sampling,
+    routes,
 };
 use crate::{
     address::identity::hands_over,
-    consumer::{error::ReceiveError, long_poll::report_failure, monitor::SourceMonitor},
+    consumer::{
+        error::ReceiveError,
+        fetch::{buffer::LOCK_LIFE, fetcher::Topic},
+        long_poll::{POLL_PAUSES, report_failure},
+        monitor::SourceMonitor,
+    },
     message::queue::MessageQueue,
     protocol::route::{BrokerData, TopicRoute},
     runtime::tasks::joined,
@@ -31,35 +39,46 @@ use crate::{
 pub(super) async fn run(member: Arc<Member>) {
     let (events, mut received) = mpsc::unbounded_channel();
     let mut watchers = JoinSet::new();
-    for (index, topic) in member.topics.iter().enumerate() {
-        watchers.spawn(request_mode::watch(Arc::clone(&member), Arc::clone(topic)));
-        watchers.spawn(sampling::run(Arc::clone(&member), Arc::clone(topic)));
+    for topic in 0..member.fetcher.topics.len() {
+        watchers.spawn(request_mode::watch(Arc::clone(&member), topic));
+        watchers.spawn(sampling::run(Arc::clone(&member), topic));
+        watchers.spawn(store_start(Arc::clone(&member), topic));
         let events = events.clone();
-        watchers.spawn(routes::follow(Arc::clone(&member), Arc::clone(topic), move |route| {
-            drop(events.send(Event::Route(index, route)))
+        watchers.spawn(routes::follow(Arc::clone(&member), topic, move |route| {
+            drop(events.send(Event::Route(topic, route)))
         }));
     }
     let mut rebalancer = Rebalancer::new(Arc::clone(&member), events);
-    while let Some(Some(event)) = member.closing.run_until_cancelled(received.recv()).await {
+    while let Some(Some(event)) = member.fetcher.closing.run_until_cancelled(received.recv()).await {
         rebalancer.apply(event);
     }
     member.close(None);
     // Another member may join meanwhile, and waits no longer than for any other hand-over.
     loop {
         tokio::select! {
-            ended = rebalancer.keeper_tasks.join_next() => if ended.map(joined).is_none() { break },
+            ended = rebalancer.assignment_tasks.join_next() => if ended.map(joined).is_none() { break },
             Some(event) = received.recv() => rebalancer.apply(event),
         }
     }
-    if let Some(file) = &member.file {
-        file.close();
-    }
-    rebalancer.servers.clear();
-    let mut has_left = true;
+    member.close_file();
+    // A server that has left the routes may be gone for good, and no member asks it for the others.
+    let (listed, mut has_left) = (BTreeSet::from_iter(mem::take(&mut rebalancer.servers).into_keys()), true);
     while let Some(ended) = rebalancer.memberships.join_next().await {
-        has_left &= joined(ended) == Some(true);
+        has_left &= joined(ended).is_some_and(|(peer, is_confirmed)| is_confirmed || !listed.contains(&peer));
     }
-    member.state().report.left = has_left;
+    member.state().has_left = has_left;
+    member.fetcher.store.flush().await;
+}
+
+/// Stores the start of a new group in the topic with this index, also if the member gets none of its queues, or only later.
+async fn store_start(member: Arc<Member>, topic: usize) {
+    let mut pauses = POLL_PAUSES;
+    // Brokers create the group when the member registers.
+    drop(member.is_divided.subscribe().wait_for(|is_divided| *is_divided).await);
+    // The pulls report a broker that fails.
+    while member.fetcher.topics[topic].start.decide().await.is_err() {
+        sleep(pauses.next()).await;
+    }
 }
 
 enum Event {
@@ -73,9 +92,10 @@ struct Rebalancer {
     events: mpsc::UnboundedSender<Event>,
     topics: Vec<TopicView>,
     servers: BTreeMap<Peer, Server>,
-    memberships: JoinSet<bool>,
-    keepers: BTreeMap<Arc<str>, mpsc::UnboundedSender<Vec<Change>>>,
-    keeper_tasks: JoinSet<()>,
+    /// Each ends with its server, and whether that has confirmed the end.
+    memberships: JoinSet<(Peer, bool)>,
+    assignments: BTreeMap<Arc<str>, mpsc::UnboundedSender<Vec<Change>>>,
+    assignment_tasks: JoinSet<()>,
 }
 
 #[derive(Default)]
@@ -105,15 +125,15 @@ impl Server {
 
 impl Rebalancer {
     fn new(member: Arc<Member>, events: mpsc::UnboundedSender<Event>) -> Self {
-        let topics = member.topics.iter().map(|_| TopicView::default()).collect();
+        let topics = member.fetcher.topics.iter().map(|_| TopicView::default()).collect();
         Self {
             member,
             events,
             topics,
             servers: BTreeMap::new(),
             memberships: JoinSet::new(),
-            keepers: BTreeMap::new(),
-            keeper_tasks: JoinSet::new(),
+            assignments: BTreeMap::new(),
+            assignment_tasks: JoinSet::new(),
         }
     }
 
@@ -129,7 +149,7 @@ impl Rebalancer {
 
     /// Returns whether it is a new one.
     fn set_route(&mut self, index: usize, route: Arc<TopicRoute>) -> bool {
-        let (view, topic) = (&mut self.topics[index], &self.member.topics[index]);
+        let (view, topic) = (&mut self.topics[index], &self.member.fetcher.topics[index]);
         if view.route.as_ref().is_some_and(|known| Arc::ptr_eq(known, &route)) {
             return false;
         }
@@ -139,7 +159,7 @@ impl Rebalancer {
         let lister = |broker: &BrokerData| {
             Some((
                 server(broker, BrokerData::MASTER)?,
-                topic.fetcher.monitor.source(&broker.broker_name.as_str().into()),
+                topic.monitor.source(&broker.broker_name.as_str().into()),
             ))
         };
         let brokers = route.broker_datas.iter();
@@ -167,9 +187,13 @@ impl Rebalancer {
                 let notice = Arc::clone(self.member.state().notices.entry(peer.clone()).or_default());
                 let (leave, events, peer) = (CancellationToken::new(), self.events.clone(), peer.clone());
                 let membership = Membership::new(Arc::clone(&self.member), peer.clone());
-                let report = move |listing| drop(events.send(Event::Listed(peer.clone(), listing)));
-                self.memberships.spawn(membership.run(notice, leave.clone(), report));
-                Server { listing: None, _leave_on_drop: leave.drop_guard() }
+                let server = Server { listing: None, _leave_on_drop: leave.clone().drop_guard() };
+                self.memberships.spawn(async move {
+                    let report = |listing| drop(events.send(Event::Listed(peer.clone(), listing)));
+                    let is_confirmed = membership.run(notice, leave, report).await;
+                    (peer, is_confirmed)
+                });
+                server
             });
         }
     }
@@ -180,7 +204,7 @@ impl Rebalancer {
         let (before, has_failed) = (server.members().cloned(), matches!(listing, Listing::Failed(_)));
         let is_first = server.listing.replace(listing).is_none();
         let has_changed = before.as_ref() != server.members();
-        for (view, topic) in self.topics.iter().zip(&self.member.topics) {
+        for (view, topic) in self.topics.iter().zip(&self.member.fetcher.topics) {
             for (_, monitor) in view.listers.iter().filter(|(lister, _)| lister == peer) {
                 self.report(peer, monitor);
                 // A new member has a fresh route, and all must divide the same queues.
@@ -205,34 +229,36 @@ impl Rebalancer {
             },
             Some(Listing::Failed(error)) => ReceiveError::at(&monitor.broker, error.clone()),
         };
-        report_failure(error, monitor, &self.member.window);
+        report_failure(error, monitor, &self.member.fetcher.window);
     }
 
     fn rebalance(&mut self) {
         let (member, mut changes) = (Arc::clone(&self.member), BTreeMap::<_, Vec<_>>::new());
-        for (view, topic) in self.topics.iter_mut().zip(&member.topics) {
+        for (index, (view, topic)) in self.topics.iter_mut().zip(&member.fetcher.topics).enumerate() {
             let Some(share) = view.divide(&member, topic, &self.servers) else { continue };
             for queue in view.share.symmetric_difference(&share).cloned() {
                 let of_broker = changes.entry(Arc::clone(queue.shared_broker())).or_default();
                 of_broker.push(if share.contains(&queue) {
-                    Change::Take(Claim::new(queue, Arc::clone(topic)))
+                    Change::Take(PendingQueue::new(&member, queue, index))
                 } else {
+                    member.fetcher.update(|buffer| buffer.cancel_move(&queue));
                     Change::GiveUp(queue)
                 });
             }
             view.share = share;
-            topic.metrics.rebalanced();
+            member.metrics[index].rebalanced();
         }
         self.record_siblings();
         self.share_buffer();
         for (broker, changes) in changes {
-            let keeper = self.keepers.entry(broker).or_insert_with_key(|broker| {
+            let assignment = self.assignments.entry(broker).or_insert_with_key(|broker| {
                 let (sender, receiver) = mpsc::unbounded_channel();
-                self.keeper_tasks.spawn(Keeper::new(Arc::clone(&member), Arc::clone(broker)).run(receiver));
+                self.assignment_tasks
+                    .spawn(BrokerAssignment::new(Arc::clone(&member), Arc::clone(broker)).run(receiver));
                 sender
             });
-            // The keeper has ended if the member is closed.
-            drop(keeper.send(changes));
+            // The task has ended if the member is closed.
+            drop(assignment.send(changes));
         }
         member.is_divided.send_replace(
             self.topics.iter().zip(member.subscribed()).all(|(view, _)| view.divided.is_some()),
@@ -240,14 +266,13 @@ impl Rebalancer {
     }
 
     fn share_buffer(&self) {
-        let own: usize = self.topics.iter().map(|view| view.share.len()).sum();
-        let all: usize = self.topics.iter().map(|view| view.queues.len()).sum();
-        self.member.turns.queues.store(own, Relaxed);
-        self.member.state().owned.values().for_each(|queue| queue.share_changed());
+        let own: BTreeSet<_> = self.topics.iter().flat_map(|view| &view.share).cloned().collect();
+        let (fetcher, all) =
+            (&self.member.fetcher, self.topics.iter().map(|view| view.queues.len()).sum::<usize>());
+        fetcher.update(|buffer| buffer.share_among(own.len()));
         // Requests that brokers hold leave room for the queues that the member may get, and for those with a backlog.
-        self.member
-            .window
-            .set_requesters(own.max((2 * all).min(self.member.topics[0].fetcher.settings.limits.messages)));
+        fetcher.window.set_requesters(own.len().max((2 * all).min(fetcher.window.limits.messages)));
+        self.member.state().share = own;
     }
 
     fn record_siblings(&self) {
@@ -265,7 +290,7 @@ impl TopicView {
     fn divide(
         &mut self,
         member: &Member,
-        topic: &GroupTopic,
+        topic: &Topic,
         servers: &BTreeMap<Peer, Server>,
     ) -> Option<BTreeSet<MessageQueue>> {
         let listers = self.listers.iter().map(|(peer, _)| &servers[peer]);
@@ -280,9 +305,19 @@ impl TopicView {
         if self.divided.as_ref().is_some_and(|(known, queues)| (known, queues) == (&members, &self.queues)) {
             return None;
         }
-        let share = share(member, &members, &self.queues)?;
+        let share = if member.is_broadcast() {
+            self.queues.iter().cloned().collect()
+        } else {
+            share(
+                &*member.settings.strategy,
+                member.client.routes.namespace(),
+                &member.id,
+                &members,
+                &self.queues,
+            )?
+        };
         let (group, name, queues) = (&*member.group, &*topic.name, self.queues.len());
-        if share.is_empty() && members.len() > queues && queues > 0 && !topic.is_retry() {
+        if share.is_empty() && members.len() > queues && queues > 0 && !topic.settings.is_optional {
             tracing::warn!(
                 group,
                 topic = name,

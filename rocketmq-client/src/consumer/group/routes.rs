@@ -5,41 +5,42 @@ use std::{sync::Arc, time::Duration};
 use rocketmq_transport::RequestDeadline;
 use tokio::time::sleep;
 
-use super::{member::Member, topic::GroupTopic};
+use super::member::Member;
 use crate::{
-    consumer::{long_poll::MIN_PAUSE, route_watcher::RouteWatcher},
+    consumer::{fetch::fetcher::Topic, long_poll::MIN_PAUSE, route_watcher::RouteWatcher},
     protocol::route::TopicRoute,
     runtime::time::Backoff,
 };
 
-/// Reports the route of `topic` again and again. Never ends.
-pub(super) async fn follow(member: Arc<Member>, topic: Arc<GroupTopic>, report: impl Fn(Arc<TopicRoute>)) {
-    if topic.is_retry() {
-        return follow_retries(&member, &topic, report).await;
+/// Reports the route of the topic with this index again and again. Never ends.
+pub(super) async fn follow(member: Arc<Member>, topic: usize, report: impl Fn(Arc<TopicRoute>)) {
+    let topic = &member.fetcher.topics[topic];
+    if topic.settings.is_optional {
+        return follow_retries(&member, topic, report).await;
     }
-    let mut watcher = RouteWatcher::new(&member.client.routes, &topic.fetcher.monitor);
+    let mut watcher = RouteWatcher::new(&member.client.routes, &topic.monitor);
     loop {
-        let route = watcher.next(&member.window).await;
+        let route = watcher.next(&member.fetcher.window).await;
         report(route);
-        topic.fetcher.monitor.sources_added();
+        topic.monitor.sources_added();
         sleep(CACHE_CHECK).await;
         watcher.check_now();
     }
 }
 
 /// A broker creates the retry topic at the first heartbeat, or behind the proxy at the first failed message. Until then it is missing.
-async fn follow_retries(member: &Member, topic: &GroupTopic, report: impl Fn(Arc<TopicRoute>)) {
+async fn follow_retries(member: &Member, topic: &Topic, report: impl Fn(Arc<TopicRoute>)) {
     let (routes, mut pauses) = (&member.client.routes, Backoff::new(MIN_PAUSE, RETRY_LOOKUP));
     let is_complete = |route: &TopicRoute| {
         let mut brokers = member.subscribed().flat_map(|topic| routes.brokers(&topic.name));
         brokers.all(|broker| route.queue_datas.iter().any(|queues| queues.broker_name == *broker.name))
     };
-    topic.fetcher.monitor.sources_added();
+    topic.monitor.sources_added();
     loop {
         let route = routes.whole(&topic.name, RequestDeadline::after(RETRY_LOOKUP), is_complete).await.ok();
         let pause = if route.as_deref().is_some_and(is_complete) { CACHE_CHECK } else { pauses.next() };
         if let Some(route) = route {
-            topic.fetcher.monitor.set_route(&route);
+            topic.monitor.set_route(&route);
             report(route);
         }
         sleep(pause).await;

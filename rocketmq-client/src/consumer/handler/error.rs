@@ -6,7 +6,7 @@ use rocketmq_transport::ErrorChain;
 
 type Cause = Box<dyn Error + Send + Sync>;
 
-/// The failure of a handler of [`Consumer::run`](crate::Consumer::run) or [`GroupConsumer::run`](crate::GroupConsumer::run), and what becomes of its message.
+/// The failure of a handler of [`run`](crate::MessageConsumer::run), and what becomes of its message, or of all messages of its batch.
 ///
 /// `?` converts any error, an `anyhow::Error` or a text into one with [`FailureAction::Retry`]. `Display` and the log show all causes.
 ///
@@ -47,17 +47,6 @@ pub enum FailureAction {
     RetryAfter(Duration),
     /// It is moved to the dead letters now, as by [`Delivery::dead_letter`](crate::Delivery::dead_letter).
     DeadLetter,
-}
-
-impl FailureAction {
-    /// The delay of the next delivery. `None` for a dead letter.
-    pub(crate) const fn delay(self, default: Duration) -> Option<Duration> {
-        match self {
-            Self::Retry => Some(default),
-            Self::RetryAfter(delay) => Some(delay),
-            Self::DeadLetter => None,
-        }
-    }
 }
 
 impl HandlerError {

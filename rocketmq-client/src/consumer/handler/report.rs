@@ -7,8 +7,9 @@ use std::{
 
 use crate::core::ShutdownReport;
 
-/// The messages that [`Consumer::run`](crate::Consumer::run) has passed to its function, by their outcome. For a group consumer, see
-/// [`GroupShutdownReport::processed`](crate::GroupShutdownReport::processed).
+/// The messages that [`Consumer::run`](crate::Consumer::run) has passed to its function, by their outcome. For the other consumers, see
+/// [`GroupShutdownReport::processed`](crate::GroupShutdownReport::processed) and
+/// [`PullShutdownReport::processed`](crate::PullShutdownReport::processed).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerReport {
@@ -26,7 +27,8 @@ pub struct ConsumerReport {
 
 /// The result of [`Consumer::shutdown`](crate::Consumer::shutdown).
 ///
-/// Messages from [`receive`](crate::Consumer::receive) that the application has not settled are not counted. They can still be acked.
+/// Messages from [`receive`](crate::Consumer::receive) that the application has not settled are not counted. They can still be
+/// acked, and [`Client::shutdown`](crate::Client::shutdown) waits for them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerShutdownReport {
@@ -66,10 +68,11 @@ struct Counts {
     in_progress: u64,
 }
 
-/// A message that is processed. Its drop counts the outcome.
+/// Messages that are processed together. The drop counts their outcome.
 #[derive(Debug)]
 pub(crate) struct InProgress {
     counters: Counters,
+    messages: u64,
     /// `None` if the processing was stopped, or has panicked.
     pub(crate) outcome: Option<Handled>,
 }
@@ -88,12 +91,12 @@ impl ConsumerReport {
         }
     }
 
-    const fn count(&mut self, handled: Handled) {
+    const fn count(&mut self, handled: Handled, messages: u64) {
         match handled {
-            Handled::Acked => self.acked += 1,
-            Handled::Failed => self.failed += 1,
-            Handled::Unconfirmed => self.unconfirmed += 1,
-            Handled::Stopped => self.stopped += 1,
+            Handled::Acked => self.acked += messages,
+            Handled::Failed => self.failed += messages,
+            Handled::Unconfirmed => self.unconfirmed += messages,
+            Handled::Stopped => self.stopped += messages,
         }
     }
 }
@@ -104,9 +107,10 @@ impl Counters {
         Self { own: Arc::default(), total: Some(Arc::clone(&self.own)) }
     }
 
-    pub(crate) fn begin_processing(&self) -> InProgress {
-        self.update(|counts| counts.in_progress += 1);
-        InProgress { counters: self.clone(), outcome: None }
+    pub(crate) fn begin_processing(&self, messages: usize) -> InProgress {
+        let messages = messages as u64;
+        self.update(|counts| counts.in_progress += messages);
+        InProgress { counters: self.clone(), messages, outcome: None }
     }
 
     /// Counts the confirmation of an ack that was counted as unconfirmed.
@@ -157,6 +161,12 @@ impl Counters {
 }
 
 impl InProgress {
+    /// Separates one of the messages, so that it can have an outcome of its own.
+    pub(crate) fn split(&mut self) -> Self {
+        self.messages -= 1;
+        Self { counters: self.counters.clone(), messages: 1, outcome: None }
+    }
+
     /// Counts the outcome, and returns the counters.
     pub(crate) fn end(self) -> Counters {
         self.counters.clone()
@@ -167,8 +177,8 @@ impl Drop for InProgress {
     fn drop(&mut self) {
         let unfinished = if thread::panicking() { Handled::Failed } else { Handled::Stopped };
         self.counters.update(|counts| {
-            counts.in_progress -= 1;
-            counts.report.processed.count(self.outcome.unwrap_or(unfinished));
+            counts.in_progress -= self.messages;
+            counts.report.processed.count(self.outcome.unwrap_or(unfinished), self.messages);
         });
     }
 }

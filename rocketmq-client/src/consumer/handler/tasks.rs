@@ -7,7 +7,7 @@ use tokio::{task::JoinSet, time::Instant};
 use tokio_util::sync::ReusableBoxFuture;
 
 /// Runs each future in a task of its own, unless a task would cost more than the futures do. Its drop stops them.
-pub(super) struct HandlerTasks {
+pub(crate) struct HandlerTasks {
     /// Each returns whether its future was quick.
     tasks: JoinSet<bool>,
     /// The number of futures in a row that have ended in one short poll.
@@ -16,15 +16,15 @@ pub(super) struct HandlerTasks {
     spare: Option<Handler>,
 }
 
-type Handler = ReusableBoxFuture<'static, ()>;
+pub(crate) type Handler = ReusableBoxFuture<'static, ()>;
 
 impl HandlerTasks {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { tasks: JoinSet::new(), quick: 0, spare: None }
     }
 
     /// Waits until fewer than `limit` futures are in progress. Otherwise their ends wake nobody.
-    pub(super) async fn fewer_than(&mut self, limit: usize) {
+    pub(crate) async fn fewer_than(&mut self, limit: usize) {
         while !self.tasks.is_empty() {
             let ended = if self.tasks.len() >= limit {
                 self.tasks.join_next().await
@@ -36,7 +36,7 @@ impl HandlerTasks {
         }
     }
 
-    pub(super) fn boxed(&mut self, future: impl Future<Output = ()> + Send + 'static) -> Handler {
+    pub(crate) fn boxed(&mut self, future: impl Future<Output = ()> + Send + 'static) -> Handler {
         // Fused, so that it is dropped at its end, and not when its memory is used again.
         let Some(mut spare) = self.spare.take() else { return Handler::new(future.fuse()) };
         spare.set(future.fuse());
@@ -44,7 +44,7 @@ impl HandlerTasks {
     }
 
     /// After many quick futures, polls this one here, and gives it a task only if it waits. Never waits itself.
-    pub(super) async fn start(&mut self, mut handler: Handler) {
+    pub(crate) async fn start(&mut self, mut handler: Handler) {
         if self.quick >= QUICK_SERIES {
             // A sample is enough to notice slow ones, and the clock costs as much as a quick one.
             let ended = if self.quick.is_multiple_of(SAMPLE) {

@@ -9,7 +9,7 @@ use super::{settle::MAX_INVISIBLE_TIME, source::DeliveryOrder};
 use crate::{
     consumer::{
         filter::MessageFilter,
-        handler::observed_process::BeforeProcess,
+        retry::{DelayLimit, RetryPolicy},
         settings::{ConsumerSettings, check},
     },
     core::ClientCore,
@@ -33,8 +33,7 @@ pub struct ConsumerBuilder {
     pub(super) invisible_time: Duration,
     pub(super) ack_timeout: Duration,
     pub(super) max_attempts: u32,
-    pub(super) retry_delays: Arc<[Duration]>,
-    pub(super) before_process: Option<BeforeProcess>,
+    pub(super) retry: RetryPolicy,
     pub(super) on_expired: Option<OnExpired>,
 }
 
@@ -43,16 +42,19 @@ pub(super) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
 
 impl ConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
+        let (mut common, mut retry) =
+            (ConsumerSettings::new(&client, group, topic, 32), RetryPolicy::new(DelayLimit::ThreeDays));
+        common.process_timeout = Duration::MAX;
+        retry.set_delays(RETRY_DELAYS.map(Duration::from_secs));
         Self {
-            common: ConsumerSettings::new(&client, group, topic, 32),
+            common,
             client,
             start: StartPosition::Latest,
             order: DeliveryOrder::Any,
             invisible_time: Duration::from_secs(60),
             ack_timeout: Duration::from_secs(3),
             max_attempts: 16,
-            retry_delays: RETRY_DELAYS.map(Duration::from_secs).into(),
-            before_process: None,
+            retry,
             on_expired: None,
         }
     }
@@ -65,7 +67,7 @@ impl ConsumerBuilder {
 
     /// Sets where the group begins if it has not consumed the topic before. Default [`StartPosition::Latest`].
     ///
-    /// Queues that are added later begin at their first message in any case.
+    /// If another queue of the topic has an offset, or a broker cannot be asked, a queue begins at its first message in any case.
     pub const fn start(mut self, start: StartPosition) -> Self {
         self.start = start;
         self
@@ -78,7 +80,8 @@ impl ConsumerBuilder {
     /// All consumers of a group must have this setting. Messages that belong together are sent to the same queue with
     /// [`SendOptions::queue`](crate::SendOptions::queue). Those of a batch that its topic stores as one record are delivered together.
     ///
-    /// Each queue has a request of its own, so [`max_buffered`](Self::max_buffered) should be at least the number of queues.
+    /// Each queue has a request of its own, so [`max_buffered`](Self::max_buffered) should be at least the number of queues. For
+    /// [batches](crate::Consumer::receive_batch), multiply that by their size.
     pub const fn ordered(mut self) -> Self {
         self.order = DeliveryOrder::PerQueue;
         self
@@ -131,8 +134,14 @@ impl ConsumerBuilder {
     /// Default, as in the Java client: 10 s, 30 s, 1 to 10 min in steps of one, 20 min, 30 min, 1 h, 2 h. Brokers can be some seconds late.
     #[doc(alias = "backoff")]
     pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
-        // An endless iterator becomes an error of `build`.
-        self.retry_delays = delays.into_iter().take(MAX_RETRY_DELAYS + 1).collect();
+        self.retry.set_delays(delays);
+        self
+    }
+
+    /// Sets after which time [`Consumer::run`](crate::Consumer::run) stops a handler, and counts its message as failed. Default
+    /// [`Duration::MAX`], which means never.
+    pub const fn process_timeout(mut self, timeout: Duration) -> Self {
+        self.common.process_timeout = timeout;
         self
     }
 
@@ -197,7 +206,7 @@ impl ConsumerBuilder {
         mut self,
         complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,
     ) -> Self {
-        self.before_process = Some(Arc::new(complete));
+        self.common.before_process = Some(Arc::new(complete));
         self
     }
 
@@ -237,9 +246,7 @@ impl ConsumerBuilder {
         check("topic", !is_retry, "must be no retry topic, which only a pull consumer can receive")?;
         let invisible_times = Duration::from_secs(5)..=MAX_INVISIBLE_TIME;
         check("invisible_time", invisible_times.contains(&self.invisible_time), "must be 5 s to 3 days")?;
-        let are_valid = (1..=MAX_RETRY_DELAYS).contains(&self.retry_delays.len())
-            && self.retry_delays.iter().all(|delay| *delay <= MAX_INVISIBLE_TIME);
-        check("retry_delays", are_valid, "must be 1 to 1,024 delays of at most 3 days each")?;
+        self.retry.check()?;
         check("max_attempts", self.max_attempts > 0, "must be at least 1")?;
         check("ack_timeout", !self.ack_timeout.is_zero(), "must be longer than zero")
     }
@@ -256,4 +263,3 @@ impl fmt::Debug for ConsumerBuilder {
 /// In seconds (`ConsumeMessagePopConcurrentlyService`).
 const RETRY_DELAYS: [u64; 16] =
     [10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200];
-const MAX_RETRY_DELAYS: usize = 1_024;

@@ -19,7 +19,12 @@ use super::{
     settle::Settler,
 };
 use crate::{
-    consumer::error::SettleError,
+    consumer::{
+        error::SettleError,
+        handler::error::{FailureAction, HandlerError},
+        held::{HeldMessage, HeldMessages},
+        retry::RetryPolicy,
+    },
     core::trace_topic::{MessageTrace, TracedProcessing},
     message::received::ReceivedMessage,
     observe::ConsumerOperation,
@@ -38,20 +43,29 @@ pub struct Delivery {
     traced: Option<Box<TracedProcessing>>,
     /// `Relaxed`, because only the drop reads it.
     fails_on_drop: AtomicBool,
+    /// Set if the application has received it.
+    lent: Option<(HeldMessage, RetryPolicy)>,
 }
 
 impl Delivery {
     pub(super) const fn new(message: ReceivedMessage, lease: Lease, settler: Arc<Settler>) -> Self {
-        Self { message, lease, settler, traced: None, fails_on_drop: AtomicBool::new(true) }
+        Self { message, lease, settler, traced: None, fails_on_drop: AtomicBool::new(false), lent: None }
     }
 
     /// Keeps the drop from counting as a failure of the application.
-    pub(super) fn disarm(&self) {
+    fn disarm(&self) {
         self.fails_on_drop.store(false, Relaxed);
     }
 
-    /// Records the processing of the message in a trace topic, from now until it is settled.
-    pub(super) fn trace(&mut self, trace: Option<&Arc<MessageTrace>>) {
+    /// Passes the message to the application, which has to settle it. Its processing is recorded in a trace topic from now on.
+    pub(super) fn lend(
+        &mut self,
+        held: &Arc<HeldMessages>,
+        retry: &RetryPolicy,
+        trace: Option<&Arc<MessageTrace>>,
+    ) {
+        (self.fails_on_drop, self.lent) =
+            (AtomicBool::new(true), Some((HeldMessage::new(held), retry.clone())));
         self.traced = TracedProcessing::begin(trace, &self.settler.group, &self.message).map(Box::new);
     }
 
@@ -93,7 +107,7 @@ impl Delivery {
     /// If the future is dropped, the ack is not sent if it still waits for its request. Otherwise the broker may have accepted it. It can be
     /// repeated.
     pub async fn ack(&self) -> Result<(), SettleError> {
-        self.settle(ConsumerOperation::Ack, Outcome::Ack).await
+        self.send_outcome(ConsumerOperation::Ack, Outcome::Ack).await
     }
 
     /// Returns the message to the broker, which delivers it again after `delay`, or after 3 days if that is longer.
@@ -143,7 +157,19 @@ impl Delivery {
     ///
     /// As for [`ack`](Self::ack).
     pub async fn release(self) -> Result<(), SettleError> {
-        self.settle(ConsumerOperation::RetryAfter, Outcome::Release).await
+        self.send_outcome(ConsumerOperation::RetryAfter, Outcome::Release).await
+    }
+
+    /// Settles the message as for a handler that has returned `result`.
+    pub(crate) async fn conclude(self, result: Result<(), HandlerError>) -> Result<(), SettleError> {
+        let Err(error) = result else { return self.ack().await };
+        let delay = self.lent.as_ref().and_then(|(_, retry)| self.retry_delay(retry, error.action()));
+        self.fail(delay, &Excerpt::message(&error).to_string()).await
+    }
+
+    /// When the message is delivered again after a failure with `action`. `None` for a dead letter.
+    pub(super) fn retry_delay(&self, retry: &RetryPolicy, action: FailureAction) -> Option<Duration> {
+        retry.delay(action, self.attempt()).filter(|_| action != FailureAction::DeadLetter)
     }
 
     /// Asks for another delivery after `delay`. Without one, the message is a dead letter.
@@ -152,15 +178,18 @@ impl Delivery {
             Some(delay) => self.settler.failure(&self.message, delay, reason),
             None => Outcome::dead_letter(&self.message, reason),
         };
-        self.settle(ConsumerOperation::RetryAfter, outcome).await
+        self.send_outcome(ConsumerOperation::RetryAfter, outcome).await
     }
 
-    async fn settle(&self, operation: ConsumerOperation, outcome: Outcome) -> Result<(), SettleError> {
+    async fn send_outcome(&self, operation: ConsumerOperation, outcome: Outcome) -> Result<(), SettleError> {
         self.disarm();
         let is_ack = matches!(outcome, Outcome::Ack);
         let settling = self.settler.observer.begin(operation, Some(&self.message));
         let settled = self.settler.settle(&self.lease, outcome).instrument(settling.span.clone()).await;
         settling.end(&settled);
+        if let (Some((held, _)), Ok(())) = (&self.lent, &settled) {
+            held.settle();
+        }
         if let (Some(traced), Ok(())) = (&self.traced, &settled) {
             traced.end(is_ack);
         }
@@ -177,6 +206,11 @@ impl Delivery {
     ///
     /// Not cancel safe: the broker may have replaced the handle of the message, so that it cannot be acked any more and is delivered again.
     pub async fn extend(&mut self, duration: Duration) -> Result<(), SettleError> {
+        self.keep(duration).await
+    }
+
+    /// Extends the invisible time for a handler, which shares the delivery.
+    pub(super) async fn keep(&self, duration: Duration) -> Result<(), SettleError> {
         let extending = self.settler.observer.begin(ConsumerOperation::Extend, Some(&self.message));
         let extension = self.settler.extend(&self.lease.record, duration);
         let extended = extension.instrument(extending.span.clone()).await;

@@ -1,89 +1,169 @@
-//! Processing a message with a function of the application.
+//! What a consumer does for the messages of its handlers: it extends their invisible time, and settles them.
 
-use std::{fmt, future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, time::Duration};
 
-use futures_util::TryFutureExt;
+use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
-use tokio_util::{
-    sync::CancellationToken,
-    task::{TaskTracker, task_tracker::TaskTrackerToken},
-};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poll::Poller};
-use crate::{
-    consumer::handler::{
-        observed_process::ProcessObserver,
-        report::{Handled, InProgress},
-        run::{HandlerFailure, PANICKED, catch_panic},
+use crate::consumer::{
+    handler::{
+        context::HandlerContext,
+        process::{HandlerFailure, PANICKED, Processed, Supervisor},
+        report::{Counters, Handled, InProgress},
     },
-    message::received::ReceivedMessage,
+    retry::RetryPolicy,
 };
 
-/// Processes messages, over all calls of [`Consumer::run`](crate::Consumer::run).
+/// The handlers of all calls of [`Consumer::run`](crate::Consumer::run).
 pub(super) struct Handlers {
-    poller: Arc<Poller>,
-    observer: ProcessObserver,
+    poller: Poller,
+    context: HandlerContext,
     on_expired: Option<OnExpired>,
-    retry_delays: Arc<[Duration]>,
-    pub(super) running: TaskTracker,
+    pub(super) retry: RetryPolicy,
+    running: TaskTracker,
     /// Cancelled when no more time is left.
     stop: CancellationToken,
+}
+
+impl Supervisor for Handlers {
+    type Delivery = Delivery;
+
+    fn context(&self, _: &Delivery) -> &HandlerContext {
+        &self.context
+    }
+
+    fn counters(&self) -> &Counters {
+        &self.poller.settler.state.counters
+    }
+
+    fn handlers(&self) -> &TaskTracker {
+        &self.running
+    }
+
+    fn admit(&self, deliveries: &[Delivery]) -> bool {
+        let is_closing = self.poller.closing.is_cancelled();
+        if is_closing {
+            deliveries.iter().for_each(|delivery| self.poller.release_buffered(delivery.lease()));
+        }
+        !is_closing
+    }
+
+    fn may_begin(&self, _: &[Delivery]) -> bool {
+        !self.stop.is_cancelled()
+    }
+
+    /// The invisible time is extended each time that half of what is left has passed. So a message that has waited in the buffer is extended
+    /// in time, and an extension that fails is repeated. It is completed before the ack, because it replaces the handle.
+    async fn supervise<T: Send>(
+        &self,
+        deliveries: &[Delivery],
+        process: impl Future<Output = T> + Send,
+    ) -> Option<T> {
+        let (invisible_time, mut expired) = (self.poller.settings.invisible_time, Vec::new());
+        let mut process = pin!(self.stop.run_until_cancelled(process));
+        loop {
+            let left =
+                deliveries.iter().map(|delivery| time_left(delivery).unwrap_or(invisible_time)).min()?;
+            tokio::select! {
+                biased;
+                result = &mut process => break result,
+                () = sleep(left / 2) => {}
+            }
+            let mut extension = Box::pin(self.extend(deliveries, &mut expired));
+            tokio::select! {
+                biased;
+                result = &mut process => {
+                    self.stop.run_until_cancelled(extension).await;
+                    break result;
+                }
+                () = &mut extension => {}
+            }
+        }
+    }
+
+    /// If no more time is left, the message is returned to its broker.
+    async fn conclude(&self, delivery: Delivery, processed: &Processed, mut in_progress: InProgress) {
+        let Some(result) = processed else { return self.poller.settle(delivery.lease(), Outcome::Release) };
+        in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
+        tokio::select! {
+            biased;
+            () = self.settle(&delivery, result, in_progress) => {}
+            () = self.stop.cancelled() => {}
+        }
+    }
 }
 
 impl Handlers {
     pub(super) fn new(
         poller: Poller,
-        observer: ProcessObserver,
+        context: HandlerContext,
         on_expired: Option<OnExpired>,
-        retry_delays: Arc<[Duration]>,
+        retry: RetryPolicy,
     ) -> Self {
-        let (running, stop) = (TaskTracker::new(), CancellationToken::new());
-        Self { poller: Arc::new(poller), observer, on_expired, retry_delays, running, stop }
-    }
-
-    /// Returns a token that a shutdown waits for. Releases the message instead if the shutdown has begun, and may not see the token.
-    pub(super) fn admit(&self, delivery: &Delivery) -> Option<TaskTrackerToken> {
-        // A handler that is stopped has not failed.
-        delivery.disarm();
-        let token = self.running.token();
-        if self.poller.closing.is_cancelled() {
-            self.poller.release_buffered(delivery.lease());
-            return None;
+        Self {
+            poller,
+            context,
+            on_expired,
+            retry,
+            running: TaskTracker::new(),
+            stop: CancellationToken::new(),
         }
-        Some(token)
     }
 
-    /// Processes a delivery with `process`, settles it and counts its outcome. If no more time is left, the message is returned to its broker.
-    pub(super) fn handle<E: fmt::Display + 'static, F: Future<Output = Result<(), E>>>(
-        &self,
-        mut delivery: Delivery,
-        process: F,
-        in_progress: InProgress,
-    ) -> impl Future<Output = ()> + use<E, F> {
-        let (poller, stop) = (Arc::clone(&self.poller), self.stop.clone());
-        let on_expired = self.on_expired.clone();
-        let delay = self.retry_delay(&delivery);
-        let (observer, message) = (self.observer.clone(), delivery.message().clone());
-        self.running.track_future(async move {
-            let mut in_progress = in_progress;
-            let process =
-                stop.run_until_cancelled(observer.observe(&message, process).map_err(HandlerFailure::new));
-            let processed =
-                catch_panic(keep_invisible(&mut delivery, &poller, on_expired, &stop, process)).await;
-            let Some(result) = processed else { return poller.settle(delivery.lease(), Outcome::Release) };
-            in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
-            tokio::select! {
-                biased;
-                () = settle(&delivery, &poller, result, delay, in_progress) => {}
-                () = stop.cancelled() => {}
+    /// Extends the invisible times. Calls `on_expired` once for each message whose time has ended by then, and records that in `expired`.
+    async fn extend(&self, deliveries: &[Delivery], expired: &mut Vec<bool>) {
+        let extended =
+            join_all(deliveries.iter().map(|delivery| delivery.keep(self.poller.settings.invisible_time)))
+                .await;
+        expired.resize(deliveries.len(), false);
+        for ((delivery, extended), is_reported) in deliveries.iter().zip(extended).zip(expired) {
+            if let Err(error) = extended {
+                let message_id = delivery.message_id();
+                tracing::warn!(message_id, %error, "the invisible time of a message was not extended");
             }
-        })
+            if delivery.invisible_for().is_some_and(|left| left.is_zero())
+                && !std::mem::replace(is_reported, true)
+                && let Some(stop) = &self.on_expired
+            {
+                stop(delivery.message());
+            }
+        }
     }
 
-    /// The delay after a failure in this attempt. The last one repeats.
-    fn retry_delay(&self, message: &ReceivedMessage) -> Duration {
-        let index = usize::try_from(message.attempt().saturating_sub(1)).unwrap_or(usize::MAX);
-        self.retry_delays[index.min(self.retry_delays.len() - 1)]
+    /// Acks a message after a success, and logs and returns it after a failure.
+    async fn settle(
+        &self,
+        delivery: &Delivery,
+        result: &Result<(), HandlerFailure>,
+        mut in_progress: InProgress,
+    ) {
+        let (log, record) = (&self.poller.log, &delivery.lease().record);
+        let settled = match result {
+            Ok(()) => delivery.ack().await,
+            Err(HandlerFailure::Error(error, action)) => {
+                log.warn("the handler has failed", Some(delivery), error);
+                delivery.fail(delivery.retry_delay(&self.retry, *action), error).await
+            }
+            Err(HandlerFailure::Panic) => {
+                log.warn("the handler has failed", Some(delivery), PANICKED);
+                if !self.poller.settler.state.attempts.is_last(delivery) {
+                    // It is delivered again when its invisible time ends.
+                    return;
+                }
+                delivery.fail(None, PANICKED).await
+            }
+        };
+        match settled {
+            Err(error) => {
+                log.warn("the outcome of a message was not confirmed", Some(delivery), &error.to_string())
+            }
+            Ok(()) if result.is_err() => {}
+            Ok(()) if record.is_acked() => in_progress.outcome = Some(Handled::Acked),
+            // Other messages of its record are not settled yet.
+            Ok(()) => record.count_when_acked(in_progress.end()),
+        }
     }
 
     /// Waits until no message is processed.
@@ -99,88 +179,9 @@ impl Handlers {
     }
 }
 
-/// Runs `process`, which returns `None` if it was stopped.
-///
-/// While `process` runs, the invisible time is extended each time that half of what is left has passed. So a message that has waited in the
-/// buffer is extended in time, and an extension that fails is repeated. It is completed before the ack, because it replaces the handle. If the
-/// invisible time ends all the same, `on_expired` is called.
-async fn keep_invisible<T>(
-    delivery: &mut Delivery,
-    poller: &Poller,
-    mut on_expired: Option<OnExpired>,
-    stop: &CancellationToken,
-    process: impl Future<Output = Option<T>>,
-) -> Option<T> {
-    let (invisible_time, mut process) = (poller.settings.invisible_time, pin!(process));
-    loop {
-        tokio::select! {
-            biased;
-            result = &mut process => break result,
-            () = sleep(time_left(delivery).unwrap_or(invisible_time) / 2) => {}
-        }
-        let mut extension = pin!(extend(delivery, invisible_time, &mut on_expired));
-        tokio::select! {
-            biased;
-            result = &mut process => {
-                stop.run_until_cancelled(extension).await;
-                break result;
-            }
-            () = &mut extension => {}
-        }
-    }
-}
-
-/// Acks a message after a success, and logs and returns it after a failure.
-async fn settle(
-    delivery: &Delivery,
-    poller: &Poller,
-    result: Result<(), HandlerFailure>,
-    retry_delay: Duration,
-    mut in_progress: InProgress,
-) {
-    let (log, record) = (&poller.log, &delivery.lease().record);
-    let settled = match &result {
-        Ok(()) => delivery.ack().await,
-        Err(HandlerFailure::Error(error, action)) => {
-            log.warn("the handler has failed", Some(delivery), error);
-            delivery.fail(action.delay(retry_delay), error).await
-        }
-        Err(HandlerFailure::Panic) => {
-            log.warn("the handler has failed", Some(delivery), PANICKED);
-            if !poller.settler.state.attempts.is_last(delivery) {
-                // It is delivered again when its invisible time ends.
-                return;
-            }
-            delivery.fail(None, PANICKED).await
-        }
-    };
-    match settled {
-        Err(error) => {
-            log.warn("the outcome of a message was not confirmed", Some(delivery), &error.to_string())
-        }
-        Ok(()) if result.is_err() => {}
-        Ok(()) if record.is_acked() => in_progress.outcome = Some(Handled::Acked),
-        // Other messages of its batch are not settled yet.
-        Ok(()) => record.count_when_acked(in_progress.end()),
-    }
-}
-
 /// The rest of the invisible time. `None` if it has ended, or does not end.
 fn time_left(delivery: &Delivery) -> Option<Duration> {
     delivery.invisible_for().filter(|left| !left.is_zero())
-}
-
-/// Extends the invisible time. Calls `on_expired` once if it has ended by then.
-async fn extend(delivery: &mut Delivery, duration: Duration, on_expired: &mut Option<OnExpired>) {
-    if let Err(error) = delivery.extend(duration).await {
-        let message_id = delivery.message_id();
-        tracing::warn!(message_id, %error, "the invisible time of a message was not extended");
-    }
-    if delivery.invisible_for().is_some_and(|left| left.is_zero())
-        && let Some(stop) = on_expired.take()
-    {
-        stop(delivery.message());
-    }
 }
 
 /// A task needs one poll to end. One that blocks its thread cannot be stopped.

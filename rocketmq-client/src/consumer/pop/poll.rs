@@ -1,29 +1,37 @@
 //! Receiving messages from one broker.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rocketmq_transport::{Completed, ErrorChain, LateAnswer, Peer, Stage};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     batch_size::BatchSize,
+    buffer::{LeaseBuffer, Leased},
     delivery::Delivery,
-    group_start::{GroupAtBroker, GroupStart},
-    lease::{Lease, Leased, LeasedRecord, Outcome},
+    lease::{Lease, LeasedRecord, Outcome},
     proxy::pop_error,
     settle::Settler,
     source::Source,
+    start::BrokerStarts,
 };
 use crate::{
-    compatibility::Feature,
     consumer::{
+        error::ReceiveError,
         handler::message_log::MessageLog,
         long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, millis, report_failure},
         monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
         settings::ConsumerSettings,
-        window::{Room, Window},
+        window::{Credit, Window},
     },
     error::operation::OperationError,
     message::received::{CorruptMessage, PackedMessage},
@@ -45,7 +53,7 @@ pub(super) struct Poller {
     pub(super) running: TaskTracker,
     /// Cancelled when no more requests are made. Those in flight are completed.
     pub(super) closing: CancellationToken,
-    pub(super) window: Arc<Window<Leased>>,
+    pub(super) window: Arc<Window<LeaseBuffer>>,
     pub(super) log: Arc<MessageLog>,
     pub(super) settings: Arc<PollSettings>,
 }
@@ -53,95 +61,157 @@ pub(super) struct Poller {
 #[derive(Debug)]
 pub(super) struct PollSettings {
     pub(super) common: ConsumerSettings,
-    /// What brokers need for this consumer.
-    pub(super) feature: &'static Feature,
-    pub(super) start: StartPosition,
-    pub(super) group_start: GroupStart,
+    /// How many messages of an ordered queue are requested at once: as many as the last receiver has asked for. It guards no memory.
+    pub(super) ordered_messages: AtomicUsize,
     pub(super) invisible_time: Duration,
     pub(super) batch_size: BatchSize,
+}
+
+/// One request for messages.
+#[derive(Clone, Copy)]
+struct Poll<'a> {
+    source: &'a Source,
+    monitor: &'a SourceMonitor,
+    attempt_id: &'a str,
+    peer: &'a Peer,
+    poll_time: Duration,
 }
 
 impl Poller {
     /// Receives messages from `source` as long as the window has room. Ends when the consumer closes, or the broker has not been in the
     /// route for [`MAX_ABSENCE`].
     ///
-    /// Ordered messages are received one at a time, each after the previous one was acked or its invisible time has ended.
-    pub(super) async fn run(self, source: Source, monitor: SourceMonitor) {
-        let (broker, max_messages) = (&source.broker, if source.is_ordered() { 1 } else { MAX_BATCH });
+    /// The messages of an ordered queue are requested when the previous ones were acked or their invisible time has ended.
+    pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
         let (mut pauses, mut last_in_route) = (POLL_PAUSES, Instant::now());
-        let mut attempt_id = source.new_attempt_id();
-        loop {
-            let room = self.closing.run_until_cancelled(self.window.reserve(max_messages)).await;
-            let Some(room) = room else { return };
-            let Some(peer) = self.settler.routes.master(&self.settler.topic, broker) else {
-                drop(room);
+        let (mut attempt_id, mut unsettled) = (source.new_attempt_id(), Vec::new());
+        while let Some(credit) = self.closing.run_until_cancelled(self.reserve(&source, &mut unsettled)).await
+        {
+            let Some(peer) = self.settler.routes.master(&self.settler.topic, &source.broker) else {
+                drop(credit);
                 monitor.absent(last_in_route.elapsed());
                 if last_in_route.elapsed() > MAX_ABSENCE {
                     return;
                 }
                 // It may be restarted, or get a new master.
                 self.settler.routes.request_refresh(&self.settler.topic);
-                self.closing.run_until_cancelled(sleep(MAX_PAUSE)).await;
+                self.pause(MAX_PAUSE).await;
                 continue;
             };
-            let began = Instant::now();
-            last_in_route = began;
-            match self.poll((&source, &monitor), &attempt_id, &peer, &room).await {
+            last_in_route = Instant::now();
+            let usual = if unsettled.is_empty() { self.settings.common.poll_time } else { Duration::ZERO };
+            let poll_time = monitor.poll_time(usual);
+            let request =
+                Poll { source: &source, monitor: &monitor, attempt_id: &attempt_id, peer: &peer, poll_time };
+            let pause = match self.poll(request, &starts, &credit).await {
                 Ok(messages) => {
                     pauses.reset();
                     monitor.responded();
                     attempt_id = source.new_attempt_id();
-                    let last = messages.last().map(|leased| Arc::clone(&leased.lease.record));
-                    self.release(self.window.push(messages));
-                    drop(room);
-                    if let Some(record) = &last {
-                        if source.is_ordered() {
-                            self.closing.run_until_cancelled(record.ended()).await;
-                        }
-                    } else {
-                        // A broker may respond at once that it has no message.
-                        sleep_until(began + MIN_PAUSE).await;
-                    }
+                    // A broker may respond at once that it has no message.
+                    let interval = if messages.is_empty() { MIN_PAUSE } else { Duration::ZERO };
+                    self.take_in(&source, messages, &credit, &mut unsettled);
+                    interval.saturating_sub(last_in_route.elapsed())
                 }
                 Err(error) => {
-                    drop(room);
-                    let is_misdirected = is_misdirected(&error);
-                    let error = pop_error(&self.settler, &monitor, &peer, error).await;
+                    let is_gone = source.is_ordered() && is_misdirected(&error);
                     report_failure(error, &monitor, &self.window);
                     self.settler.routes.request_refresh(&self.settler.topic);
-                    if is_misdirected && source.is_ordered() {
+                    if is_gone {
                         // The queue may not exist any more. If it does, the next lookup of the route finds it.
-                        self.closing.run_until_cancelled(sleep(MAX_PAUSE)).await;
-                        return;
+                        drop(credit);
+                        return self.pause(MAX_PAUSE).await;
                     }
-                    self.closing.run_until_cancelled(sleep(pauses.next())).await;
+                    pauses.next()
                 }
+            };
+            drop(credit);
+            self.pause(pause).await;
+        }
+    }
+
+    async fn pause(&self, time: Duration) {
+        if !time.is_zero() {
+            self.closing.run_until_cancelled(sleep(time)).await;
+        }
+    }
+
+    /// Waits until the next request may be made. `unsettled` are the records that an ordered queue waits for.
+    ///
+    /// While they are with the broker after a failure, the queue is asked now and then: a reset of the offsets only applies at a request.
+    async fn reserve(
+        &self,
+        source: &Source,
+        unsettled: &mut Vec<Arc<LeasedRecord>>,
+    ) -> Credit<'_, LeaseBuffer> {
+        while let Some(record) = unsettled.last() {
+            if timeout(RESET_CHECK, record.ended()).await.is_ok() {
+                unsettled.pop();
+            } else if unsettled
+                .iter()
+                .all(|it| !it.is_valid(Instant::now()) || matches!(it.outcome().1, Outcome::Retry(_)))
+            {
+                break;
             }
         }
+        let ordered = self.settings.ordered_messages.load(Relaxed).min(MAX_BATCH);
+        self.window.reserve(if source.is_ordered() { ordered } else { MAX_BATCH }).await
+    }
+
+    /// Puts the messages of a response into the buffer.
+    fn take_in(
+        &self,
+        source: &Source,
+        mut messages: Vec<Leased>,
+        credit: &Credit<'_, LeaseBuffer>,
+        unsettled: &mut Vec<Arc<LeasedRecord>>,
+    ) {
+        if messages.is_empty() {
+            return;
+        }
+        if source.is_ordered() {
+            *unsettled = messages.iter().map(|leased| Arc::clone(&leased.lease.record)).collect();
+            if credit.messages > 1 {
+                messages[0].following = messages.split_off(1);
+            }
+        }
+        // A failure that lasts is reported again.
+        drop(self.window.take_failure());
+        self.release(self.window.update(|buffer| buffer.push(messages)));
     }
 
     async fn poll(
         &self,
-        (source, monitor): (&Source, &SourceMonitor),
-        attempt_id: &str,
-        peer: &Peer,
-        room: &Room<'_, Leased>,
+        poll: Poll<'_>,
+        starts: &BrokerStarts,
+        credit: &Credit<'_, LeaseBuffer>,
+    ) -> Result<Vec<Leased>, ReceiveError> {
+        let connect_within = call_options(poll.poll_time, credit).connect_within;
+        let start = starts.position(poll.monitor, poll.peer, connect_within).await?;
+        poll.monitor.positioned();
+        match self.pop(poll, start, credit).await {
+            Ok(messages) => Ok(messages),
+            Err(error) => Err(pop_error(&self.settler, poll.monitor, poll.peer, error).await),
+        }
+    }
+
+    async fn pop(
+        &self,
+        poll: Poll<'_>,
+        start: StartPosition,
+        credit: &Credit<'_, LeaseBuffer>,
     ) -> Result<Vec<Leased>, OperationError> {
-        let broker = &source.broker;
-        let Settler { acks, transport, .. } = &*self.settler;
+        let Poll { source, attempt_id, peer, .. } = poll;
+        let (broker, Settler { acks, transport, .. }) = (&source.broker, &*self.settler);
         let PollSettings { common, invisible_time, batch_size, .. } = &*self.settings;
         let (expression_type, expression) = common.filter.expression();
-        let connect_within = call_options(common.poll_time, room).connect_within;
-        let start = self
-            .start_position(GroupAtBroker { settler: &self.settler, broker, peer, connect_within })
-            .await?;
-        let options = call_options(monitor.poll_time(common.poll_time), room);
+        let options = call_options(poll.poll_time, credit);
         let poll_time = options.suspend;
         let request = PopRequest {
             group: Cow::Borrowed(&acks.group),
             topic: Cow::Borrowed(&acks.topic),
             queue_id: source.queue_id,
-            max_messages: i32::try_from(room.messages.min(batch_size.messages())).unwrap_or(i32::MAX),
+            max_messages: i32::try_from(credit.messages.min(batch_size.messages())).unwrap_or(i32::MAX),
             invisible_ms: millis(*invisible_time),
             poll_ms: millis(poll_time),
             born_ms: 0,
@@ -164,21 +234,6 @@ impl Poller {
         let delivered = clock.elapsed() - held.saturating_sub(poll_time + MAX_DELAY);
         let valid_until = began.checked_add(delivered.saturating_add(*invisible_time));
         Ok(popped.map_or_else(Vec::new, |popped| self.read(&popped, broker, peer, valid_until)))
-    }
-
-    /// Where the broker is to begin in a queue for which the group has no offset. Precedes each POP request, and fails if the broker is
-    /// too old for it.
-    pub(super) async fn start_position(
-        &self,
-        at: GroupAtBroker<'_>,
-    ) -> Result<StartPosition, OperationError> {
-        at.require(self.settings.feature).await?;
-        match self.monitor.start_position(self.settings.start) {
-            StartPosition::Earliest => Ok(StartPosition::Earliest),
-            StartPosition::Latest => {
-                self.settings.group_start.position(at, &self.settings.common.filter).await
-            }
-        }
     }
 
     /// The messages of a response, with their leases. Messages that the filter rejects are acked.
@@ -221,7 +276,7 @@ impl Poller {
                 }
             };
             let lease = self.settler.keep_if_in_batch(lease, &message, &self.running);
-            leased.push(Leased { message, lease });
+            leased.push(Leased::new(message, lease));
         }
         for rejected in leased.extract_if(.., |leased| !self.settings.common.accepts(&leased.message)) {
             self.settle(&rejected.lease, Outcome::Ack);
@@ -248,16 +303,13 @@ impl Poller {
     }
 
     /// The delivery of a message from the window. `None` if it cannot be read, or has no attempt left: then it is settled here.
-    pub(super) fn hand_out(&self, Leased { message, lease }: Leased) -> Option<Delivery> {
+    pub(super) fn hand_out(&self, Leased { message, lease, .. }: Leased) -> Option<Delivery> {
         let settler = &self.settler;
         let outcome = match message.unpack() {
             Ok(message) if settler.state.attempts.is_exhausted(&message) => {
                 settler.failure(&message, Duration::ZERO, "the application has not acked its last attempt")
             }
-            Ok(message) => {
-                settler.observer.consumed();
-                return Some(Delivery::new(message, lease, Arc::clone(settler)));
-            }
+            Ok(message) => return Some(Delivery::new(message, lease, Arc::clone(settler))),
             Err(error) => {
                 let reason = self.report_unreadable(&error);
                 settler.failure(error.header()?, UNREADABLE_DELAY, &reason)
@@ -278,7 +330,10 @@ impl Poller {
 
     /// Returns messages that nobody will receive here to their brokers, so that others get them at once.
     pub(super) fn release(&self, messages: impl IntoIterator<Item = Leased>) {
-        messages.into_iter().for_each(|leased| self.release_buffered(&leased.lease));
+        messages
+            .into_iter()
+            .flat_map(Leased::flatten)
+            .for_each(|leased| self.release_buffered(&leased.lease));
     }
 
     /// Returns and counts a message that the application has not seen, unless its broker has taken it back.
@@ -319,8 +374,8 @@ impl Poller {
     }
 }
 
-fn is_misdirected(error: &OperationError) -> bool {
-    matches!(error, OperationError::Answer { code, remark }
+fn is_misdirected(error: &ReceiveError) -> bool {
+    matches!(error, ReceiveError::Unavailable { error: OperationError::Answer { code, remark }, .. }
         if StatusClass::of(*code, remark) == StatusClass::Misdirected)
 }
 
@@ -330,5 +385,7 @@ fn unreadable(error: rocketmq_transport::FieldError) -> OperationError {
 
 /// How long after the poll time a broker may respond, because it checks the requests that it holds at intervals.
 const MAX_DELAY: Duration = Duration::from_secs(5);
+/// How often an ordered queue is asked while it waits for a retry.
+const RESET_CHECK: Duration = Duration::from_secs(3);
 /// When an unreadable message is delivered again. Another consumer may be able to read it, but waiting does not help.
 const UNREADABLE_DELAY: Duration = Duration::from_secs(1);

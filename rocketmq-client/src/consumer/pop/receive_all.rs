@@ -7,14 +7,17 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    buffer::LeaseBuffer,
     poll::Poller,
     source::{DeliveryOrder, Source},
+    start::BrokerStarts,
 };
 use crate::{consumer::route_watcher::RouteWatcher, core::subscriptions::Subscription, offsets::Offsets};
 
 /// Receives messages from all brokers of the topic until `stop`, and follows `resets` meanwhile.
 pub(super) async fn receive_from_all(
     poller: Poller,
+    starts: Arc<BrokerStarts>,
     order: DeliveryOrder,
     stop: CancellationToken,
     resets: impl Future,
@@ -23,12 +26,15 @@ pub(super) async fn receive_from_all(
     let _finishing = poller.tasks.finishing_token();
     let mut sources = JoinSet::new();
     let receive = async {
-        poller.closing.run_until_cancelled(join(add_sources(&poller, order, &mut sources), resets)).await;
+        poller
+            .closing
+            .run_until_cancelled(join(add_sources(&poller, &starts, order, &mut sources), resets))
+            .await;
         while sources.join_next().await.is_some() {}
     };
     stop.run_until_cancelled(receive).await;
     drop(sources);
-    poller.release(poller.window.close());
+    poller.release(poller.window.update(LeaseBuffer::close));
 }
 
 /// Commits the offsets that an operator has chosen. Brokers before 5.2 leave that to the consumers.
@@ -41,7 +47,12 @@ pub(super) async fn follow_resets(subscription: Arc<Subscription>, offsets: Offs
 }
 
 /// Starts a task for each source that is in the route and has none. A task returns its source.
-async fn add_sources(poller: &Poller, order: DeliveryOrder, tasks: &mut JoinSet<Source>) {
+async fn add_sources(
+    poller: &Poller,
+    starts: &Arc<BrokerStarts>,
+    order: DeliveryOrder,
+    tasks: &mut JoinSet<Source>,
+) {
     let mut watcher = RouteWatcher::new(&poller.settler.routes, &poller.monitor);
     let mut running = HashSet::new();
     loop {
@@ -60,7 +71,8 @@ async fn add_sources(poller: &Poller, order: DeliveryOrder, tasks: &mut JoinSet<
             |source: &&Source| route.queue_datas.iter().any(|queues| *queues.broker_name == *source.broker);
         poller.window.set_requesters(running.iter().filter(is_listed).count());
         for source in new {
-            let received = poller.clone().run(source.clone(), poller.monitor.source(&source.broker));
+            let received =
+                poller.clone().run(source.clone(), poller.monitor.source(&source.broker), Arc::clone(starts));
             tasks.spawn(poller.running.track_future(async move {
                 received.await;
                 source

@@ -1,75 +1,69 @@
-//! The background tasks of a pull consumer: one for each queue, and one for the commits.
+//! The background tasks of a pull consumer, which assigns itself the queues that the application has chosen, or all of the topic.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
 };
 
-use tokio::{
-    task::{AbortHandle, JoinSet},
-    time::sleep,
-};
+use tokio::{task::JoinSet, time::sleep};
 
-use super::{shared::PullShared, sink::WindowSink, start::GroupStart};
+use super::message::{UnackedMessage, first_unacked};
 use crate::{
     consumer::{
-        fetch::{moment::Moment, poll::QueuePuller, queue::UnackedMessage},
+        fetch::{
+            commit,
+            fetcher::{Fetcher, Queue},
+            pipeline,
+        },
         route_watcher::RouteWatcher,
     },
+    core::subscriptions::Subscription,
     message::queue::MessageQueue,
-    offsets::readable_queues,
+    offsets::{Offsets, readable_queues},
     runtime::tasks::joined,
 };
 
-/// Pulls and commits until the consumer closes, and then commits once more.
+/// What the handles and the tasks of a pull consumer share. The tasks end when the last handle is dropped.
+pub(super) struct PullShared {
+    pub(super) fetcher: Arc<Fetcher>,
+    pub(super) subscription: Arc<Subscription>,
+    /// `None` for all queues of the topic.
+    pub(super) queues: Option<Vec<MessageQueue>>,
+}
+
+/// The group is unregistered after the last commit.
+impl Drop for PullShared {
+    fn drop(&mut self) {
+        self.fetcher.client.unsubscribe(&self.subscription);
+    }
+}
+
+/// Pulls and commits until the consumer closes, and then commits what has been acked when its handlers have ended.
 pub(super) async fn run(shared: Arc<PullShared>) {
+    let (fetcher, mut tasks) = (&shared.fetcher, JoinSet::new());
     // The shutdown of the client waits until the offsets are committed.
-    let _finishing = shared.fetcher.client.tasks.finishing_token();
-    let mut pulls = JoinSet::new();
+    let _finishing = fetcher.client.tasks.finishing_token();
     let pull = async {
-        tokio::join!(
-            pull_all(&shared, &mut pulls),
-            commit_regularly(&shared),
-            commit_starts(&shared),
-            follow_resets(&shared),
-            warn_of_dropped(&shared)
-        )
+        tokio::join!(assign_all(&shared, &mut tasks), follow_resets(&shared), warn_of_dropped(fetcher))
     };
-    shared.fetcher.closing.run_until_cancelled(pull).await;
-    pulls.shutdown().await;
-    drop(shared.fetcher.window.close());
-    shared.commit_all().await;
+    fetcher.closing.run_until_cancelled(pull).await;
+    fetcher.close();
+    tasks.shutdown().await;
+    commit::commit_last(fetcher).await;
+    fetcher.handlers.wait().await;
+    commit::commit_last(fetcher).await;
 }
 
-async fn commit_regularly(shared: &PullShared) {
-    loop {
-        sleep(shared.pull.commit_interval).await;
-        shared.commit_all().await;
-    }
-}
-
-/// Commits where queues without an offset begin. After a crash they would begin later.
-async fn commit_starts(shared: &PullShared) {
-    if shared.pull.commit_interval == Duration::MAX {
-        return;
-    }
-    loop {
-        shared.started.notified().await;
-        sleep(FIRST_COMMIT).await;
-        drop(shared.commit().await);
-    }
-}
-
-async fn warn_of_dropped(shared: &PullShared) {
+async fn warn_of_dropped(fetcher: &Fetcher) {
     loop {
         sleep(DROP_CHECK).await;
-        let dropped = shared.assignment.unacked().into_iter().filter(|(_, is_dropped)| *is_dropped);
+        let dropped = first_unacked(fetcher).into_iter().filter(|(_, is_dropped)| *is_dropped);
         let queues = dropped.clone().count();
         if let Some((UnackedMessage { queue, offset, age }, _)) =
             dropped.max_by_key(|(message, _)| message.age)
         {
-            let (group, age_ms) = (&*shared.fetcher.settings.group, age.as_millis());
+            let (group, age_ms) = (&*fetcher.group, age.as_millis());
             tracing::warn!(group, %queue, offset, age_ms, queues, "a message was dropped without an ack and holds the offset of its queue");
             sleep(DROP_WARNING).await;
         }
@@ -77,69 +71,60 @@ async fn warn_of_dropped(shared: &PullShared) {
 }
 
 /// Moves queues to the offsets that an operator has chosen. The broker has not stored them.
-async fn follow_resets(shared: &PullShared) {
+async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
+    let offsets = Offsets::repeated(Arc::clone(&fetcher.client));
     loop {
-        let resets = shared.subscription.next_reset().await;
-        for (queue, offset) in shared.fetcher.offsets.after_resets(&shared.subscription.group, resets).await {
-            if let Some(queue) = shared.assignment.find(&queue) {
-                queue.reset(offset);
+        for (queue, offset) in offsets.after_resets(&fetcher.group, subscription.next_reset().await).await {
+            if fetcher.window.read(|buffer| buffer.find(&queue).is_some()) {
+                fetcher.follow_reset(queue, offset);
             }
         }
-        drop(shared.commit().await);
     }
 }
 
-/// Starts a task for each queue, also for those that the route gets later.
-async fn pull_all(shared: &Arc<PullShared>, pulls: &mut JoinSet<()>) {
-    let (mut running, mut start) = (HashMap::new(), None);
-    let began = Moment::now();
-    let mut watcher = RouteWatcher::new(&shared.fetcher.client.routes, &shared.fetcher.monitor);
+/// Starts a task for each queue and a commit loop for each broker, also for those that the route gets later.
+async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
+    let (fetcher, topic) = (&shared.fetcher, &shared.fetcher.topics[0]);
+    let (mut assigned, mut brokers) = (BTreeMap::new(), BTreeSet::new());
+    let mut watcher = RouteWatcher::new(&fetcher.client.routes, &topic.monitor);
     loop {
-        let route = watcher.next(&shared.fetcher.window).await;
-        while let Some(ended) = pulls.try_join_next() {
+        let route = watcher.next(&fetcher.window).await;
+        while let Some(ended) = tasks.try_join_next() {
             joined(ended);
         }
-        let all = || readable_queues(&shared.fetcher.settings.topic, &route);
-        let queues = shared.pull.queues.clone().unwrap_or_else(all);
-        let began = if watcher.has_failed() { began.passed() } else { began };
-        let start = start.get_or_insert_with(|| GroupStart::new(began, queues.clone()));
-        end_removed(shared, &queues, &mut running);
-        shared.fetcher.window.set_requesters(queues.len());
-        for queue in queues {
-            running.entry(queue).or_insert_with_key(|queue| {
-                let queue = shared.assignment.queue(queue.clone());
-                let sink = WindowSink {
-                    shared: Arc::clone(shared),
-                    queue: Arc::clone(&queue),
-                    start: Arc::clone(start),
-                };
-                pulls.spawn(QueuePuller::new(Arc::clone(&shared.fetcher), queue, sink).run())
+        let queues = BTreeSet::from_iter(
+            shared.queues.clone().unwrap_or_else(|| readable_queues(&topic.name, &route)),
+        );
+        remove_missing(&queues, &mut assigned);
+        fetcher.window.set_requesters(queues.len());
+        if fetcher.settings.is_ordered() {
+            // A queue that waits for a failed message must leave room for the others.
+            fetcher.update(|buffer| buffer.share_among(queues.len()));
+        }
+        for name in queues {
+            if brokers.insert(Arc::clone(name.shared_broker())) {
+                tasks.spawn(commit::run(Arc::clone(fetcher), Arc::clone(name.shared_broker())));
+            }
+            assigned.entry(name).or_insert_with_key(|name| {
+                let queue = fetcher.assign(name.clone(), 0);
+                tasks.spawn(pipeline::run(queue.clone()));
+                queue
             });
         }
     }
 }
 
-/// Ends the tasks of queues that their broker does not have any more. A broker that is not in the route may be restarted.
-fn end_removed(
-    shared: &PullShared,
-    queues: &[MessageQueue],
-    running: &mut HashMap<MessageQueue, AbortHandle>,
-) {
-    let brokers: HashSet<_> = queues.iter().map(MessageQueue::broker).collect();
-    let queues: HashSet<_> = queues.iter().collect();
-    running.retain(|queue, pull| {
-        let is_kept = queues.contains(queue) || !brokers.contains(queue.broker());
-        if !is_kept {
-            tracing::warn!(%queue, "a queue was removed: messages that are left in it are not received");
-            pull.abort();
-            shared.assignment.remove(queue);
-        }
-        is_kept
-    });
+/// Removes the queues that their broker does not have any more, which ends their tasks. A broker that is not in the route may be restarted.
+fn remove_missing(queues: &BTreeSet<MessageQueue>, assigned: &mut BTreeMap<MessageQueue, Queue>) {
+    let brokers: BTreeSet<_> = queues.iter().map(MessageQueue::broker).collect();
+    for (queue, removed) in
+        assigned.extract_if(.., |queue, _| !queues.contains(queue) && brokers.contains(queue.broker()))
+    {
+        tracing::warn!(%queue, "a queue was removed: messages that are left in it are not received");
+        removed.fetcher.update(|buffer| buffer.remove(removed.id));
+    }
 }
 
-/// Time for the first pull, which creates the group at its broker. Until then commits are refused.
-const FIRST_COMMIT: Duration = Duration::from_millis(500);
 /// How often the queues are checked for dropped messages.
 const DROP_CHECK: Duration = Duration::from_secs(5);
 /// The pause after a warning about them.

@@ -3,16 +3,22 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use rocketmq_transport::Excerpt;
+use tracing::Span;
 
 use crate::{
     consumer::{
-        fetch::position::{InvalidOffset, QueuePosition},
+        fetch::settings::{FetchSettings, Kind, Order},
         filter::MessageFilter,
+        position::{InvalidOffset, QueuePosition},
         settings::{ConsumerSettings, check},
     },
     core::ClientCore,
     error::build::BuildError,
-    message::{queue::MessageQueue, received::CorruptMessage, validate},
+    message::{
+        queue::MessageQueue,
+        received::{CorruptMessage, ReceivedMessage},
+        validate,
+    },
 };
 
 /// The settings of a [`PullConsumer`](crate::PullConsumer), returned by [`Client::pull_consumer`](crate::Client::pull_consumer).
@@ -21,34 +27,23 @@ use crate::{
 pub struct PullConsumerBuilder {
     pub(super) client: Arc<ClientCore>,
     pub(super) settings: ConsumerSettings,
-    pub(super) pull: PullSettings,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct PullSettings {
+    pub(super) fetch: FetchSettings,
     /// `None` for all queues of the topic.
     pub(super) queues: Option<Vec<MessageQueue>>,
-    pub(super) start: QueuePosition,
-    pub(super) invalid_offset: InvalidOffset,
-    pub(super) commit_interval: Duration,
 }
 
 impl PullConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
-        let pull = PullSettings {
-            queues: None,
-            start: QueuePosition::Latest,
-            invalid_offset: InvalidOffset::Earliest,
-            commit_interval: Duration::from_secs(5),
-        };
-        Self { settings: ConsumerSettings::new(&client, group, topic, 1_024), client, pull }
+        let (settings, fetch) =
+            (ConsumerSettings::new(&client, group, topic, 1_024), FetchSettings::new(Kind::Pull, u32::MAX));
+        Self { client, settings, fetch, queues: None }
     }
 
     /// Sets the queues to receive, each from the topic of the consumer. Default: all readable queues of the topic, also those that are added later.
     ///
     /// Consumers of the same group do not share the queues by themselves: each message of a queue goes to every consumer that has the queue.
     pub fn queues(mut self, queues: impl IntoIterator<Item = MessageQueue>) -> Self {
-        self.pull.queues = Some(queues.into_iter().collect());
+        self.queues = Some(queues.into_iter().collect());
         self
     }
 
@@ -61,18 +56,56 @@ impl PullConsumerBuilder {
     /// Sets where a queue begins for which the group has no committed offset. Default [`QueuePosition::Latest`]: the consumer receives the messages
     /// that are sent after its start, also those of queues that are added later.
     ///
-    /// `Latest` is for a new group. If the group has an offset for another queue of the consumer, or the master is down, the queue begins at
-    /// its first message.
-    ///
-    /// Brokers before 5.0 name offset 0 for such a queue as long as it has its first message. So it begins there.
+    /// `Latest` is for a new group. If the group has an offset for another queue of the consumer, or a broker cannot be asked, the queue begins
+    /// at its first message.
     pub const fn start(mut self, position: QueuePosition) -> Self {
-        self.pull.start = position;
+        self.fetch.start = position;
+        self
+    }
+
+    /// Delivers a message only when those before it in its queue are settled, or are in the same batch. Default: messages are delivered in
+    /// their order, and do not wait for each other.
+    ///
+    /// So [`run`](crate::PullConsumer::run) processes one message of a queue at a time, and a batch has consecutive messages of one queue.
+    pub fn ordered(mut self) -> Self {
+        self.fetch.order = Order::Queue;
+        self
+    }
+
+    /// Sets when a message is repeated after a failure in its first attempt, its second one, and so on. The last delay repeats. 1 to 1,024
+    /// delays of 1 ms to 2 hours each. Default 1 s.
+    #[doc(alias = "backoff")]
+    pub fn retry_delays(mut self, delays: impl IntoIterator<Item = Duration>) -> Self {
+        self.fetch.retry.set_delays(delays);
+        self
+    }
+
+    /// Sets the attempt whose failure moves a message to the topic `%DLQ%<group>`. At least 1. Default: no limit. Attempts are counted in memory
+    /// only, and a message that is dropped without an ack has not failed.
+    pub const fn max_attempts(mut self, attempts: u32) -> Self {
+        self.fetch.retry.max_attempts = Some(attempts);
+        self
+    }
+
+    /// Sets after which time [`run`](crate::PullConsumer::run) stops a handler, and counts its message as failed. Default 15 minutes.
+    /// [`Duration::MAX`] means never.
+    pub const fn process_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.process_timeout = timeout;
+        self
+    }
+
+    /// As [`ConsumerBuilder::before_process`](crate::ConsumerBuilder::before_process). Default: none.
+    pub fn before_process(
+        mut self,
+        complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,
+    ) -> Self {
+        self.settings.before_process = Some(Arc::new(complete));
         self
     }
 
     /// Sets what happens if a queue does not have the offset at which the consumer would continue. Default [`InvalidOffset::Earliest`].
     pub const fn invalid_offset(mut self, rule: InvalidOffset) -> Self {
-        self.pull.invalid_offset = rule;
+        self.fetch.invalid_offset = rule;
         self
     }
 
@@ -124,13 +157,15 @@ impl PullConsumerBuilder {
     /// Sets how often the offsets are committed. Default 5 s. [`Duration::MAX`] means only by
     /// [`commit`](crate::PullConsumer::commit) and at the end.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
-        self.pull.commit_interval = interval;
+        self.fetch.commit_interval = interval;
         self
     }
 
     pub(super) fn check(&self) -> Result<(), BuildError> {
         self.settings.check(validate::existing_topic)?;
-        let (PullSettings { queues, commit_interval, .. }, topic) = (&self.pull, &self.settings.topic);
+        self.fetch.retry.check()?;
+        let (queues, commit_interval, topic) =
+            (&self.queues, self.fetch.commit_interval, &self.settings.topic);
         let are_of_topic = |queues: &Vec<MessageQueue>| queues.iter().all(|queue| queue.topic() == &**topic);
         check(
             "queues",

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use rocketmq_transport::Excerpt;
 use tokio::time::Instant;
 
 use crate::{
@@ -13,8 +14,14 @@ use crate::{
 };
 
 /// The readings by the name of the broker. Concurrent failures share one request.
-#[derive(Debug, Default)]
-pub(super) struct GroupSettings(Mutex<HashMap<Arc<str>, Arc<tokio::sync::Mutex<Option<Reading>>>>>);
+#[derive(Debug)]
+pub(super) struct GroupSettings {
+    group: Arc<str>,
+    readings: Mutex<HashMap<Arc<str>, Arc<LastReading>>>,
+}
+
+/// Locked while the settings are read.
+type LastReading = tokio::sync::Mutex<Option<Reading>>;
 
 #[derive(Clone, Copy, Debug)]
 struct Reading {
@@ -24,6 +31,10 @@ struct Reading {
 }
 
 impl GroupSettings {
+    pub(super) fn new(group: Arc<str>) -> Self {
+        Self { group, readings: Mutex::default() }
+    }
+
     /// The last reading if it is recent, and was not requested before `not_before`. Otherwise awaits `read`.
     pub(super) async fn get(
         &self,
@@ -33,7 +44,11 @@ impl GroupSettings {
     ) -> RetryQueues {
         // No code that can panic runs under the lock.
         let slot = Arc::clone(
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(Arc::clone(broker)).or_default(),
+            self.readings
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .entry(Arc::clone(broker))
+                .or_default(),
         );
         let mut last = slot.lock().await;
         let now = Instant::now();
@@ -47,8 +62,27 @@ impl GroupSettings {
             Err(error) if is_rejection(&error) => (RetryQueues::default(), LIFE_OF_REFUSAL),
             Err(_) => (RetryQueues::default(), LIFE_OF_FAILURE),
         };
+        if let Some(last) = *last {
+            self.log_change(broker, last.queues, queues);
+        }
         *last = Some(Reading { queues, requested_at: now, valid_until: Instant::now() + life });
         queues
+    }
+
+    /// Send-backs have relied on `before`. Unless it was cheap to read again after each of them, some may have met the new setting.
+    fn log_change(&self, broker: &str, before: RetryQueues, after: RetryQueues) {
+        let (group, broker, within_ms) = (&self.group, Excerpt::name(broker), LIFE.as_millis());
+        match before.configured.zip(after.configured).filter(|_| !before.is_cheap_to_read) {
+            Some((1.., ..=0)) => tracing::error!(
+                %group, %broker, within_ms,
+                "the group has lost its retry queues: messages that failed just after the change were discarded, if any"
+            ),
+            Some((before @ 1.., after)) if after > before => tracing::warn!(
+                %group, %broker, within_ms,
+                "the group has more retry queues: messages that failed just after the change wait until its retry topic has as many"
+            ),
+            _ => {}
+        }
     }
 }
 

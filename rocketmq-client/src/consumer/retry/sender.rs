@@ -1,7 +1,7 @@
 //! Hands a failed message to a broker, as a retry or a dead letter.
 //!
 //! A send-back names a position in the log of one server, which copies whatever is there to a queue of its choice. It is used only where
-//! the position and the queue are known to be right. Otherwise, and after it has failed, the client sends a copy to any broker.
+//! the position and the queue are known to be right, and no replica can be elected without it. Otherwise, and after it has failed, the client sends a copy to any broker.
 
 use std::{sync::Arc, time::Duration};
 
@@ -84,9 +84,9 @@ impl RetrySender {
             transport: client.transport.clone(),
             routes: client.routes.clone(),
             retry_topic: format!("{RETRY_PREFIX}{group}").into(),
-            group,
+            settings: GroupSettings::new(Arc::clone(&group)),
             timeout: DEFAULT_TIMEOUT,
-            settings: GroupSettings::default(),
+            group,
         }
     }
 
@@ -122,7 +122,8 @@ impl RetrySender {
         }
         let queues = self.retry_queues(failed, None, deadline).await;
         match self.safety(message, queues, target, deadline).await {
-            SendBackSafety::Safe => {
+            // A broker confirms a send-back before any replica has it, whatever its settings.
+            SendBackSafety::Safe if !self.has_replicas(message) => {
                 if let Err(error) = self.send_back(failed, to, deadline).await {
                     return self.copy(message, target, Some(error)).await;
                 }
@@ -136,7 +137,7 @@ impl RetrySender {
                 Ok(())
             }
             SendBackSafety::Unsafe => self.copy(message, target, None).await,
-            SendBackSafety::Unknown => match self.copy(message, target, None).await {
+            SendBackSafety::Safe | SendBackSafety::Unknown => match self.copy(message, target, None).await {
                 // No copy can carry this message. With the default settings, a send-back does.
                 Err(error) if is_rejection(error.error()) || message.body().is_empty() => {
                     self.send_back(failed, to, RequestDeadline::after(self.timeout)).await
@@ -151,6 +152,11 @@ impl RetrySender {
         let master = |topic| self.routes.master(topic, message.queue().broker());
         let master = master(message.queue().topic()).or_else(|| master(message.topic()));
         *is_in_log && message.storage() == Storage::OwnRecord && master.as_ref() == Some(server)
+    }
+
+    fn has_replicas(&self, message: &ReceivedMessage) -> bool {
+        let topics = [message.topic(), message.queue().topic()];
+        topics.iter().any(|topic| !self.routes.replicas(topic, message.queue().broker()).is_empty())
     }
 
     async fn retry_queues(

@@ -7,20 +7,33 @@ use tokio::time::timeout;
 
 use super::*;
 
-impl Buffered for () {
-    fn body_len(&self) -> usize {
-        1
+/// A number of messages.
+impl Buffered for usize {
+    fn size(&self) -> Size {
+        Size { messages: *self, bytes: *self }
+    }
+
+    fn has_ready(&self) -> bool {
+        *self > 0
+    }
+
+    fn is_open(&self) -> bool {
+        true
     }
 }
 
-fn full(messages: usize) -> Window<()> {
-    let window = Window::new(WindowLimits { messages, bytes: usize::MAX });
-    window.push(vec![(); messages]);
+fn full(messages: usize) -> Window<usize> {
+    let window = Window::new(0, Size { messages, bytes: usize::MAX });
+    window.update(|buffered| *buffered += messages);
     window
 }
 
-fn take(window: &Window<()>, messages: usize) {
-    (0..messages).for_each(|_| window.pop(Instant::now()).expect("a message"));
+fn take(window: &Window<usize>, messages: usize) {
+    (0..messages).for_each(|_| take_at(window, Instant::now()));
+}
+
+fn take_at(window: &Window<usize>, now: Instant) {
+    window.take(now, |buffered| *buffered -= 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -28,8 +41,8 @@ async fn receivers_that_are_ready_to_run_enlarge_a_request() {
     for more in [0, 16] {
         let window = full(32);
         take(&window, 16);
-        let (room, ()) = tokio::join!(biased; window.reserve(32), async { take(&window, more) });
-        assert_eq!(room.messages, 16 + more);
+        let (credit, ()) = tokio::join!(biased; window.reserve(32), async { take(&window, more) });
+        assert_eq!(credit.messages, 16 + more);
     }
 }
 
@@ -44,11 +57,11 @@ async fn a_further_receiver_is_woken_when_the_last_one_has_run_or_is_late() {
     }
     take(&window, 10);
     assert_eq!((first.now_or_never(), poll_immediate(&mut second).await), (Some(()), None));
-    window.pop(Instant::now() + WAKE_INTERVAL);
+    take_at(&window, Instant::now() + WAKE_INTERVAL);
     assert_eq!((second.now_or_never(), poll_immediate(&mut third).await), (Some(()), None));
-    window.pop(Instant::now() + 2 * WAKE_INTERVAL);
+    take_at(&window, Instant::now() + 2 * WAKE_INTERVAL);
     assert!(third.now_or_never().is_some());
-    window.wake();
+    window.arrived.notify_one();
     for _ in 0..3 {
         assert!(window.wait(window.arrived()).now_or_never().is_some());
         take(&window, 1);
@@ -64,7 +77,7 @@ async fn half_a_request_is_made_only_if_few_responses_are_on_their_way() {
     }
     let mut next = pin!(window.reserve_briefly(32));
     assert!(timeout(Duration::from_secs(1), &mut next).await.is_err());
-    window.push(vec![(); 32]);
+    window.update(|buffered| *buffered += 32);
     in_flight.pop();
     assert_eq!(timeout(Duration::from_secs(1), next).await.unwrap().messages, 16);
 }

@@ -52,10 +52,10 @@ pub(crate) struct PopRequest<'a> {
 pub enum StartPosition {
     /// At the first message that is still stored.
     Earliest,
-    /// With the last message of each queue, or earlier. Default, as in the Java client.
+    /// After the last message of each queue. Default, as in the Java client.
     ///
-    /// The broker decides. It begins with the first message of a queue if none was deleted yet and the first one is in memory, which is usual
-    /// in new topics (`initPopOffsetByCheckMsgInMem`). A [`PullConsumer`](crate::PullConsumer) can begin exactly after the last message.
+    /// As there, a young queue begins at its first message: one from which none was deleted yet, and whose first one is in memory. That is usual
+    /// in new topics. A [`PullConsumer`](crate::PullConsumer) always begins after the last message.
     #[default]
     Latest,
 }

@@ -58,7 +58,9 @@ impl MessageSource for GroupSource {
     }
 
     /// The offset of its queue does not pass the message.
-    fn add_unwritten(&mut self, _: GroupDelivery) {}
+    fn add_unwritten(&mut self, delivery: GroupDelivery) {
+        delivery.release();
+    }
 
     async fn finish(self) -> impl SourceReport {
         let GroupShutdownReport { committed, uncommitted, unreadable, skipped, truncated, .. } =

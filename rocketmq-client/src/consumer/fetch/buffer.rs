@@ -1,0 +1,385 @@
+//! The buffer of a consumer that pulls: a state machine without a lock, tasks or requests of its own.
+
+mod backlog;
+mod lease;
+mod offset_set;
+mod queue;
+mod ready_list;
+mod signals;
+mod stored;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+};
+
+use tokio::time::Instant;
+
+use self::ready_list::ReadyList;
+pub(crate) use self::{
+    backlog::{BatchKeys, Content, Entry},
+    lease::{LOCK_LIFE, Lease},
+    queue::{Epoch, Phase, PullStart, Pulled, QueueId, QueueState, StoredMessage, Ticket},
+    signals::{BrokerSignals, QueueSignals, Signal},
+};
+use crate::{
+    consumer::{
+        long_poll::MAX_BATCH,
+        position::QueuePosition,
+        window::{Buffered, Size},
+    },
+    message::queue::MessageQueue,
+};
+
+/// The queues of a consumer with their messages. Each change of a queue goes through [`update`](Self::update), which keeps the rest in step.
+#[derive(Debug)]
+pub(crate) struct Buffer {
+    rules: BufferRules,
+    queues: BTreeMap<QueueId, Box<Slot>>,
+    /// Without the queues that only hold a message of an operator.
+    names: BTreeMap<MessageQueue, QueueId>,
+    next_number: u64,
+    ready: ReadyList<QueueId>,
+    size: Size,
+    /// Each queue's part of the limits.
+    share: Size,
+    /// Whether queues are paused, and the exceptions. This also applies to queues that are added later.
+    paused: (bool, BTreeSet<MessageQueue>),
+    /// Where queues continue once they are added.
+    moves: BTreeMap<MessageQueue, Move>,
+    is_closed: bool,
+    /// The queues that were removed after the close.
+    removed: CommitCounts,
+    /// To be sent once the lock is released.
+    signals: Vec<(Arc<QueueSignals>, Signal)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BufferRules {
+    pub(crate) limits: Size,
+    /// How many offsets a queue is read beyond its first unfinished message.
+    pub(crate) max_span: usize,
+    /// Whether no pull may exceed the share of its queue, because messages can stay for long.
+    pub(crate) has_strict_shares: bool,
+    /// Whether a draining queue hands out the messages that others have overtaken.
+    pub(crate) fills_gaps: bool,
+    /// Whether no message may begin without a valid lease.
+    pub(crate) needs_leases: bool,
+}
+
+#[derive(Debug)]
+struct Slot {
+    queue: QueueState,
+    /// Its part of [`Buffer::size`].
+    counted: Size,
+    is_listed: bool,
+    /// Whether its lease was found to have ended, which is for good.
+    is_expired: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Move {
+    Seek(QueuePosition),
+    /// To the offset that an operator has chosen.
+    Reset(i64),
+}
+
+/// The numbers of queues by the state of their offset.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CommitCounts {
+    pub(crate) committed: usize,
+    pub(crate) uncommitted: usize,
+    pub(crate) unpositioned: usize,
+}
+
+impl Buffer {
+    pub(crate) fn new(rules: BufferRules) -> Self {
+        Self {
+            rules,
+            queues: BTreeMap::new(),
+            names: BTreeMap::new(),
+            next_number: 0,
+            ready: ReadyList::default(),
+            size: Size::default(),
+            share: rules.limits,
+            paused: Default::default(),
+            moves: BTreeMap::new(),
+            is_closed: false,
+            removed: CommitCounts::default(),
+            signals: Vec::new(),
+        }
+    }
+
+    /// Adds a queue of the topic with the index `topic`, unless it is there.
+    pub(crate) fn assign(
+        &mut self,
+        name: MessageQueue,
+        topic: usize,
+        signals: QueueSignals,
+        now: Instant,
+    ) -> QueueId {
+        if let Some(id) = self.find(&name) {
+            return id;
+        }
+        let (is_paused, is_closed) = (self.paused.0 != self.paused.1.contains(&name), self.is_closed);
+        let id = self.add_unnamed(name.clone(), topic, signals, now);
+        self.names.insert(name.clone(), id);
+        if let Some(to) = self.moves.remove(&name) {
+            self.move_queue(name, to, now);
+        }
+        self.update(id, |queue| {
+            queue.set_paused(is_paused);
+            queue.advance(if is_closed { Phase::Draining } else { Phase::Active });
+        });
+        id
+    }
+
+    /// Adds a queue that only its id leads to. It is never paused or committed.
+    pub(crate) fn add_unnamed(
+        &mut self,
+        name: MessageQueue,
+        topic: usize,
+        signals: QueueSignals,
+        now: Instant,
+    ) -> QueueId {
+        self.next_number += 1;
+        let id = QueueId { number: self.next_number, topic };
+        let queue = QueueState::new(id, name, Arc::new(signals), now);
+        self.queues.insert(
+            id,
+            Box::new(Slot { queue, counted: Size::default(), is_listed: false, is_expired: false }),
+        );
+        id
+    }
+
+    /// Removes a queue. Results of its messages have no effect any more.
+    pub(crate) fn remove(&mut self, id: QueueId) {
+        self.update(id, |queue| queue.advance(Phase::Released));
+        let Some(slot) = self.queues.remove(&id) else { return };
+        if self.find(&slot.queue.name) == Some(id) {
+            self.names.remove(&slot.queue.name);
+            if self.is_closed {
+                self.removed.count(&slot.queue);
+            }
+        }
+    }
+
+    pub(crate) fn find(&self, name: &MessageQueue) -> Option<QueueId> {
+        self.names.get(name).copied()
+    }
+
+    pub(crate) fn get(&self, id: QueueId) -> Option<&QueueState> {
+        self.queues.get(&id).map(|slot| &slot.queue)
+    }
+
+    /// The assigned queues in the order of their names.
+    pub(crate) fn queues(&self) -> impl Iterator<Item = &QueueState> {
+        self.names.values().filter_map(|id| self.get(*id))
+    }
+
+    /// Changes a queue, unless it was removed. Then counts its messages, lists it if one is ready, and collects its signals.
+    pub(crate) fn update<T>(&mut self, id: QueueId, change: impl FnOnce(&mut QueueState) -> T) -> Option<T> {
+        let (slot, rules, share) = (&mut **self.queues.get_mut(&id)?, &self.rules, self.share);
+        let output = change(&mut slot.queue);
+        let (size, is_ready) = (slot.queue.buffered(), slot.is_ready(rules));
+        // A backlog exceeds its share after a response with large bodies, or when the share shrinks. If no receiver can take from it, the
+        // excess must not keep the other queues from being read.
+        let counted = if is_ready {
+            size
+        } else {
+            Size { messages: size.messages.min(share.messages), bytes: size.bytes.min(share.bytes) }
+        };
+        let before = mem::replace(&mut slot.counted, counted);
+        self.size.messages = self.size.messages + counted.messages - before.messages;
+        self.size.bytes = self.size.bytes + counted.bytes - before.bytes;
+        if is_ready && !mem::replace(&mut slot.is_listed, true) {
+            self.ready.waiting.push_back(id);
+        }
+        let queue = &mut slot.queue;
+        if queue.waiting_pull.is_some_and(|offset| rules.demand(queue, share, offset).is_some()) {
+            queue.waiting_pull = None;
+            queue.signal(Signal::Demand);
+        }
+        if !queue.due.is_empty() {
+            self.signals.extend(queue.due.drain(..).map(|signal| (Arc::clone(&queue.signals), signal)));
+        }
+        Some(output)
+    }
+
+    fn update_all(&mut self, change: impl Fn(&mut QueueState)) {
+        for id in Vec::from_iter(self.names.values().copied()) {
+            self.update(id, &change);
+        }
+    }
+
+    pub(crate) fn take_signals(&mut self) -> Vec<(Arc<QueueSignals>, Signal)> {
+        mem::take(&mut self.signals)
+    }
+
+    /// How many messages from `offset` on a queue can take. If none, it gets [`Signal::Demand`] once that changes.
+    pub(crate) fn demand(&mut self, id: QueueId, offset: i64) -> Option<usize> {
+        let queue = &mut self.queues.get_mut(&id)?.queue;
+        let demand = self.rules.demand(queue, self.share, offset);
+        queue.waiting_pull = demand.is_none().then_some(offset);
+        demand
+    }
+
+    /// Begins the next entry of any queue. Returns `None` if `accepts` rejects it.
+    pub(crate) fn next(
+        &mut self,
+        now: Instant,
+        accepts: impl Fn(&Content) -> bool,
+    ) -> Option<(Ticket, Content)> {
+        loop {
+            let id = *self.ready.waiting.front()?;
+            let mut is_ready = false;
+            if let Some(slot) = self.queues.get_mut(&id) {
+                slot.is_expired |= self.rules.needs_leases && !slot.queue.has_lease(now);
+                is_ready = slot.is_ready(&self.rules);
+                if is_ready && !accepts(&slot.queue.backlog.peek()?.content) {
+                    return None;
+                }
+                slot.is_listed = false;
+            }
+            self.ready.waiting.pop_front();
+            if is_ready {
+                let (begun, is_alone) =
+                    self.update(id, |queue| (queue.begin(None, now), queue.in_progress() == 1))?;
+                self.ready.served(now, |last| is_alone && *last == id);
+                return begun;
+            }
+        }
+    }
+
+    /// Begins the next entry that may join the batch which began with `first`, and holds `keys`.
+    pub(crate) fn next_in_batch(
+        &mut self,
+        first: Ticket,
+        keys: &mut BatchKeys,
+        now: Instant,
+    ) -> Option<(Ticket, Content)> {
+        self.update(first.queue, |queue| queue.is_current(first).then(|| queue.begin(Some(keys), now)))??
+    }
+
+    /// Whether a batch of the queue `id` would wait for messages that are not sent yet, while another queue could fill one of `max` messages.
+    pub(crate) fn delays_backlog(&self, id: QueueId, max: usize) -> bool {
+        let has_backlog = |slot: &Slot| {
+            slot.is_ready(&self.rules)
+                && (slot.queue.buffered().messages >= max || slot.queue.caught_up_since().is_none())
+        };
+        let mut others = self.ready.waiting.iter().filter(|other| **other != id);
+        self.get(id).is_some_and(|queue| queue.caught_up_since().is_some())
+            && others.any(|other| self.queues.get(other).is_some_and(|slot| has_backlog(slot)))
+    }
+
+    /// Whether a message of a queue may be processed. With a time, that needs a lease that is valid then.
+    pub(crate) fn may_process(&self, id: QueueId, now: Option<Instant>) -> bool {
+        self.get(id)
+            .is_some_and(|queue| queue.phase < Phase::Released && now.is_none_or(|now| queue.has_lease(now)))
+    }
+
+    /// Divides the limits among this number of queues.
+    pub(crate) fn share_among(&mut self, queues: usize) {
+        let part = |limit: usize| (limit / queues.max(1)).max(1);
+        self.share =
+            Size { messages: part(self.rules.limits.messages), bytes: part(self.rules.limits.bytes) };
+        self.update_all(|_| ());
+    }
+
+    /// Moves a queue now, or when it is added.
+    pub(crate) fn move_queue(&mut self, name: MessageQueue, to: Move, now: Instant) {
+        let Some(id) = self.find(&name) else {
+            self.moves.insert(name, to);
+            return;
+        };
+        self.update(id, |queue| match to {
+            Move::Seek(position) => queue.seek(position),
+            Move::Reset(offset) => _ = queue.reset(queue.epoch(), offset, now),
+        });
+    }
+
+    /// Forgets the move of a queue that will not be added.
+    pub(crate) fn cancel_move(&mut self, name: &MessageQueue) {
+        self.moves.remove(name);
+    }
+
+    pub(crate) fn set_paused(&mut self, name: MessageQueue, is_paused: bool) {
+        if let Some(id) = self.find(&name) {
+            self.update(id, |queue| queue.set_paused(is_paused));
+        }
+        if is_paused == self.paused.0 {
+            self.paused.1.remove(&name);
+        } else {
+            self.paused.1.insert(name);
+        }
+    }
+
+    pub(crate) fn set_all_paused(&mut self, is_paused: bool) {
+        self.paused = (is_paused, BTreeSet::new());
+        self.update_all(|queue| queue.set_paused(is_paused));
+    }
+
+    /// Moves all queues on to `phase`, and drains those that are added later.
+    pub(crate) fn close(&mut self, phase: Phase) {
+        self.is_closed = true;
+        self.update_all(|queue| queue.advance(phase));
+    }
+
+    /// The queues that the consumer has had since its close.
+    pub(crate) fn commit_counts(&self) -> CommitCounts {
+        let mut counts = self.removed;
+        self.queues().for_each(|queue| counts.count(queue));
+        counts
+    }
+}
+
+impl Buffered for Buffer {
+    fn size(&self) -> Size {
+        self.size
+    }
+
+    fn has_ready(&self) -> bool {
+        !self.ready.waiting.is_empty()
+    }
+
+    fn is_open(&self) -> bool {
+        !self.is_closed
+    }
+}
+
+impl BufferRules {
+    /// How many messages from `offset` on fit into the span and into the queue's `share`. `None` if they are not worth a request.
+    fn demand(&self, queue: &QueueState, share: Size, offset: i64) -> Option<usize> {
+        // A request is worth making for half of what it may ask for.
+        let room = |limit: usize, used: usize| {
+            Some(limit.saturating_sub(used)).filter(|room| *room >= limit.div_ceil(2).min(MAX_BATCH))
+        };
+        let Size { messages, bytes } = queue.buffered();
+        let in_share = room(share.messages, messages).filter(|_| bytes < share.bytes)?;
+        let span = queue.offset().map_or(0, |first| offset.saturating_sub(first).max(0));
+        let in_span = room(self.max_span, usize::try_from(span).unwrap_or(usize::MAX))?;
+        Some(in_span.min(MAX_BATCH).min(if self.has_strict_shares { in_share } else { MAX_BATCH }))
+    }
+}
+
+impl Slot {
+    fn is_ready(&self, rules: &BufferRules) -> bool {
+        let QueueState { phase, is_paused, backlog, .. } = &self.queue;
+        let may_begin = *phase == Phase::Active || (*phase == Phase::Draining && rules.fills_gaps);
+        may_begin && !is_paused && !self.is_expired && backlog.peek().is_some()
+    }
+}
+
+impl CommitCounts {
+    fn count(&mut self, queue: &QueueState) {
+        match queue.is_committed() {
+            Some(true) => self.committed += 1,
+            Some(false) => self.uncommitted += 1,
+            None => self.unpositioned += 1,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

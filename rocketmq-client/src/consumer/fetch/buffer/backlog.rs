@@ -1,0 +1,213 @@
+//! The buffered messages of one queue, and which of them may begin.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BinaryHeap, HashMap, VecDeque, hash_map},
+};
+
+use tokio::time::Instant;
+
+use crate::{
+    consumer::{error::ReceiveError, window::Size},
+    message::received::{BufferedMessage, CorruptMessage},
+};
+
+/// A message is ready unless it is delayed, or an earlier one with the same key holds that key.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    /// Ordered by offset.
+    ready: VecDeque<Entry>,
+    /// The keys that are held.
+    keys: HashMap<u64, Key>,
+    /// Failed messages by the end of their delay, and by offset.
+    delayed: BTreeMap<(Instant, i64), Delayed>,
+    size: Size,
+}
+
+/// What a pull has returned at one offset.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) offset: i64,
+    /// The hash of its key. `None` if it may run beside any other one.
+    pub(crate) key: Option<u64>,
+    pub(crate) content: Content,
+}
+
+#[derive(Debug)]
+pub(crate) enum Content {
+    Message(BufferedMessage),
+    /// It waits in the buffer, so that no commit passes it before it is reported. Its offset is the lowest that it can have.
+    Unreadable(Box<CorruptMessage>),
+    /// Why the queue has no more messages.
+    Failure(Box<ReceiveError>),
+}
+
+#[derive(Debug)]
+struct Key {
+    /// The number of its messages that are ready, in progress or delayed. Only a batch has more than one.
+    holders: usize,
+    /// Ordered by offset.
+    waiting: VecDeque<Entry>,
+}
+
+#[derive(Debug)]
+enum Delayed {
+    Entry(Entry),
+    /// The message is back among those that wait for this key, and holds it until the delay ends.
+    Key(u64),
+}
+
+/// The keys that a batch holds and for which messages wait, by the offset of the first one.
+#[derive(Debug, Default)]
+pub(crate) struct BatchKeys(BinaryHeap<Reverse<(i64, u64)>>);
+
+impl Entry {
+    pub(crate) fn new(message: BufferedMessage, key: Option<u64>) -> Self {
+        Self { offset: message.queue_offset(), key, content: Content::Message(message) }
+    }
+
+    fn len(&self) -> usize {
+        match &self.content {
+            Content::Message(message) => message.stored_len(),
+            Content::Unreadable(_) | Content::Failure(_) => 0,
+        }
+    }
+}
+
+impl Backlog {
+    pub(super) const fn size(&self) -> Size {
+        self.size
+    }
+
+    /// The first entry that may begin.
+    pub(super) fn peek(&self) -> Option<&Entry> {
+        self.ready.front()
+    }
+
+    /// Adds an entry whose offset is not lower than any other.
+    pub(super) fn push(&mut self, entry: Entry) {
+        self.count(&entry);
+        match entry.key.map(|key| self.keys.entry(key)) {
+            Some(hash_map::Entry::Occupied(held)) => return held.into_mut().waiting.push_back(entry),
+            Some(hash_map::Entry::Vacant(free)) => {
+                _ = free.insert(Key { holders: 1, waiting: VecDeque::new() })
+            }
+            None => {}
+        }
+        self.ready.push_back(entry);
+    }
+
+    /// Takes the first entry that may begin. It holds its key until [`release`](Self::release).
+    pub(super) fn pop(&mut self) -> Option<Entry> {
+        let entry = self.ready.pop_front()?;
+        self.discount(&entry);
+        Some(entry)
+    }
+
+    /// Prepares [`pop_for`](Self::pop_for) for a batch that holds `keys`, each named once.
+    pub(super) fn batch_keys(&self, keys: impl IntoIterator<Item = u64>) -> BatchKeys {
+        BatchKeys(keys.into_iter().filter_map(|key| self.first_waiting(key)).collect())
+    }
+
+    /// Takes the first entry that is ready, or only waits for messages of the batch.
+    pub(super) fn pop_for(&mut self, BatchKeys(batch): &mut BatchKeys) -> Option<Entry> {
+        let entry = match batch.peek().copied() {
+            Some(Reverse((offset, key))) if self.peek().is_none_or(|ready| offset < ready.offset) => {
+                batch.pop();
+                let held = self.keys.get_mut(&key)?;
+                let entry = held.waiting.pop_front()?;
+                held.holders += 1;
+                entry
+            }
+            _ => self.ready.pop_front_if(|next| !matches!(next.content, Content::Failure(_)))?,
+        };
+        self.discount(&entry);
+        batch.extend(entry.key.and_then(|key| self.first_waiting(key)));
+        Some(entry)
+    }
+
+    fn first_waiting(&self, key: u64) -> Option<Reverse<(i64, u64)>> {
+        Some(Reverse((self.keys.get(&key)?.waiting.front()?.offset, key)))
+    }
+
+    /// Ends one hold of `key`. After the last one, its next message becomes ready.
+    pub(super) fn release(&mut self, key: Option<u64>) {
+        let Some(hash_map::Entry::Occupied(mut held)) = key.map(|key| self.keys.entry(key)) else { return };
+        if held.get().holders > 1 {
+            held.get_mut().holders -= 1;
+        } else if let Some(next) = held.get_mut().waiting.pop_front() {
+            insert(&mut self.ready, next);
+        } else {
+            held.remove();
+        }
+    }
+
+    /// Takes back an entry that has begun. It is ready again from `due` on, and before the later ones of its key.
+    pub(super) fn put_back(&mut self, entry: Entry, due: Option<Instant>) {
+        self.count(&entry);
+        let offset = entry.offset;
+        let delayed = match entry.key.and_then(|key| Some((key, self.keys.get_mut(&key)?))) {
+            Some((key, held)) => {
+                insert(&mut held.waiting, entry);
+                Delayed::Key(key)
+            }
+            None => Delayed::Entry(entry),
+        };
+        match due {
+            Some(due) => drop(self.delayed.insert((due, offset), delayed)),
+            None => self.end_delay(delayed),
+        }
+    }
+
+    /// Ends the delays that are over at `now`. Returns the end of the next one.
+    pub(super) fn end_delays(&mut self, now: Instant) -> Option<Instant> {
+        loop {
+            let first = self.delayed.first_entry()?;
+            if first.key().0 > now {
+                return Some(first.key().0);
+            }
+            let delayed = first.remove();
+            self.end_delay(delayed);
+        }
+    }
+
+    fn end_delay(&mut self, delayed: Delayed) {
+        match delayed {
+            Delayed::Entry(entry) => insert(&mut self.ready, entry),
+            Delayed::Key(key) => self.release(Some(key)),
+        }
+    }
+
+    /// Drops the entries from `offset` on, unless they are delayed. Returns the offset of the first one.
+    pub(super) fn truncate(&mut self, offset: i64) -> Option<i64> {
+        let split =
+            |list: &mut VecDeque<Entry>| list.split_off(list.partition_point(|it| it.offset < offset));
+        let mut dropped: Vec<_> = self.keys.values_mut().flat_map(|key| split(&mut key.waiting)).collect();
+        for ready in split(&mut self.ready) {
+            self.release(ready.key);
+            dropped.push(ready);
+        }
+        dropped.iter().for_each(|entry| self.discount(entry));
+        dropped.iter().map(|entry| entry.offset).min()
+    }
+
+    /// Drops all entries. Messages in progress keep their keys.
+    pub(super) fn clear(&mut self) {
+        std::mem::take(&mut self.delayed).into_values().for_each(|delayed| self.end_delay(delayed));
+        self.truncate(i64::MIN);
+    }
+
+    fn count(&mut self, entry: &Entry) {
+        self.size.messages += 1;
+        self.size.bytes += entry.len();
+    }
+
+    fn discount(&mut self, entry: &Entry) {
+        self.size.messages -= 1;
+        self.size.bytes -= entry.len();
+    }
+}
+
+fn insert(list: &mut VecDeque<Entry>, entry: Entry) {
+    list.insert(list.partition_point(|it| it.offset < entry.offset), entry);
+}

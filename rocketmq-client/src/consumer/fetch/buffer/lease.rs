@@ -1,0 +1,26 @@
+//! How long a member trusts that a queue is its own.
+
+use std::time::{Duration, SystemTime};
+
+use tokio::time::Instant;
+
+/// Begins before a lock is requested, and so ends before the lock does.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Lease {
+    pub(crate) began: Instant,
+    /// The monotonic clock stands still while a machine is suspended.
+    wall_until: SystemTime,
+}
+
+impl Lease {
+    pub(crate) fn begin() -> Self {
+        Self { began: Instant::now(), wall_until: SystemTime::now() + LOCK_LIFE / 2 }
+    }
+
+    pub(super) fn is_valid(self, now: Instant) -> bool {
+        now < self.began + LOCK_LIFE / 2 && SystemTime::now() < self.wall_until
+    }
+}
+
+/// How long brokers keep a lock that is not renewed (`RebalanceLockManager`).
+pub(crate) const LOCK_LIFE: Duration = Duration::from_secs(60);

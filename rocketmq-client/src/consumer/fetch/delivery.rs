@@ -1,0 +1,287 @@
+//! A pulled message in progress, and what becomes of it.
+
+use std::{
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use rocketmq_transport::Excerpt;
+use tokio::time::Instant;
+
+use super::{
+    buffer::{Phase, QueueState, Ticket},
+    fetcher::{Fetcher, Topic},
+    settings::Kind,
+};
+use crate::{
+    consumer::{
+        error::SettleError,
+        handler::error::{FailureAction, HandlerError},
+        retry::{Destination, FailedMessage},
+    },
+    core::trace_topic::TracedProcessing,
+    message::received::ReceivedMessage,
+};
+
+/// A message that has left the buffer. The offset of its queue does not pass it until it is finished. If it is dropped before the
+/// application has got it, it goes back.
+pub(crate) struct Fetched {
+    message: ReceivedMessage,
+    pub(super) fetcher: Arc<Fetcher>,
+    pub(super) ticket: Ticket,
+    /// Whether the ticket was given back. Each change is a swap, and publishes nothing.
+    has_ended: AtomicBool,
+    holder: Holder,
+    traced: Option<Box<TracedProcessing>>,
+    /// When it has begun, until its result is recorded. `None` if the consumer keeps no statistics.
+    began: Option<Instant>,
+}
+
+/// Who has a message. That decides what its drop means.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Holder {
+    /// The consumer, for example for a handler or a batch that is filling.
+    Consumer,
+    /// The application, which has received it.
+    Application,
+    /// The consumer, after the application has failed it. A shutdown still waits for it.
+    Retry,
+}
+
+impl Fetched {
+    pub(super) fn new(message: ReceivedMessage, fetcher: Arc<Fetcher>, ticket: Ticket, now: Instant) -> Self {
+        let began = (fetcher.settings.kind != Kind::Pull).then_some(now);
+        Self {
+            message,
+            fetcher,
+            ticket,
+            has_ended: AtomicBool::new(false),
+            holder: Holder::Consumer,
+            traced: None,
+            began,
+        }
+    }
+
+    pub(crate) const fn message(&self) -> &ReceivedMessage {
+        &self.message
+    }
+
+    pub(super) fn topic_of_queue(&self) -> &Topic {
+        &self.fetcher.topics[self.ticket.queue.topic]
+    }
+
+    /// Passes the message to the application, which has to settle it.
+    pub(super) fn lend(&mut self) {
+        let Fetcher { client, group, held, .. } = &*self.fetcher;
+        held.add();
+        self.holder = Holder::Application;
+        self.traced = TracedProcessing::begin(client.trace.as_ref(), group, &self.message).map(Box::new);
+    }
+
+    /// Whether the consumer has released the queue, or its lock may have expired.
+    pub(crate) fn is_revoked(&self) -> bool {
+        let now = self.fetcher.settings.needs_locks().then(Instant::now);
+        !self.fetcher.window.read(|buffer| buffer.may_process(self.ticket.queue, now))
+    }
+
+    /// Marks the message as processed. Returns whether the consumer still had the queue. Only the first call has an effect.
+    pub(crate) fn ack(&self) -> bool {
+        if let Some(began) = self.began {
+            self.topic_of_queue().statistics.processed(Ok(()), began.elapsed());
+        }
+        if let Some(traced) = &self.traced {
+            traced.end(true);
+        }
+        self.finish(Ok(()))
+    }
+
+    /// Marks the message as failed: it is repeated in place, or copied to the retry topic or the dead letters.
+    pub(crate) async fn fail(mut self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
+        if !self.record_failure(reason) {
+            return Ok(());
+        }
+        let (settings, attempt) = (&self.fetcher.settings, self.attempt());
+        let destination = settings.retry.destination(action, attempt, settings.attempt_limit());
+        let in_place = match destination {
+            _ if self.is_revoked() => Some(Duration::ZERO),
+            Destination::Retry { delay, .. } if settings.retries_in_place() => {
+                Some(delay.unwrap_or(DEFAULT_DELAY))
+            }
+            Destination::Retry { .. } | Destination::DeadLetters => None,
+        };
+        match in_place {
+            Some(delay) => self.repeat(delay),
+            None => Box::pin(self.send(destination, reason)).await?,
+        }
+        Ok(())
+    }
+
+    /// Finishes the message once a broker has its copy. A broadcasting member has no dead letters, and gives it up.
+    async fn send(&mut self, destination: Destination, reason: &str) -> Result<(), SettleError> {
+        let (is_dead, fetcher) = (matches!(destination, Destination::DeadLetters), Arc::clone(&self.fetcher));
+        let is_broadcast = fetcher.settings.kind == Kind::Broadcast;
+        if !is_broadcast {
+            let origin = self.read(|queue| {
+                Some((queue.activity.server.clone()?, queue.counts(self.ticket) && !queue.is_truncated))
+            });
+            let Some((server, is_in_log)) = origin.flatten() else { return Ok(()) };
+            let failed = FailedMessage { message: &self.message, server, is_in_log };
+            if let Err(error) = fetcher.retries.send(failed, destination).await {
+                let text = "a failed message was not sent back, and is repeated in place";
+                self.topic_of_queue().context.log.warn(text, Some(&self.message), &error.to_string());
+                self.repeat(SEND_BACK_PAUSE);
+                return Err(error);
+            }
+        }
+        if is_dead {
+            fetcher.counters.add_dead_letter();
+            let text = if is_broadcast {
+                "a broadcast message was given up"
+            } else {
+                "a message was moved to the dead letters"
+            };
+            let (id, topic) =
+                (Excerpt::name(self.message_id()).into_cow(), Excerpt::name(self.topic()).into_cow());
+            tracing::warn!(
+                message_id = &*id,
+                attempts = self.attempt(),
+                group = &*fetcher.group,
+                topic = &*topic,
+                reason,
+                "{text}"
+            );
+        }
+        self.finish(Ok(()));
+        Ok(())
+    }
+
+    /// Settles the message as for a handler that has returned `result`.
+    pub(crate) async fn conclude(self, result: Result<(), HandlerError>) -> Result<(), SettleError> {
+        match result {
+            Ok(()) => _ = self.ack(),
+            Err(error) => self.fail(error.action(), &Excerpt::message(&error).to_string()).await?,
+        }
+        Ok(())
+    }
+
+    /// Takes back a message that the application has not processed. This is no failure.
+    pub(crate) fn release(self) {
+        self.put_back(None);
+    }
+
+    /// Counts a failure. Returns false if that has settled the message: the result for an operator's message goes to the operator.
+    fn record_failure(&mut self, reason: &str) -> bool {
+        if self.holder == Holder::Application {
+            self.holder = Holder::Retry;
+        }
+        if let Some(traced) = self.traced.take() {
+            traced.end(false);
+        }
+        if let Some(began) = self.began.take() {
+            self.topic_of_queue().statistics.processed(Err(reason), began.elapsed());
+        }
+        if self.read(|queue| queue.operator.is_some()) == Some(true) {
+            self.finish(Err(reason));
+        }
+        !*self.has_ended.get_mut()
+    }
+
+    /// Returns whether the consumer still had the queue.
+    fn finish(&self, result: Result<(), &str>) -> bool {
+        let finished = self.end(|queue| {
+            queue.finish(self.ticket);
+            (queue.phase() < Phase::Released, queue.operator.clone())
+        });
+        let Some((is_own, operator)) = finished else { return false };
+        if let Some(operator) = operator {
+            drop(operator.send(result.map_err(str::to_owned)));
+        }
+        is_own
+    }
+
+    /// Delivers the message again after `delay`, in its next attempt.
+    fn repeat(&mut self, delay: Duration) {
+        self.message.set_attempt(self.message.attempt().saturating_add(1));
+        self.put_back((!delay.is_zero()).then(|| Instant::now() + delay));
+    }
+
+    fn put_back(&self, due: Option<Instant>) {
+        self.end(|queue| queue.repeat(self.ticket, self.message.clone().into(), due));
+    }
+
+    /// Gives the ticket back through `end`, unless that has been done or the queue is gone.
+    fn end<T>(&self, end: impl FnOnce(&mut QueueState) -> T) -> Option<T> {
+        if self.has_ended.swap(true, Relaxed) {
+            return None;
+        }
+        let output = self.fetcher.update(|buffer| buffer.update(self.ticket.queue, end));
+        if self.holder != Holder::Consumer {
+            self.fetcher.held.remove();
+        }
+        output
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&QueueState) -> T) -> Option<T> {
+        self.fetcher.window.read(|buffer| buffer.get(self.ticket.queue).map(read))
+    }
+
+    /// A member counts a message that the application drops as failed. It is repeated in place, since a drop cannot wait for a broker.
+    fn fail_dropped(&mut self) {
+        if !self.record_failure(DROPPED) || self.is_revoked() {
+            return;
+        }
+        let (settings, attempt) = (&self.fetcher.settings, self.attempt());
+        if let Destination::Retry { delay, .. } =
+            settings.retry.destination(FailureAction::Retry, attempt, settings.attempt_limit())
+        {
+            self.topic_of_queue().context.log.warn(
+                "a message is delivered again",
+                Some(&self.message),
+                DROPPED,
+            );
+            return self.repeat(delay.unwrap_or(DEFAULT_DELAY));
+        }
+        let (message, fetcher) = (self.message.clone(), Arc::clone(&self.fetcher));
+        let has_ended = AtomicBool::new(self.has_ended.swap(true, Relaxed));
+        let mut last = Self { message, fetcher, has_ended, traced: None, ..*self };
+        // A failure is logged, and the message repeated.
+        self.fetcher
+            .client
+            .tasks
+            .spawn_to_end(async move { drop(last.send(Destination::DeadLetters, DROPPED).await) });
+    }
+}
+
+impl Drop for Fetched {
+    fn drop(&mut self) {
+        if *self.has_ended.get_mut() {
+            return;
+        }
+        match (self.holder, self.fetcher.settings.kind) {
+            (Holder::Application, Kind::Pull) if self.fetcher.settings.is_ordered() => {
+                self.put_back(Some(Instant::now() + DEFAULT_DELAY));
+            }
+            (Holder::Application, Kind::Pull) => drop(self.end(|queue| queue.abandon(self.ticket))),
+            (Holder::Application, Kind::Member | Kind::Broadcast) => self.fail_dropped(),
+            (Holder::Consumer | Holder::Retry, _) => {}
+        }
+        self.put_back(None);
+    }
+}
+
+impl Deref for Fetched {
+    type Target = ReceivedMessage;
+
+    fn deref(&self) -> &ReceivedMessage {
+        &self.message
+    }
+}
+
+const DROPPED: &str = "it was dropped without an outcome";
+/// The pause before a message is repeated in place, unless the application has chosen one. Both are as in Java.
+const DEFAULT_DELAY: Duration = Duration::from_secs(1);
+const SEND_BACK_PAUSE: Duration = Duration::from_secs(5);

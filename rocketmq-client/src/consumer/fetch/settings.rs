@@ -1,0 +1,130 @@
+//! The settings of the consumers that pull.
+
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
+    sync::Arc,
+    time::Duration,
+};
+
+use super::buffer::{BufferRules, Entry};
+use crate::{
+    consumer::{
+        position::{InvalidOffset, QueuePosition},
+        retry::{DelayLimit, RetryPolicy},
+        settings::guarded,
+        window::Size,
+    },
+    message::{
+        properties::SHARDING_KEY,
+        received::{BufferedMessage, ReceivedMessage},
+    },
+};
+
+#[derive(Clone)]
+pub(crate) struct FetchSettings {
+    pub(crate) kind: Kind,
+    pub(crate) start: QueuePosition,
+    pub(crate) invalid_offset: InvalidOffset,
+    pub(crate) order: Order,
+    pub(crate) max_span: u32,
+    /// [`Duration::MAX`] if only the application commits.
+    pub(crate) commit_interval: Duration,
+    pub(crate) retry: RetryPolicy,
+}
+
+/// Who else reads the queues of a consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// Other consumers of the group may read the same queues, and commit there.
+    Pull,
+    /// The members of the group divide the queues.
+    Member,
+    /// Each member reads all queues, and keeps its own offsets.
+    Broadcast,
+}
+
+/// Which messages of a queue follow each other.
+#[derive(Clone)]
+pub(crate) enum Order {
+    None,
+    Queue,
+    ShardingKey,
+    Key(Arc<dyn Fn(&ReceivedMessage) -> u64 + Send + Sync>),
+}
+
+impl FetchSettings {
+    pub(crate) const fn new(kind: Kind, max_span: u32) -> Self {
+        Self {
+            kind,
+            start: QueuePosition::Latest,
+            invalid_offset: InvalidOffset::Earliest,
+            order: Order::None,
+            max_span,
+            commit_interval: Duration::from_secs(5),
+            retry: RetryPolicy::new(DelayLimit::TwoHours),
+        }
+    }
+
+    pub(crate) const fn is_ordered(&self) -> bool {
+        !matches!(self.order, Order::None)
+    }
+
+    /// Whether no message may begin without the lock of its queue.
+    pub(crate) fn needs_locks(&self) -> bool {
+        self.is_ordered() && self.kind == Kind::Member
+    }
+
+    /// Whether a failed message stays in the buffer, instead of going to the retry topic.
+    pub(crate) fn retries_in_place(&self) -> bool {
+        self.is_ordered() || self.kind != Kind::Member
+    }
+
+    /// The attempt whose failure makes a dead letter.
+    pub(crate) fn attempt_limit(&self) -> u32 {
+        self.retry.max_attempts.unwrap_or(if self.retries_in_place() { u32::MAX } else { JAVA_ATTEMPTS })
+    }
+
+    pub(crate) fn commits_by_itself(&self) -> bool {
+        self.commit_interval != Duration::MAX
+    }
+
+    pub(super) fn buffer_rules(&self, limits: Size) -> BufferRules {
+        BufferRules {
+            limits,
+            max_span: self.max_span as usize,
+            has_strict_shares: self.is_ordered() || self.kind == Kind::Broadcast,
+            fills_gaps: self.kind != Kind::Pull,
+            needs_leases: self.needs_locks(),
+        }
+    }
+}
+
+impl Order {
+    pub(crate) fn by<K: Hash>(key: impl Fn(&ReceivedMessage) -> K + Send + Sync + 'static) -> Self {
+        Self::Key(Arc::new(move |message| hash(key(message))))
+    }
+
+    /// The entry of `message` in the buffer of an ordered consumer. Keys with the same hash only lose their concurrency.
+    pub(super) fn entry(&self, message: BufferedMessage) -> Entry {
+        // It may wait for its key long after the others of its response.
+        let message = message.into_packed();
+        let key = match self {
+            Self::None | Self::Queue => 0,
+            Self::ShardingKey => hash(message.header.property(SHARDING_KEY)),
+            Self::Key(key) => message
+                .clone()
+                .unpack()
+                .ok()
+                .and_then(|message| guarded("ordered_by", || key(&message)))
+                .unwrap_or(0),
+        };
+        Entry::new(BufferedMessage::Packed(message), Some(key))
+    }
+}
+
+fn hash(key: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(key)
+}
+
+/// The default `maxReconsumeTimes` of Java's concurrent listeners, and the first delivery.
+const JAVA_ATTEMPTS: u32 = 17;

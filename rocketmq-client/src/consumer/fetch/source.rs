@@ -1,0 +1,307 @@
+//! Handing out the messages of the buffer: one by one, in batches, and to handlers.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::future::select_all;
+use tokio::{
+    sync::futures::Notified,
+    time::{Instant, sleep_until},
+};
+use tokio_util::task::TaskTracker;
+
+use super::{
+    buffer::{BatchKeys, Buffer, Content, Phase, QueueState, Ticket},
+    delivery::Fetched,
+    fetcher::{Fetcher, Queue},
+    settings::Kind,
+};
+use crate::{
+    consumer::{
+        error::ReceiveError,
+        handler::{
+            context::HandlerContext,
+            process::{Processed, Supervisor},
+            report::{Counters, Handled, InProgress},
+        },
+        source::{Batch, DeliverySource, Receiver},
+    },
+    observe::ConsumerObserver,
+};
+
+/// The messages of a consumer, whose tasks `ensure_running` starts.
+pub(crate) struct FetchSource<'a, F> {
+    pub(crate) fetcher: &'a Arc<Fetcher>,
+    pub(crate) ensure_running: F,
+}
+
+impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
+    type Delivery = Fetched;
+    type Supervisor = Fetcher;
+
+    async fn next(&self, receiver: Receiver) -> Result<Fetched, ReceiveError> {
+        let (fetcher, window) = (self.fetcher, &self.fetcher.window);
+        (self.ensure_running)();
+        if let Some(next) = fetcher.try_next() {
+            return next;
+        }
+        loop {
+            let (arrived, is_closed) = (window.arrived(), fetcher.closing.is_cancelled());
+            let changed = is_closed.then(|| window.changed());
+            if let Some(next) = fetcher.try_next() {
+                return next;
+            }
+            if is_closed
+                && !window.read(|buffer| buffer.queues().any(|queue| fetcher.awaits(queue, receiver)))
+            {
+                return Err(ReceiveError::Closed);
+            } else if !is_closed && let Some(failure) = window.take_failure() {
+                return Err(failure);
+            }
+            let ended = async {
+                match changed {
+                    Some(changed) => changed.await,
+                    None => fetcher.closing.cancelled().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = window.wait(arrived) => {}
+                () = ended => {}
+            }
+        }
+    }
+
+    fn fill(&self, batch: &mut Batch<Fetched>) -> bool {
+        let fetcher = self.fetcher;
+        // The messages of a queue that was moved, paused or given up meanwhile go back.
+        let phase = |buffer: &Buffer, it: &Fetched| {
+            buffer.get(it.ticket.queue).filter(|queue| queue.is_current(it.ticket)).map(QueueState::phase)
+        };
+        let phases = fetcher.window.read(|buffer| Vec::from_iter(batch.iter().map(|it| phase(buffer, it))));
+        let mut current = phases.iter();
+        drop(batch.extract(|_| current.next() == Some(&None)));
+        if fetcher.settings.is_ordered() {
+            while fetcher.fill_in_order(batch) {}
+            if let Some(first) = batch.iter().next()
+                && fetcher.window.read(|buffer| buffer.delays_backlog(first.ticket.queue, batch.max.get()))
+            {
+                return false;
+            }
+        } else {
+            let is_message = |content: &Content| !matches!(content, Content::Failure(_));
+            let now = Instant::now();
+            while !batch.is_full()
+                && let Some(begun) = fetcher.take(now, |buffer| buffer.next(now, is_message))
+            {
+                batch.extend(fetcher.open(begun, now).and_then(Result::ok));
+            }
+        }
+        !phases.contains(&Some(Phase::Draining))
+    }
+
+    /// The messages of an ordered batch have already waited while the batches of other queues were filling.
+    fn batch_deadline(&self, first: &Fetched, wait: Duration) -> Option<Instant> {
+        let since = self.fetcher.window.read(|buffer| buffer.get(first.ticket.queue)?.caught_up_since());
+        since.filter(|_| self.fetcher.settings.is_ordered()).unwrap_or_else(Instant::now).checked_add(wait)
+    }
+
+    fn changed(&self) -> Notified<'_> {
+        self.fetcher.window.changed()
+    }
+
+    fn put_back(&self, deliveries: Vec<Fetched>) {
+        drop(deliveries);
+    }
+
+    fn lend(&self, delivery: &mut Fetched) {
+        delivery.lend();
+    }
+
+    fn max_batch_bytes(&self) -> usize {
+        self.fetcher.window.limits.bytes
+    }
+
+    fn observer(&self) -> Option<&ConsumerObserver> {
+        (self.fetcher.settings.kind == Kind::Pull).then(|| &self.fetcher.topics[0].context.operations)
+    }
+
+    fn supervisor(&self) -> &Arc<Fetcher> {
+        self.fetcher
+    }
+}
+
+impl Fetcher {
+    fn try_next(self: &Arc<Self>) -> Option<Result<Fetched, ReceiveError>> {
+        let now = Instant::now();
+        loop {
+            if let Some(next) = self.open(self.take(now, |buffer| buffer.next(now, |_| true))?, now) {
+                return Some(next);
+            }
+        }
+    }
+
+    fn take<T>(&self, now: Instant, take: impl FnOnce(&mut Buffer) -> T) -> T {
+        let (output, signals) = self.window.take(now, |buffer| (take(buffer), buffer.take_signals()));
+        signals.into_iter().for_each(|(queue, signal)| queue.send(signal));
+        output
+    }
+
+    /// The message or the failure of an entry that has begun. One that cannot be read is reported and finished.
+    fn open(
+        self: &Arc<Self>,
+        (ticket, content): (Ticket, Content),
+        now: Instant,
+    ) -> Option<Result<Fetched, ReceiveError>> {
+        let failure = match content {
+            Content::Message(message) => match message.unpack() {
+                Ok(message) => return Some(Ok(Fetched::new(message, Arc::clone(self), ticket, now))),
+                Err(error) => Ok(Box::new(error)),
+            },
+            Content::Unreadable(error) => Ok(error),
+            Content::Failure(error) => Err(*error),
+        };
+        if let Ok(error) = &failure {
+            self.report_unreadable(ticket.queue.topic, error);
+        }
+        self.update(|buffer| buffer.update(ticket.queue, |queue| queue.finish(ticket)));
+        failure.err().map(Err)
+    }
+
+    /// Adds the next messages of the batch's queue. Returns true if it has passed an unreadable one, which may have freed a key.
+    fn fill_in_order(self: &Arc<Self>, batch: &mut Batch<Fetched>) -> bool {
+        let (Some(first), now) = (batch.iter().next().map(|it| it.ticket), Instant::now()) else {
+            return false;
+        };
+        let held: HashSet<_> = batch.iter().filter_map(|it| it.ticket.key).collect();
+        let keys = self.window.read(|buffer| Some(buffer.get(first.queue)?.batch_keys(held)));
+        let mut keys: BatchKeys = keys.unwrap_or_default();
+        while !batch.is_full()
+            && let Some(begun) = self.take(now, |buffer| buffer.next_in_batch(first, &mut keys, now))
+        {
+            match self.open(begun, now) {
+                Some(next) => batch.extend(next.ok()),
+                None => return true,
+            }
+        }
+        false
+    }
+
+    /// Whether a receiver of a closed consumer still waits for `queue`.
+    fn awaits(&self, queue: &QueueState, receiver: Receiver) -> bool {
+        self.settings.kind != Kind::Pull
+            && match receiver {
+                Receiver::Application => queue.needs_receiver(),
+                // A handler in progress may still fail, and its message be repeated before the hand-over.
+                Receiver::Handler => queue.phase() < Phase::Released,
+            }
+    }
+}
+
+impl Supervisor for Fetcher {
+    type Delivery = Fetched;
+
+    fn context<'a>(&'a self, delivery: &'a Fetched) -> &'a HandlerContext {
+        &delivery.topic_of_queue().context
+    }
+
+    fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
+    fn handlers(&self) -> &TaskTracker {
+        &self.handlers
+    }
+
+    /// The process may have been stopped since the messages were taken.
+    fn may_begin(&self, deliveries: &[Fetched]) -> bool {
+        !deliveries.iter().any(Fetched::is_revoked)
+    }
+
+    async fn supervise<T: Send>(
+        &self,
+        deliveries: &[Fetched],
+        process: impl Future<Output = T> + Send,
+    ) -> Option<T> {
+        let (process, stopped) = (pin!(process), pin!(until_stopped(deliveries)));
+        tokio::select! {
+            biased;
+            output = process => Some(output),
+            () = stopped => None,
+        }
+    }
+
+    async fn conclude(&self, delivery: Fetched, processed: &Processed, mut in_progress: InProgress) {
+        let failure = match processed {
+            None => return,
+            Some(Ok(())) => {
+                in_progress.outcome =
+                    Some(if delivery.ack() { Handled::Acked } else { Handled::Unconfirmed });
+                return;
+            }
+            Some(Err(failure)) => failure,
+        };
+        in_progress.outcome = Some(Handled::Failed);
+        delivery.topic_of_queue().context.log.warn(
+            "the handler has failed",
+            Some(&delivery),
+            failure.reason(),
+        );
+        let queue = queue_of(&delivery);
+        // Boxed, so that the task of each message is small.
+        let failed = async {
+            tokio::select! {
+                biased;
+                _ = delivery.fail(failure.action(), failure.reason()) => {}
+                () = until_released(queue) => {}
+            }
+        };
+        Box::pin(failed).await;
+    }
+}
+
+fn queue_of(delivery: &Fetched) -> Option<Queue> {
+    let fetcher = &delivery.fetcher;
+    fetcher.window.read(|buffer| buffer.get(delivery.ticket.queue).map(|queue| fetcher.handle(queue)))
+}
+
+async fn until_released(queue: Option<Queue>) {
+    if let Some(queue) = queue {
+        queue.until(|queue| (queue.phase() >= Phase::Released).then_some(())).await;
+    }
+}
+
+/// Waits until the handler of `deliveries` has to be stopped for the sake of one of their queues.
+async fn until_stopped(deliveries: &[Fetched]) {
+    if let [delivery] = deliveries {
+        return stopped(delivery).await;
+    }
+    let mut queues = BTreeSet::new();
+    let firsts = deliveries.iter().filter(|delivery| queues.insert(delivery.ticket.queue));
+    let stops = Vec::from_iter(firsts.map(|delivery| Box::pin(stopped(delivery))));
+    select_all(stops).await;
+}
+
+async fn stopped(delivery: &Fetched) {
+    let (window, ticket) = (&delivery.fetcher.window, delivery.ticket);
+    let Some(signals) = window.read(|buffer| Some(Arc::clone(&buffer.get(ticket.queue)?.signals))) else {
+        return;
+    };
+    loop {
+        let (changed, now) = (signals.changed.notified(), Instant::now());
+        match window
+            .read(|buffer| buffer.get(ticket.queue).map_or(Some(now), |queue| queue.stop_time(ticket, now)))
+        {
+            None => changed.await,
+            Some(at) if at <= now => return,
+            Some(at) => tokio::select! {
+                () = changed => {}
+                () = Box::pin(sleep_until(at)) => {}
+            },
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! Taking, keeping and releasing the queues of one broker.
+//!
+//! One task sends the locks and unlocks, one after the other, and unlocks a queue only after its last commit. So none overtakes another, and no
+//! broker delays the others.
+
+mod locks;
+mod ownership;
+mod pending;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
+
+use rocketmq_transport::{Excerpt, PendingRequestOwner};
+use tokio::{
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+
+pub(super) use self::pending::PendingQueue;
+use self::{locks::Locks, ownership::QueueOwnership};
+use super::{builder::QueueHook, member::Member};
+use crate::{
+    consumer::{
+        error::ReceiveError,
+        fetch::{buffer::Lease, commit, pipeline},
+        settings::guarded,
+    },
+    message::queue::MessageQueue,
+    protocol::route::BrokerData,
+    runtime::tasks::joined,
+};
+
+/// A change in the share of a member.
+pub(super) enum Change {
+    Take(PendingQueue),
+    GiveUp(MessageQueue),
+}
+
+pub(super) struct BrokerAssignment {
+    member: Arc<Member>,
+    broker: Arc<str>,
+    locks: Locks,
+    pending: BTreeMap<MessageQueue, PendingQueue>,
+    owned: BTreeMap<MessageQueue, QueueOwnership>,
+    /// The commit loop, and the task of each queue.
+    tasks: JoinSet<()>,
+    /// The connection of the last renewal. Behind another one, the broker may have lost locks and offsets.
+    connection: Option<PendingRequestOwner>,
+    next_renewal: Instant,
+}
+
+impl BrokerAssignment {
+    pub(super) fn new(member: Arc<Member>, broker: Arc<str>) -> Self {
+        Self {
+            locks: Locks::new(Arc::clone(&member), Arc::clone(&broker)),
+            pending: BTreeMap::new(),
+            owned: BTreeMap::new(),
+            tasks: JoinSet::new(),
+            connection: None,
+            next_renewal: Instant::now(),
+            member,
+            broker,
+        }
+    }
+
+    /// Ends when the member is closed and its queues are released.
+    pub(super) async fn run(mut self, mut changes: mpsc::UnboundedReceiver<Vec<Change>>) {
+        let (mut stop_at, signals) =
+            (self.member.stop_at.subscribe(), self.member.fetcher.broker(&self.broker));
+        self.tasks.spawn(commit::run(Arc::clone(&self.member.fetcher), Arc::clone(&self.broker)));
+        loop {
+            let is_closed = stop_at.borrow_and_update().is_some();
+            while let Ok(more) = changes.try_recv() {
+                self.apply(more);
+            }
+            self.owned.values_mut().for_each(|owned| owned.advance(Instant::now()));
+            self.remove_released();
+            if is_closed {
+                mem::take(&mut self.pending).into_keys().for_each(|queue| self.locks.abandon(queue));
+            }
+            if is_closed && self.owned.is_empty() {
+                return self.locks.close().await;
+            }
+            self.locks.unlock().await;
+            if !is_closed || self.owned.values().any(QueueOwnership::is_in_use) {
+                self.renew().await;
+            }
+            if changes.is_empty() {
+                self.acquire().await;
+            }
+            tokio::select! {
+                Some(more) = changes.recv() => self.apply(more),
+                () = signals.progress.notified() => {}
+                _ = stop_at.changed() => {}
+                () = sleep_until(self.next_step()) => {}
+            }
+        }
+    }
+
+    fn apply(&mut self, changes: Vec<Change>) {
+        for change in changes {
+            match change {
+                Change::Take(pending) => match self.owned.get_mut(&pending.queue) {
+                    // It is taken again after its release.
+                    Some(owned) => owned.is_wanted = true,
+                    None => drop(self.pending.insert(pending.queue.clone(), pending)),
+                },
+                Change::GiveUp(queue) => match self.owned.get_mut(&queue) {
+                    Some(owned) => owned.give_up(),
+                    None => {
+                        self.pending.remove(&queue);
+                        self.locks.abandon(queue);
+                    }
+                },
+            }
+        }
+    }
+
+    fn next_step(&self) -> Instant {
+        let steps = self.owned.values().filter_map(QueueOwnership::next_step);
+        steps
+            .chain(self.pending.values().map(|pending| pending.next_attempt))
+            .fold(Instant::now() + CHECK_INTERVAL, Instant::min)
+    }
+
+    fn remove_released(&mut self) {
+        while let Some(ended) = self.tasks.try_join_next() {
+            joined(ended);
+        }
+        let (member, now) = (&self.member, Instant::now());
+        let (mut revoked, mut uncommitted) = (Vec::new(), 0);
+        self.owned.retain(|queue, owned| {
+            let Some(removed) = owned.remove_if_over(now) else { return true };
+            uncommitted += usize::from(removed.lacks_commit);
+            // While an ordered message may still run, its lock is left to expire.
+            if !(member.needs_locks() && removed.has_running_message) {
+                self.locks.abandon(queue.clone());
+            }
+            if owned.is_wanted && !member.fetcher.closing.is_cancelled() {
+                self.pending
+                    .insert(queue.clone(), PendingQueue::new(member, queue.clone(), owned.queue.id.topic));
+            }
+            revoked.push(queue.clone());
+            false
+        });
+        if uncommitted > 0 {
+            let (group, broker) = (&self.member.group, Excerpt::name(&self.broker));
+            tracing::warn!(%group, %broker, queues = uncommitted, "queues are released without their last commit: messages are repeated");
+        }
+        self.announce("on_revoked", self.member.settings.on_revoked.as_ref(), &revoked);
+    }
+
+    async fn renew(&mut self) {
+        let connection =
+            self.locks.master().and_then(|master| self.member.client.transport.generation(&master));
+        let is_new = mem::replace(&mut self.connection, connection) != connection;
+        if self.member.is_broadcast() || (!is_new && Instant::now() < self.next_renewal) {
+            return;
+        }
+        let queues =
+            Vec::from_iter(self.owned.iter().filter(|(_, it)| !it.is_lost()).map(|(queue, _)| queue.clone()));
+        if queues.is_empty() {
+            return;
+        }
+        let lease = Lease::begin();
+        let locked = self.locks.lock(queues).await;
+        let is_final = locked.as_ref().err().is_none_or(ReceiveError::is_permanent);
+        self.next_renewal = Instant::now() + if is_final { RENEWAL_INTERVAL } else { CHECK_INTERVAL };
+        for (queue, owned) in &mut self.owned {
+            match locked.as_ref().map(|locked| locked.contains(queue)) {
+                Ok(false) if owned.is_locked => owned.lose("another member has its lock"),
+                Err(_) if self.member.needs_locks() => {}
+                // An unordered member only loses its lease if its process was stopped.
+                granted => {
+                    owned.is_locked |= matches!(granted, Ok(true));
+                    owned.queue.update(|state| state.renew(lease, Instant::now()));
+                }
+            }
+        }
+    }
+
+    async fn acquire(&mut self) {
+        if self.pending.values().all(|pending| Instant::now() < pending.next_attempt) {
+            return;
+        }
+        self.break_locks().await;
+        let (lease, queues) = (Lease::begin(), self.pending.keys().cloned());
+        let locked = match self.member.is_broadcast() {
+            true => Ok(queues.collect::<BTreeSet<_>>()),
+            false => self.locks.lock(queues.collect()).await,
+        };
+        let (member, mut taken, mut pulls) = (&self.member, Vec::new(), Vec::new());
+        self.pending.retain(|name, pending| {
+            let is_locked = locked.as_ref().is_ok_and(|locked| locked.contains(name));
+            let may_take = is_locked || pending.not_locked(member, locked.as_ref().err());
+            if !may_take
+                || member.client.routes.reader(name.topic(), name.broker(), BrokerData::MASTER).is_none()
+            {
+                pending.postpone();
+                return true;
+            }
+            let queue = member.fetcher.assign(name.clone(), pending.topic);
+            if !member.is_broadcast() {
+                queue.update(|state| state.renew(lease, Instant::now()));
+            }
+            pulls.push(pipeline::run(queue.clone()));
+            self.owned.insert(name.clone(), QueueOwnership::new(Arc::clone(member), queue, is_locked));
+            taken.push(name.clone());
+            false
+        });
+        self.announce("on_assigned", member.settings.on_assigned.as_ref(), &taken);
+        for pull in pulls {
+            self.tasks.spawn(pull);
+        }
+    }
+
+    /// A member leaves the list only after it has released its queues, so the advisory locks of one that has left are those of a crash.
+    async fn break_locks(&mut self) {
+        if self.member.needs_locks() {
+            return;
+        }
+        let siblings = self.member.state().siblings.clone();
+        for (id, _) in
+            siblings.into_iter().filter(|(_, left)| left.is_some_and(|at| at.elapsed() >= RECONNECTION))
+        {
+            let is_due =
+                |pending: &&PendingQueue| pending.broken.as_ref().is_some_and(|broken| !broken.contains(&id));
+            let queues: Vec<_> =
+                self.pending.values().filter(is_due).map(|pending| pending.queue.clone()).collect();
+            if !self.locks.unlock_for(&id, &queues).await {
+                return;
+            }
+            for broken in self.pending.values_mut().filter_map(|pending| pending.broken.as_mut()) {
+                broken.insert(id.clone());
+            }
+        }
+    }
+
+    fn announce(&self, event: &str, hook: Option<&QueueHook>, queues: &[MessageQueue]) {
+        if !queues.is_empty() {
+            tracing::debug!(group = %self.member.group, event, ?queues, "the assignment of a member has changed");
+            hook.and_then(|hook| guarded(event, || hook(queues)));
+        }
+    }
+}
+
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+/// How often leases and the connection are checked, and failed requests repeated.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a member may be missing from the list because it has a new connection.
+const RECONNECTION: Duration = Duration::from_secs(1);

@@ -1,0 +1,159 @@
+//! A queue that a member has taken, until it is committed and removed. [`Phase`] has the steps.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+use crate::consumer::{
+    fetch::{
+        buffer::{Phase, QueueState},
+        fetcher::Queue,
+    },
+    group::member::Member,
+};
+
+/// Its drop removes the queue from the buffer.
+pub(super) struct QueueOwnership {
+    member: Arc<Member>,
+    pub(super) queue: Queue,
+    /// Whether the broker has granted the lock. An unordered member may take a queue without it.
+    pub(super) is_locked: bool,
+    /// Whether the queue is in the share of the member.
+    pub(super) is_wanted: bool,
+    stop_at: Option<Instant>,
+    released_at: Option<Instant>,
+    /// The offset to commit, and since when it has stood still before an unfinished message.
+    standing: (Option<i64>, Instant),
+}
+
+/// What was left of a queue when it was removed.
+pub(super) struct Removed {
+    pub(super) lacks_commit: bool,
+    pub(super) has_running_message: bool,
+}
+
+impl QueueOwnership {
+    pub(super) fn new(member: Arc<Member>, queue: Queue, is_locked: bool) -> Self {
+        member.metrics[queue.id.topic].assigned();
+        Self {
+            member,
+            queue,
+            is_locked,
+            is_wanted: true,
+            stop_at: None,
+            released_at: None,
+            standing: (None, Instant::now()),
+        }
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.queue.read(QueueState::phase) == Some(Phase::Lost)
+    }
+
+    /// Whether the queue has not been released yet.
+    pub(super) const fn is_in_use(&self) -> bool {
+        self.released_at.is_none()
+    }
+
+    pub(super) fn give_up(&mut self) {
+        self.is_wanted = false;
+        self.stop_at.get_or_insert_with(|| Instant::now() + self.member.settings.handover_timeout);
+        self.queue.update(|state| state.advance(Phase::Draining));
+    }
+
+    pub(super) fn lose(&self, cause: &str) {
+        if !self.is_lost() {
+            self.queue.update(|state| state.advance(Phase::Lost));
+            let (group, queue) = (&self.member.group, &self.queue.name);
+            tracing::warn!(%group, %queue, cause, "a member has lost a queue: the messages since its last commit are repeated");
+        }
+    }
+
+    /// When the handlers are stopped, if the queue is being given up.
+    fn stop_at(&self) -> Option<Instant> {
+        self.stop_at.into_iter().chain(*self.member.stop_at.borrow()).min()
+    }
+
+    /// Releases the queue if it is drained or its time is up.
+    pub(super) fn advance(&mut self, now: Instant) {
+        if self.queue.read(|state| state.has_lease(now)) == Some(false) {
+            self.lose("its lock was not renewed in time");
+        }
+        if self.released_at.is_some() {
+            return;
+        }
+        if let Some(stop_at) = self.stop_at() {
+            self.release(now >= stop_at);
+        }
+        let Some((phase, offset, in_progress)) =
+            self.queue.read(|state| (state.phase(), state.offset(), state.in_progress()))
+        else {
+            return;
+        };
+        self.released_at = (phase >= Phase::Released).then_some(now);
+        let (group, queue) = (&self.member.group, &self.queue.name);
+        if offset != self.standing.0 || in_progress == 0 {
+            self.standing = (offset, now);
+        } else if now - self.standing.1 >= STUCK && self.member.client.log.is_due(&format!("stuck {group}")) {
+            let age_ms = (now - self.standing.1).as_millis();
+            tracing::warn!(%group, %queue, offset, age_ms, "a message is not finished and holds the offset of its queue");
+        }
+    }
+
+    fn release(&self, is_time_up: bool) {
+        let release = |state: &mut QueueState| {
+            let is_drained = state.is_drained();
+            (state.phase() < Phase::Released && (is_drained || is_time_up)).then(|| {
+                state.advance(Phase::Released);
+                (is_drained, state.has_paused_gap(), state.offset(), state.in_progress())
+            })
+        };
+        // Under this lock, so that a report counts the messages once.
+        let mut member = self.member.state();
+        let Some((is_drained, has_paused_gap, offset, unfinished)) = self.queue.update(release).flatten()
+        else {
+            return;
+        };
+        member.unfinished += if self.member.stop_at.borrow().is_some() { unfinished } else { 0 };
+        drop(member);
+        let (group, queue) = (&self.member.group, &self.queue.name);
+        if !is_drained {
+            tracing::warn!(%group, %queue, offset, unfinished, "a queue is released before its messages are finished: they are repeated");
+        } else if has_paused_gap {
+            tracing::warn!(%group, %queue, "a paused queue is released: messages that have overtaken others are repeated");
+        }
+    }
+
+    /// Removes the queue if nothing is left to wait for: the handlers have ended, and the offset is committed. No commit follows.
+    pub(super) fn remove_if_over(&self, now: Instant) -> Option<Removed> {
+        let waited = now - self.released_at?;
+        self.queue.fetcher.update(|buffer| {
+            let state = buffer.get(self.queue.id)?;
+            let lacks_commit = state.phase() != Phase::Lost && state.is_committed() == Some(false);
+            let has_running_message = state.in_progress() > 0;
+            let is_over =
+                (!has_running_message || waited >= STOP_LIMIT) && (!lacks_commit || waited >= COMMIT_LIMIT);
+            (is_over && !state.stored.is_committing).then(|| {
+                buffer.remove(self.queue.id);
+                Removed { lacks_commit, has_running_message }
+            })
+        })
+    }
+
+    pub(super) fn next_step(&self) -> Option<Instant> {
+        if self.released_at.is_some() { Some(Instant::now() + STOP_LIMIT) } else { self.stop_at() }
+    }
+}
+
+impl Drop for QueueOwnership {
+    fn drop(&mut self) {
+        self.queue.fetcher.update(|buffer| buffer.remove(self.queue.id));
+        self.member.metrics[self.queue.id.topic].revoked();
+    }
+}
+
+/// A stopped handler needs one poll to end. One that blocks its thread, or a message from `receive`, cannot be stopped.
+const STOP_LIMIT: Duration = Duration::from_millis(100);
+/// How long the last commit is repeated.
+const COMMIT_LIMIT: Duration = Duration::from_secs(2);
+const STUCK: Duration = Duration::from_secs(60);

@@ -1,0 +1,73 @@
+//! A queue in the share of a member that it has not taken yet.
+
+use std::{collections::HashSet, time::Duration};
+
+use tokio::time::Instant;
+
+use crate::{
+    consumer::{
+        error::ReceiveError, fetch::buffer::LOCK_LIFE, group::member::Member, long_poll::report_failure,
+        monitor::SourceMonitor,
+    },
+    message::queue::MessageQueue,
+};
+
+pub(in crate::consumer::group) struct PendingQueue {
+    pub(super) queue: MessageQueue,
+    /// The index of its topic.
+    pub(super) topic: usize,
+    since: Instant,
+    pub(super) next_attempt: Instant,
+    /// `Some` once the lock was refused: the departed members whose advisory lock has been removed.
+    pub(super) broken: Option<HashSet<String>>,
+    monitor: SourceMonitor,
+}
+
+impl PendingQueue {
+    pub(in crate::consumer::group) fn new(member: &Member, queue: MessageQueue, topic: usize) -> Self {
+        let (monitor, now) =
+            (member.fetcher.topics[topic].monitor.source(queue.shared_broker()), Instant::now());
+        Self { queue, topic, since: now, next_attempt: now, broken: None, monitor }
+    }
+
+    /// Records that another member has the lock, or that the request has failed with `error`. Returns whether the queue is taken all the same.
+    pub(super) fn not_locked(&mut self, member: &Member, error: Option<&ReceiveError>) -> bool {
+        let (settings, waited) = (&member.settings, self.since.elapsed());
+        self.postpone();
+        match error {
+            Some(error)
+                if !member.needs_locks()
+                    && (error.is_permanent() || matches!(error, ReceiveError::NoMaster { .. })) =>
+            {
+                return true;
+            }
+            Some(error) => report_failure(error.clone(), &self.monitor, &member.fetcher.window),
+            None => {
+                self.broken.get_or_insert_default();
+                self.monitor.locked_out();
+            }
+        }
+        // The holder of an advisory lock learns of the change, finishes and commits. If no member could be the holder, it is dead.
+        let has_siblings = member.state().siblings.values().any(Option::is_none);
+        let (limit, effect) = match (member.needs_locks(), has_siblings) {
+            (true, _) => (LOCK_LIFE + MARGIN, "the members may have different strategies"),
+            (false, true) => (settings.rebalance_interval + settings.handover_timeout + MARGIN, TAKEN),
+            (false, false) => (settings.rebalance_interval + MARGIN / 4, TAKEN),
+        };
+        if waited >= limit && error.is_none() && member.client.log.is_due(&format!("claim {}", member.group))
+        {
+            let (group, queue) = (&member.group, &self.queue);
+            tracing::warn!(%group, %queue, waited_ms = waited.as_millis(), "another member has not released a queue: {effect}");
+        }
+        waited >= limit && !member.needs_locks()
+    }
+
+    /// Most hand-overs are short, and brokers log each refusal.
+    pub(super) fn postpone(&mut self) {
+        self.next_attempt = Instant::now()
+            + (self.since.elapsed() / 4).clamp(Duration::from_millis(20), Duration::from_secs(1));
+    }
+}
+
+const TAKEN: &str = "it is taken, and messages may be repeated";
+const MARGIN: Duration = Duration::from_secs(2);

@@ -1,0 +1,119 @@
+//! Warnings about other members that do not fit this one.
+//!
+//! A broker keeps the topics and the model of the last heartbeat, and the newest filter. So a member looks before each heartbeat of its own,
+//! and after another member has joined.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use rocketmq_transport::{CallOptions, Excerpt, Peer};
+
+use crate::{
+    address::identity::takes_a_share,
+    consumer::group::member::Member,
+    message::queue::RETRY_PREFIX,
+    protocol::{
+        admin::consumer_connections::{ConsumerConnections, GetConsumerConnections},
+        heartbeat::{ConsumerData, SubscriptionData, filter_meaning},
+        operation,
+        status::is_rejection,
+    },
+};
+
+/// Compares a member with what one server has.
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// The other members in the last list.
+    others: BTreeSet<String>,
+    /// Whether one of them has joined since the last comparison.
+    pub(super) has_newcomer: bool,
+    /// The server does not serve the request, or not to this user.
+    is_refused: bool,
+}
+
+impl Comparison {
+    pub(super) fn listed(&mut self, member: &Member, members: &[String]) {
+        let others: BTreeSet<_> =
+            members.iter().filter(|id| **id != member.id && takes_a_share(id)).cloned().collect();
+        self.has_newcomer |= !others.is_subset(&self.others);
+        self.others = others;
+    }
+
+    /// Logs each difference from `own`, once a minute.
+    pub(super) async fn run(
+        &mut self,
+        member: &Member,
+        own: &ConsumerData,
+        peer: &Peer,
+        options: CallOptions,
+    ) {
+        self.has_newcomer = false;
+        if self.others.is_empty() || self.is_refused {
+            return;
+        }
+        let (Member { client, group, .. }, request) =
+            (member, GetConsumerConnections { group: &own.group_name });
+        let stored = match operation::call(&client.transport, peer, &request, Bytes::new(), options).await {
+            Ok(stored) if stored.connection_set.is_empty() => return,
+            Ok(stored) => stored,
+            Err(error) => {
+                self.is_refused = is_rejection(&error);
+                return tracing::info!(%group, %peer, %error, "a member cannot be compared with the others");
+            }
+        };
+        for difference in differences(own, &stored).into_iter().take(MAX_LINES) {
+            if client.log.is_due(&format!("{group} {difference}")) {
+                let others = Vec::from_iter(self.others.iter().map(String::as_str)).join(" ");
+                tracing::warn!(
+                    %group, %peer, difference, others = %Excerpt::text(&others),
+                    "another member of the group differs from this one, so messages may be skipped or wait"
+                );
+            }
+        }
+    }
+}
+
+fn differences(own: &ConsumerData, stored: &ConsumerConnections) -> Vec<String> {
+    let kinds = [
+        ("model", &stored.message_model, &own.message_model),
+        ("type", &stored.consume_type, &own.consume_type),
+    ];
+    let mut found: Vec<_> = kinds
+        .into_iter()
+        .filter(|(_, theirs, ours)| theirs != ours && !theirs.is_empty())
+        .map(|(kind, theirs, ours)| {
+            format!("its {kind} is {}, that of this member {ours}", Excerpt::name(theirs))
+        })
+        .collect();
+    let own = &own.subscription_data_set;
+    let topics: BTreeSet<_> =
+        own.iter().map(|it| &it.topic).chain(stored.subscription_table.keys()).collect();
+    // The retry topic follows from the model and the type.
+    for topic in topics.into_iter().filter(|topic| !topic.starts_with(RETRY_PREFIX)) {
+        let name = Excerpt::name(topic);
+        found.push(match (stored.subscription_table.get(topic), own.iter().find(|it| it.topic == *topic)) {
+            (None, _) => format!("it does not subscribe to {name}"),
+            (_, None) => format!("it subscribes to {name}, this member does not"),
+            (Some(theirs), Some(ours)) if meaning(theirs) == meaning(ours) => continue,
+            (Some(theirs), Some(ours)) => {
+                format!(
+                    "the filter of {name} is {} at the broker, and {} here",
+                    describe(theirs),
+                    describe(ours)
+                )
+            }
+        });
+    }
+    found
+}
+
+fn meaning(filter: &SubscriptionData) -> (&str, BTreeSet<&str>) {
+    filter_meaning(&filter.expression_type, &filter.sub_string)
+}
+
+fn describe(filter: &SubscriptionData) -> String {
+    format!("{} `{}`", Excerpt::name(meaning(filter).0), Excerpt::text(&filter.sub_string))
+}
+
+/// For one comparison.
+const MAX_LINES: usize = 16;

@@ -1,0 +1,88 @@
+//! What operators ask of a member and see of it: the requests that brokers send to it, and its figures.
+
+mod direct;
+mod running_info;
+pub(super) mod sampling;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Response};
+
+use self::running_info::{offsets, running_info};
+use super::member::Member;
+use crate::{
+    core::group_members::GroupMember,
+    offsets::Offsets,
+    protocol::{code, json::JsonBody, offsets::reset_offset::ResetOffsets},
+};
+
+impl GroupMember for Member {
+    fn has_ended(&self) -> bool {
+        self.fetcher.closing.is_cancelled() && self.running.is_empty()
+    }
+}
+
+impl PeerRequestHandler for Member {
+    fn handle<'a>(&'a self, broker: &'a Peer, request: Command) -> Handling<'a> {
+        Box::pin(async move {
+            match request.code() {
+                code::NOTIFY_CONSUMER_IDS_CHANGED => self.members_changed(broker),
+                code::RESET_CONSUMER_CLIENT_OFFSET => self.reset(broker, &request).await,
+                code::GET_CONSUMER_STATUS_FROM_CLIENT => {
+                    let topic = request.require::<String>("topic").map_err(|error| error.to_string());
+                    return Some(response(topic.map(|topic| offsets(self, &topic).to_json())));
+                }
+                code::GET_CONSUMER_RUNNING_INFO => return Some(response(Ok(running_info(self).to_json()))),
+                code::CONSUME_MESSAGE_DIRECTLY => {
+                    let consumed = direct::consume(self, &request).await;
+                    return Some(response(consumed.map(|result| result.to_json())));
+                }
+                unsupported => return Some(Response::not_supported(unsupported)),
+            }
+            Some(response(Ok(Bytes::new())))
+        })
+    }
+}
+
+impl Member {
+    fn members_changed(&self, broker: &Peer) {
+        if let Some(notice) = self.state().notices.get(broker) {
+            notice.notify_one();
+        }
+    }
+
+    /// Each member gets the offsets of all queues. The broker has not stored them.
+    async fn reset(&self, broker: &Peer, request: &Command) {
+        let Some(reset) = ResetOffsets::decode(request) else {
+            return tracing::warn!(peer = %broker, "a reset of offsets cannot be read and is not followed");
+        };
+        for topic in &self.fetcher.topics {
+            // A queue in the share may still be on its way from its previous owner.
+            let is_own = |queue: &_| {
+                self.state().share.contains(queue)
+                    || self.fetcher.window.read(|buffer| buffer.find(queue).is_some())
+            };
+            let own = reset
+                .of_topic(&topic.name, self.client.routes.namespace())
+                .filter(|(queue, _)| is_own(queue))
+                .collect();
+            for (queue, offset) in
+                Offsets::repeated(Arc::clone(&self.client)).after_resets(&self.group, own).await
+            {
+                if is_own(&queue) {
+                    self.fetcher.follow_reset(queue, offset);
+                }
+            }
+        }
+    }
+}
+
+/// The operator's tool shows the text of an error.
+fn response(body: Result<Bytes, String>) -> Response {
+    let (code, remark, body) = match body {
+        Ok(body) => (Code::SUCCESS, None, body),
+        Err(remark) => (Code::SYSTEM_ERROR, Some(remark.into()), Bytes::new()),
+    };
+    Response { code, remark, header: Box::new(()), body }
+}

@@ -1,0 +1,96 @@
+//! Processing one message on the request of an operator, whoever owns its queue.
+//!
+//! The message gets a queue of its own, which is served like the others but is never committed. So `run` and `receive` need no second path.
+
+use std::time::Duration;
+
+use rocketmq_transport::{Command, ErrorChain, Excerpt};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
+
+use crate::{
+    consumer::{
+        fetch::{
+            buffer::{Entry, Lease, Pulled, QueueSignals},
+            fetcher::Queue,
+        },
+        group::member::Member,
+        handler::process::PANICKED,
+    },
+    message::received::ReceivedMessage,
+    protocol::admin::consume_directly::{ConsumeResult, ConsumedDirectly},
+};
+
+/// The error says why the application has not given a result. If the future is dropped, the handler is stopped.
+pub(super) async fn consume(member: &Member, request: &Command) -> Result<ConsumedDirectly, String> {
+    let name = request.require::<String>("brokerName").map_err(|error| error.to_string())?.into();
+    let record = member.fetcher.topics[0].settings.messages(request.body_bytes(), &name);
+    let (began, mut result) = (Instant::now(), None);
+    // A record can be a batch. The first failure is its result.
+    for message in record {
+        let message = message
+            .and_then(|packed| packed.unpack())
+            .map_err(|error| ErrorChain::new(&error).to_string())?;
+        let processed = member.fetcher.closing.run_until_cancelled(process(member, message)).await;
+        result = Some(result.unwrap_or(Ok(())).and(processed.ok_or("the member is shutting down")??));
+    }
+    let remark = result.ok_or("the request has no message")?.err();
+    Ok(ConsumedDirectly {
+        consume_result: match remark.as_deref() {
+            None => ConsumeResult::Success,
+            Some(PANICKED) => ConsumeResult::Exception,
+            Some(_) => ConsumeResult::Later,
+        },
+        order: member.fetcher.settings.is_ordered(),
+        auto_commit: true,
+        remark,
+        elapsed_ms: began.elapsed().as_millis().try_into().unwrap_or(u64::MAX),
+    })
+}
+
+/// The inner result is that of the application.
+async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(), String>, String> {
+    let (group, message_id) = (&member.group, Excerpt::name(message.message_id()));
+    tracing::info!(%group, %message_id, "an operator has asked this member to process a message");
+    // A dead letter, for example, is in none of the member's topics.
+    let (fetcher, now) = (&member.fetcher, Instant::now());
+    let topic = fetcher
+        .topics
+        .iter()
+        .position(|topic| *topic.name == *message.topic())
+        .unwrap_or(fetcher.topics.len() - 1);
+    let (operator, mut results) = mpsc::unbounded_channel();
+    let queue = RemoveOnDrop(fetcher.update(|buffer| {
+        let id = buffer.add_unnamed(message.queue().clone(), topic, QueueSignals::default(), now);
+        let added = buffer.update(id, |queue| {
+            let (epoch, offset) = (queue.epoch(), message.queue_offset());
+            (queue.operator, queue.lease) = (Some(operator), Some(Lease::begin()));
+            queue.begin_at(epoch, offset);
+            let entries = vec![Entry::new(message.into(), None)];
+            queue.add(epoch, Pulled { entries, next_offset: offset, end: offset, bounds: None }, now);
+            fetcher.handle(queue)
+        });
+        added.expect("it was just added")
+    }));
+    loop {
+        if let Ok(Some(result)) = timeout(MAX_WAIT, results.recv()).await {
+            return Ok(result);
+        }
+        if queue.0.read(|queue| queue.buffered().messages > 0) == Some(true) {
+            return Err(format!("the application has not taken the message within {MAX_WAIT:?}"));
+        }
+    }
+}
+
+struct RemoveOnDrop(Queue);
+
+impl Drop for RemoveOnDrop {
+    fn drop(&mut self) {
+        self.0.fetcher.update(|buffer| buffer.remove(self.0.id));
+    }
+}
+
+/// Brokers wait 10 s for the response.
+const MAX_WAIT: Duration = Duration::from_secs(8);

@@ -1,0 +1,69 @@
+//! What is around the handlers of one topic: their time limit, spans, traces and log.
+
+use std::{ops::Deref, sync::Arc, time::Duration};
+
+use tracing::Instrument;
+
+use super::message_log::MessageLog;
+use crate::{
+    consumer::settings::{BeforeProcess, ConsumerSettings},
+    core::{
+        ClientCore,
+        trace_topic::{MessageTrace, TracedProcessing},
+    },
+    message::received::ReceivedMessage,
+    observe::{ConsumerObserver, ConsumerOperation, ErrorType},
+};
+
+pub(crate) struct HandlerContext {
+    pub(crate) operations: ConsumerObserver,
+    pub(crate) log: Arc<MessageLog>,
+    pub(super) timeout: Duration,
+    before_process: Option<BeforeProcess>,
+    trace: Option<Arc<MessageTrace>>,
+    group: Arc<str>,
+}
+
+impl HandlerContext {
+    pub(crate) fn new(client: &ClientCore, settings: &ConsumerSettings) -> Self {
+        let ConsumerSettings { group, topic, .. } = settings;
+        Self {
+            operations: ConsumerObserver::new(topic, group),
+            log: MessageLog::new(Arc::clone(group), Arc::clone(topic), client.tasks.clone()),
+            timeout: settings.process_timeout,
+            before_process: settings.before_process.clone(),
+            trace: client.trace.clone(),
+            group: Arc::clone(group),
+        }
+    }
+
+    /// Runs `process` for `messages` in one span, which names the first of them.
+    pub(super) async fn observe<E>(
+        &self,
+        messages: &[impl Deref<Target = ReceivedMessage>],
+        process: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
+        let processing =
+            self.operations.begin(ConsumerOperation::Process, messages.first().map(Deref::deref));
+        if let Some(complete) = &self.before_process {
+            messages.iter().for_each(|message| complete(message, &processing.span));
+        }
+        let trace =
+            |message: &_| TracedProcessing::begin(self.trace.as_ref(), &self.group, Deref::deref(message));
+        let traced =
+            if self.trace.is_some() { messages.iter().filter_map(trace).collect() } else { Vec::new() };
+        let result = process.instrument(processing.span.clone()).await;
+        traced.iter().for_each(|traced| traced.end(result.is_ok()));
+        processing.end(&result.as_ref().map_err(|_| ProcessFailed));
+        result
+    }
+}
+
+/// The function of the application has returned an error.
+struct ProcessFailed;
+
+impl ErrorType for ProcessFailed {
+    fn error_type(&self) -> Option<&'static str> {
+        Some("failed")
+    }
+}

@@ -1,0 +1,93 @@
+//! The messages that the application has received and not settled. The shutdown of a client waits for them.
+
+use std::{
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use tokio::{sync::Notify, time::timeout};
+use tokio_util::task::TaskTracker;
+
+use crate::core::{DrainedConsumer, ShutdownReport};
+
+#[derive(Debug, Default)]
+pub(crate) struct HeldMessages {
+    count: AtomicUsize,
+    /// Saves the notification until a shutdown waits. It is set before `count` is read, and read after `count` is lowered.
+    is_awaited: AtomicBool,
+    settled: Notify,
+    /// Has the shutdowns that wait.
+    waiting: TaskTracker,
+}
+
+impl HeldMessages {
+    pub(super) fn add(&self) {
+        self.count.fetch_add(1, SeqCst);
+    }
+
+    pub(super) fn remove(&self) {
+        if self.count.fetch_sub(1, SeqCst) == 1 && self.is_awaited.load(SeqCst) {
+            self.settled.notify_waiters();
+        }
+    }
+
+    async fn all_settled(&self) {
+        self.is_awaited.store(true, SeqCst);
+        loop {
+            let settled = self.settled.notified();
+            if self.count.load(SeqCst) == 0 {
+                return;
+            }
+            settled.await;
+        }
+    }
+}
+
+impl DrainedConsumer for HeldMessages {
+    fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
+        let (before, waiting) = (self.count.load(SeqCst), self.waiting.clone());
+        Box::pin(waiting.track_future(async move {
+            drop(timeout(bound, self.all_settled()).await);
+            let unfinished = self.count.load(SeqCst);
+            ShutdownReport {
+                finished: before.saturating_sub(unfinished),
+                unfinished,
+                ..ShutdownReport::default()
+            }
+        }))
+    }
+
+    fn processing(&self) -> &TaskTracker {
+        &self.waiting
+    }
+}
+
+/// Counts one message as held until it is settled or dropped.
+#[derive(Debug)]
+pub(super) struct HeldMessage {
+    messages: Arc<HeldMessages>,
+    is_settled: AtomicBool,
+}
+
+impl HeldMessage {
+    pub(super) fn new(messages: &Arc<HeldMessages>) -> Self {
+        messages.add();
+        Self { messages: Arc::clone(messages), is_settled: AtomicBool::new(false) }
+    }
+
+    pub(super) fn settle(&self) {
+        if !self.is_settled.swap(true, SeqCst) {
+            self.messages.remove();
+        }
+    }
+}
+
+impl Drop for HeldMessage {
+    fn drop(&mut self) {
+        self.settle();
+    }
+}

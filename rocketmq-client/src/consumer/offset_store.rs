@@ -1,0 +1,190 @@
+//! Where a consumer keeps the offsets of its group: at the brokers, or in a file.
+
+mod file;
+mod replicas;
+
+use std::{sync::Arc, time::Duration};
+
+use rocketmq_transport::{Code, Peer};
+
+pub(super) use self::file::OffsetFile;
+use self::replicas::{ReplicaCopies, create_group};
+use crate::{
+    core::ClientCore,
+    error::operation::OperationError,
+    message::queue::MessageQueue,
+    offsets::{OffsetError, OffsetResults, Offsets},
+    protocol::{code, offsets::committed_offset::Uncommitted},
+};
+
+/// It keeps the client alive.
+#[derive(Debug)]
+pub(crate) struct OffsetStore {
+    pub(super) client: Arc<ClientCore>,
+    pub(super) group: Arc<str>,
+    /// For reads, whose failures the caller reports. They go to a replica while the master is down.
+    pub(super) offsets: Offsets,
+    pub(super) file: Option<Arc<OffsetFile>>,
+    replicas: Arc<ReplicaCopies>,
+}
+
+/// What has become of an offset that was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Written {
+    Stored,
+    /// The broker has a reset for the queue that no pull has been told of.
+    Ignored,
+    Failed,
+}
+
+impl Written {
+    pub(super) const fn of(result: Result<&(), &OffsetError>) -> Self {
+        match result {
+            Ok(()) => Self::Stored,
+            Err(OffsetError::Operation(OperationError::Answer { code: Code::SUCCESS, .. })) => Self::Ignored,
+            Err(_) => Self::Failed,
+        }
+    }
+}
+
+impl OffsetStore {
+    pub(super) fn new(client: Arc<ClientCore>, group: Arc<str>, file: Option<Arc<OffsetFile>>) -> Self {
+        let replicas = Arc::new(ReplicaCopies::new(&client, &group));
+        Self {
+            offsets: Offsets::unlogged(Arc::clone(&client)).with_replicas(),
+            client,
+            group,
+            file,
+            replicas,
+        }
+    }
+
+    /// Whether the offset of `queue` would come from a replica, where it may be outdated or missing.
+    pub(super) fn lacks_master(&self, queue: &MessageQueue) -> bool {
+        self.file.is_none() && self.client.routes.lacks_master(queue.topic(), queue.broker())
+    }
+
+    /// For a call about this number of queues.
+    pub(super) fn offsets_for(&self, queues: usize) -> Offsets {
+        self.offsets.clone().timeout(TIMEOUT + extra_time(queues))
+    }
+
+    /// The offset of each of `queues`. For a queue without one, brokers answer as `otherwise` says.
+    pub(super) async fn read(
+        &self,
+        otherwise: Uncommitted,
+        queues: Vec<MessageQueue>,
+    ) -> Vec<Result<Option<i64>, OffsetError>> {
+        self.read_with(self.offsets_for(queues.len()), otherwise, queues).await
+    }
+
+    /// The same before a commit, which a silent broker must not delay for long.
+    pub(super) async fn read_briefly(
+        &self,
+        queues: Vec<MessageQueue>,
+    ) -> Vec<Result<Option<i64>, OffsetError>> {
+        let offsets = self.offsets.clone().timeout(BRIEF_TIMEOUT + extra_time(queues.len()));
+        self.read_with(offsets, Uncommitted::NotFound, queues).await
+    }
+
+    async fn read_with(
+        &self,
+        offsets: Offsets,
+        otherwise: Uncommitted,
+        queues: Vec<MessageQueue>,
+    ) -> Vec<Result<Option<i64>, OffsetError>> {
+        match &self.file {
+            Some(file) => queues.iter().map(|queue| Ok(file.offset(queue))).collect(),
+            None => offsets
+                .committed_or(otherwise, &self.group, queues)
+                .await
+                .into_iter()
+                .map(|(_, offset)| offset)
+                .collect(),
+        }
+    }
+
+    /// Stores `offsets`. Failures are logged.
+    pub(super) async fn write(&self, offsets: Vec<(MessageQueue, i64)>) -> Vec<Written> {
+        let count = offsets.len();
+        let written = match &self.file {
+            _ if count == 0 => return Vec::new(),
+            None => return self.commit(offsets).await.iter().map(|(_, result)| Written::of(result)).collect(),
+            Some(file) => Arc::clone(file).store(offsets).await.inspect_err(|error| {
+                if self.client.log.is_due(&format!("file {}", self.group)) {
+                    tracing::warn!(group = %self.group, file = ?file.path, %error, "the offsets cannot be written: a restart repeats messages");
+                }
+            }),
+        };
+        vec![if written.is_ok() { Written::Stored } else { Written::Failed }; count]
+    }
+
+    /// Commits `offsets` at the masters, and copies those that are confirmed to the replicas in the background. Failures are logged.
+    ///
+    /// If the master is gone, a replica may have been elected, and have other messages before the offset.
+    pub(super) async fn commit(&self, offsets: Vec<(MessageQueue, i64)>) -> OffsetResults<()> {
+        let results = Offsets::repeated(Arc::clone(&self.client)).commit(&self.group, offsets.clone()).await;
+        let confirmed = offsets.into_iter().zip(results.iter()).filter(|(_, (_, result))| result.is_ok());
+        self.copy_to_replicas(confirmed.map(|(offset, _)| offset));
+        results
+    }
+
+    /// Stores the first offsets of a group, which brokers may not have created yet.
+    pub(super) async fn write_first(&self, offsets: Vec<(MessageQueue, i64)>) {
+        if self.file.is_some() {
+            return drop(self.write(offsets).await);
+        }
+        self.copy_to_replicas(offsets.clone());
+        // A broker carries out the commits one after the other, so each has the time of several reads.
+        let calls = self.offsets_for(4 * offsets.len());
+        let results = calls.commit(&self.group, offsets.clone()).await;
+        let is_unknown = |result: &Result<(), _>| {
+            matches!(
+                result,
+                Err(OffsetError::Operation(OperationError::Answer {
+                    code: code::SUBSCRIPTION_GROUP_NOT_EXIST,
+                    ..
+                }))
+            )
+        };
+        let refused = Vec::from_iter(
+            offsets
+                .into_iter()
+                .zip(results)
+                .filter(|(_, (_, result))| is_unknown(result))
+                .map(|(offset, _)| offset),
+        );
+        for of_broker in refused.chunk_by(|(one, _), (other, _)| one.broker() == other.broker()) {
+            let (routes, queue) = (&self.client.routes, &of_broker[0].0);
+            if let Some(master) = routes.master(queue.topic(), queue.broker()) {
+                create_group(&self.client.transport, routes, &master, &self.group, queue).await;
+                drop(calls.commit(&self.group, of_broker.to_vec()).await);
+            }
+        }
+    }
+
+    fn copy_to_replicas(&self, offsets: impl IntoIterator<Item = (MessageQueue, i64)>) {
+        self.replicas.add(offsets.into_iter().map(|(queue, offset)| (queue, offset, None)));
+    }
+
+    /// Copies each offset to the server that has delivered the messages before it, if that is a replica.
+    pub(super) fn copy_to_servers(&self, offsets: Vec<(MessageQueue, i64, Peer)>) {
+        if self.file.is_none() {
+            self.replicas
+                .add(offsets.into_iter().map(|(queue, offset, server)| (queue, offset, Some(server))));
+        }
+    }
+
+    /// Waits until the replicas have been asked to store their copies.
+    pub(super) async fn flush(&self) {
+        self.replicas.flush().await;
+    }
+}
+
+/// The time that further queues add to a call, at a broker far away.
+fn extra_time(queues: usize) -> Duration {
+    Duration::from_millis(10).saturating_mul(u32::try_from(queues / 16 * 16).unwrap_or(u32::MAX))
+}
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(1);

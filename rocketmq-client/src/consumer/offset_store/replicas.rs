@@ -1,0 +1,168 @@
+//! Copying offsets to replicas.
+//!
+//! A replica fetches the offsets of its master only now and then. Without copies, a consumer that starts while the master is down would
+//! repeat messages, and a group could look new after an election.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use rocketmq_transport::{Peer, RequestDeadline, Transport};
+use tokio_util::task::TaskTracker;
+
+use crate::{
+    cluster::{queue_offsets::QueueOffsets, retry::call_options, routes::Routes},
+    core::ClientCore,
+    error::operation::OperationError,
+    message::queue::MessageQueue,
+    protocol::{
+        code,
+        consume::pull::PullRequest,
+        offsets::{commit_offset::CommitOffset, offset::MaxOffset},
+        operation,
+    },
+    runtime::tasks::BackgroundTasks,
+};
+
+/// The copies of one group. They are made in the background, and a failure delays no commit.
+#[derive(Debug)]
+pub(super) struct ReplicaCopies {
+    transport: Transport,
+    routes: Routes,
+    tasks: BackgroundTasks,
+    group: Arc<str>,
+    /// The latest offsets that no task has taken yet, by replica.
+    pending: Mutex<BTreeMap<Peer, BTreeMap<MessageQueue, i64>>>,
+    /// What the replicas have confirmed. Held while copies are sent, so that none overtakes a later one.
+    copied: tokio::sync::Mutex<HashMap<(Peer, MessageQueue), i64>>,
+    running: TaskTracker,
+}
+
+impl ReplicaCopies {
+    pub(super) fn new(client: &ClientCore, group: &Arc<str>) -> Self {
+        Self {
+            transport: client.transport.clone(),
+            routes: client.routes.clone(),
+            tasks: client.tasks.clone(),
+            group: Arc::clone(group),
+            pending: Mutex::default(),
+            copied: tokio::sync::Mutex::default(),
+            running: TaskTracker::new(),
+        }
+    }
+
+    /// Copies each offset to all replicas of its queue, or only to the one that comes with it.
+    pub(super) fn add(self: &Arc<Self>, offsets: impl Iterator<Item = (MessageQueue, i64, Option<Peer>)>) {
+        let mut pending = self.pending();
+        let has_task = !pending.is_empty() && !self.running.is_empty();
+        for (queue, offset, only) in offsets {
+            let replicas = self.routes.replicas(queue.topic(), queue.broker()).into_iter();
+            for replica in replicas.filter(|replica| only.as_ref().is_none_or(|only| only == replica)) {
+                pending.entry(replica).or_default().insert(queue.clone(), offset);
+            }
+        }
+        let needs_task = !has_task && !pending.is_empty();
+        drop(pending);
+        if needs_task {
+            self.tasks.spawn_to_end(self.running.track_future(Arc::clone(self).copy_pending()));
+        }
+    }
+
+    pub(super) async fn flush(&self) {
+        self.running.close();
+        self.running.wait().await;
+    }
+
+    async fn copy_pending(self: Arc<Self>) {
+        let mut copied = self.copied.lock().await;
+        let mut pending = mem::take(&mut *self.pending());
+        for (replica, offsets) in &mut pending {
+            offsets.retain(|queue, offset| copied.get(&(replica.clone(), queue.clone())) != Some(offset));
+        }
+        let confirmed =
+            join_all(pending.into_iter().map(|(replica, offsets)| self.copy_all(replica, offsets))).await;
+        copied.extend(confirmed.into_iter().flatten());
+    }
+
+    /// Stops at the first failure, since the next commit brings the offsets again.
+    async fn copy_all(
+        &self,
+        replica: Peer,
+        offsets: BTreeMap<MessageQueue, i64>,
+    ) -> Vec<((Peer, MessageQueue), i64)> {
+        let mut confirmed = Vec::new();
+        for (queue, offset) in offsets {
+            let mut copied = self.copy(&replica, &queue, offset).await;
+            if matches!(copied, Err(OperationError::Answer { code: code::SUBSCRIPTION_GROUP_NOT_EXIST, .. }))
+            {
+                create_group(&self.transport, &self.routes, &replica, &self.group, &queue).await;
+                copied = self.copy(&replica, &queue, offset).await;
+            }
+            match copied {
+                Ok(offset) => confirmed.push(((replica.clone(), queue), offset)),
+                Err(error) => {
+                    tracing::debug!(group = %self.group, %queue, peer = %replica, %error, "an offset was not copied to a replica");
+                    if matches!(error, OperationError::Transport(_)) {
+                        break;
+                    }
+                }
+            }
+        }
+        confirmed
+    }
+
+    /// Returns the offset that was stored. It is not past the replica's end: as a master, it would give those offsets to new messages.
+    async fn copy(&self, replica: &Peer, queue: &MessageQueue, offset: i64) -> Result<i64, OperationError> {
+        let namespace = self.routes.namespace();
+        let (group, topic) = (namespace.qualify(&self.group), namespace.qualify(queue.topic()));
+        let at = QueueOffsets {
+            transport: &self.transport,
+            log: self.routes.log(),
+            peer: replica,
+            broker: queue.broker(),
+            topic: &topic,
+            queue_id: queue.id().cast_signed(),
+            options: call_options(RequestDeadline::after(TIMEOUT)),
+            on_late: None,
+        };
+        let offset = offset.min(at.offset::<MaxOffset<'_>>(&at.header()).await?.unwrap_or(0).max(0));
+        at.offset(&CommitOffset {
+            group,
+            topic: at.topic.into(),
+            queue_id: at.queue_id,
+            offset,
+            broker: at.broker.into(),
+        })
+        .await?;
+        Ok(offset)
+    }
+
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<Peer, BTreeMap<MessageQueue, i64>>> {
+        // No code that can panic runs under the lock.
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Makes the server of `queue` at `peer` create `group`, if it creates groups by itself. A commit does not. A pull of a queue that cannot exist
+/// does, and has no other effect.
+pub(super) async fn create_group(
+    transport: &Transport,
+    routes: &Routes,
+    peer: &Peer,
+    group: &str,
+    queue: &MessageQueue,
+) {
+    let (group, topic) = (routes.namespace().qualify(group), routes.namespace().qualify(queue.topic()));
+    let pull = PullRequest::new(group, topic, queue.broker(), i32::MAX, 0);
+    drop(
+        operation::call(transport, peer, &pull, Bytes::new(), call_options(RequestDeadline::after(TIMEOUT)))
+            .await,
+    );
+}
+
+const TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,0 +1,145 @@
+//! The messages that brokers have lent to a consumer, and that it has not handed out.
+
+use std::{collections::VecDeque, mem};
+
+use tokio::time::Instant;
+
+use super::lease::Lease;
+use crate::{
+    consumer::{
+        error::ReceiveError,
+        window::{Buffered, Size, Window},
+    },
+    message::received::PackedMessage,
+};
+
+/// A message that the broker has made invisible to other consumers.
+#[derive(Debug)]
+pub(super) struct Leased {
+    pub(super) message: PackedMessage,
+    pub(super) lease: Lease,
+    /// The next messages of its ordered queue. They only go to the same receiver.
+    pub(super) following: Vec<Self>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LeaseBuffer {
+    messages: VecDeque<Leased>,
+    size: Size,
+    is_paused: bool,
+    is_closed: bool,
+}
+
+impl Leased {
+    pub(super) const fn new(message: PackedMessage, lease: Lease) -> Self {
+        Self { message, lease, following: Vec::new() }
+    }
+
+    /// This message and the following ones, each by itself.
+    pub(super) fn flatten(mut self) -> impl Iterator<Item = Self> {
+        let following = mem::take(&mut self.following);
+        [self].into_iter().chain(following)
+    }
+
+    fn size(&self) -> Size {
+        let bytes = self.following.iter().chain([self]).map(|leased| leased.message.stored_len()).sum();
+        Size { messages: 1 + self.following.len(), bytes }
+    }
+}
+
+impl LeaseBuffer {
+    /// Stores the messages of a response. Returns them if the consumer is paused or closed.
+    pub(super) fn push(&mut self, messages: Vec<Leased>) -> Vec<Leased> {
+        if !self.is_open() {
+            return messages;
+        }
+        for leased in messages {
+            let Size { messages, bytes } = leased.size();
+            self.size = Size { messages: self.size.messages + messages, bytes: self.size.bytes + bytes };
+            self.messages.push_back(leased);
+        }
+        Vec::new()
+    }
+
+    /// The same for messages that were taken, and come first again.
+    pub(super) fn put_back(&mut self, messages: Vec<Leased>) -> Vec<Leased> {
+        let count = messages.len();
+        let rejected = self.push(messages);
+        self.messages.rotate_right(count - rejected.len());
+        rejected
+    }
+
+    /// Takes the next message if `filter` accepts it.
+    pub(super) fn pop_if(&mut self, filter: impl FnOnce(&Leased) -> bool) -> Option<Leased> {
+        let leased = self.messages.pop_front_if(|next| filter(next))?;
+        let Size { messages, bytes } = leased.size();
+        self.size = Size { messages: self.size.messages - messages, bytes: self.size.bytes - bytes };
+        Some(leased)
+    }
+
+    /// Returns the messages that the buffer may not keep then.
+    pub(super) fn set_paused(&mut self, is_paused: bool) -> VecDeque<Leased> {
+        self.is_paused = is_paused;
+        if is_paused { self.take_all() } else { VecDeque::new() }
+    }
+
+    /// Returns the messages. It stores no more.
+    pub(super) fn close(&mut self) -> VecDeque<Leased> {
+        self.is_closed = true;
+        self.take_all()
+    }
+
+    fn take_all(&mut self) -> VecDeque<Leased> {
+        self.size = Size::default();
+        mem::take(&mut self.messages)
+    }
+}
+
+impl Buffered for LeaseBuffer {
+    fn size(&self) -> Size {
+        self.size
+    }
+
+    fn has_ready(&self) -> bool {
+        !self.messages.is_empty()
+    }
+
+    fn is_open(&self) -> bool {
+        !self.is_paused && !self.is_closed
+    }
+}
+
+impl Window<LeaseBuffer> {
+    /// Waits for the next message whose invisible time has not ended. Cancel safe: a message is either returned or stays in the buffer.
+    pub(super) async fn next(&self) -> Result<Leased, ReceiveError> {
+        let mut is_adapted = false;
+        loop {
+            let arrived = self.arrived();
+            let (next, expired) = self.try_next(Instant::now());
+            if expired > 0 {
+                tracing::warn!(messages = expired, "the invisible time of buffered messages has ended");
+            }
+            if expired > 0 || (next.is_none() && !is_adapted) {
+                // Without this, messages would expire again and again, and use up their attempts.
+                self.adapt(expired);
+                is_adapted = true;
+            }
+            if let Some(next) = next {
+                return next;
+            }
+            self.wait(arrived).await;
+        }
+    }
+
+    /// Takes the next message, or a failure. Returns the number of messages before it whose invisible time has ended, too.
+    fn try_next(&self, now: Instant) -> (Option<Result<Leased, ReceiveError>>, usize) {
+        let mut expired = 0;
+        loop {
+            match self.take(now, |buffer| buffer.pop_if(|_| true)) {
+                Some(leased) if leased.lease.record.is_valid(now) => return (Some(Ok(leased)), expired),
+                Some(_) => expired += 1,
+                None => return (self.take_failure().map(Err), expired),
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Handing out the messages of the buffer, one by one and in batches.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use tokio::{sync::futures::Notified, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    buffer::Leased,
+    delivery::Delivery,
+    handler::Handlers,
+    poll::Poller,
+    receive_all::{follow_resets, receive_from_all},
+    source::DeliveryOrder,
+    start::BrokerStarts,
+};
+use crate::{
+    consumer::{
+        error::ReceiveError,
+        held::HeldMessages,
+        source::{Batch, DeliverySource, Receiver},
+        window::Buffered,
+    },
+    core::{ClientCore, subscriptions::Subscription},
+    observe::ConsumerObserver,
+    offsets::Offsets,
+    runtime::tasks::RestartableTask,
+};
+
+/// What the handles of a consumer share.
+pub(super) struct PopShared {
+    pub(super) client: Arc<ClientCore>,
+    pub(super) subscription: Arc<Subscription>,
+    pub(super) poller: Poller,
+    pub(super) starts: Arc<BrokerStarts>,
+    pub(super) polling: RestartableTask,
+    pub(super) handlers: Arc<Handlers>,
+    pub(super) held: Arc<HeldMessages>,
+    pub(super) order: DeliveryOrder,
+    /// Ends the requests in flight.
+    pub(super) stop: CancellationToken,
+}
+
+impl PopShared {
+    /// Waits for the next entry of the buffer, for a receiver that takes up to `messages`. Cancel safe.
+    async fn next_leased(&self, messages: usize) -> Result<Leased, ReceiveError> {
+        let Self { client, poller, starts, .. } = self;
+        if poller.closing.is_cancelled() {
+            return Err(ReceiveError::Closed);
+        }
+        poller.settings.ordered_messages.store(messages, Relaxed);
+        client.ensure_running();
+        client.tasks.ensure_running(&self.polling, || {
+            starts.group.begin();
+            let resets = follow_resets(Arc::clone(&self.subscription), Offsets::new(Arc::clone(client)));
+            poller.running.track_future(receive_from_all(
+                poller.clone(),
+                Arc::clone(starts),
+                self.order,
+                self.stop.clone(),
+                resets,
+            ))
+        });
+        tokio::select! {
+            biased;
+            next = poller.window.next() => next,
+            () = poller.closing.cancelled() => Err(ReceiveError::Closed),
+        }
+    }
+
+    /// Gives up the messages of an ordered queue that a receiver has left after one with the record of `last`. Those of that record stay,
+    /// because it is settled as a whole.
+    fn leave(&self, last: Option<&Delivery>, mut rest: Vec<Leased>) {
+        let is_of_record = |leased: &mut Leased| {
+            last.is_some_and(|last| Arc::ptr_eq(&last.lease().record, &leased.lease.record))
+        };
+        let kept = rest.extract_if(.., is_of_record).collect();
+        self.poller.release(self.poller.window.update(|buffer| buffer.put_back(kept)));
+        self.poller.release(rest);
+    }
+}
+
+impl DeliverySource for PopShared {
+    type Delivery = Delivery;
+    type Supervisor = Handlers;
+
+    async fn next(&self, _: Receiver) -> Result<Delivery, ReceiveError> {
+        loop {
+            let mut leased = self.next_leased(1).await?;
+            let following = std::mem::take(&mut leased.following);
+            let delivery = self.poller.hand_out(leased);
+            if !following.is_empty() {
+                self.leave(delivery.as_ref(), following);
+            }
+            if let Some(delivery) = delivery {
+                return Ok(delivery);
+            }
+        }
+    }
+
+    async fn begin_batch(&self, _: Receiver, batch: &mut Batch<Delivery>) -> Result<(), ReceiveError> {
+        let mut messages = self.next_leased(batch.max.get()).await?.flatten();
+        // No message of an ordered queue overtakes one that cannot be handed out.
+        while !batch.is_full()
+            && let Some(delivery) = messages.next().and_then(|leased| self.poller.hand_out(leased))
+        {
+            batch.extend([delivery]);
+        }
+        self.leave(batch.iter().last(), messages.collect());
+        Ok(())
+    }
+
+    fn fill(&self, batch: &mut Batch<Delivery>) -> bool {
+        let (Poller { window, closing, .. }, now) = (&self.poller, Instant::now());
+        if !window.read(Buffered::is_open) {
+            self.put_back(batch.extract(|_| true));
+            return false;
+        }
+        // A broker delivers nothing more of an ordered queue until its messages are settled.
+        if self.order == DeliveryOrder::PerQueue {
+            return false;
+        }
+        let is_valid = |next: &Leased| next.lease.record.is_valid(now);
+        while !batch.is_full()
+            && let Some(leased) = window.take(now, |buffer| buffer.pop_if(is_valid))
+        {
+            batch.extend(self.poller.hand_out(leased));
+        }
+        !closing.is_cancelled()
+    }
+
+    /// Half of the invisible time is left to the application.
+    fn batch_deadline(&self, first: &Delivery, wait: Duration) -> Option<Instant> {
+        Instant::now().checked_add(first.invisible_for().map_or(wait, |left| wait.min(left / 2)))
+    }
+
+    fn max_batch_bytes(&self) -> usize {
+        self.poller.window.limits.bytes
+    }
+
+    fn changed(&self) -> Notified<'_> {
+        self.poller.window.changed()
+    }
+
+    fn put_back(&self, deliveries: Vec<Delivery>) {
+        let leased = deliveries
+            .iter()
+            .map(|it| Leased::new(it.message().clone().into(), it.lease().clone()))
+            .collect();
+        self.poller.release(self.poller.window.update(|buffer| buffer.put_back(leased)));
+    }
+
+    fn lend(&self, delivery: &mut Delivery) {
+        delivery.lend(&self.held, &self.handlers.retry, self.client.trace.as_ref());
+    }
+
+    fn observer(&self) -> Option<&ConsumerObserver> {
+        Some(&self.poller.settler.observer)
+    }
+
+    fn supervisor(&self) -> &Arc<Handlers> {
+        &self.handlers
+    }
+}

@@ -1,0 +1,183 @@
+//! Receiving single messages and batches from any kind of consumer.
+
+use std::{mem, num::NonZeroUsize, ops::Deref, sync::Arc, time::Duration};
+
+use tokio::{sync::futures::Notified, task::coop::consume_budget, time::Instant};
+use tracing::{Instrument, Span};
+
+use super::{error::ReceiveError, handler::process::Supervisor};
+use crate::{
+    message::received::ReceivedMessage,
+    observe::{ConsumerObserver, ConsumerOperation},
+    runtime::time::until,
+};
+
+/// The buffer of a consumer, as receivers use it.
+pub(crate) trait DeliverySource: Sync {
+    type Delivery: Deref<Target = ReceivedMessage> + Send + Sync + 'static;
+    type Supervisor: Supervisor<Delivery = Self::Delivery>;
+
+    /// Waits for the next message. Cancel safe.
+    fn next(&self, receiver: Receiver) -> impl Future<Output = Result<Self::Delivery, ReceiveError>> + Send;
+
+    /// Waits for the first message of `batch`, and adds it. Cancel safe.
+    fn begin_batch(
+        &self,
+        receiver: Receiver,
+        batch: &mut Batch<Self::Delivery>,
+    ) -> impl Future<Output = Result<(), ReceiveError>> + Send {
+        async move {
+            batch.extend([self.next(receiver).await?]);
+            Ok(())
+        }
+    }
+
+    /// Adds the buffered messages that may join `batch`, and puts back those that may no longer be delivered. Returns whether waiting can
+    /// bring more.
+    fn fill(&self, batch: &mut Batch<Self::Delivery>) -> bool;
+
+    /// Until when a batch that begins with `first` may `wait` for more. `None` for no limit.
+    fn batch_deadline(&self, first: &Self::Delivery, wait: Duration) -> Option<Instant>;
+
+    fn max_batch_bytes(&self) -> usize;
+
+    /// Waits for the next change of the buffer.
+    fn changed(&self) -> Notified<'_>;
+
+    /// Takes back messages that the application has not seen.
+    fn put_back(&self, deliveries: Vec<Self::Delivery>);
+
+    /// Passes a message to the application, which has to settle it.
+    fn lend(&self, delivery: &mut Self::Delivery);
+
+    /// What shows the calls of `receive` to operators, if anything does.
+    fn observer(&self) -> Option<&ConsumerObserver>;
+
+    fn supervisor(&self) -> &Arc<Self::Supervisor>;
+}
+
+/// Who gets a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Receiver {
+    Application,
+    Handler,
+}
+
+/// When a batch is complete.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BatchLimit {
+    pub(crate) max: NonZeroUsize,
+    /// How long its first message waits for others.
+    pub(crate) wait: Duration,
+}
+
+/// A batch that is being filled.
+pub(crate) struct Batch<D> {
+    deliveries: Vec<D>,
+    /// Of the bodies, after their decompression.
+    bytes: usize,
+    pub(crate) max: NonZeroUsize,
+    max_bytes: usize,
+}
+
+impl<D: Deref<Target = ReceivedMessage>> Batch<D> {
+    pub(crate) const fn is_full(&self) -> bool {
+        self.deliveries.len() >= self.max.get() || self.bytes >= self.max_bytes
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &D> {
+        self.deliveries.iter()
+    }
+
+    pub(crate) fn extend(&mut self, deliveries: impl IntoIterator<Item = D>) {
+        for delivery in deliveries {
+            self.bytes += delivery.body().len();
+            self.deliveries.push(delivery);
+        }
+    }
+
+    /// Takes out the messages that `filter` accepts.
+    pub(crate) fn extract(&mut self, mut filter: impl FnMut(&D) -> bool) -> Vec<D> {
+        let extracted = Vec::from_iter(self.deliveries.extract_if(.., |delivery| filter(delivery)));
+        self.bytes -= extracted.iter().map(|delivery| delivery.body().len()).sum::<usize>();
+        extracted
+    }
+}
+
+/// Puts the messages of a batch back if the wait for it is cancelled.
+struct Filling<'a, S: DeliverySource> {
+    source: &'a S,
+    batch: Batch<S::Delivery>,
+}
+
+impl<S: DeliverySource> Drop for Filling<'_, S> {
+    fn drop(&mut self) {
+        if !self.batch.deliveries.is_empty() {
+            self.source.put_back(mem::take(&mut self.batch.deliveries));
+        }
+    }
+}
+
+/// Waits for a message for the application. Cancel safe.
+pub(crate) async fn receive<S: DeliverySource>(source: &S) -> Result<S::Delivery, ReceiveError> {
+    // A receiver that always finds a message must not keep the requests from its thread.
+    consume_budget().await;
+    let receiving = source.observer().map(|observer| observer.begin(ConsumerOperation::Receive, None));
+    let span = receiving.as_ref().map_or_else(Span::none, |receiving| receiving.span.clone());
+    let mut received = source.next(Receiver::Application).instrument(span).await;
+    if let Ok(delivery) = &mut received {
+        lend(source, delivery);
+        receiving.iter().for_each(|receiving| receiving.add_message(delivery));
+    }
+    receiving.into_iter().for_each(|receiving| receiving.end(&received));
+    received
+}
+
+/// Waits for a batch for the application. Cancel safe.
+pub(crate) async fn receive_batch<S: DeliverySource>(
+    source: &S,
+    limit: BatchLimit,
+) -> Result<Vec<S::Delivery>, ReceiveError> {
+    consume_budget().await;
+    let receiving = source.observer().map(|observer| observer.begin(ConsumerOperation::Receive, None));
+    let span = receiving.as_ref().map_or_else(Span::none, |receiving| receiving.span.clone());
+    let mut received = next_batch(source, Receiver::Application, limit).instrument(span).await;
+    if let Ok(batch) = &mut received {
+        batch.iter_mut().for_each(|delivery| lend(source, delivery));
+        receiving.iter().for_each(|receiving| receiving.add_message(&batch[0]));
+    }
+    receiving.into_iter().for_each(|receiving| receiving.end(&received));
+    received
+}
+
+fn lend<S: DeliverySource>(source: &S, delivery: &mut S::Delivery) {
+    source.supervisor().context(delivery).operations.consumed();
+    source.lend(delivery);
+}
+
+/// Waits for a message, and then for others until `limit`. The batch is not empty. Cancel safe.
+pub(crate) async fn next_batch<S: DeliverySource>(
+    source: &S,
+    receiver: Receiver,
+    limit: BatchLimit,
+) -> Result<Vec<S::Delivery>, ReceiveError> {
+    let batch =
+        Batch { deliveries: Vec::new(), bytes: 0, max: limit.max, max_bytes: source.max_batch_bytes() };
+    let mut filling = Filling { source, batch };
+    let (batch, mut deadline) = (&mut filling.batch, None);
+    loop {
+        if batch.deliveries.is_empty() {
+            source.begin_batch(receiver, batch).await?;
+            deadline = batch.deliveries.first().and_then(|first| source.batch_deadline(first, limit.wait));
+        }
+        let changed = source.changed();
+        let may_grow =
+            source.fill(batch) && !batch.is_full() && deadline.is_none_or(|at| Instant::now() < at);
+        if batch.deliveries.is_empty() {
+            continue;
+        } else if !may_grow {
+            return Ok(mem::take(&mut batch.deliveries));
+        }
+        until(deadline, changed).await;
+    }
+}
