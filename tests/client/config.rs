@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
 use tokio::time::timeout;
 
-use crate::{consumer::receive, network::Network};
+use crate::{consumer::receive, group_network::Cluster, network::Network, pull_network::SECOND};
 
 fn read<T: DeserializeOwned>(value: Value) -> T {
     from_value(value).expect("valid settings")
@@ -191,4 +191,39 @@ async fn each_limit_of_a_group_reaches_its_setter() {
         let error = client.group_consumer("group").config(&config).build().expect_err(key);
         assert!(error.to_string().contains(key), "{error}");
     }
+}
+
+#[tokio::test]
+async fn each_key_for_failures_reaches_its_setter_in_all_consumers() {
+    let client = Network::default().client();
+    for (key, invalid) in
+        [("max_attempts", json!(0)), ("retry_delays", json!([])), ("process_timeout", json!("0s"))]
+    {
+        let config = || json!({key: invalid});
+        let member = client.group_consumer("member").subscribe("orders", MessageFilter::All);
+        for error in [
+            client.consumer("pop", "orders").config(&read(config())).build().expect_err(key),
+            client.pull_consumer("pull", "orders").config(&read(config())).build().expect_err(key),
+            member.config(&read(config())).build().expect_err(key),
+        ] {
+            assert!(error.to_string().contains(key), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_retry_delays_of_a_group_replace_its_retry_delay() {
+    let config = read(json!({"subscribe": {"orders": "*"}, "retry_delay": "0s", "retry_delays": ["1s"]}));
+    Network::default().client().group_consumer("group").config(&config).build().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pull_consumer_is_ordered_by_its_key() {
+    let client = Cluster::with(1, 2).host().client().build().unwrap();
+    let config = read(json!({"start": "earliest", "ordered": true}));
+    let consumer = client.pull_consumer("pull", "orders").config(&config).build().unwrap();
+    let first = consumer.receive().await.unwrap();
+    assert!(timeout(10 * SECOND, consumer.receive()).await.is_err());
+    first.ack();
+    assert_eq!(timeout(SECOND, consumer.receive()).await.unwrap().unwrap().queue_offset(), 1);
 }

@@ -198,6 +198,9 @@ consumer_config!(
         /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`ConsumerBuilder::retry_delays`].
         #[serde(deserialize_with = "values::durations")]
         pub retry_delays: Option<Vec<Duration>>,
+        /// How long a handler may take. See [`ConsumerBuilder::process_timeout`].
+        #[serde(deserialize_with = "values::duration")]
+        pub process_timeout: Option<Duration>,
         /// Which messages are received. See [`ConsumerBuilder::filter`].
         #[serde(deserialize_with = "values::text")]
         pub filter: Option<MessageFilter>,
@@ -213,6 +216,7 @@ impl ConsumerBuilder {
         let builder = set(builder, config.ack_timeout, Self::ack_timeout);
         let builder = set(builder, config.max_attempts, Self::max_attempts);
         let builder = set(builder, config.retry_delays.clone(), Self::retry_delays);
+        let builder = set(builder, config.process_timeout, Self::process_timeout);
         let builder = set(builder, config.filter.clone(), Self::filter);
         config.apply_shared(builder)
     }
@@ -231,6 +235,17 @@ consumer_config!(
         /// How often offsets are committed. See [`PullConsumerBuilder::commit_interval`].
         #[serde(deserialize_with = "values::duration")]
         pub commit_interval: Option<Duration>,
+        /// Deliver a message only when those before it in its queue are settled. See [`PullConsumerBuilder::ordered`]. `false` leaves the
+        /// builder as it is.
+        pub ordered: bool,
+        /// The attempt whose failure makes a dead letter. See [`PullConsumerBuilder::max_attempts`].
+        pub max_attempts: Option<u32>,
+        /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`PullConsumerBuilder::retry_delays`].
+        #[serde(deserialize_with = "values::durations")]
+        pub retry_delays: Option<Vec<Duration>>,
+        /// How long a handler may take. See [`PullConsumerBuilder::process_timeout`].
+        #[serde(deserialize_with = "values::duration")]
+        pub process_timeout: Option<Duration>,
         /// Which messages are received. See [`PullConsumerBuilder::filter`].
         #[serde(deserialize_with = "values::text")]
         pub filter: Option<MessageFilter>,
@@ -242,6 +257,10 @@ impl PullConsumerBuilder {
     pub fn config(self, config: &PullConsumerConfig) -> Self {
         let builder = set(self, config.start, Self::start);
         let builder = set(builder, config.invalid_offset, Self::invalid_offset);
+        let builder = if config.ordered { builder.ordered() } else { builder };
+        let builder = set(builder, config.max_attempts, Self::max_attempts);
+        let builder = set(builder, config.retry_delays.clone(), Self::retry_delays);
+        let builder = set(builder, config.process_timeout, Self::process_timeout);
         let builder = set(builder, config.commit_interval, Self::commit_interval);
         let builder = set(builder, config.filter.clone(), Self::filter);
         config.apply_shared(builder)
@@ -272,9 +291,12 @@ consumer_config!(
         pub broadcast: Option<PathBuf>,
         /// How often a message that fails is delivered. See [`GroupConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,
-        /// The pause before a message is repeated in place. See [`GroupConsumerBuilder::retry_delay`].
+        /// One delay for all attempts of a failed message; `retry_delays` takes precedence. See [`GroupConsumerBuilder::retry_delay`].
         #[serde(deserialize_with = "values::duration")]
         pub retry_delay: Option<Duration>,
+        /// The backoff after failures, as a list such as `["1s", "1m"]`. See [`GroupConsumerBuilder::retry_delays`].
+        #[serde(deserialize_with = "values::durations")]
+        pub retry_delays: Option<Vec<Duration>>,
         /// How long a handler may take. See [`GroupConsumerBuilder::process_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub process_timeout: Option<Duration>,
@@ -305,6 +327,7 @@ impl GroupConsumerBuilder {
         let builder = set(builder, config.broadcast.clone(), Self::broadcast);
         let builder = set(builder, config.max_attempts, Self::max_attempts);
         let builder = set(builder, config.retry_delay, Self::retry_delay);
+        let builder = set(builder, config.retry_delays.clone(), Self::retry_delays);
         let builder = set(builder, config.process_timeout, Self::process_timeout);
         let builder = set(builder, config.handover_timeout, Self::handover_timeout);
         let builder = set(builder, config.rebalance_interval, Self::rebalance_interval);
