@@ -1,4 +1,5 @@
 import java.nio.charset.StandardCharsets;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
@@ -7,7 +8,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 
 /**
  * GroupMember NAME_SERVER GROUP (TOPIC TAGS)...: runs Apache's push consumer until it is killed. Prints "started" once it has queues, and the id of each message
- * that it has processed. A message with the body "later" fails in its first attempt.
+ * that it has processed. A message with the body "later" fails in its first attempt, and one with the body "stuck" never ends.
  */
 public class GroupMember {
     public static void main(String[] args) throws Exception {
@@ -22,7 +23,11 @@ public class GroupMember {
         }
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             MessageExt message = messages.get(0);
-            if (new String(message.getBody(), StandardCharsets.UTF_8).equals("later") && message.getReconsumeTimes() == 0) {
+            String body = new String(message.getBody(), StandardCharsets.UTF_8);
+            while (body.equals("stuck")) {
+                LockSupport.park();
+            }
+            if (body.equals("later") && message.getReconsumeTimes() == 0) {
                 context.setDelayLevelWhenNextConsume(1);
                 return ConsumeConcurrentlyStatus.RECONSUME_LATER;
             }
