@@ -26,6 +26,7 @@ mod consumer_shutdown;
 mod consumer_status;
 mod consumer_stream;
 mod cuts;
+mod delivery_schedules;
 mod deprecated;
 mod error_codes;
 mod evidence;
