@@ -69,7 +69,7 @@ fn read_config(path: &str) -> Result<Config> {
     Ok(serde_json::from_str(fs::read_to_string(path)?.trim_start_matches('\u{feff}'))?)
 }
 
-/// Keeps `file` in existence while the consumer has started and can ask all its brokers.
+/// Keeps `file` in existence while the consumer has started and can ask at least one broker.
 async fn report_readiness(consumer: &Consumer, file: &Path) -> Result<Infallible> {
     while let Err(error) = consumer.start().await {
         if error.is_permanent() {
@@ -78,7 +78,7 @@ async fn report_readiness(consumer: &Consumer, file: &Path) -> Result<Infallible
         tracing::warn!(%error, "not ready");
     }
     loop {
-        set_ready(file, consumer.status().errors().next().is_none())?;
+        set_ready(file, consumer.status().is_ready())?;
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

@@ -1,0 +1,69 @@
+//! Writes a backlog to a database in the order of each queue, with one insert for up to 100 rows or 50 ms.
+
+use std::{
+    error::Error,
+    num::NonZeroUsize,
+    time::{Duration, Instant},
+};
+
+use rocketmq_client::{
+    Client, EmbeddedBroker, HandlerError, Message, MessageFilter, QueuePosition, ReceivedMessage,
+};
+use tokio::{sync::watch, time::sleep};
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let broker = EmbeddedBroker::builder().topic("readings", 4).start().await?;
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    let producer = client.producer("sensors").build()?;
+    for row in 0..BACKLOG {
+        producer.send(Message::new("readings", row.to_string())).await?;
+    }
+
+    // A batch has consecutive messages of one queue. If its insert fails, it is repeated before any later message of that queue.
+    let consumer = client
+        .group_consumer("writers")
+        .subscribe("readings", MessageFilter::All)
+        .start(QueuePosition::Earliest)
+        .ordered()
+        .build()?;
+    consumer.start().await?;
+
+    let (database, began) = (watch::Sender::new(Table::default()), Instant::now());
+    // One insert at a time for each of the four queues.
+    let (concurrency, max_rows) = (NonZeroUsize::try_from(4)?, NonZeroUsize::try_from(100)?);
+    let wait = Duration::from_millis(50);
+    let writing = consumer.run_batches(concurrency, max_rows, wait, |rows| insert(database.clone(), rows));
+    // A service would wait for a signal instead.
+    let stopping = async {
+        drop(database.subscribe().wait_for(|table| table.rows >= BACKLOG).await);
+        let elapsed = began.elapsed();
+        // Waits for the inserts in progress, and commits. That ends `run_batches`.
+        client.shutdown(Duration::from_secs(10)).await;
+        Ok(elapsed)
+    };
+    let (report, elapsed) = tokio::try_join!(writing, stopping)?;
+    assert_eq!(report.acked, u64::from(BACKLOG));
+
+    let Table { inserts, rows } = *database.borrow();
+    let (mean, rate) = (f64::from(rows) / f64::from(inserts), f64::from(rows) / elapsed.as_secs_f64());
+    println!("{rows} rows in {inserts} inserts: {mean:.1} rows per insert, {rate:.0} rows/s");
+    Ok(())
+}
+
+/// What the simulated database has stored.
+#[derive(Clone, Copy, Default)]
+struct Table {
+    inserts: u32,
+    rows: u32,
+}
+
+/// Takes 5 ms, whatever the number of rows.
+async fn insert(database: watch::Sender<Table>, rows: Vec<ReceivedMessage>) -> Result<(), HandlerError> {
+    let count = u32::try_from(rows.len())?;
+    sleep(Duration::from_millis(5)).await;
+    database.send_modify(|table| *table = Table { inserts: table.inserts + 1, rows: table.rows + count });
+    Ok(())
+}
+
+const BACKLOG: u32 = 10_000;
