@@ -19,7 +19,7 @@ use crate::{
     setup::{cluster_of, serving_consumers},
 };
 
-/// The broker treats each queue as one whose first message is no longer in memory.
+/// By itself, the broker would begin POP in each queue as in one whose first message is no longer in memory.
 fn cluster() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
@@ -49,8 +49,9 @@ async fn a_running_consumer_follows_the_number_of_queues() {
     topic.send(1, 0..10).await;
     topic.resize(1);
     topic.send(0, 10..20).await;
-    let received = ack_all(&consumer, 10..20).await;
-    assert!(received.iter().all(|it| matches!(it.body()[0], 10..20 | 109)), "{received:?}");
+    // The first queue is young, whatever the broker's setting for POP says.
+    let received = ack_all(&consumer, (100..110).chain(10..20)).await;
+    assert!(received.iter().all(|it| matches!(it.body()[0], 10..20 | 100..110)), "{received:?}");
     topic.resize(2);
     ack_all(&consumer, 0..10).await;
 }

@@ -211,11 +211,16 @@ fn check_dead_letter(sent: &Sent, dead: &[Dumped]) -> Result<(), String> {
     let is_alike = |letter: &Dumped| {
         letter.tags.as_deref() == Some(sent.tag)
             && letter.properties.get("RETRY_TOPIC") == Some(&sent.topic)
-            && letter.properties.keys().eq(dead[0].properties.keys())
+            && property_names(letter).eq(property_names(&dead[0]))
     };
     let as_planned =
         if sent.failures == MAX_ATTEMPTS { letter.is_some_and(is_alike) } else { letter.is_none() };
     ensure(as_planned, || format!("{sent:?} has the dead letter {letter:?}; the first is {:?}", dead.first()))
+}
+
+/// Without those that a broker adds to each send, and so to a copy but not to a send-back.
+fn property_names(letter: &Dumped) -> impl Iterator<Item = &String> {
+    letter.properties.keys().filter(|name| !["CLUSTER", "MSG_REGION", "TRACE_ON"].contains(&name.as_str()))
 }
 
 fn ensure(holds: bool, finding: impl FnOnce() -> String) -> Result<(), String> {
