@@ -233,8 +233,8 @@ impl Transport {
     /// The version of `peer` (`MQVersion`), before a request with `options` that depends on it. 0 if the peer names none.
     ///
     /// It is the highest [version](Command::version) of the responses on the current connection, so a server that was replaced is asked
-    /// again. If there was no response yet, `probe` is sent, by each caller. It should be a request that the peer answers at once; the
-    /// status does not matter. It ends by the time at which the request has to start.
+    /// again. Responses that a broker passes on from a consumer do not count. If there was no response yet, `probe` is sent, by each
+    /// caller. It should be a request that the peer answers at once; the status does not matter. It ends by the time at which the request has to start.
     ///
     /// # Errors
     ///

@@ -115,12 +115,15 @@ impl Liveness {
         self.instant(self.last_response.load(Relaxed))
     }
 
-    /// A response has this `version`. Only the reader calls this, so no other write can be lost.
+    /// Whether `version` is higher than the one that is recorded.
     #[inline]
-    pub(crate) fn mark_version(&self, version: i32) {
-        if version > self.peer_version.load(Relaxed) {
-            self.peer_version.store(version, Relaxed);
-        }
+    pub(crate) fn is_higher_version(&self, version: i32) -> bool {
+        version > self.peer_version.load(Relaxed)
+    }
+
+    /// Only the reader calls this, so no other write can be lost.
+    pub(crate) fn set_version(&self, version: i32) {
+        self.peer_version.store(version, Relaxed);
     }
 
     pub(crate) fn peer_version(&self) -> Option<i32> {

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{inbound::Inbound, shared::ConnectionShared};
 use crate::{
-    codec::{Command, FrameError, FrameLimits},
+    codec::{Command, FrameError, FrameLimits, command::Code},
     core::{failure::CloseCause, pending::Completions},
     io::{read_buffer::ReadBuffer, stream::ReadHalf},
 };
@@ -145,7 +145,7 @@ impl Reader {
             self.partial_since = None;
             tracing::trace!(peer = %self.shared.keeper.peer, opaque = command.opaque().0, bytes = command.frame_len(), "frame read");
             if command.is_response() {
-                self.shared.liveness.mark_version(command.version());
+                self.learn_version(&command);
                 self.responses.push(command);
             } else {
                 self.inbound.receive(&self.shared, command, now);
@@ -155,6 +155,17 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// Records the version that `response` names, unless the peer has only passed it on from another client.
+    #[inline]
+    fn learn_version(&self, response: &Command) {
+        let ConnectionShared { liveness, table, .. } = &*self.shared;
+        if liveness.is_higher_version(response.version())
+            && table.request_code(response.opaque()).is_some_and(|code| !PASSED_ON.contains(&code))
+        {
+            liveness.set_version(response.version());
+        }
     }
 
     fn complete(&mut self, now: Instant) {
@@ -170,6 +181,9 @@ impl fmt::Debug for Reader {
     }
 }
 
+/// The requests that a broker passes on to a consumer, whose response it returns unchanged: `GET_CONSUMER_RUNNING_INFO` and
+/// `CONSUME_MESSAGE_DIRECTLY`.
+const PASSED_ON: [Code; 2] = [Code(307), Code(309)];
 /// The maximum number of responses completed under one lock.
 const MAX_RESPONSES_PER_LOCK: usize = 8;
 /// The maximum number of reads after the connection has ended, for a socket that never runs empty.

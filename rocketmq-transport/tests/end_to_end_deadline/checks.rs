@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rocketmq_transport::{Certainty, Code, Request, RequestDeadline, test_support::settle};
+use rocketmq_transport::{
+    Certainty, Code, EncodeOptions, FrameLimits, Request, RequestDeadline, Response, test_support::settle,
+};
 use tokio::task::JoinHandle;
 
 use crate::support::*;
@@ -107,4 +109,25 @@ async fn the_connection_after_one_that_was_closed_at_once_is_checked_before_it_i
     assert!(!client.transport.needs_check(&broker(), MAX_SILENCE));
     exchange(&client, &mut peer).await;
     assert_eq!(network.dials(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_a_broker_passes_on_from_a_consumer_does_not_change_its_version() {
+    let (client, mut network) = setup(LARGE_PIPE);
+    let mut peer = connected(&client, &mut network).await;
+    for (code, named, expected) in [(PROBE, 401, 401), (307, 479, 401), (309, 479, 401), (PROBE, 407, 407)] {
+        let call = client.call(within(ms(100)).code(code));
+        let opaque = peer.expect_code(code).await.opaque();
+        let response =
+            Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body: Bytes::new() };
+        let options = EncodeOptions { version: named, ..EncodeOptions::default() };
+        peer.send_raw(&response.encode(opaque, options, &FrameLimits::default()).unwrap()).await;
+        call.succeeds().await;
+        let probe = Request { code: Code(PROBE), header: &(), body: Bytes::new() };
+        assert_eq!(
+            client.transport.peer_version(&broker(), probe, ms(100)).await.unwrap(),
+            expected,
+            "{code}"
+        );
+    }
 }

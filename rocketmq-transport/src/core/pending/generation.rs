@@ -11,7 +11,10 @@ use super::{
     tombstones::{Entry, Status, Tombstones},
 };
 use crate::{
-    codec::{Command, command::Opaque},
+    codec::{
+        Command,
+        command::{Code, Opaque},
+    },
     core::{
         failure::RetireReason,
         generation::PendingRequestOwner,
@@ -165,6 +168,12 @@ impl GenerationTable {
         let unmatched = completions.take_unmatched().next().map(|(_, unmatched)| unmatched);
         let change = if completions.take_drained() { Change::NotifyKeeper } else { Change::Minor };
         (unmatched, change)
+    }
+
+    /// The code of the pending request or tombstone with `opaque`.
+    #[cold]
+    pub(crate) fn request_code(&self, opaque: Opaque) -> Option<Code> {
+        self.inner.lock().entries.get(opaque.0).map(|entry| entry.record.terms.code)
     }
 
     /// Removes `record`, if it is in the table.
