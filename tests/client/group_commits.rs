@@ -5,9 +5,9 @@ use tokio::time::sleep;
 
 use crate::{
     group_brokers::SEND_BACK,
-    group_network::{Cluster, Fault, Host, owned, receive, receive_all, run, started, within},
+    group_network::{Cluster, Fault, Host, ack_all, owned, receive, receive_all, run, started, within},
     network::{COMMIT, MS},
-    pull_network::SECOND,
+    pull_network::{SECOND, queue},
 };
 
 const REFUSE: Fault = Fault::Refuse(16, "no permission");
@@ -123,4 +123,14 @@ async fn the_offset_passes_a_message_that_was_sent_back_with_the_limit_of_its_re
     receive(&consumer).await.retry().await.unwrap();
     assert!(host.seen(SEND_BACK)[0].field("maxReconsumeTimes").is_some_and(|retries| retries == "4"));
     assert!(within(6 * SECOND, || cluster.committed(0) == 1).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_that_is_pushed_and_also_stored_is_followed_once() {
+    let cluster = Cluster::with(1, 5);
+    let consumer = started(cluster.member().commit_interval(SECOND)).await;
+    assert_eq!((ack_all(&consumer).await.len(), cluster.committed(0)), (5, 5));
+    cluster.brokers().announce_reset(&queue(0), 2);
+    cluster.brokers().queue(&queue(0)).committed = Some(2);
+    assert_eq!((ack_all(&consumer).await, cluster.committed(0)), (vec![2, 3, 4], 5));
 }

@@ -346,8 +346,7 @@ impl QueueState {
         }
         self.seek(QueuePosition::Offset(offset));
         self.last_reset = Some(Reset { offset, at: now, epoch: self.epoch });
-        self.stored.is_provisional = false;
-        self.stored.forget();
+        self.stored.followed(offset);
         self.signal(Signal::CommitSoon);
         true
     }

@@ -65,6 +65,12 @@ impl StoredOffset {
         self.confirmed = None;
     }
 
+    /// Records that the queue has followed a reset to `offset`. The operator's tool may have stored that too, which is no further reset.
+    pub(super) fn followed(&mut self, offset: i64) {
+        self.add(offset);
+        (self.confirmed, self.is_provisional) = (None, false);
+    }
+
     /// Records that a pull has ended without a response at `now`. The broker may still hold it, or may have lost the last commits.
     pub(crate) fn lose_contact(&mut self, now: Instant) {
         (self.confirmed, self.possible) = (None, self.recent.len());
