@@ -218,9 +218,10 @@ fn check_dead_letter(sent: &Sent, dead: &[Dumped]) -> Result<(), String> {
     ensure(as_planned, || format!("{sent:?} has the dead letter {letter:?}; the first is {:?}", dead.first()))
 }
 
-/// Without those that a broker adds to each send, and so to a copy but not to a send-back.
+/// Without those that only tell how the letter got to its broker, as a send-back or as a copy.
 fn property_names(letter: &Dumped) -> impl Iterator<Item = &String> {
-    letter.properties.keys().filter(|name| !["CLUSTER", "MSG_REGION", "TRACE_ON"].contains(&name.as_str()))
+    const OF_THE_WAY: [&str; 6] = ["CLUSTER", "MSG_REGION", "TRACE_ON", "REAL_QID", "REAL_TOPIC", "WAIT"];
+    letter.properties.keys().filter(|name| !OF_THE_WAY.contains(&name.as_str()))
 }
 
 fn ensure(holds: bool, finding: impl FnOnce() -> String) -> Result<(), String> {
