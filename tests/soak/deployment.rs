@@ -13,14 +13,16 @@ use rocketmq_tests::{
     apache::{BrokerSpec, Cluster, ClusterSpec, Process, wait_for},
     audit::{Ledger, Resources},
     member::now,
+    relay::Relay,
 };
 use serde_json::json;
 
-use crate::{BROKERS, SHARED_GROUPS, TOPICS, producers::UNIT, relay::Relay, service::LONG_LIVED};
+use crate::{BROKERS, SHARED_GROUPS, TOPICS, producers::UNIT, service::LONG_LIVED};
 
 pub(crate) struct Deployment {
     processes: BTreeMap<Application, Process>,
     pub(crate) relays: Vec<Relay>,
+    round_trip: Duration,
     pub(crate) cluster: Cluster,
     pub(crate) ledger: Ledger,
     pub(crate) patience: Duration,
@@ -44,7 +46,7 @@ pub(crate) enum Application {
 
 impl Deployment {
     /// Starts the cluster.
-    pub(crate) fn start(patience: Duration) -> Result<Self> {
+    pub(crate) fn start(patience: Duration, round_trip: Duration) -> Result<Self> {
         let started = Instant::now();
         let broker = |name| {
             let spec = BrokerSpec::new(name).with_file("conf/logback_broker.xml", BROKER_LOG);
@@ -52,9 +54,11 @@ impl Deployment {
         };
         let cluster =
             Cluster::start(ClusterSpec { brokers: BROKERS.map(broker).into(), ..ClusterSpec::default() })?;
+        let relays = cluster.brokers().into_iter().map(|broker| Relay::open(broker, round_trip));
         Ok(Self {
             processes: BTreeMap::new(),
-            relays: cluster.brokers().into_iter().map(Relay::open).collect::<Result<_, _>>()?,
+            relays: relays.collect::<Result<_, _>>()?,
+            round_trip,
             cluster,
             ledger: Ledger::new(&TOPICS, &BROKERS),
             patience,
@@ -145,7 +149,7 @@ impl Deployment {
     ) -> Result<()> {
         self.relays.remove(broker);
         outage(&mut self.cluster)?;
-        self.relays.insert(broker, Relay::open(self.cluster.brokers()[broker])?);
+        self.relays.insert(broker, Relay::open(self.cluster.brokers()[broker], self.round_trip)?);
         Ok(())
     }
 

@@ -5,13 +5,15 @@ use std::{thread::sleep, time::Duration};
 use anyhow::Result;
 use fastrand::Rng;
 use rocketmq_client::{Client, MessageQueue};
-use rocketmq_tests::apache::{Member, wait_for};
+use rocketmq_tests::{
+    apache::{Member, wait_for},
+    relay::Direction,
+};
 use tokio::runtime::Runtime;
 
 use crate::{
     BROKERS, TOPICS,
     deployment::{Application, Deployment, QUEUES, READ, READ_WRITE},
-    relay::Direction,
 };
 
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,6 @@
 mod deployment;
 mod faults;
 mod producers;
-mod relay;
 mod service;
 
 use std::{
@@ -35,6 +34,9 @@ struct Options {
     /// Decides the order, targets and lengths of the faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// The round trip between our services and the brokers in milliseconds. Java's members connect directly.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(..=200))]
+    round_trip_ms: u64,
     /// Moves a group past unread messages in the first tenth, so that the audit must fail.
     #[arg(long)]
     plant_loss: bool,
@@ -51,8 +53,9 @@ fn main() -> Result<ExitCode> {
     if let [name, name_server, address_map] = &options.service[..] {
         return service::run(name, name_server, address_map).map(|()| ExitCode::SUCCESS);
     }
-    println!("{} messages, seed {}", options.messages, options.seed);
-    let mut deployment = Deployment::start(Duration::from_secs(options.patience))?;
+    let round_trip = Duration::from_millis(options.round_trip_ms);
+    println!("{} messages, seed {}, round trip {round_trip:?}", options.messages, options.seed);
+    let mut deployment = Deployment::start(Duration::from_secs(options.patience), round_trip)?;
     let resources = soak(&mut deployment, &options);
     // A run that has stopped early is audited too, which names the messages that it waited for.
     let resources = resources.inspect_err(|error| deployment.note(format!("stopped: {error:#}"))).ok();

@@ -5,3 +5,4 @@ pub mod audit;
 #[cfg(any(test, doctest))]
 mod documents;
 pub mod member;
+pub mod relay;

@@ -21,6 +21,7 @@ use super::{
     run_folder::RunFolder,
     wait::wait_until,
 };
+use crate::relay::Relay;
 
 /// The cluster to start. The default is version 5.5.0 with one name server and one broker, `broker-a`.
 #[derive(Clone, Debug)]
@@ -378,7 +379,7 @@ fn check_index(broker: SocketAddr) -> Result<(), String> {
 fn check_registered(name_servers: &[SocketAddr], broker: SocketAddr) -> Result<(), String> {
     name_servers.iter().try_for_each(|&name_server| {
         let table = text(rpc::call(name_server, GET_BROKER_CLUSTER_INFO, &[], ""))?;
-        if table.contains(&quoted(broker)) { Ok(()) } else { Err(table) }
+        if lists_broker(&table, broker) { Ok(()) } else { Err(table) }
     })
 }
 
@@ -388,6 +389,11 @@ fn text(response: Result<Vec<u8>, HarnessError>) -> Result<String, String> {
 
 fn list(addresses: &[SocketAddr]) -> String {
     addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(";")
+}
+
+/// Whether a response of a name server has the address of the broker, or that of its relay.
+fn lists_broker(response: &str, broker: SocketAddr) -> bool {
+    [broker, Relay::address(broker)].iter().any(|&address| response.contains(&quoted(address)))
 }
 
 fn quoted(address: SocketAddr) -> String {

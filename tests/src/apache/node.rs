@@ -20,6 +20,7 @@ use super::{
     process::{Process, watched},
     wait::{CheckFailed, wait_until},
 };
+use crate::relay;
 
 /// The configuration of a broker.
 #[derive(Clone, Debug)]
@@ -66,6 +67,13 @@ impl BrokerSpec {
     #[must_use]
     pub fn with_timer_slack(self, slack: Duration) -> Self {
         Self { timer_slack: slack, ..self }
+    }
+
+    /// Makes the broker register the address of its [`Relay`](relay::Relay), so that all clients connect to that. The caller opens the relay.
+    /// The requests of the harness do not pass it.
+    #[must_use]
+    pub fn behind_relay(self) -> Self {
+        self.with("brokerIP1", relay::IP.to_string())
     }
 
     /// The same broker inside a proxy in local mode, and the remoting address of that proxy. It opens some time after the broker's.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use super::{Cluster, GET_ROUTEINFO_BY_TOPIC, LIMIT, check_registered, quoted, text};
+use super::{Cluster, GET_ROUTEINFO_BY_TOPIC, LIMIT, check_registered, lists_broker, text};
 use crate::apache::{error::HarnessError, rpc, wait::wait_until};
 
 /// The settings of a topic at one broker, as a name server has them.
@@ -62,7 +62,7 @@ impl Cluster {
     fn check_route(&self, topic: &str, expected: impl Fn(&QueueData) -> bool) -> Result<(), String> {
         self.name_servers().into_iter().try_for_each(|name_server| {
             let route = text(rpc::call(name_server, GET_ROUTEINFO_BY_TOPIC, &[("topic", topic)], ""))?;
-            let is_complete = self.brokers.iter().all(|broker| route.contains(&quoted(broker.address())));
+            let is_complete = self.brokers.iter().all(|broker| lists_broker(&route, broker.address()));
             let is_expected = queue_data(&route).is_some_and(|brokers| brokers.iter().all(&expected));
             if is_complete && is_expected { Ok(()) } else { Err(route) }
         })

@@ -1,0 +1,200 @@
+//! A TCP relay that stands for the network between clients and a broker: it delays both directions, and can lose bytes.
+
+use std::{
+    io::{self, BufWriter, Read, Write},
+    net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        mpsc::{self, Receiver},
+    },
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+/// Forwards connections to a broker. Dropping it closes them, and new ones are refused.
+///
+/// Each direction of a connection has a thread that reads and one that writes, so the delay does not limit the throughput.
+#[derive(Debug)]
+pub struct Relay {
+    shared: Arc<RelayShared>,
+    acceptor: Option<JoinHandle<()>>,
+}
+
+/// One direction of all connections.
+#[derive(Clone, Copy, Debug)]
+pub enum Direction {
+    /// From the clients to the broker.
+    Requests,
+    /// From the broker to the clients.
+    Responses,
+}
+
+impl Relay {
+    /// The address of the relay of `broker`: its port at another loopback address, where no outgoing connection takes it while the
+    /// relay is closed.
+    #[must_use]
+    pub fn address(broker: SocketAddr) -> SocketAddr {
+        (IP, broker.port()).into()
+    }
+
+    /// Listens at the [`address`](Self::address) for `broker`. Each direction is delayed by half of `round_trip`.
+    ///
+    /// # Errors
+    ///
+    /// The address is in use.
+    pub fn open(broker: SocketAddr, round_trip: Duration) -> io::Result<Self> {
+        let listener = TcpListener::bind(Self::address(broker))?;
+        let shared = Arc::new(RelayShared {
+            broker,
+            delay_ns: AtomicU64::new(0),
+            bytes_left: [usize::MAX; 2].map(AtomicUsize::new),
+            connections: Mutex::new(Some(Vec::new())),
+        });
+        let mut relay = Self { shared: Arc::clone(&shared), acceptor: None };
+        relay.set_round_trip(round_trip);
+        relay.acceptor = Some(thread::spawn(move || {
+            for client in listener.incoming().take_while(|_| shared.connections().is_some()).flatten() {
+                let shared = Arc::clone(&shared);
+                thread::spawn(move || shared.serve(client));
+            }
+        }));
+        Ok(relay)
+    }
+
+    /// Changes the delay of all bytes that arrive from now on.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        self.shared.delay_ns.store((round_trip / 2).as_nanos() as u64, Relaxed);
+    }
+
+    /// Discards everything in `direction` after `bytes` more.
+    pub fn cut(&self, direction: Direction, bytes: usize) {
+        self.shared.bytes_left[direction as usize].store(bytes, Relaxed);
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        let connections = self.shared.connections().take().unwrap_or_default();
+        connections.iter().filter_map(Weak::upgrade).for_each(|sockets| close(&sockets));
+        // A connection wakes the acceptor. The address is free when that thread has ended.
+        if let (Ok(_waker), Some(acceptor)) =
+            (TcpStream::connect(Self::address(self.shared.broker)), self.acceptor.take())
+        {
+            _ = acceptor.join();
+        }
+    }
+}
+
+#[derive(Debug)]
+struct RelayShared {
+    broker: SocketAddr,
+    /// The delay of one direction.
+    delay_ns: AtomicU64,
+    /// The bytes that still pass in each [`Direction`].
+    bytes_left: [AtomicUsize; 2],
+    /// `None` once the relay is closed.
+    connections: Mutex<Option<Vec<Weak<Sockets>>>>,
+}
+
+/// The sockets that each [`Direction`] reads from: the client's, and the broker's.
+type Sockets = [TcpStream; 2];
+/// The bytes of one read, and when they are due.
+type Chunk = (Instant, Vec<u8>);
+
+impl RelayShared {
+    fn serve(&self, client: TcpStream) -> io::Result<()> {
+        let sockets = Arc::new([client, TcpStream::connect(self.broker)?]);
+        sockets.iter().try_for_each(|socket| socket.set_nodelay(true))?;
+        match &mut *self.connections() {
+            Some(connections) => {
+                connections.retain(|connection| connection.strong_count() > 0);
+                connections.push(Arc::downgrade(&sockets));
+            }
+            None => return Ok(()),
+        }
+        thread::scope(|scope| {
+            scope.spawn(|| self.forward(&sockets, Direction::Requests));
+            self.forward(&sockets, Direction::Responses);
+        });
+        Ok(())
+    }
+
+    /// Forwards one direction until its stream ends or fails.
+    fn forward(&self, sockets: &Sockets, direction: Direction) {
+        let place = direction as usize;
+        let (mut from, to) = (&sockets[place], &sockets[1 - place]);
+        thread::scope(|scope| {
+            let (sender, chunks) = mpsc::sync_channel(MAX_CHUNKS);
+            scope.spawn(move || write_when_due(&chunks, to).unwrap_or_else(|_| close(sockets)));
+            let mut buffer = vec![0; READ_BYTES];
+            while let Ok(read @ 1..) = from.read(&mut buffer) {
+                let due = Instant::now() + Duration::from_nanos(self.delay_ns.load(Relaxed));
+                let allowed =
+                    self.bytes_left[place].update(Relaxed, Relaxed, |left| left.saturating_sub(read));
+                if sender.send((due, buffer[..read.min(allowed)].to_vec())).is_err() {
+                    break;
+                }
+            }
+        });
+    }
+
+    fn connections(&self) -> MutexGuard<'_, Option<Vec<Weak<Sockets>>>> {
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Small chunks that are due together share a write.
+fn write_when_due(chunks: &Receiver<Chunk>, socket: &TcpStream) -> io::Result<()> {
+    let mut output = BufWriter::new(socket);
+    while let Ok(first) = chunks.recv() {
+        for (due, bytes) in [first].into_iter().chain(chunks.try_iter()) {
+            if due > Instant::now() {
+                output.flush()?;
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+            }
+            output.write_all(&bytes)?;
+        }
+        output.flush()?;
+    }
+    socket.shutdown(Shutdown::Write)
+}
+
+/// Also wakes the threads that wait for the sockets.
+fn close(sockets: &Sockets) {
+    for socket in sockets {
+        // It fails if the peer has closed the connection already.
+        _ = socket.shutdown(Shutdown::Both);
+    }
+}
+
+/// The address at which all relays listen.
+pub(crate) const IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+const READ_BYTES: usize = 256 << 10;
+/// The reads that wait in one direction. Far more than arrive within a delay, so only a peer that stops reading stops the other.
+const MAX_CHUNKS: usize = 4_096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bytes_are_delayed_then_cut_and_the_drop_frees_the_address() {
+        let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let (address, round_trip) = (server.local_addr().unwrap(), Duration::from_millis(20));
+        let relay = Relay::open(address, round_trip).unwrap();
+        let mut client = TcpStream::connect(Relay::address(address)).unwrap();
+        let (echo, _) = server.accept().unwrap();
+        thread::spawn(move || io::copy(&mut &echo, &mut &echo));
+
+        relay.cut(Direction::Responses, 2);
+        let start = Instant::now();
+        client.write_all(b"ping").unwrap();
+        client.read_exact(&mut [0; 2]).unwrap();
+        assert!(start.elapsed() >= round_trip);
+
+        drop(relay);
+        assert_eq!(client.read(&mut [0; 2]).unwrap(), 0);
+        Relay::open(address, round_trip).unwrap();
+    }
+}
