@@ -8,7 +8,10 @@ use rocketmq_client::{
     BrokerSelection, Client, GroupConsumer, GroupConsumerBuilder, Message, MessageFilter, MessageQueue,
     QueuePosition, ReceivedMessage, ResetPoint, SendOptions,
 };
-use rocketmq_tests::apache::{Cluster, Process};
+use rocketmq_tests::{
+    apache::{Cluster, Process},
+    relay::Relay,
+};
 use rocketmq_transport::{Code, Request, RequestDeadline, Transport, TransportConfig};
 use serde_json::{Value, json};
 use tokio::{
@@ -143,6 +146,45 @@ async fn a_pull_consumer_follows_a_reset_that_the_held_pull_of_its_predecessor_u
     topic.reset(ResetPoint::Earliest).await;
     assert_eq!(pull::receive(&new, 20).await, Vec::from_iter(0..20));
     new.shutdown(BUDGET).await;
+}
+
+/// The broker tells the reset to one of the pulls in flight. The responses to the others are from the old position.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_several_pulls_in_flight_delivers_everything_from_a_reset_on() {
+    let (stored, target) = (4 * BACKLOG, 1_001);
+    let topic = Topic::with(cluster_for_consumers(), "reset-pipelined", stored).await;
+    let broker = topic.cluster.brokers()[0];
+    let _relay = Relay::open(broker, Duration::from_millis(10)).unwrap();
+    let client = Client::builder().namesrv(&topic.cluster.namesrv().to_string());
+    let client = client.address_map(&format!("{broker}={}", Relay::address(broker))).build().unwrap();
+    let member = client.group_consumer(topic.name).subscribe(topic.name, MessageFilter::All);
+    let member = member.start(QueuePosition::Earliest).build().unwrap();
+    let next_offset = async || {
+        let delivery = next(&member).await;
+        let offset = delivery.queue_offset();
+        delivery.ack();
+        offset
+    };
+
+    // One of the requests may be a commit or a heartbeat.
+    let mut expected = 0;
+    while expected < BACKLOG || client.usage().client.requests < 3 {
+        assert!(expected < stored, "the member never had several pulls in flight");
+        assert_eq!(next_offset().await, expected);
+        expected += 1;
+    }
+    topic.cluster.reset_offset(topic.name, topic.name, 0, target).unwrap();
+
+    // Messages from before the reset may still arrive, in their order.
+    let mut offset = next_offset().await;
+    while offset == expected {
+        (offset, expected) = (next_offset().await, expected + 1);
+    }
+    assert_eq!(offset, target);
+    for expected in target + 1..stored {
+        assert_eq!(next_offset().await, expected);
+    }
+    member.shutdown(BUDGET).await;
 }
 
 /// Version 4 only passes a reset on to the members, and the only one does not own the queue.
