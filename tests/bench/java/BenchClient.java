@@ -121,6 +121,8 @@ public abstract class BenchClient {
                 return new Committing(inFlight, body(options));
             case "consumer":
                 return new Consuming(options, false);
+            case "tuned-consumer":
+                return new Consuming(options, false).tuned();
             case "pop-consumer":
                 return new Consuming(options, true);
             default:
@@ -340,12 +342,24 @@ public abstract class BenchClient {
         private final DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
         private final String broker;
         private final String topic;
+        private final String tag;
         private final boolean pops;
 
         Consuming(Map<String, String> options, boolean pops) {
             broker = options.get("--broker");
             topic = options.getOrDefault("--timed-topic", TOPIC);
+            tag = options.getOrDefault("--tag", "*");
             this.pops = pops;
+        }
+
+        /** The largest pulls that the client allows, a buffer that does not stop them, and fewer calls of the listener. */
+        Consuming tuned() {
+            consumer.setPullBatchSize(1_024);
+            consumer.setPullBatchSizeInBytes(4 << 20);
+            consumer.setPullThresholdForQueue(8_192);
+            consumer.setConsumeConcurrentlyMaxSpan(65_535);
+            consumer.setConsumeMessageBatchMaxSize(32);
+            return this;
         }
 
         @Override
@@ -361,7 +375,7 @@ public abstract class BenchClient {
             consumer.setInstanceName(producer.getInstanceName());
             consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
             consumer.setAwaitTerminationMillisWhenShutdown(LIMIT_MILLIS);
-            consumer.subscribe(topic, "*");
+            consumer.subscribe(topic, tag);
             consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
                 messages.forEach(message -> receive(message.getBody(), start, received));
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;

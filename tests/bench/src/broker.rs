@@ -3,7 +3,10 @@
 use std::{cell::Cell, net::SocketAddr, time::Duration};
 
 use rocketmq_client::{Message, Producer};
-use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec};
+use rocketmq_tests::{
+    apache::{BrokerSpec, Cluster, ClusterSpec},
+    relay::Relay,
+};
 use tokio::{
     runtime::{Builder, Runtime},
     task::JoinSet,
@@ -11,6 +14,7 @@ use tokio::{
 
 use crate::{
     Result, messages,
+    network::Scenario,
     server::Backend,
     wire::{GROUP, TOPIC, TOPIC_QUEUES},
 };
@@ -20,6 +24,7 @@ pub(crate) struct Broker {
     pub(crate) producer: Producer,
     pub(crate) runtime: Runtime,
     pub(crate) cluster: Cluster,
+    relay: Option<Relay>,
     timed_topics: Cell<usize>,
 }
 
@@ -27,9 +32,12 @@ impl Broker {
     /// Starts the servers with an empty [`TOPIC`].
     pub(crate) fn start(backend: Backend) -> Result<Self> {
         // A broker needs its timer wheel to serve POP consumers.
-        let has_timers = backend == Backend::Stored;
+        let has_timers = backend != Backend::Apache;
         let broker = BrokerSpec::new("broker-a").with("timerWheelEnable", has_timers.to_string());
+        let is_relayed = backend == Backend::Relayed;
+        let broker = if is_relayed { broker.behind_relay() } else { broker };
         let cluster = Cluster::start(ClusterSpec { brokers: vec![broker], ..ClusterSpec::default() })?;
+        let relay = is_relayed.then(|| Relay::open(cluster.brokers()[0], Duration::ZERO)).transpose()?;
         cluster.create_topic(TOPIC, TOPIC_QUEUES)?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let producer = Producer::builder(GROUP).namesrv(&cluster.namesrv().to_string());
@@ -37,13 +45,22 @@ impl Broker {
             producer: producer.timeout(SEND_LIMIT).build()?,
             runtime,
             cluster,
+            relay,
             timed_topics: Cell::new(0),
         })
     }
 
-    /// The addresses of the name server and of the broker.
+    /// The addresses of the name server and of the broker, as clients use them.
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
-        vec![self.cluster.namesrv(), self.cluster.brokers()[0]]
+        let broker = self.cluster.brokers()[0];
+        vec![self.cluster.namesrv(), if self.relay.is_some() { Relay::address(broker) } else { broker }]
+    }
+
+    /// Sets the delay of the relay, and the settings of the broker.
+    pub(crate) fn set_scenario(&self, scenario: Scenario) -> Result<()> {
+        self.relay.as_ref().ok_or("the broker has no relay")?.set_round_trip(scenario.round_trip());
+        self.cluster.request(0, UPDATE_BROKER_CONFIG, &[], &scenario.broker_settings())?;
+        Ok(())
     }
 
     /// Fills the queues of a topic evenly, and waits until all messages can be read.
@@ -72,4 +89,6 @@ impl Broker {
     }
 }
 
+/// From Apache's `RequestCode`.
+const UPDATE_BROKER_CONFIG: i32 = 25;
 const SEND_LIMIT: Duration = Duration::from_secs(60);

@@ -44,6 +44,8 @@ pub(crate) enum Kind {
     BatchingProducer,
     /// The same with `submit` and 1,000 sharding keys. Messages are in flight from their submission on.
     OrderedProducer,
+    /// The same with `submit` and no keys.
+    SubmittingProducer,
     /// The same with bodies of JSON, which are compressed with zlib.
     CompressingProducer,
     /// The same with a transaction for each message, which is committed at once.
@@ -56,6 +58,8 @@ pub(crate) enum Kind {
     PullConsumer,
     /// `rocketmq_client::GroupConsumer`.
     GroupConsumer,
+    /// The same with one pull per queue in flight.
+    GroupOnePull,
     /// Pulls messages from a broker and reads nothing but the next offset.
     RawConsumer,
     /// `rocketmq_client::Offsets`: one call for all queues.
@@ -64,6 +68,12 @@ pub(crate) enum Kind {
     OffsetCalls,
     /// The command line `rmq produce`, which must be in the folder of this program.
     Rmq,
+    /// `rmq consume --mode group`.
+    RmqGroup,
+    /// `rmq consume --mode pull`.
+    RmqPull,
+    /// `rmq consume --mode pop`.
+    RmqPop,
 }
 
 /// A caller that shares its connection with its clones.
@@ -105,21 +115,17 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
             let producer = producer::OurProducer::new(options, kind)?;
             closed_loop(options, probe, vec![producer; in_flight]).await
         }
-        Kind::OrderedProducer => closed_loop(options, probe, vec![producer::Submitting::new(options)?]).await,
+        Kind::OrderedProducer | Kind::SubmittingProducer => {
+            closed_loop(options, probe, vec![producer::Submitting::new(options, kind)?]).await
+        }
         Kind::Transactions => {
             closed_loop(options, probe, vec![producer::Committing::new(options)?; in_flight]).await
         }
         Kind::RawProducer => {
             closed_loop(options, probe, raw_producer::RawProducer::connect(options).await?).await
         }
-        Kind::Consumer => {
-            closed_loop(options, probe, vec![consumer::PopCaller::new(options)?; in_flight]).await
-        }
-        Kind::PullConsumer => {
-            closed_loop(options, probe, vec![consumer::PullCaller::new(options)?; in_flight]).await
-        }
-        Kind::GroupConsumer => {
-            closed_loop(options, probe, vec![consumer::GroupCaller::new(options)?; in_flight]).await
+        Kind::Consumer | Kind::PullConsumer | Kind::GroupConsumer | Kind::GroupOnePull => {
+            consumer::run(kind, options).await
         }
         Kind::RawConsumer => {
             closed_loop(options, probe, raw_consumer::RawConsumer::connect(options).await?).await
@@ -128,7 +134,10 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
         Kind::OffsetCalls => {
             closed_loop(options, probe, offsets::OffsetCaller::connect(options).await?).await
         }
-        Kind::Rmq => rmq::measure(options),
+        Kind::Rmq => rmq::produce(options),
+        Kind::RmqGroup => rmq::consume(options, "group"),
+        Kind::RmqPull => rmq::consume(options, "pull"),
+        Kind::RmqPop => rmq::consume(options, "pop"),
     }
 }
 

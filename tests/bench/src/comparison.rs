@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::{
-    ClientOptions, Load, Measurement, Result, jvm::Jvms, metric::Metric, program::ClientProgram,
-    quartiles::Quartiles, server::Backend, servers::Server, syscalls::SyscallCounter,
+    ClientOptions, Load, Measurement, Result, jvm::Jvms, messages, metric::Metric, network::Scenario,
+    program::ClientProgram, quartiles::Quartiles, server::Backend, servers::Server, syscalls::SyscallCounter,
 };
 
 /// Clients to be compared under the same load.
@@ -29,7 +29,7 @@ pub(crate) enum Part {
     Heap,
     /// The transport with few and with many pending requests.
     Pending,
-    /// The transport at half of its own rate in [`Part::Transports`].
+    /// The transport and `raw-full`, both at half of the rate of the transport in [`Part::Transports`].
     HalfLoad,
     /// The transport and the bare pipe, each in plain text and over TLS.
     Tls,
@@ -57,6 +57,18 @@ pub(crate) enum Part {
     Consumers,
     /// The time from send to receipt at a low rate.
     Receipts,
+    /// Clients that reach Apache's broker through a relay with a delay.
+    Network(Scenario),
+}
+
+impl Part {
+    /// The name on the command line and in the progress.
+    pub(crate) fn name(self) -> String {
+        match self {
+            Self::Network(scenario) => format!("{scenario:?}"),
+            part => format!("{part:?}"),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -96,7 +108,7 @@ pub(crate) fn with_pending(client: &str, pending: usize) -> String {
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}: {}", self.part, self.load)
+        write!(f, "{}: {}", self.part.name(), self.load)
     }
 }
 
@@ -120,6 +132,7 @@ impl Comparison {
             | Part::SystemCalls => Backend::Apache,
             Part::EmbeddedBroker => Backend::Embedded,
             Part::Consumers | Part::Receipts => Backend::Stored,
+            Part::Network(_) => Backend::Relayed,
             Part::Offsets | Part::OffsetCounts => Backend::Delayed,
             _ => Backend::Neutral,
         }
@@ -174,6 +187,8 @@ impl Comparison {
             pending: client.pending,
             rate,
             timed_topic,
+            tag: (self.part == Part::Network(Scenario::Filtered)).then(|| messages::TAG.to_owned()),
+            broker_process: server.broker().ok().map(|broker| broker.cluster.process_ids()[0]),
             warm_up_ms,
             millis: self.millis,
         };
@@ -186,8 +201,9 @@ impl Comparison {
             Server::Apache(broker) => {
                 // Otherwise this client would share the processors with the work that the previous one has left.
                 broker.cluster.wait_for_index()?;
-                // The first responses to thousands of single sends take that long.
-                run(options(None, if self.load.in_flight > 1_000 { 400 } else { 200 }))
+                // The first responses to thousands of single sends take that long, and so does a consumer to adapt to a round trip.
+                let starts_slowly = self.load.in_flight > 1_000 || self.backend() == Backend::Relayed;
+                run(options(None, if starts_slowly { 400 } else { 200 }))
             }
         }
     }

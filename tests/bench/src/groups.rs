@@ -29,7 +29,7 @@ type Pairs<T> = Vec<[T; 2]>;
 #[derive(Default)]
 struct Figures {
     /// For each of [`BACKLOG_QUEUES`].
-    backlogs: [Pairs<Measurement>; 3],
+    backlogs: [Pairs<Measurement>; 2],
     /// For each of [`ORDERED_CONCURRENCY`].
     ordered: [Pairs<Measurement>; 2],
     /// A join and a leave.
@@ -77,13 +77,10 @@ impl Figures {
             client.measure("concurrent", &topics::backlog(BACKLOG_QUEUES[place]), CONCURRENCY, STORED)
         };
         drain(ours, 0)?;
-        // The few queues come first, since the peak of memory is that of the process.
-        for (places, limit) in [(0..1, 2 * warm_up_limit), (1..3, warm_up_limit)] {
-            eprintln!("  backlogs in {:?} queues", &BACKLOG_QUEUES[places.clone()]);
-            jvm::warm_up("java", limit, jvm::SETTLED_RUNS, || drain(java, places.end - 1))?;
-            for place in (0..rounds).flat_map(|_| places.clone()) {
-                self.backlogs[place].push([drain(ours, place)?, drain(java, place)?]);
-            }
+        eprintln!("  backlogs in {BACKLOG_QUEUES:?} queues");
+        jvm::warm_up("java", 2 * warm_up_limit, jvm::SETTLED_RUNS, || drain(java, 1))?;
+        for place in (0..rounds).flat_map(|_| 0..BACKLOG_QUEUES.len()) {
+            self.backlogs[place].push([drain(ours, place)?, drain(java, place)?]);
         }
         Ok(())
     }
@@ -112,8 +109,8 @@ impl Figures {
 }
 
 const QUEUES: u32 = 4;
-const BACKLOG_QUEUES: [u32; 3] = [QUEUES, 100, 1_000];
-const BACKLOG_ROUNDS: usize = 9;
+const BACKLOG_QUEUES: [u32; 2] = [100, 1_000];
+const BACKLOG_ROUNDS: usize = 5;
 const CONCURRENCY: usize = CONSUMER_LOAD.in_flight;
 const ORDERED_CONCURRENCY: [usize; 2] = [CONCURRENCY, 256];
 /// Messages for each handler that can run at the same time, so that a run takes about a second.

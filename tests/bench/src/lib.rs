@@ -14,6 +14,7 @@ mod groups;
 mod jvm;
 mod messages;
 mod metric;
+mod network;
 mod open_loop;
 mod pending;
 mod plan;

@@ -1,12 +1,15 @@
 //! The messages that consumers receive: many that are stored before they start, and some that are sent meanwhile.
 
-use std::time::{Duration, SystemTime, SystemTimeError, UNIX_EPOCH};
+use std::{
+    thread,
+    time::{Duration, Instant, SystemTime, SystemTimeError, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use rocketmq_client::{Message, MessageQueue, Producer, SendOptions};
 use tokio::time::sleep;
 
-use crate::{Result, targets::CONSUMER_LOAD, wire::decimal};
+use crate::{ClientOptions, Result, targets::CONSUMER_LOAD, wire::decimal};
 
 /// The topic of the messages that are sent meanwhile.
 pub(crate) const TIMED_TOPIC: &str = "BenchTimedTopic";
@@ -14,16 +17,31 @@ pub(crate) const TIMED_TOPIC: &str = "BenchTimedTopic";
 pub(crate) const RATE: u64 = 200;
 /// More messages than a consumer receives in a run.
 pub(crate) const STORED: u32 = 960_000;
+/// The tag of one stored message in [`TAGGED`]. The others have none.
+pub(crate) const TAG: &str = "wanted";
+const TAGGED: u32 = 4;
 /// Messages that are sent at once. The broker stores each as a record of its own.
 pub(crate) const BATCH: u32 = 160;
 
 /// Fills the queues of a topic evenly.
 pub(crate) async fn store(producer: &Producer, topic: &str, queues: u32, count: u32) -> Result<()> {
     for queue in (0..count / BATCH).map(|batch| batch % queues) {
-        let batch = Vec::from_iter((0..BATCH).map(|_| Message::new(topic, body())));
+        let batch = Vec::from_iter((0..BATCH).map(|number| {
+            let message = Message::new(topic, body());
+            if number % TAGGED == 0 { message.with_tag(TAG) } else { message }
+        }));
         producer.send_batch(&batch, to_queue(topic, queue)).await?;
     }
     Ok(())
+}
+
+/// Waits for `time`, or until a consumer has `received` three quarters of its stored messages. After that, a queue may be empty.
+pub(crate) fn wait_while_backlog_lasts(options: &ClientOptions, time: Duration, received: impl Fn() -> u64) {
+    let backlog = if options.tag.is_some() { STORED / TAGGED } else { STORED };
+    let end = Instant::now() + time;
+    while Instant::now() < end && received() < u64::from(backlog / 4 * 3) {
+        thread::sleep(Duration::from_millis(50));
+    }
 }
 
 pub(crate) fn body() -> Bytes {

@@ -1,4 +1,8 @@
-//! The open loop: requests are sent when they are due, whether or not those before them got their response.
+//! The open loop: requests are due at a fixed rate, whether or not those before them got their response.
+//!
+//! A fixed number of callers take the due requests in order. With a task for each request, a pause of a millisecond would overflow
+//! the local queue of the runtime's worker, which holds 256 tasks. The rest would starve in the shared queue, and the times would be
+//! those of the scheduler.
 
 use std::{
     mem,
@@ -11,18 +15,13 @@ use std::{
 };
 
 use rocketmq_bench_client::{TIMED, announce_first_response, measure};
+use tokio::{sync::Semaphore, task::JoinSet};
 
 use crate::{ClientOptions, Measurement, Result, clients::Multiplexed};
 
-#[derive(Default)]
-struct Responses {
-    count: AtomicU64,
-    times: Mutex<Vec<u64>>,
-}
-
 /// Sends `rate` requests per second, spread over `callers`.
 ///
-/// Times start when a request is due, so they include the delay of the pacing: up to [`TICK`] and the wake-up.
+/// Times start when a request is due, so they include the wait for a free caller, and the delay of the pacing: up to [`TICK`] and the wake-up.
 pub(crate) async fn run<C: Multiplexed>(
     options: &ClientOptions,
     rate: u64,
@@ -32,50 +31,63 @@ pub(crate) async fn run<C: Multiplexed>(
         caller.call().await?;
     }
     announce_first_response();
-    let (callers, responses) = (Arc::from(callers), Arc::new(Responses::default()));
-    let count = || responses.count.load(Ordering::Relaxed);
+    let schedule = Arc::new(Schedule::new(rate));
+    let callers = callers.iter().cycle().take(options.load.in_flight).cloned();
+    let mut tasks = JoinSet::from_iter(callers.map(|caller| Arc::clone(&schedule).call_when_due(caller)));
+    let (count, mut released) = (|| schedule.responses.load(Ordering::Relaxed), 0);
     let measurement = measure(options, None, count, |time| {
-        responses.times().clear();
-        send(&callers, &responses, rate, time);
+        schedule.times().clear();
+        let end = Instant::now() + time;
+        while Instant::now() < end {
+            let due = (schedule.start.elapsed().as_secs_f64() * schedule.rate) as usize;
+            let (schedule, count) = (Arc::clone(&schedule), due - mem::replace(&mut released, due));
+            // In a task, so that the runtime is woken once for all callers.
+            tokio::spawn(async move { schedule.due.add_permits(count) });
+            thread::sleep(TICK);
+        }
     })?;
-    let times = mem::take(&mut *responses.times());
+    if let Some(failed) = tasks.try_join_next() {
+        failed??;
+    }
+    let times = mem::take(&mut *schedule.times());
     Ok(measurement.with_times(times))
 }
 
-/// Sends requests for `time`, each in a task of its own. The tasks of all requests that are due are spawned by one task,
-/// so that the runtime is woken once for them.
-fn send<C: Multiplexed>(callers: &Arc<[C]>, responses: &Arc<Responses>, rate: u64, time: Duration) {
-    let start = Instant::now();
-    let gap = Duration::from_secs(1).div_f64(rate as f64);
-    let mut sent = 0;
-    while start.elapsed() < time {
-        let due = (start.elapsed().as_secs_f64() * rate as f64) as u32;
-        let (callers, responses) = (Arc::clone(callers), Arc::clone(responses));
-        tokio::spawn(async move {
-            for number in sent..due {
-                let mut caller = callers[number as usize % callers.len()].clone();
-                let responses = Arc::clone(&responses);
-                tokio::spawn(async move {
-                    if caller.call().await.is_ok() {
-                        responses.count.fetch_add(1, Ordering::Relaxed);
-                        if u64::from(number).is_multiple_of(TIMED) {
-                            let due_at = start + gap * number;
-                            responses.times().push(due_at.elapsed().as_nanos() as u64);
-                        }
-                    }
-                });
-            }
-        });
-        sent = due;
-        thread::sleep(TICK);
-    }
+struct Schedule {
+    start: Instant,
+    /// Requests per second.
+    rate: f64,
+    /// A permit for each request that is due and not sent.
+    due: Semaphore,
+    sent: AtomicU64,
+    responses: AtomicU64,
+    times: Mutex<Vec<u64>>,
 }
 
-impl Responses {
+impl Schedule {
+    fn new(rate: u64) -> Self {
+        let (sent, responses, times) = Default::default();
+        Self { start: Instant::now(), rate: rate as f64, due: Semaphore::new(0), sent, responses, times }
+    }
+
+    /// Ends only if a call fails.
+    async fn call_when_due(self: Arc<Self>, mut caller: impl Multiplexed) -> Result<()> {
+        loop {
+            self.due.acquire().await?.forget();
+            let number = self.sent.fetch_add(1, Ordering::Relaxed) + 1;
+            caller.call().await?;
+            self.responses.fetch_add(1, Ordering::Relaxed);
+            if number.is_multiple_of(TIMED) {
+                let due_at = self.start + Duration::from_secs_f64(number as f64 / self.rate);
+                self.times().push(due_at.elapsed().as_nanos() as u64);
+            }
+        }
+    }
+
     fn times(&self) -> MutexGuard<'_, Vec<u64>> {
         self.times.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The interval at which due requests are sent.
+/// The interval at which due requests are released.
 const TICK: Duration = Duration::from_micros(100);

@@ -5,13 +5,14 @@ use crate::{
     clients::offsets,
     comparison::{ComparedClient, Comparison, Part},
     foreign::{Foreign, JAVA_BATCHES, JAVA_POP},
+    network::{self, Scenario},
     program::ClientProgram,
     server::MAX_CONNECTIONS,
     suite::Section,
     syscalls::SyscallCounter,
     targets::{
         BATCH_LOADS, CONSUMER_LOAD, LOADS, MANY_PENDING, MOST, ORDERED_LOADS, OURS, PRODUCER_LOADS,
-        TRANSACTION_LOAD,
+        SUBMIT_LOAD, TRANSACTION_LOAD,
     },
 };
 
@@ -23,6 +24,7 @@ pub(crate) fn of(section: Section, foreign: &Foreign) -> Vec<Comparison> {
         Section::Offsets => offsets(),
         Section::Producers => producers(foreign),
         Section::Consumers => consumers(foreign),
+        Section::Network => network::plan(foreign),
         Section::Admin | Section::Groups => Vec::new(),
     }
 }
@@ -31,7 +33,11 @@ pub(crate) fn of(section: Section, foreign: &Foreign) -> Vec<Comparison> {
 pub(crate) fn shorten(comparisons: &mut Vec<Comparison>) {
     comparisons.retain(|comparison| match comparison.part {
         Part::Transports => LOADS.contains(&comparison.load),
-        Part::HalfLoad | Part::Compression | Part::EmbeddedBroker | Part::Receipts => false,
+        Part::Batches => comparison.load == SUBMIT_LOAD,
+        Part::HalfLoad | Part::Compression | Part::EmbeddedBroker => false,
+        Part::Network(scenario) => {
+            matches!(scenario, Scenario::Backlog | Scenario::Near | Scenario::Old | Scenario::Pop)
+        }
         _ => true,
     });
     for comparison in comparisons {
@@ -50,7 +56,7 @@ fn transports(foreign: &Foreign) -> Vec<Comparison> {
         Comparison::new(Part::Transports, load, clients, effort)
     };
     let mut comparisons =
-        Vec::from(LOADS.map(|load| side_by_side(load, if load == MOST { (9, 500) } else { JUDGED })));
+        Vec::from(LOADS.map(|load| side_by_side(load, if load.in_flight > 1 { (7, 400) } else { JUDGED })));
     comparisons.extend(OTHER_LOADS.map(|load| side_by_side(load, INFORMATIVE)));
     let few = Load { in_flight: 16, ..MOST };
     let counting = CLIENTS.map(ClientProgram::counting);
@@ -61,7 +67,7 @@ fn transports(foreign: &Foreign) -> Vec<Comparison> {
         Comparison::new(Part::Counts, MOST, counting, (1, 300)),
         Comparison::new(Part::Heap, MOST, heap, (1, 300)),
         Comparison::new(Part::Pending, MOST, [1, MANY_PENDING].map(ours), JUDGED),
-        Comparison::new(Part::HalfLoad, MOST, [ClientProgram::find(OURS)], (5, 500)),
+        Comparison::new(Part::HalfLoad, MOST, ["raw-full", OURS].map(ClientProgram::find), (5, 400)),
     ]);
     comparisons
 }
@@ -101,8 +107,10 @@ fn producers(foreign: &Foreign) -> Vec<Comparison> {
     let others =
         [java("producer"), foreign.go("producer"), foreign.published("published-producer", "producer")];
     let all = programs(&["raw-producer", "producer", "batching-producer", "rmq"], others);
-    let batching =
-        programs(&["batching-producer"], [foreign.java(JAVA_BATCHES, "batching-producer"), java("producer")]);
+    let batching = programs(
+        &["submitting-producer", "batching-producer"],
+        [foreign.java(JAVA_BATCHES, "batching-producer"), java("producer")],
+    );
     let ordered = programs(&["ordered-producer"], [java("ordered-producer")]);
     let compressing = programs(&["compressing-producer"], [java("compressing-producer")]);
     let transactions = programs(&["transactions"], [java("transactions")]);
@@ -135,18 +143,23 @@ fn consumers(foreign: &Foreign) -> Vec<Comparison> {
     let one = Load { in_flight: 1, ..CONSUMER_LOAD };
     vec![
         Comparison::new(Part::Consumers, CONSUMER_LOAD, programs(&ours, others.clone()), (5, 800)),
-        Comparison::new(Part::Receipts, one, programs(&ours[1..], others), (3, 2_000)),
+        Comparison::new(Part::Receipts, one, programs(&ours[1..], others), (3, 1_500)),
     ]
 }
 
 /// Clients of this program, followed by the foreign ones that could be built.
-fn programs(ours: &[&str], foreign: impl IntoIterator<Item = Option<ClientProgram>>) -> Vec<ComparedClient> {
+pub(crate) fn programs(
+    ours: &[&str],
+    foreign: impl IntoIterator<Item = Option<ClientProgram>>,
+) -> Vec<ComparedClient> {
     let ours = ours.iter().map(|name| ClientProgram::find(name));
     ours.chain(foreign.into_iter().flatten()).map(ComparedClient::from).collect()
 }
 
 /// The loads that show how figures grow, besides those of the targets.
-const OTHER_LOADS: [Load; 4] = [
+const OTHER_LOADS: [Load; 6] = [
+    Load { in_flight: 16, ..MOST },
+    Load { body: 16_384, ..MOST },
     Load { in_flight: 4_096, ..MOST },
     Load { body: 1_024, ..MOST },
     Load { connections: 16, ..MOST },
@@ -159,9 +172,11 @@ pub(crate) const HANDSHAKES: [&str; 2] = ["resume", "connect"];
 pub(crate) const OFFSET_CLIENTS: [&str; 2] = ["offsets", "offset-calls"];
 /// Pulls messages and drops them.
 pub(crate) const RAW_CONSUMER: &str = "raw-consumer";
+/// The group consumer with one pull per queue in flight.
+pub(crate) const ONE_PULL: &str = "group-one-pull";
 const CLIENTS: [&str; 3] = ["raw", "raw-full", OURS];
 /// Rounds and milliseconds of each run if a target depends on it. The median of an odd number of rounds was measured.
 const JUDGED: (usize, u64) = (5, 300);
 const INFORMATIVE: (usize, u64) = (3, 300);
 /// A broker is less regular than the neutral server, so each run takes longer.
-const AT_BROKER: (usize, u64) = (5, 600);
+const AT_BROKER: (usize, u64) = (3, 600);

@@ -19,6 +19,7 @@ use crate::{
 pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[String]) -> String {
     let title = match section {
         Section::Tls => "TLS".to_owned(),
+        Section::Network => "Across a network".to_owned(),
         Section::Admin => "Commands for operators".to_owned(),
         section => format!("{section:?}"),
     };
@@ -36,7 +37,7 @@ pub(crate) fn transport(all: &[Rounds], operations: &[CodecOperation]) -> String
     sections([
         ("Summary", summary(all.iter().filter(|rounds| rounds.load == MOST), &headlines)),
         ("How cost grows", part(all, Part::Transports, &process, &ratios)),
-        ("At half of its own full rate", noted(HALF_LOAD, part(all, Part::HalfLoad, &TIMES, &[]))),
+        ("At half of the transport's full rate", noted(HALF_LOAD, part(all, Part::HalfLoad, &TIMES, &[]))),
         ("Heap of pending requests", part(all, Part::Heap, &[metric::HEAP], &[])),
         ("Requests beside pending ones", part(all, Part::Pending, &TIMES, &[])),
         ("Counts", part(all, Part::Counts, &[metric::WRITES, metric::ALLOCATIONS], &[])),
@@ -72,6 +73,7 @@ pub(crate) fn offsets(all: &[Rounds]) -> String {
 pub(crate) fn producers(all: &[Rounds]) -> String {
     let headlines = [
         (Part::Producers, "producer", "java", metric::CPU),
+        (Part::Batches, "submitting-producer", JAVA_BATCHES, metric::CPU),
         (Part::Batches, "batching-producer", JAVA_BATCHES, metric::CPU),
         (Part::Ordered, "ordered-producer", "java", metric::RATE),
         (Part::Compression, "compressing-producer", "java", metric::CPU),
@@ -114,12 +116,12 @@ pub(crate) fn consumers(all: &[Rounds]) -> String {
 }
 
 /// The texts under their headings, without those that are empty.
-fn sections<const N: usize>(sections: [(&str, String); N]) -> String {
+pub(crate) fn sections<const N: usize>(sections: [(&str, String); N]) -> String {
     let measured = sections.iter().filter(|(_, text)| !text.is_empty());
     Vec::from_iter(measured.map(|(heading, text)| format!("## {heading}\n\n{text}"))).join("\n")
 }
 
-fn noted(note: &str, table: String) -> String {
+pub(crate) fn noted(note: &str, table: String) -> String {
     if table.is_empty() { table } else { format!("{note}\n\n{table}") }
 }
 
@@ -154,7 +156,7 @@ pub(crate) fn codec(operations: &[CodecOperation]) -> String {
     table(&headings, operations.iter().map(row))
 }
 
-fn part(all: &[Rounds], part: Part, metrics: &[Metric], ratios: &[(&str, Metric)]) -> String {
+pub(crate) fn part(all: &[Rounds], part: Part, metrics: &[Metric], ratios: &[(&str, Metric)]) -> String {
     clients(by_load(all, part), metrics, ratios)
 }
 
@@ -243,8 +245,7 @@ const PROCESS: [Metric; 4] = [metric::START, metric::THREADS, metric::PEAK_MEMOR
 const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](../performance.md#reading-the-figures), and [the clients and the method](../../tests/bench/README.md).
 Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.
 ";
-const HALF_LOAD: &str =
-    "Times are taken from when a request was due; the pacing itself adds up to 0.2 ms to each.";
+const HALF_LOAD: &str = "Both clients have the same rate. Times are taken from when a request was due, and include the wait for one of the 256 callers; the pacing itself adds up to 0.2 ms to each.";
 const ORDERED: &str = "1,000 sharding keys in 4 queues. Java keeps the order with one thread per queue that sends synchronously, so it has 4 messages in flight.";
 const TRANSACTIONS: &str =
     "`Transaction::commit` waits for the broker's response. Java sends its commit one-way.";

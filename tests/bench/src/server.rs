@@ -21,6 +21,7 @@ use crate::{
     broker::Broker,
     clients::offsets,
     messages,
+    network::Scenario,
     wire::{TOPIC, TOPIC_QUEUES, decimal, read},
 };
 
@@ -36,6 +37,8 @@ pub(crate) enum Backend {
     Apache,
     /// The same with messages for consumers.
     Stored,
+    /// The same behind a relay with a round trip of 10 ms.
+    Relayed,
 }
 
 /// Serves until standard input ends, so that the server ends with the process that started it, however that ends.
@@ -45,7 +48,7 @@ pub(crate) fn serve(backend: Backend) -> Result<()> {
         Backend::Embedded => serve_embedded(EmbeddedBroker::builder().topic(TOPIC, TOPIC_QUEUES)),
         Backend::Delayed => serve_delayed(),
         Backend::Apache => serve_apache(&Broker::start(backend)?),
-        Backend::Stored => serve_messages(),
+        Backend::Stored | Backend::Relayed => serve_messages(backend),
     }
 }
 
@@ -57,9 +60,12 @@ fn announce(addresses: &[String]) -> Result<()> {
 }
 
 /// Stores messages first, and sends others meanwhile.
-fn serve_messages() -> Result<()> {
-    let broker = Broker::start(Backend::Stored)?;
+fn serve_messages(backend: Backend) -> Result<()> {
+    let broker = Broker::start(backend)?;
     broker.fill(TOPIC, TOPIC_QUEUES, messages::STORED)?;
+    if backend == Backend::Relayed {
+        broker.set_scenario(Scenario::Backlog)?;
+    }
     broker.with_timed_topic(|_| serve_apache(&broker))
 }
 

@@ -31,9 +31,14 @@ impl Servers {
         if is_full || comparison.part == Part::Receipts {
             self.stop();
         }
-        let server = self.get(comparison.backend())?;
-        if comparison.part == Part::Consumers {
+        let backend = comparison.backend();
+        let is_new = self.0.as_ref().is_none_or(|(running, _)| *running != backend);
+        let server = self.get(backend)?;
+        if comparison.part == Part::Consumers || backend == Backend::Relayed && is_new {
             server.broker()?.fill(TOPIC, TOPIC_QUEUES, STORED)?;
+        }
+        if let Part::Network(scenario) = comparison.part {
+            server.broker()?.set_scenario(scenario)?;
         }
         Ok(server)
     }
@@ -42,7 +47,7 @@ impl Servers {
     pub(crate) fn get(&mut self, backend: Backend) -> Result<&Server> {
         let server = match self.0.take().filter(|(running, _)| *running == backend) {
             Some((_, server)) => server,
-            None if matches!(backend, Backend::Apache | Backend::Stored) => {
+            None if matches!(backend, Backend::Apache | Backend::Stored | Backend::Relayed) => {
                 eprintln!("  starting a broker");
                 Server::Apache(Box::new(Broker::start(backend)?))
             }

@@ -17,7 +17,7 @@ use crate::{
     foreign::{self, Foreign},
     groups,
     jvm::Jvms,
-    messages, metric, plan, plot,
+    messages, metric, network, plan, plot,
     program::ClientProgram,
     report,
     server::Backend,
@@ -35,6 +35,7 @@ pub(crate) enum Section {
     Groups,
     Producers,
     Consumers,
+    Network,
 }
 
 impl Section {
@@ -45,7 +46,7 @@ impl Section {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
-    /// The sections. All by default. Those of producers, consumers, groups and admin need a JDK, Maven and a few minutes.
+    /// The sections. All by default. Those of producers, consumers, network, groups and admin need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
     /// Measures only the targets, in up to three short rounds, without Go and the published crates.
     #[arg(long)]
@@ -53,10 +54,16 @@ pub(crate) struct RunOptions {
     /// Leaves out the published crates, which take long to build. The run still counts as full.
     #[arg(long)]
     no_published: bool,
+    /// Runs only the comparisons with these names, as the progress shows them, such as backlog,old. Groups and admin have none.
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    parts: Vec<String>,
+    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups and admin.
+    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    clients: Vec<String>,
     /// The most rounds of each comparison.
     #[arg(long)]
     rounds: Option<NonZeroUsize>,
-    /// The longest warm-up of a new JVM in seconds: 40 by default, and 20 with --quick.
+    /// The longest warm-up of a new JVM in seconds: 30 by default, and 20 with --quick.
     #[arg(long, value_name = "SECONDS")]
     warm_up: Option<u64>,
 }
@@ -69,8 +76,39 @@ impl RunOptions {
 
     /// Whether the run measures everything in full, so that its figures may replace those of the documentation.
     fn is_full(&self) -> bool {
-        let is_shortened = self.quick || self.rounds.is_some() || self.warm_up.is_some();
+        let is_shortened =
+            self.quick || self.is_selective() || self.rounds.is_some() || self.warm_up.is_some();
         !is_shortened && self.sections().count() == Section::value_variants().len()
+    }
+
+    fn is_selective(&self) -> bool {
+        !self.parts.is_empty() || !self.clients.is_empty()
+    }
+
+    /// Leaves the chosen parts and clients.
+    fn select(&self, comparisons: &mut Vec<Comparison>) {
+        let is_chosen = |chosen: &[String], name: &str| {
+            chosen.is_empty() || chosen.iter().any(|chosen| chosen.eq_ignore_ascii_case(name))
+        };
+        comparisons.retain_mut(|comparison| {
+            comparison.clients.retain(|client| {
+                is_chosen(&self.clients, &client.program.name) || is_chosen(&self.clients, &client.name)
+            });
+            is_chosen(&self.parts, &comparison.part.name()) && !comparison.clients.is_empty()
+        });
+    }
+
+    /// The clients of other projects that the run may need.
+    fn foreign(&self) -> Foreign {
+        let may_need =
+            |prefix| self.clients.is_empty() || self.clients.iter().any(|name| name.starts_with(prefix));
+        if self.quick || !may_need("go") && !may_need("published") {
+            Foreign::java_only()
+        } else if self.no_published || !may_need("published") {
+            Foreign::without_published()
+        } else {
+            Foreign::default()
+        }
     }
 
     fn max_rounds(&self, if_quick: usize) -> usize {
@@ -78,20 +116,14 @@ impl RunOptions {
     }
 
     fn warm_up_limit(&self) -> Duration {
-        Duration::from_secs(self.warm_up.unwrap_or(if self.quick { 20 } else { 40 }))
+        Duration::from_secs(self.warm_up.unwrap_or(if self.quick { 20 } else { 30 }))
     }
 }
 
 /// Measures the sections, and saves the page of each as it ends. A failure does not stop the later ones.
 pub(crate) fn run(options: RunOptions) -> Result<()> {
     let (stamp, building) = (report::stamp(), Instant::now());
-    let foreign = if options.quick {
-        Foreign::java_only()
-    } else if options.no_published {
-        Foreign::without_published()
-    } else {
-        Foreign::default()
-    };
+    let foreign = options.foreign();
     let plans = Vec::from_iter(options.sections().map(|section| (section, plan::of(section, &foreign))));
     eprintln!("bench: built the other clients in {} s", building.elapsed().as_secs());
     let mut suite = Suite::new(options);
@@ -191,7 +223,9 @@ impl Suite {
         Ok(match section {
             Section::Transport => {
                 let codec = codec::compare()?;
-                plot::draw(&rounds, &self.folder().join(PLOT))?;
+                if !self.options.is_selective() {
+                    plot::draw(&rounds, &self.folder().join(PLOT))?;
+                }
                 let targets = targets::of_transport(&rounds, &codec, call_future_bytes()?);
                 (report::transport(&rounds, &codec), targets)
             }
@@ -199,6 +233,7 @@ impl Suite {
             Section::Offsets => (report::offsets(&rounds), targets::of_offsets(&rounds)),
             Section::Producers => (report::producers(&rounds), targets::of_producer(&rounds)),
             Section::Consumers => (report::consumers(&rounds), targets::of_consumers(&rounds)),
+            Section::Network => (network::text(&rounds), network::targets(&rounds)),
             Section::Admin => admin::measure(self.servers.get(Backend::Apache)?.broker()?)?,
             Section::Groups => {
                 let broker = self.servers.get(Backend::Apache)?.broker()?;
@@ -212,6 +247,7 @@ impl Suite {
         if self.options.quick {
             plan::shorten(&mut comparisons);
         }
+        self.options.select(&mut comparisons);
         let (mut jvms, mut done) = (Jvms::new(self.options.warm_up_limit()), Vec::new());
         let count = comparisons.len();
         for mut comparison in comparisons {
@@ -258,7 +294,9 @@ mod tests {
 
     #[test]
     fn only_a_run_of_everything_is_full() {
-        for arguments in ["", "producers", "--quick", "--rounds 1", "--warm-up 0"] {
+        for arguments in
+            ["", "producers", "--quick", "--rounds 1", "--warm-up 0", "--parts old", "--clients java"]
+        {
             let words = ["bench", "run"].into_iter().chain(arguments.split_whitespace());
             let Command::Run(options) = Command::parse_from(words) else { panic!("another command") };
             assert_eq!(options.is_full(), arguments.is_empty(), "{arguments}");

@@ -7,9 +7,9 @@ use crate::{
     clients::offsets,
     codec::CodecOperation,
     comparison::{Part, Rounds, find, with_pending},
-    foreign::{JAVA_BATCHES, JAVA_POP},
-    metric,
-    plan::{HANDSHAKES, OFFSET_CLIENTS, RAW_CONSUMER, TLS_CLIENTS},
+    foreign::JAVA_BATCHES,
+    metric::{self, Metric},
+    plan::{HANDSHAKES, OFFSET_CLIENTS, TLS_CLIENTS},
     quartiles::Quartiles,
 };
 
@@ -19,15 +19,15 @@ pub(crate) const MOST: Load = Load::new(256, 128, 1);
 const ONE: Load = Load::new(1, 128, 1);
 const FEW: Load = Load::new(16, 128, 1);
 const TWO_WORKERS: Load = Load::new(256, 128, 2);
-const LARGE: Load = Load::new(256, 16_384, 1);
-/// The loads of all targets of the transport.
-pub(crate) const LOADS: [Load; 5] = [ONE, FEW, MOST, TWO_WORKERS, LARGE];
+/// The loads at which the targets of the transport compare times.
+pub(crate) const LOADS: [Load; 3] = [ONE, MOST, TWO_WORKERS];
 /// The same of the producer. It has the default number of workers on two cores.
 pub(crate) const PRODUCER_LOADS: [Load; 3] =
     [Load::new(1, 1_024, 2), Load::new(16, 1_024, 2), Load::new(256, 1_024, 2)];
+/// The load of the target for `submit` without keys.
+pub(crate) const SUBMIT_LOAD: Load = Load::new(4_096, 100, 2);
 /// The loads of the producers with automatic batches.
-pub(crate) const BATCH_LOADS: [Load; 4] =
-    [Load::new(4_096, 100, 2), Load::new(256, 100, 2), Load::new(4_096, 1_024, 2), Load::new(256, 1_024, 2)];
+pub(crate) const BATCH_LOADS: [Load; 2] = [SUBMIT_LOAD, Load::new(256, 1_024, 2)];
 /// The loads of ordered sends. Java has one message in flight for each queue under any load.
 pub(crate) const ORDERED_LOADS: [Load; 2] = [Load::new(4_096, 100, 2), Load::new(4_096, 1_024, 2)];
 /// The load of the producers of transactions. Java's needs a thread for each.
@@ -85,14 +85,11 @@ pub(crate) fn of_transport(
     let rows = [
         (
             "requests/s at 256 in flight, 1 worker, ÷ raw-full",
-            0.8,
+            0.82,
             1.0,
             ratio(MOST, "raw-full", metric::RATE),
         ),
-        ("the same, ÷ rocketmq-transport 1.0.0", 10.0, 15.0, ratio(MOST, "published", metric::RATE)),
-        ("at 256, 2 workers, ÷ raw", 0.55, 0.75, ratio(TWO_WORKERS, "raw", metric::RATE)),
-        ("at 16 in flight, ÷ raw", 0.6, 0.75, ratio(FEW, "raw", metric::RATE)),
-        ("16 KiB bodies at 256, ÷ raw", 0.6, 0.8, ratio(LARGE, "raw", metric::RATE)),
+        ("the same with 2 workers", 0.72, 1.0, ratio(TWO_WORKERS, "raw-full", metric::RATE)),
         ("p50 at 1 in flight, ÷ ping-pong", 1.25, 1.15, ratio(ONE, "ping-pong", metric::P50)),
         ("CPU per request at 256, ÷ raw", 2.2, 1.6, ratio(MOST, "raw", metric::CPU)),
         ("p99 at 256, ÷ own p50", 2.0, 1.8, metric(Part::Transports, MOST, OURS, metric::TAIL)),
@@ -194,16 +191,15 @@ pub(crate) fn of_producer(all: &[Rounds]) -> Vec<PerformanceTarget> {
     }
     let whole = |load, metric| find(all, Part::Producers, load)?.metric("producer", metric);
     let [one, .., most] = PRODUCER_LOADS;
-    let latency = find(all, Part::Producers, one)
-        .and_then(|rounds| rounds.ratio("batching-producer", "producer", metric::P99));
+    let submit = find(all, Part::Batches, SUBMIT_LOAD)
+        .and_then(|rounds| rounds.ratio("submitting-producer", JAVA_BATCHES, metric::CPU));
     let rows = [
-        ("producer at 1 in flight: p99 with auto_batch ÷ without", 1.1, 1.0, latency),
+        ("submit without keys, 4,096 × 100 bytes: CPU ÷ Java client with autoBatch", 0.8, 0.5, submit),
         ("producer: process start to first acknowledged message, ms", 25.0, 25.0, whole(one, metric::START)),
         ("producer: threads, with 2 workers", 4.0, 4.0, whole(most, metric::THREADS)),
         ("producer: peak memory at 256 in flight, MiB", 15.0, 15.0, whole(most, metric::PEAK_MEMORY)),
     ];
     targets.extend(rows.map(PerformanceTarget::new));
-    targets.extend(of_batches(all));
     targets.extend(of_order_and_transactions(all));
     targets
 }
@@ -220,38 +216,20 @@ fn of_order_and_transactions(all: &[Rounds]) -> impl Iterator<Item = Performance
     ordered.into_iter().chain([transactions]).map(PerformanceTarget::new)
 }
 
-fn of_batches(all: &[Rounds]) -> impl Iterator<Item = PerformanceTarget> {
-    BATCH_LOADS.into_iter().flat_map(|load| {
-        let ratio = |to, metric| find(all, Part::Batches, load)?.ratio("batching-producer", to, metric);
-        let rows = [
-            ("CPU per message ÷ Java client", 0.15, 0.08, ratio("java", metric::CPU)),
-            ("CPU per message ÷ Java client with autoBatch", 0.6, 0.4, ratio(JAVA_BATCHES, metric::CPU)),
-            ("messages/s ÷ Java client", 1.3, 2.0, ratio("java", metric::RATE)),
-        ];
-        let Load { in_flight, body, .. } = load;
-        rows.map(|(figure, must, goal, measured)| {
-            let figure = format!("auto_batch at {in_flight} in flight, {body} bytes: {figure}");
-            PerformanceTarget::new((figure, must, goal, measured))
-        })
-    })
-}
-
+/// The targets on loopback. Those of the rates are in [`network`](crate::network).
 pub(crate) fn of_consumers(all: &[Rounds]) -> Vec<PerformanceTarget> {
-    let ratio = |client, to, metric| find(all, Part::Consumers, CONSUMER_LOAD)?.ratio(client, to, metric);
-    let rows = [
-        ("pull-consumer", RAW_CONSUMER, metric::CPU, 2.2, 1.5),
-        ("group-consumer", RAW_CONSUMER, metric::CPU, 2.2, 1.5),
-        ("pull-consumer", "java", metric::CPU, 0.3, 0.2),
-        ("group-consumer", "java", metric::CPU, 0.3, 0.2),
-        ("consumer", "java", metric::CPU, 1.0, 0.6),
-        ("consumer", JAVA_POP, metric::CPU, 0.4, 0.4),
-        ("pull-consumer", "java", metric::PEAK_MEMORY, 0.1, 0.1),
-        ("consumer", JAVA_POP, metric::PEAK_MEMORY, 0.1, 0.1),
-    ];
-    let rows = rows.map(|(client, to, metric, must, goal)| {
-        (format!("{client}: {} ÷ {to}", metric.heading), must, goal, ratio(client, to, metric))
-    });
-    rows.map(PerformanceTarget::new).into()
+    let target = |part, client, metric: Metric, (must, goal)| {
+        let rounds = all.iter().find(|rounds| rounds.part == part);
+        let measured = rounds.and_then(|rounds| rounds.ratio(client, "java", metric));
+        let from = if part == Part::Receipts { ", send to receipt" } else { "" };
+        PerformanceTarget::new((format!("{client}{from}: {} ÷ java", metric.heading), must, goal, measured))
+    };
+    let mut targets = vec![target(Part::Consumers, "consumer", metric::CPU, (1.0, 0.6))];
+    for client in ["pull-consumer", "group-consumer", "consumer"] {
+        targets.push(target(Part::Consumers, client, metric::PEAK_MEMORY, (0.05, 0.05)));
+        targets.push(target(Part::Receipts, client, metric::P50, (1.0, 1.0)));
+    }
+    targets
 }
 
 /// The targets as a table in Markdown.

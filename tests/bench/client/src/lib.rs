@@ -47,6 +47,12 @@ pub struct ClientOptions {
     /// The topic of those messages, if it is not that of `bench serve stored`.
     #[arg(long)]
     pub timed_topic: Option<String>,
+    /// The tag that consumers subscribe to. By default they receive all messages.
+    #[arg(long)]
+    pub tag: Option<String>,
+    /// The process of the broker, if its processor time is to be measured.
+    #[arg(long)]
+    pub broker_process: Option<u32>,
     /// Milliseconds of load before the measured part.
     #[arg(long, default_value_t = 200)]
     pub warm_up_ms: u64,
@@ -120,6 +126,8 @@ pub struct Measurement {
     pub first_ns: Option<u64>,
     /// The part of `cpu_ns` that the JIT compiler of a JVM took.
     pub jit_ns: Option<u64>,
+    /// Processor time of the broker, if its process was given.
+    pub broker_cpu_ns: Option<u64>,
 }
 
 /// Counters of the process, which only the counting program has.
@@ -192,7 +200,9 @@ pub fn measure(
     mut run: impl FnMut(Duration),
 ) -> Result<Measurement> {
     let read = || (responses(), cpu_ns(), probe.map(|probe| probe()), Instant::now());
+    let broker_cpu = || options.broker_process.map(process_cpu_ns).transpose();
     run(Duration::from_millis(options.warm_up_ms));
+    let broker_cpu_before = broker_cpu()?;
     let (responses_before, cpu_before, counters_before, start) = read();
     run(Duration::from_millis(options.millis));
     let (responses, cpu, counters, end) = read();
@@ -202,6 +212,7 @@ pub fn measure(
         requests: responses - responses_before,
         wall_ns: (end - start).as_nanos() as u64,
         cpu_ns: cpu - cpu_before,
+        broker_cpu_ns: broker_cpu()?.zip(broker_cpu_before).map(|(after, before)| after - before),
         threads,
         peak_rss_bytes,
         writes: counted(|counters| counters.writes),
@@ -235,6 +246,15 @@ pub fn threads_and_peak(process: &str) -> Result<(u64, u64)> {
 pub fn cpu_ns() -> u64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+/// Processor time of all threads of another process, in steps of ten milliseconds.
+pub fn process_cpu_ns(process: u32) -> Result<u64> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    // The second field is the name of the program, in brackets; the 14th and 15th are user and system time.
+    let (_, fields) = stat.rsplit_once(')').ok_or("an unknown format of /proc")?;
+    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
+    Ok(ticks * NANOS_PER_TICK)
 }
 
 #[derive(Default)]
@@ -273,7 +293,9 @@ async fn call_until_stopped<C: LoadCaller>(
 
 /// One request in this many is timed, so that reading the clock costs little.
 pub const TIMED: u64 = 7;
-/// The time limit for the calls in flight at the end. A consumer waits forever if there are too few messages.
+/// The time limit for the calls in flight at the end.
 const LAST_CALL: Duration = Duration::from_secs(10);
+/// `/proc` counts in hundredths of a second on every machine.
+const NANOS_PER_TICK: u64 = 10_000_000;
 /// Initial capacity for the times of one caller among many.
 const EXPECTED_TIMES: usize = 256;

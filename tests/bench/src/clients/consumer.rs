@@ -1,135 +1,107 @@
-//! The consumers, as an application would use them.
+//! The consumers, as an application would use them: `run` with a handler that returns at once.
 
-use std::{process, time::Duration};
-
-use rocketmq_bench_client::LoadCaller;
-use rocketmq_client::{
-    Client, Consumer, GroupConsumer, MessageFilter, PullConsumer, QueuePosition, StartPosition,
+use std::{
+    mem,
+    num::NonZeroUsize,
+    process,
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::SystemTimeError,
 };
 
+use rocketmq_bench_client::{announce_first_response, measure};
+use rocketmq_client::{
+    Client, ConsumerReport, MessageFilter, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
+};
+use tokio::{sync::Notify, task::JoinHandle};
+
+use super::Kind;
 use crate::{
-    ClientOptions, Result,
+    ClientOptions, Measurement, Result,
     messages::{self, TIMED_TOPIC},
     wire::TOPIC,
 };
 
-/// One caller of a [`Consumer`] that all callers share. It acks each message before it receives the next one.
-#[derive(Clone)]
-pub(crate) struct PopCaller {
-    consumer: Consumer,
-    receipts: Receipts,
-}
-
-/// The same with a [`PullConsumer`].
-#[derive(Clone)]
-pub(crate) struct PullCaller {
-    consumer: PullConsumer,
-    receipts: Receipts,
-}
-
-/// The same with a [`GroupConsumer`].
-#[derive(Clone)]
-pub(crate) struct GroupCaller {
-    consumer: GroupConsumer,
-    receipts: Receipts,
-}
-
-impl PopCaller {
-    pub(crate) fn new(options: &ClientOptions) -> Result<Self> {
-        let (client, group, topic) = subscription(options)?;
-        let consumer = client.consumer(group, topic).start(StartPosition::Earliest).build()?;
-        Ok(Self { consumer, receipts: Receipts::new()? })
+/// Measures a consumer of a new group, from its first message on.
+pub(super) async fn run(kind: Kind, options: &ClientOptions) -> Result<Measurement> {
+    // The handlers use it until the process ends.
+    let receipts = &*Box::leak(Box::new(Receipts { start_us: messages::now_us()?, ..Receipts::default() }));
+    let mut running = start(kind, options, receipts)?;
+    tokio::select! {
+        ended = &mut running => return Err(format!("the consumer has ended: {ended:?}").into()),
+        () = receipts.first.notified() => announce_first_response(),
     }
-}
-
-impl PullCaller {
-    pub(crate) fn new(options: &ClientOptions) -> Result<Self> {
-        let (client, group, topic) = subscription(options)?;
-        let consumer = client.pull_consumer(group, topic).start(QueuePosition::Earliest).build()?;
-        Ok(Self { consumer, receipts: Receipts::new()? })
+    let (count, mut times) = (|| receipts.count.load(Ordering::Relaxed), Vec::new());
+    let measurement = measure(options, None, count, |time| {
+        messages::wait_while_backlog_lasts(options, time, count);
+        times = mem::take(&mut *receipts.times.lock().expect("no handler panics"));
+    })?;
+    if running.is_finished() {
+        return Err(format!("the consumer has ended: {:?}", running.await).into());
     }
+    Ok(measurement.with_times(times))
 }
 
-impl GroupCaller {
-    pub(crate) fn new(options: &ClientOptions) -> Result<Self> {
-        let (client, group, topic) = subscription(options)?;
-        let consumer = client.group_consumer(group).subscribe(topic, MessageFilter::All);
-        Ok(Self { consumer: consumer.start(QueuePosition::Earliest).build()?, receipts: Receipts::new()? })
-    }
+/// The name of a group that is new.
+pub(super) fn new_group() -> String {
+    format!("bench-consumers-{}", process::id())
 }
 
-/// The client, a group that is new, and the topic.
-fn subscription(options: &ClientOptions) -> Result<(Client, String, &str)> {
+fn start(
+    kind: Kind,
+    options: &ClientOptions,
+    receipts: &'static Receipts,
+) -> Result<JoinHandle<Result<ConsumerReport, ReceiveError>>> {
     let client = Client::builder().namesrv(&options.server.to_string()).build()?;
     let topic =
         if options.rate.is_some() { options.timed_topic.as_deref().unwrap_or(TIMED_TOPIC) } else { TOPIC };
-    Ok((client, format!("bench-consumers-{}", process::id()), topic))
-}
-
-impl LoadCaller for PopCaller {
-    async fn call(&mut self) -> Result<()> {
-        loop {
-            let delivery = self.consumer.receive().await?;
-            if self.receipts.add(delivery.body())? {
-                return Ok(delivery.ack().await?);
-            }
+    let filter = options.tag.as_deref().map_or(MessageFilter::All, |tag| MessageFilter::tags([tag]));
+    let handlers = NonZeroUsize::try_from(options.load.in_flight)?;
+    let process = move |message: ReceivedMessage| async move { receipts.add(message.body()) };
+    Ok(match kind {
+        Kind::Consumer => {
+            let consumer = client.consumer(new_group(), topic).filter(filter);
+            let consumer = consumer.start(StartPosition::Earliest).build()?;
+            tokio::spawn(async move { consumer.run(handlers, process).await })
         }
-    }
-
-    fn time(&self) -> Option<Duration> {
-        self.receipts.last
-    }
-}
-
-impl LoadCaller for PullCaller {
-    async fn call(&mut self) -> Result<()> {
-        loop {
-            let message = self.consumer.receive().await?;
-            message.ack();
-            if self.receipts.add(message.body())? {
-                return Ok(());
-            }
+        Kind::PullConsumer => {
+            let consumer = client.pull_consumer(new_group(), topic).filter(filter);
+            let consumer = consumer.start(QueuePosition::Earliest).build()?;
+            tokio::spawn(async move { consumer.run(handlers, process).await })
         }
-    }
-
-    fn time(&self) -> Option<Duration> {
-        self.receipts.last
-    }
-}
-
-impl LoadCaller for GroupCaller {
-    async fn call(&mut self) -> Result<()> {
-        loop {
-            let delivery = self.consumer.receive().await?;
-            let counts = self.receipts.add(delivery.body())?;
-            delivery.ack();
-            if counts {
-                return Ok(());
-            }
+        _ => {
+            let member = client.group_consumer(new_group()).subscribe(topic, filter);
+            let member = if kind == Kind::GroupOnePull { member.max_pulls_per_queue(1) } else { member };
+            let member = member.start(QueuePosition::Earliest).build()?;
+            tokio::spawn(async move { member.run(handlers, process).await })
         }
-    }
-
-    fn time(&self) -> Option<Duration> {
-        self.receipts.last
-    }
+    })
 }
 
-/// The times from send to receipt, if messages have the time when they were sent.
-#[derive(Clone, Copy)]
+/// The handled messages, and the times from send to receipt of those that have the time when they were sent.
+#[derive(Default)]
 struct Receipts {
     start_us: i64,
-    last: Option<Duration>,
+    count: AtomicU64,
+    first: Notify,
+    times: Mutex<Vec<u64>>,
 }
 
 impl Receipts {
-    fn new() -> Result<Self> {
-        Ok(Self { start_us: messages::now_us()?, last: None })
-    }
-
-    /// Returns whether the message counts. One that was sent before the start of this process does not.
-    fn add(&mut self, body: &[u8]) -> Result<bool> {
-        let Some(sent) = messages::sent_us(body) else { return Ok(true) };
-        self.last = Some(Duration::from_micros((messages::now_us()? - sent).max(0) as u64));
-        Ok(sent >= self.start_us)
+    /// A message that was sent before the start of this process does not count.
+    fn add(&self, body: &[u8]) -> Result<(), SystemTimeError> {
+        if let Some(sent) = messages::sent_us(body) {
+            if sent < self.start_us {
+                return Ok(());
+            }
+            let nanos = (messages::now_us()? - sent).max(0) as u64 * 1_000;
+            self.times.lock().expect("no handler panics").push(nanos);
+        }
+        if self.count.fetch_add(1, Ordering::Relaxed) == 0 {
+            self.first.notify_one();
+        }
+        Ok(())
     }
 }

@@ -43,9 +43,10 @@ impl LoadCaller for OurProducer {
     }
 }
 
-/// The only caller of a producer. It keeps messages with sharding keys submitted, and each call waits for the oldest.
+/// The only caller of a producer. It keeps messages submitted, and each call waits for the oldest.
 pub(crate) struct Submitting {
     caller: OurProducer,
+    has_keys: bool,
     in_flight: usize,
     pending: VecDeque<PendingSend>,
     submitted: u64,
@@ -56,17 +57,27 @@ pub(crate) struct Submitting {
 impl Submitting {
     const KEYS: u64 = 1_000;
 
-    pub(crate) fn new(options: &ClientOptions) -> Result<Self> {
-        let (caller, in_flight) = (OurProducer::new(options, Kind::OrderedProducer)?, options.load.in_flight);
-        Ok(Self { caller, in_flight, pending: VecDeque::new(), submitted: 0, elapsed: Duration::ZERO })
+    pub(crate) fn new(options: &ClientOptions, kind: Kind) -> Result<Self> {
+        let (caller, in_flight) = (OurProducer::new(options, kind)?, options.load.in_flight);
+        let has_keys = kind == Kind::OrderedProducer;
+        Ok(Self {
+            caller,
+            has_keys,
+            in_flight,
+            pending: VecDeque::new(),
+            submitted: 0,
+            elapsed: Duration::ZERO,
+        })
     }
 }
 
 impl LoadCaller for Submitting {
     async fn call(&mut self) -> Result<()> {
         while self.pending.len() < self.in_flight {
-            let message =
-                self.caller.message().with_sharding_key(format!("key-{}", self.submitted % Self::KEYS))?;
+            let mut message = self.caller.message();
+            if self.has_keys {
+                message = message.with_sharding_key(format!("key-{}", self.submitted % Self::KEYS))?;
+            }
             self.pending.push_back(self.caller.producer.submit(message).await?);
             self.submitted += 1;
         }

@@ -1,49 +1,83 @@
-//! The command line, in a process of its own. It is interrupted after the measured part, and then prints how much it sent.
-//!
-//! Its start and its warm-up are measured too, which is about a hundredth of a run of one second.
+//! The command line, in a process of its own.
 
 use std::{
-    env, fs,
-    process::{Command, Stdio},
+    env,
+    io::Read,
+    process::{Child, Command, Stdio},
+    sync::atomic::{AtomicU64, Ordering},
     thread,
     time::Duration,
 };
 
-use rocketmq_bench_client::threads_and_peak;
+use rocketmq_bench_client::{announce_first_response, measure, process_cpu_ns, threads_and_peak};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{ClientOptions, Measurement, Result, wire::TOPIC};
+use super::consumer::new_group;
+use crate::{ClientOptions, Load, Measurement, Result, messages, wire::TOPIC};
 
-/// Runs `rmq produce` for the warm-up and the measured part.
-pub(super) fn measure(options: &ClientOptions) -> Result<Measurement> {
-    let program = env::current_exe()?.with_file_name("rmq");
-    let load = options.load;
-    let child = Command::new(&program)
-        .args(["produce", "--topic", TOPIC, "--namesrv", &options.server.to_string()])
-        .args(["--size", &load.body.to_string(), "--concurrency", &load.in_flight.to_string()])
-        .args(["--count", &u64::MAX.to_string()])
-        .env("TOKIO_WORKER_THREADS", load.workers.to_string())
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .map_err(|error| format!("{}: {error}", program.display()))?;
+/// Runs `rmq produce`. It is interrupted after the measured part, and then prints how much it sent.
+///
+/// Its start and its warm-up are measured too, which is about a hundredth of a run of one second.
+pub(super) fn produce(options: &ClientOptions) -> Result<Measurement> {
+    let Load { body, in_flight, .. } = options.load;
+    let child =
+        start(options, &format!("produce --size {body} --concurrency {in_flight} --count {}", u64::MAX))?;
     thread::sleep(Duration::from_millis(options.warm_up_ms + options.millis));
-    let process = child.id().to_string();
-    let (cpu_ns, (threads, peak_rss_bytes)) = (cpu_ns(&process)?, threads_and_peak(&process)?);
-    kill_process(Pid::from_raw(child.id().cast_signed()).ok_or("no process")?, Signal::INT)?;
+    let (cpu_ns, (threads, peak_rss_bytes)) =
+        (process_cpu_ns(child.id())?, threads_and_peak(&child.id().to_string())?);
+    kill_process(Pid::from_child(&child), Signal::INT)?;
     let output = String::from_utf8(child.wait_with_output()?.stdout)?;
     let sent = read_summary(&output).ok_or_else(|| format!("no summary: {output:?}"))?;
     Ok(Measurement { cpu_ns, threads, peak_rss_bytes, ..sent })
 }
 
-/// Processor time of all threads so far, in steps of ten milliseconds.
-fn cpu_ns(process: &str) -> Result<u64> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // The second field is the name of the program, in brackets; the 14th and 15th are user and system time.
-    let (_, fields) = stat.rsplit_once(')').ok_or("an unknown format of /proc")?;
-    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
-    Ok(ticks * NANOS_PER_TICK)
+/// Runs `rmq consume` with a new group, and counts the messages that it writes to a pipe.
+pub(super) fn consume(options: &ClientOptions, mode: &str) -> Result<Measurement> {
+    let mut child =
+        start(options, &format!("consume --mode {mode} --group {} --from earliest", new_group()))?;
+    let mut output = child.stdout.take().ok_or("no output")?;
+    output.read_exact(&mut [0]).map_err(|_| "rmq has ended without a message")?;
+    announce_first_response();
+    let bytes = AtomicU64::new(1);
+    // Each message is its body and a line feed.
+    let count = || bytes.load(Ordering::Relaxed) / (options.load.body as u64 + 1);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut buffer = vec![0; PIPE_BYTES];
+            while let Ok(read @ 1..) = output.read(&mut buffer) {
+                bytes.fetch_add(read as u64, Ordering::Relaxed);
+            }
+        });
+        let measurement = measure_consumer(options, child.id(), count);
+        child.kill()?;
+        child.wait()?;
+        measurement
+    })
+}
+
+/// Measures `process` in place of this one.
+fn measure_consumer(options: &ClientOptions, process: u32, count: impl Fn() -> u64) -> Result<Measurement> {
+    let (mut before, mut after) = (Ok(0), Ok(0));
+    let measurement = measure(options, None, &count, |time| {
+        before = process_cpu_ns(process);
+        messages::wait_while_backlog_lasts(options, time, &count);
+        after = process_cpu_ns(process);
+    })?;
+    let (threads, peak_rss_bytes) = threads_and_peak(&process.to_string())?;
+    Ok(Measurement { cpu_ns: after? - before?, threads, peak_rss_bytes, ..measurement })
+}
+
+fn start(options: &ClientOptions, arguments: &str) -> Result<Child> {
+    let program = env::current_exe()?.with_file_name("rmq");
+    let child = Command::new(&program)
+        .args(arguments.split(' '))
+        .args(["--topic", TOPIC, "--namesrv", &options.server.to_string()])
+        .env("TOKIO_WORKER_THREADS", options.load.workers.to_string())
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn();
+    Ok(child.map_err(|error| format!("{}: {error}", program.display()))?)
 }
 
 fn read_summary(text: &str) -> Option<Measurement> {
@@ -55,8 +89,8 @@ fn read_summary(text: &str) -> Option<Measurement> {
     Some(Measurement { requests, wall_ns, p50_ns, p99_ns, ..Measurement::default() })
 }
 
-/// `/proc` counts in hundredths of a second on every machine.
-const NANOS_PER_TICK: u64 = 10_000_000;
+/// The capacity of a pipe on Linux.
+const PIPE_BYTES: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {

@@ -24,7 +24,7 @@ pub(super) fn text(figures: &Figures) -> String {
 pub(super) fn targets(figures: &Figures) -> Vec<PerformanceTarget> {
     let mut rows = Vec::new();
     for (pairs, queues) in figures.backlogs.iter().zip(BACKLOG_QUEUES) {
-        rows.push((format!("{queues} queues: CPU per message ÷ Java"), 0.5, 0.5, ratio(pairs, CPU.of)));
+        rows.push((format!("{queues} queues: CPU per message ÷ Java"), 0.5, 0.35, ratio(pairs, CPU.of)));
         rows.push((format!("{queues} queues: peak memory ÷ Java"), 0.05, 0.05, ratio(pairs, PEAK_MEMORY.of)));
     }
     let growth = Quartiles::of(growth(figures).iter().filter_map(|[ours, _]| *ours));
@@ -49,10 +49,9 @@ fn backlogs(figures: &Figures) -> Vec<Vec<String>> {
             rows.push(row(format!("{name}, {queues} queues"), pairs, metric.of));
         }
     }
-    let ([few, some, many], [at_few, _, at_many]) = (BACKLOG_QUEUES, &figures.backlogs);
+    let ([some, many], [_, at_many]) = (BACKLOG_QUEUES, &figures.backlogs);
     rows.extend([
         row(format!("CPU per message, {many} queues ÷ {some} queues"), &growth(figures), |growth| *growth),
-        row(format!("peak memory MiB, {few} queues"), at_few, PEAK_MEMORY.of),
         row(format!("peak memory MiB, up to {many} queues"), at_many, PEAK_MEMORY.of),
     ]);
     rows
@@ -60,7 +59,7 @@ fn backlogs(figures: &Figures) -> Vec<Vec<String>> {
 
 /// The CPU time of each client with the most queues, divided by that with fewer.
 fn growth(figures: &Figures) -> Pairs<Option<f64>> {
-    let [_, at_some, at_many] = &figures.backlogs;
+    let [at_some, at_many] = &figures.backlogs;
     let rounds = at_many.iter().zip(at_some);
     rounds
         .map(|(many, some)| [0, 1].map(|client| Some((CPU.of)(&many[client])? / (CPU.of)(&some[client])?)))
