@@ -135,8 +135,9 @@ pub use message::{
 pub use offsets::{OffsetError, OffsetResults, OffsetStage, Offsets, OffsetsError, TimeBoundary};
 pub use producer::{
     Attempt, AttemptPlan, AutoBatch, BatchLimits, BatchReceipt, Duplicates, LateOutcome, MessageLocation,
-    MissingReply, OnewayReceipt, PendingSend, Producer, ProducerBuilder, RecallError, ReplyOptions,
-    RequestError, Resolution, ResolveError, ResolveErrorKind, SendError, SendErrorKind, SendOptions,
-    SendReceipt, SentBatch, StartError, StoredCopy, Transaction, UnknownMessage, WhenUnreachable,
+    MissingReply, OnewayReceipt, PausedKey, PendingSend, Producer, ProducerBuilder, RecallError,
+    ReplyOptions, RequestError, Resolution, ResolveError, ResolveErrorKind, SendError, SendErrorKind,
+    SendOptions, SendReceipt, SentBatch, StartError, StoredCopy, Transaction, UnknownMessage,
+    WhenUnreachable,
 };
 pub use protocol::{consume::pop::StartPosition, produce::send::SendStatus};

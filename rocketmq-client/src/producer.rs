@@ -40,7 +40,7 @@ pub use self::{
     reply::ReplyOptions,
     request::error::{MissingReply, RequestError},
     resolve::{Resolution, ResolveError, ResolveErrorKind, UnknownMessage},
-    state::open_batches::AutoBatch,
+    state::{batcher::AutoBatch, sharding_keys::PausedKey},
     submit::PendingSend,
     transaction::Transaction,
 };

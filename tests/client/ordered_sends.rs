@@ -30,20 +30,22 @@ const PAUSED: &str = "RMQ-C23 Admission NotSent";
 const SLOW: Reply = Reply::Stored(Duration::from_millis(100), 0);
 
 /// A broker with two queues. The keys a, c and e share one.
-fn broker(script: impl Fn(&Command, usize) -> Reply + Send + Sync + 'static) -> (Network, Scripted) {
+pub(crate) fn broker(
+    script: impl Fn(&Command, usize) -> Reply + Send + Sync + 'static,
+) -> (Network, Scripted) {
     let network = Network::default();
     network.name_server(ONE_BROKER);
     let broker = network.peer("a:1", script);
     (network, broker)
 }
 
-fn batches_of(max_messages: usize) -> AutoBatch {
+pub(crate) fn batches_of(max_messages: usize) -> AutoBatch {
     let mut limits = AutoBatch::default();
     limits.max_messages = max_messages;
     limits
 }
 
-fn keyed(body: &str) -> Message {
+pub(crate) fn keyed(body: &str) -> Message {
     Message::new("orders", body.to_owned()).with_sharding_key(&body[..1]).expect("a valid key")
 }
 
@@ -55,7 +57,7 @@ async fn submit(producer: &Producer, bodies: &str) -> Vec<PendingSend> {
     pending
 }
 
-async fn outcomes(pending: Vec<PendingSend>) -> Vec<String> {
+pub(crate) async fn outcomes(pending: Vec<PendingSend>) -> Vec<String> {
     let ended = join_all(pending).await.into_iter().map(|result| match result {
         Ok(_) => OK.to_owned(),
         Err(error) => format!("{} {} {}", error.code_id(), error.stage(), error.certainty()),
@@ -76,7 +78,7 @@ fn bodies(request: &Command) -> Vec<String> {
     bodies
 }
 
-fn requests(broker: &Scripted) -> Vec<String> {
+pub(crate) fn requests(broker: &Scripted) -> Vec<String> {
     broker.seen(SEND).iter().map(|request| bodies(request).join(" ")).collect()
 }
 
@@ -210,7 +212,7 @@ async fn a_call_waits_for_room_and_only_its_return_submits() {
 async fn an_invalid_message_is_refused_at_once_and_pauses_nothing() {
     let producer = broker(|_, _| STORED).0.producer().build().unwrap();
     let misnamed = Message::new("no topic", "a1").with_sharding_key("a").unwrap();
-    for invalid in [message(), keyed("a1").with_tag(" "), misnamed] {
+    for invalid in [message().with_tag(" "), keyed("a1").with_tag(" "), misnamed] {
         assert_eq!(producer.submit(invalid).await.unwrap_err().code_id(), "RMQ-C01");
     }
     assert_eq!(outcomes(submit(&producer, "a1").await).await, [OK]);

@@ -117,7 +117,8 @@ pub enum MessageError {
         /// The limit.
         limit: usize,
     },
-    /// A message without a sharding key was [submitted](crate::Producer::submit).
+    /// Never returned: [`Producer::submit`](crate::Producer::submit) also takes messages without a sharding key.
+    #[deprecated(note = "`submit` also takes messages without a sharding key")]
     #[error("a submitted message needs a sharding key")]
     ShardingKeyMissing,
 }

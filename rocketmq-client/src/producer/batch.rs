@@ -2,5 +2,6 @@
 
 pub(super) mod auto;
 pub(super) mod ordered;
+pub(super) mod sending;
 pub(super) mod split;
-mod together;
+pub(super) mod unordered;

@@ -11,9 +11,8 @@ use super::{
     policy::retry::{Duplicates, RetryPauses, WhenUnreachable},
     state::{
         BeforeSend, ProducerState, SendSettings,
+        batcher::{AutoBatch, Batcher},
         compressor::Compressor,
-        lines::Lines,
-        open_batches::{AutoBatch, OpenBatches},
         permits::SendPermits,
     },
 };
@@ -390,8 +389,8 @@ impl ProducerBuilder {
             transactions,
             keys: UniqueKeys::at(client.address),
             client,
-            batches: self.auto_batch.map(|_| OpenBatches::new(limits)),
-            lines: Lines::new(limits, self.max_submitted),
+            batcher: Batcher::new(limits, self.max_submitted),
+            batches_sends: self.auto_batch.is_some(),
             compressor: self.compression.map(Compressor::new),
             permits: self.max_in_flight.map(SendPermits::new),
             settings,

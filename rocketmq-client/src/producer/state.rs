@@ -1,13 +1,14 @@
 //! The state that all handles of a producer share.
 
+pub(super) mod batch;
+pub(super) mod batcher;
 pub(super) mod compressor;
-pub(super) mod lines;
-pub(super) mod open_batches;
 pub(super) mod permits;
+pub(super) mod sharding_keys;
 
 use std::{sync::Arc, time::Duration};
 
-use self::{compressor::Compressor, lines::Lines, open_batches::OpenBatches, permits::SendPermits};
+use self::{batcher::Batcher, compressor::Compressor, permits::SendPermits};
 use super::policy::retry::{Duplicates, RetryPauses, WhenUnreachable};
 use crate::{
     core::{ClientCore, Shutdown, members::ClientMember, transaction_checks::TransactionChecker},
@@ -27,10 +28,9 @@ pub(crate) struct ProducerState {
     pub(super) metrics: ProducerMetrics,
     /// Ends transactions, and decides those for which brokers ask, as long as the producer exists.
     pub(super) transactions: Arc<TransactionChecker>,
-    /// The batches that messages can still join. `None` if each message has a request of its own.
-    pub(super) batches: Option<OpenBatches>,
-    /// The messages that were submitted.
-    pub(super) lines: Lines,
+    pub(super) batcher: Batcher,
+    /// Whether `send` uses the batcher, as `submit` does.
+    pub(super) batches_sends: bool,
     /// `None` if bodies are sent as they are.
     pub(super) compressor: Option<Compressor>,
     /// `None` if no send waits for others.

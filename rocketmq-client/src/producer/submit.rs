@@ -1,4 +1,4 @@
-//! Submitting messages, which are stored in order without a wait for each.
+//! Submitting messages, which are sent in batches without a wait for each.
 
 use std::{
     pin::Pin,
@@ -7,51 +7,53 @@ use std::{
 };
 
 use rocketmq_transport::{RequestDeadline, Stage, StageClock};
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{runtime::Handle, time::Instant};
 use tracing::Span;
 
 use super::{
-    batch::ordered::LineSender,
+    batch::{ordered::QueueTask, sending::may_share, unordered::BatchTask},
     handle::Producer,
     outcome::{error::SendError, error_kind::SendErrorKind, receipt::SendReceipt},
     policy::options::SendOptions,
     send::{observed::ObservedSend, state::SendState},
     state::{
         ProducerState,
-        lines::{Pushed, Submitted, Submitter},
+        batch::{BatchEntry, BatchSlot},
+        batcher::{Joining, Queued},
+        sharding_keys::PausedKey,
     },
 };
-use crate::{
-    cluster::routes::PublishRoute,
-    message::{Message, MessageError},
-    protocol::produce::batch,
-};
+use crate::{cluster::routes::PublishRoute, message::Message, protocol::produce::batch};
 
 /// The outcome of a message that was [submitted](Producer::submit), as a future.
 ///
-/// The message is sent whether the future is polled, kept or dropped. A failure that nobody waits for is logged, and pauses its key.
+/// The message is sent whether the future is polled, kept or dropped. A failure that nobody waits for is logged, and
+/// [`Producer::flush`] returns it.
 #[derive(Debug)]
 #[must_use = "the message is sent in any case, but only this future has its outcome"]
-pub struct PendingSend(oneshot::Receiver<Result<SendReceipt, SendError>>);
+pub struct PendingSend(BatchSlot);
 
 impl Future for PendingSend {
     type Output = Result<SendReceipt, SendError>;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(context).map(|outcome| outcome.expect("a line ends each of its messages"))
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.0.poll_outcome(context)
     }
 }
 
 impl Producer {
-    /// Submits a message with a [sharding key](Message::with_sharding_key), and does not wait until it is stored. The messages of one
-    /// topic and key are stored in the order of their submission, also across retries.
+    /// Submits a message, and does not wait until it is stored. Submitted messages share requests, and need no task each.
+    ///
+    /// Messages of one topic and [sharding key](Message::with_sharding_key) are stored in the order of their submission, also across
+    /// retries. Those without a key are stored in any order.
     ///
     /// **A message is submitted when this future returns `Ok`.** Its `timeout` begins then. Before, it waits for room under
     /// [`max_submitted`](crate::ProducerBuilder::max_submitted), and for a route that is not cached. If a new route has moved its key to
     /// another queue, it waits for the earlier messages of the key. Calls at the same time have no order, and [`send`](Self::send) does not
     /// wait for submitted messages.
     ///
-    /// Each queue has one batch in flight, with the sizes of [`AutoBatch`](crate::AutoBatch) and without its delay. The wait for earlier
+    /// Messages without a key are batched as [`AutoBatch`](crate::AutoBatch) says, with up to 128 requests in flight. For those with a key, each
+    /// queue has one batch in flight, with the same sizes and without a delay. The wait for earlier
     /// batches counts as [`Stage::Admission`]. A message can fail up to a tenth of its `timeout` early, with the first one of its batch.
     /// Batches are sent by a task in the runtime of a caller. It continues after the drop of the producer, and
     /// [`shutdown`](Self::shutdown) waits for it.
@@ -64,8 +66,8 @@ impl Producer {
     ///
     /// # Errors
     ///
-    /// The message is invalid or has no sharding key, its key is paused, its topic has no route, or the producer was shut down. The message
-    /// is not submitted then, and pauses nothing.
+    /// The message is invalid, its key is paused, its topic has no route, or the producer was shut down. The message is not submitted then,
+    /// and pauses nothing. [`SendError::message`] returns it, as it does after a failure of the [`PendingSend`].
     ///
     /// # Cancel safety
     ///
@@ -91,7 +93,42 @@ impl Producer {
     pub async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
         let observed = ObservedSend::prepared(&self.0, &mut message);
         let submitted = submit(&self.0, message, &observed.span).await;
-        submitted.inspect_err(|error| observed.end::<SendReceipt>(&Err(error.clone())))
+        submitted.inspect_err(|error| observed.failed(error))
+    }
+
+    /// Waits until all messages that were [submitted](Self::submit) before the call are stored or have failed, whichever handle of the
+    /// producer has submitted them. Their batches no longer wait for [`AutoBatch::max_delay`](crate::AutoBatch::max_delay).
+    ///
+    /// # Errors
+    ///
+    /// The first failure of a submitted message since the last flush has returned. Only one flush returns it, and others may have failed as
+    /// well: each [`PendingSend`] has the outcome of its message.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe. The next flush returns the failure.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use rocketmq_client::{Message, Producer};
+    ///
+    /// # async fn doc(producer: Producer) -> Result<(), Box<dyn std::error::Error>> {
+    /// for number in 0..100_000 {
+    ///     drop(producer.submit(Message::new("lines", format!("line {number}"))).await?);
+    /// }
+    /// producer.flush().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn flush(&self) -> Result<(), SendError> {
+        self.0.batcher.flush().await
+    }
+
+    /// The keys that [`submit`](Self::submit) refuses at the moment, sorted by topic and key.
+    #[must_use]
+    pub fn paused_keys(&self) -> Vec<PausedKey> {
+        self.0.batcher.paused_keys()
     }
 
     /// Lets [`submit`](Self::submit) accept messages of a paused key again. Returns whether the key was paused.
@@ -99,12 +136,12 @@ impl Producer {
     /// To keep the order, submit the failed messages again before any new one. They get new ids. A message whose outcome is unknown can
     /// still be stored after them: [`SendError::late_outcome`] waits for its response.
     pub fn resume_key(&self, topic: &str, key: &str) -> bool {
-        self.0.lines.resume(topic, key)
+        self.0.batcher.resume(topic, key)
     }
 
     /// Resumes all paused keys of all topics, as [`resume_key`](Self::resume_key) does.
     pub fn resume_all_keys(&self) {
-        self.0.lines.resume_all();
+        self.0.batcher.resume_all();
     }
 }
 
@@ -113,46 +150,62 @@ async fn submit(
     mut message: Message,
     span: &Span,
 ) -> Result<PendingSend, SendError> {
-    let called = Instant::now();
-    let refuse = |message, stage, kind| {
-        let mut send = SendState::new(producer, message, SendOptions::default());
+    let (batcher, called) = (&producer.batcher, Instant::now());
+    let refuse = |message: Message, stage, kind| {
+        let mut send = SendState::new(producer, message.clone(), SendOptions::default());
         send.clock = StageClock::start(stage, called);
-        Err(send.fail(kind))
+        Err(returning(message, send.fail(kind)))
     };
-    let checked = message.check_content(producer.settings.max_message_size);
-    if let Err(error) = checked.and(message.sharding_key().ok_or(MessageError::ShardingKeyMissing)) {
+    if let Err(error) = message.check_content(producer.settings.max_message_size) {
         return refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error));
     }
-    let permit = producer.lines.permits.take(batch::size_bound(&message)).await;
-    loop {
-        let route = match producer.client.routes.cached(message.topic(), Instant::now()) {
+    let joining = if may_share(producer, &message) { Joining::Submitted } else { Joining::SubmittedAlone };
+    let permit = batcher.permits.take(batch::size_bound(&message)).await;
+    let slot = loop {
+        let mut began = Instant::now();
+        let route = match producer.client.routes.cached(message.topic(), began) {
             Some(route) => route,
-            None => Box::pin(look_up_route(producer, &message)).await?,
+            None => {
+                let found = Box::pin(look_up_route(producer, &message)).await;
+                began = Instant::now();
+                found.map_err(|error| returning(message.clone(), error))?
+            }
         };
-        let queue = route.queue_of_key(message.sharding_key().unwrap_or_default());
+        let queue = message.sharding_key().map(|key| route.queue_of_key(key));
         // Taken before the check, so that a later shutdown waits for this message.
-        let in_progress = Some(producer.member.begin());
+        let in_progress = producer.member.begin();
         if producer.member.is_closed() {
             return refuse(message, Stage::Admission, SendErrorKind::Closed);
         }
-        let (began, (outcome, pending)) = (Instant::now(), oneshot::channel());
-        let (id, deadline) =
-            (producer.keys.next(began), RequestDeadline::from(began, producer.settings.timeout));
-        let caller = Submitter { id, began, span: span.clone(), outcome };
-        let finished = producer.lines.finished.notified();
-        message = match producer.lines.push(&queue, Submitted { message, deadline, in_progress, caller }) {
-            Pushed::Moved(moved) => moved.message,
-            Pushed::Paused(paused, kind) => return refuse(paused.message, Stage::Admission, kind),
-            pushed @ (Pushed::First | Pushed::Behind) => {
-                permit.forget();
-                if matches!(pushed, Pushed::First) {
-                    LineSender::spawn(producer.clone(), queue);
-                }
-                return Ok(PendingSend(pending));
+        let deadline = RequestDeadline::from(began, producer.settings.timeout);
+        let mut entry = BatchEntry::new(message, began, deadline, in_progress);
+        entry.span = span.clone();
+        let Some(queue) = queue else {
+            let slot = batcher.join(entry, joining, Handle::current().id());
+            if slot.number == 0 {
+                BatchTask::spawn(producer, &slot.batch, Span::none());
+            }
+            break slot;
+        };
+        let finished = batcher.finished.notified();
+        message = match batcher.join_ordered(&queue, entry, joining) {
+            Queued::Moved(moved) => moved.message,
+            Queued::Paused(paused, kind) => return refuse(paused.message, Stage::Admission, kind),
+            Queued::Behind(slot) => break slot,
+            Queued::First(slot) => {
+                QueueTask::spawn(producer.clone(), queue);
+                break slot;
             }
         };
         finished.await;
-    }
+    };
+    permit.forget();
+    Ok(PendingSend(slot))
+}
+
+fn returning(message: Message, mut error: SendError) -> SendError {
+    error.attach(message);
+    error
 }
 
 /// Looks up the route as a send does, within a `timeout` of its own.

@@ -5,22 +5,27 @@
 
 use std::{future::poll_fn, pin::Pin, sync::Arc};
 
-use rocketmq_transport::{Certainty, RequestDeadline, Stage, StageClock};
-use tokio::{runtime::Handle, time::Instant};
-use tracing::{Instrument, Span};
+use rocketmq_transport::{RequestDeadline, Stage};
+use tokio::{runtime::Handle, task::yield_now, time::Instant};
+use tracing::Span;
 
-use super::together::{may_share, send_together};
+use super::{
+    sending::{may_share, waited},
+    unordered::BatchTask,
+};
 use crate::{
-    message::Message,
+    message::{Message, validate},
     producer::{
         outcome::{error::SendError, receipt::SendReceipt},
-        policy::{options::SendOptions, plan},
+        policy::options::SendOptions,
         send::state::SendState,
         state::{
             ProducerState,
-            open_batches::{Batch, BatchEnd, BatchOutcome, GatheredMessage, Membership, OpenBatches},
+            batch::{BatchEntry, BatchSlot},
+            batcher::{Joining, MAX_TURN},
         },
     },
+    protocol::produce::batch,
 };
 
 /// The send of a message with a request of its own.
@@ -35,40 +40,31 @@ pub(crate) enum AutoSend<'p> {
 /// The send of a message that has joined a batch.
 pub(crate) struct JoinedSend<'p> {
     producer: &'p Arc<ProducerState>,
-    membership: Membership,
-    began: Instant,
-    deadline: RequestDeadline,
-    /// The size of the body.
-    bytes: usize,
+    slot: BatchSlot,
 }
 
 impl<'p> AutoSend<'p> {
     /// Adds `message` to a batch, if that is possible.
-    pub(crate) fn begin(
-        producer: &'p Arc<ProducerState>,
-        batches: &OpenBatches,
-        message: Message,
-        options: SendOptions,
-    ) -> Self {
+    pub(crate) fn begin(producer: &'p Arc<ProducerState>, message: Message, options: SendOptions) -> Self {
         let began = Instant::now();
         let deadline =
             options.deadline.unwrap_or_else(|| RequestDeadline::from(began, producer.settings.timeout));
         // Taken before the check, so that a later shutdown waits for this send.
-        let in_progress = Some(producer.member.begin());
+        let (in_progress, limits) = (producer.member.begin(), &producer.batcher.limits);
         let is_accepted = options == SendOptions { deadline: options.deadline, ..SendOptions::default() }
             && !producer.member.is_closed()
-            && batches.accepts(&message, deadline.remaining(began))
+            && batch::size_bound(&message) <= limits.max_bytes
+            && deadline.remaining(began) > limits.max_delay.saturating_add(MAX_TURN)
+            && message.sharding_key().is_none()
+            && validate::topic(message.topic()).is_ok()
             && may_share(producer, &message)
             && message.check_content(producer.settings.max_message_size).is_ok();
         let alone = |message| Self::Alone(send_alone(SendState::new(producer, message, options)));
         let Some(runtime) = Handle::try_current().ok().filter(|_| is_accepted).map(|it| it.id()) else {
             return alone(message);
         };
-        let bytes = message.body().len();
-        match batches.join(GatheredMessage { message, deadline, in_progress, caller: 0 }, runtime, began) {
-            Ok(membership) => Self::Joined(JoinedSend { producer, membership, began, deadline, bytes }),
-            Err(invalid) => alone(*invalid),
-        }
+        let entry = BatchEntry::new(message, began, deadline, in_progress);
+        Self::Joined(JoinedSend { producer, slot: producer.batcher.join(entry, Joining::Sent, runtime) })
     }
 
     /// Waits until a broker has stored the message.
@@ -77,106 +73,37 @@ impl<'p> AutoSend<'p> {
             Self::Joined(send) => &*send,
             Self::Alone(sending) => return sending.await,
         };
-        if send.membership.is_first() {
+        if send.slot.number == 0 && send.producer.batcher.limits.max_delay.is_zero() {
             let alone = send.try_alone();
             if let Some(result) = alone.await {
                 return result;
             }
         }
-        if let Some((batch, span)) = send.membership.start() {
-            send.spawn(batch, span);
+        // The first caller starts the task, unless the second one is faster.
+        if send.slot.number <= 1 && send.slot.batch.needs_task() {
+            BatchTask::spawn(send.producer, &send.slot.batch, Span::current());
         }
-        let outcome = poll_fn(|context| send.membership.poll_outcome(context)).await;
-        let outcome = outcome.expect("the send of the batch has not panicked, and its runtime runs");
-        let index = send.membership.index_in(outcome);
-        if may_continue_alone(&outcome.end, send.deadline) {
-            let alone = send.repeat_alone(outcome, index);
-            return alone.await;
-        }
-        outcome.end.of_message(index, send.bytes, send.began, send.deadline)
+        poll_fn(|context| send.slot.poll_outcome(context)).await
     }
 }
 
-impl<'p> JoinedSend<'p> {
-    /// Sends the first message of a batch, unless others join it or it has to wait.
+impl JoinedSend<'_> {
+    /// Sends the first message of a batch without a task, unless others join it or it has to wait for a turn.
     #[inline(never)]
     fn try_alone(&self) -> Pin<Box<impl Future<Output = Option<Result<SendReceipt, SendError>>>>> {
         Box::pin(async move {
-            let (GatheredMessage { message, in_progress, .. }, _turn) = self.membership.alone().await?;
-            let sending = send_alone(self.continue_alone(message));
-            drop(in_progress);
-            Some(sending.await)
+            // Other callers that are ready join meanwhile.
+            yield_now().await;
+            let (entry, _turn) = self.slot.batch.take_only()?;
+            let mut send = waited(self.producer, &entry);
+            send.clock.enter(Stage::Route, send.now);
+            drop(entry);
+            Some(send_alone(send).await)
         })
-    }
-
-    #[inline(never)]
-    fn spawn(&self, batch: Arc<Batch>, span: Span) {
-        tokio::spawn(send_batch(self.producer.clone(), EndOnDrop(batch)).instrument(span));
-    }
-
-    #[cold]
-    fn repeat_alone(&self, outcome: &BatchOutcome, index: usize) -> BoxedSend<'p> {
-        let mut send = self.continue_alone(outcome.failed[index].clone());
-        send.message_id = outcome.end.keys[index];
-        send_alone(send)
-    }
-
-    /// The send of the message after it has left its batch.
-    fn continue_alone(&self, message: Message) -> SendState<'p> {
-        let options = SendOptions { deadline: Some(self.deadline), ..SendOptions::default() };
-        let mut send = SendState::new(self.producer, message, options);
-        send.is_accepted = true;
-        send.clock = StageClock::start(Stage::Admission, self.began);
-        send.clock.enter(Stage::Route, send.now);
-        send
     }
 }
 
 /// The future is in a box, so that those of messages that share a request are small.
 pub(crate) fn send_alone(mut send: SendState<'_>) -> BoxedSend<'_> {
     Box::pin(async move { send.confirmed().await })
-}
-
-/// Whether a message with this `deadline` is not stored because its batch has failed, and may succeed alone.
-fn may_continue_alone(batch: &BatchEnd, deadline: RequestDeadline) -> bool {
-    let Err(error) = &batch.result else { return false };
-    let now = Instant::now();
-    let has_expired_unsent =
-        error.certainty() == Certainty::NotSent && !plan::is_worth_starting(batch.deadline.remaining(now));
-    batch.keys.len() > 1
-        && (has_expired_unsent || batch.is_rejected())
-        && plan::is_worth_starting(deadline.remaining(now))
-}
-
-/// Wakes the callers of a batch also if its task panics or is dropped.
-struct EndOnDrop(Arc<Batch>);
-
-impl Drop for EndOnDrop {
-    fn drop(&mut self) {
-        self.0.end(None);
-    }
-}
-
-/// Sends a batch when it is complete, unless all of its callers leave.
-async fn send_batch(producer: Arc<ProducerState>, guard: EndOnDrop) {
-    let batch = &guard.0;
-    let sending = async {
-        let _turn = batch.gather().await;
-        let (mut gathered, withdrawn) = batch.complete();
-        if gathered.is_empty() {
-            return None;
-        }
-        let keys = producer.keys.several(gathered.len(), Instant::now());
-        let end = send_together(&producer, &mut gathered, keys, None).await;
-        let failed = match end.result {
-            Ok(_) => Vec::new(),
-            Err(_) => gathered.into_iter().map(|it| it.message).collect(),
-        };
-        Some(BatchOutcome { end, withdrawn, failed })
-    };
-    tokio::select! {
-        biased;
-        () = batch.abandoned() => {}
-        outcome = sending => batch.end(outcome),
-    }
 }

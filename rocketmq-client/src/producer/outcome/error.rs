@@ -13,7 +13,7 @@ use crate::{
     address::AnnouncedAddress,
     cluster::routes::FailureList,
     error::operation::PeerFailure,
-    message::UniqueKey,
+    message::{Message, UniqueKey},
     observe::log::{ClientFields, FailedOperation},
 };
 
@@ -45,6 +45,8 @@ pub(crate) struct SendReport {
     pub(crate) announced: Option<AnnouncedAddress>,
     pub(crate) clock: StageClock,
     pub(crate) budget: Duration,
+    /// The message, if it was submitted.
+    pub(crate) message: Option<Box<Message>>,
 }
 
 impl SendError {
@@ -64,6 +66,18 @@ impl SendError {
             budget: part.budget,
             ..SendReport::clone(&self.0)
         }))
+    }
+
+    /// Keeps the submitted message that has failed.
+    pub(crate) fn attach(&mut self, message: Message) {
+        Arc::make_mut(&mut self.0).message = Some(Box::new(message));
+    }
+
+    /// The message, if it was given to [`Producer::submit`](crate::Producer::submit), so that it can be submitted again. It has the changes of
+    /// [`before_send`](crate::ProducerBuilder::before_send). `None` after the other ways to send.
+    #[must_use]
+    pub fn message(&self) -> Option<&Message> {
+        self.0.message.as_deref()
     }
 
     /// The failure of the messages that were submitted after this one with the same key.

@@ -54,7 +54,7 @@ pub enum SendErrorKind {
     Closed,
     /// An earlier [submitted](crate::Producer::submit) message has failed, and this one must not overtake it. Nothing was sent.
     /// [`Producer::resume_key`](crate::Producer::resume_key) ends the pause.
-    #[error("the sharding key is paused by the failure of {message_id}")]
+    #[error("the sharding key is paused by the failure of {message_id}, until resume_key is called")]
     #[non_exhaustive]
     KeyPaused {
         /// The id of the earlier message.

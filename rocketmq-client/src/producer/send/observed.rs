@@ -100,6 +100,10 @@ impl<'p> ObservedSend<'p> {
         }
     }
 
+    pub(crate) fn failed(self, error: &SendError) {
+        self.end::<SendReceipt>(&Err(error.clone()));
+    }
+
     pub(crate) fn end<R: Receipt>(self, result: &Result<R, SendError>) {
         self.producer.measure(self.messages, result);
         if let Ok(receipt) = result {

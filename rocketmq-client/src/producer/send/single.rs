@@ -34,8 +34,8 @@ pub(crate) async fn send(
         let sending = Box::pin(send_observed(producer, message, options));
         return sending.await;
     }
-    if let Some(batches) = &producer.batches {
-        let mut send = AutoSend::begin(producer, batches, message, options);
+    if producer.batches_sends {
+        let mut send = AutoSend::begin(producer, message, options);
         let result = send.confirmed().await;
         producer.measure(1, &result);
         return result;
@@ -54,12 +54,11 @@ async fn send_observed(
     let observed = ObservedSend::begin(producer, slice::from_ref(&message));
     observed.prepare(slice::from_mut(&mut message));
     let span = observed.span.clone();
-    let result = match &producer.batches {
-        Some(batches) => {
-            let mut send = span.in_scope(|| AutoSend::begin(producer, batches, message, options));
-            send.confirmed().instrument(span).await
-        }
-        None => send_alone(SendState::new(producer, message, options)).instrument(span).await,
+    let result = if producer.batches_sends {
+        let mut send = span.in_scope(|| AutoSend::begin(producer, message, options));
+        send.confirmed().instrument(span).await
+    } else {
+        send_alone(SendState::new(producer, message, options)).instrument(span).await
     };
     observed.end(&result);
     result

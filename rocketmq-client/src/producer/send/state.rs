@@ -259,6 +259,7 @@ impl<'p> SendState<'p> {
             announced,
             clock: self.clock,
             budget: self.deadline.budget(),
+            message: None,
         });
         // Such a batch has only found out the type of its topic, and is repeated key by key.
         if !(self.has_several_keys && error.kind().requires_key() == Some(true)) {

@@ -1,0 +1,229 @@
+//! The requests for the messages of a batch, and the way of their outcomes to the callers.
+
+use std::mem;
+
+use rocketmq_transport::{RequestDeadline, Stage, StageClock};
+use tokio::time::Instant;
+use tracing::Instrument;
+
+use crate::{
+    message::{
+        Message,
+        queue::{MessageQueue, RETRY_PREFIX},
+    },
+    producer::{
+        outcome::{attempts::Attempts, error::SendError, error_kind::SendErrorKind},
+        policy::{options::SendOptions, plan},
+        send::{
+            observed::ObservedSend,
+            state::{MessageKind, SendState},
+        },
+        state::{
+            ProducerState,
+            batch::{Batch, BatchEnd, BatchEntry, Origin},
+        },
+    },
+    protocol::produce::batch,
+};
+
+/// Ends the messages of one batch.
+#[derive(Clone, Copy)]
+pub(super) struct BatchSender<'a> {
+    pub(super) producer: &'a ProducerState,
+    pub(super) batch: &'a Batch,
+    /// Set if its messages have keys.
+    pub(super) queue: Option<&'a MessageQueue>,
+}
+
+/// Messages that were taken out of a batch to be sent. Its drop fails those that are left, with an unknown outcome.
+pub(super) struct Sending<'a> {
+    pub(super) sender: BatchSender<'a>,
+    pub(super) entries: Vec<BatchEntry>,
+}
+
+/// Whether `message` can be a part of a batch, if its size allows it.
+pub(crate) fn may_share(producer: &ProducerState, message: &Message) -> bool {
+    message.delay_property().is_none()
+        && message.dispatch_property().is_none()
+        && !message.topic().starts_with(RETRY_PREFIX)
+        && !producer.compressor.as_ref().is_some_and(|compressor| compressor.accepts(message))
+}
+
+/// The send of a message by itself, after its wait in a batch.
+pub(super) fn waited<'p>(producer: &'p ProducerState, entry: &BatchEntry) -> SendState<'p> {
+    let options = SendOptions { deadline: Some(entry.deadline), ..SendOptions::default() };
+    let mut send = SendState::new(producer, entry.message.clone(), options);
+    send.is_accepted = true;
+    send.clock = StageClock::start(Stage::Admission, entry.began);
+    send.message_id = entry.id.unwrap_or(send.message_id);
+    send
+}
+
+impl<'a> BatchSender<'a> {
+    /// Takes the messages of the batch. Submitted ones that cannot be sent any more are failed instead. `None` if none is left.
+    pub(super) fn take(self) -> Option<Sending<'a>> {
+        if self.batch.origin != Origin::Send {
+            let now = Instant::now();
+            if self.producer.member.is_stopped() {
+                self.fail_unsent(self.batch.take(), &SendErrorKind::Closed);
+            }
+            self.fail_unsent(
+                self.batch.extract(|entry| is_late(entry, now)),
+                &SendErrorKind::DeadlineExpired,
+            );
+        }
+        Some(self.sending(self.batch.take())).filter(|sending| !sending.entries.is_empty())
+    }
+
+    pub(super) const fn sending(self, entries: Vec<BatchEntry>) -> Sending<'a> {
+        Sending { sender: self, entries }
+    }
+
+    /// Fails the messages that are still in the batch, and records its end.
+    pub(super) fn finish(self) {
+        self.fail_unsent(self.batch.take(), &SendErrorKind::Closed);
+        self.producer.batcher.batch_finished(self.batch, self.queue);
+    }
+
+    pub(super) fn fail_unsent(self, entries: Vec<BatchEntry>, kind: &SendErrorKind) {
+        let errors = entries.iter().map(|entry| waited(self.producer, entry).fail(kind.clone())).collect();
+        self.fail(entries, errors);
+    }
+
+    /// Pauses the keys before any caller learns of a failure, so that it can resume them at once.
+    fn fail(self, entries: Vec<BatchEntry>, errors: Vec<SendError>) {
+        let queue = self.queue.filter(|_| !entries.is_empty());
+        let later = queue.map(|queue| self.producer.batcher.pause(queue, entries.iter().zip(&errors)));
+        self.report(entries, errors);
+        for (batch, paused) in later.into_iter().flatten() {
+            BatchSender { batch: &batch, ..self }.fail_paused(paused);
+        }
+    }
+
+    /// Fails messages because of an earlier one with their key.
+    pub(super) fn fail_paused(self, paused: impl IntoIterator<Item = (BatchEntry, SendErrorKind)>) {
+        let (errors, entries) =
+            paused.into_iter().map(|(it, kind)| (waited(self.producer, &it).fail(kind), it)).unzip();
+        self.report(entries, errors);
+    }
+
+    fn report(self, entries: Vec<BatchEntry>, mut errors: Vec<SendError>) {
+        if entries.is_empty() {
+            return;
+        }
+        if self.batch.origin != Origin::Send {
+            for (entry, error) in entries.iter().zip(&mut errors) {
+                error.attach(entry.message.clone());
+                ObservedSend::continued(self.producer, &entry.message, entry.span.clone()).failed(error);
+            }
+            self.producer.batcher.failed(&errors[0]);
+            self.producer.batcher.finish(self.queue, &entries);
+        }
+        self.batch.end(entries, errors.into_iter().map(Err));
+    }
+
+    fn succeed(self, entries: Vec<BatchEntry>, end: BatchEnd) {
+        if self.batch.origin != Origin::Send {
+            self.observe(&entries, &end);
+            self.producer.batcher.finish(self.queue, &entries);
+        }
+        self.batch.succeed(entries, end);
+    }
+
+    /// Shows the success of submitted messages to operators. Metrics alone need no receipts.
+    fn observe(self, entries: &[BatchEntry], end: &BatchEnd) {
+        let (producer, now) = (self.producer, Instant::now());
+        for (index, entry) in entries.iter().enumerate() {
+            if producer.client.trace.is_some() || !entry.span.is_disabled() {
+                ObservedSend::continued(producer, &entry.message, entry.span.clone())
+                    .end(&entry.outcome(index, end));
+            } else {
+                producer.metrics.sent(entry.message.topic(), 1, now - entry.began);
+            }
+        }
+    }
+}
+
+impl Sending<'_> {
+    /// Sends the messages in one request, until the first of their deadlines.
+    pub(super) async fn request(&mut self) -> BatchEnd {
+        let (BatchSender { producer, queue, .. }, entries, began) =
+            (self.sender, &mut self.entries, Instant::now());
+        let keys = entries.iter().map(|entry| entry.id).collect::<Option<Vec<_>>>();
+        let keys = keys.unwrap_or_else(|| producer.keys.several(entries.len(), began));
+        entries.iter_mut().zip(&keys).for_each(|(entry, id)| entry.id = Some(*id));
+        let limited = entries.iter().map(|it| it.deadline).filter(|deadline| deadline.at().is_some());
+        let deadline = limited.min_by_key(RequestDeadline::at).unwrap_or(RequestDeadline::never());
+        let message = match &entries[..] {
+            [only] => only.message.clone(),
+            several => batch::encode(several.iter().map(|it| &it.message), &keys),
+        };
+        let options =
+            SendOptions { deadline: Some(deadline), queue: queue.cloned(), ..SendOptions::default() };
+        let mut send = SendState::new(producer, message, options);
+        send.is_accepted = true;
+        send.message_id = keys[0];
+        if keys.len() > 1 {
+            send.kind = MessageKind::Batch;
+            send.has_several_keys = send.message.sharding_key() != entries[0].message.sharding_key();
+        }
+        // While the send lasts, it counts as one of its messages.
+        entries[0].in_progress = None;
+        let result = send.confirmed().instrument(entries[0].span.clone()).await;
+        entries[0].in_progress = Some(send.in_progress);
+        BatchEnd { keys, began, deadline, result }
+    }
+
+    /// Gives each message the outcome of the request.
+    pub(super) fn end(mut self, end: BatchEnd) {
+        let entries = mem::take(&mut self.entries);
+        if end.result.is_ok() {
+            return self.sender.succeed(entries, end);
+        }
+        let errors =
+            entries.iter().enumerate().filter_map(|(index, it)| it.outcome(index, &end).err()).collect();
+        self.sender.fail(entries, errors);
+    }
+
+    /// Ends the messages with the outcome of the request, but for those that `filter` accepts. Returns these.
+    pub(super) fn end_except(
+        mut self,
+        end: &BatchEnd,
+        filter: impl Fn(&BatchEntry) -> bool,
+    ) -> Vec<BatchEntry> {
+        let (mut kept, mut failed, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, entry) in mem::take(&mut self.entries).into_iter().enumerate() {
+            match entry.outcome(index, end) {
+                Err(error) if !filter(&entry) => {
+                    errors.push(error);
+                    failed.push(entry);
+                }
+                _ => kept.push(entry),
+            }
+        }
+        self.sender.fail(failed, errors);
+        kept
+    }
+}
+
+impl Drop for Sending<'_> {
+    fn drop(&mut self) {
+        if self.entries.is_empty() || !self.sender.batch.has_callers() {
+            return;
+        }
+        let interrupted = |entry| {
+            let mut send = waited(self.sender.producer, entry);
+            send.clock.enter(Stage::AwaitingResponse, send.now);
+            send.attempts = Attempts::interrupted();
+            send.fail(SendErrorKind::Closed)
+        };
+        let errors = self.entries.iter().map(interrupted).collect();
+        self.sender.fail(mem::take(&mut self.entries), errors);
+    }
+}
+
+/// Whether a message has waited so long that a request would hardly end in time, and leave its outcome unknown.
+fn is_late(entry: &BatchEntry, now: Instant) -> bool {
+    let remaining = entry.deadline.remaining(now);
+    !plan::is_worth_starting(remaining) && remaining <= entry.deadline.budget() / 10
+}

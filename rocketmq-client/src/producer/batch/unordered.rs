@@ -1,0 +1,101 @@
+//! The task that sends one batch of messages without keys.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use rocketmq_transport::Certainty;
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    task::yield_now,
+    time::{Instant, sleep, timeout},
+};
+use tracing::{Instrument, Span};
+
+use super::sending::{BatchSender, Sending};
+use crate::producer::{
+    policy::plan,
+    state::{
+        ProducerState,
+        batch::{Batch, BatchEnd, Origin},
+        batcher::MAX_TURN,
+    },
+};
+
+/// Sends a batch. If its task panics or its runtime ends, its drop fails the messages that are left.
+pub(crate) struct BatchTask {
+    producer: Arc<ProducerState>,
+    batch: Arc<Batch>,
+}
+
+impl BatchTask {
+    #[inline(never)]
+    pub(crate) fn spawn(producer: &Arc<ProducerState>, batch: &Arc<Batch>, span: Span) {
+        let task = Self { producer: Arc::clone(producer), batch: Arc::clone(batch) };
+        let sent = async move {
+            tokio::select! {
+                biased;
+                () = task.batch.is_abandoned.notified() => {}
+                () = task.run() => {}
+            }
+        };
+        tokio::spawn(sent.instrument(span));
+    }
+
+    async fn run(&self) {
+        let _turn = self.gather().await;
+        let _request = match self.batch.origin {
+            Origin::Send => None,
+            Origin::Submit(_) => self.producer.batcher.requests.acquire().await.ok(),
+        };
+        let Some(mut sending) = self.sender().take() else { return };
+        let end = sending.request().await;
+        if !may_continue_alone(&end) {
+            return sending.end(end);
+        }
+        let now = Instant::now();
+        let left = sending.end_except(&end, |entry| plan::is_worth_starting(entry.deadline.remaining(now)));
+        let singles = Vec::from_iter(left.into_iter().map(|entry| self.sender().sending(vec![entry])));
+        join_all(singles.into_iter().map(send_alone)).await;
+    }
+
+    /// Waits until the batch is full, or its delay has passed and it is its turn.
+    async fn gather(&self) -> Option<OwnedSemaphorePermit> {
+        let max_delay = self.producer.batcher.limits.max_delay;
+        let turn = async {
+            if max_delay.is_zero() {
+                // Other callers that are ready join meanwhile.
+                yield_now().await;
+            } else {
+                sleep(max_delay).await;
+            }
+            timeout(MAX_TURN, self.batch.turns.clone().acquire_owned()).await.ok()?.ok()
+        };
+        tokio::select! {
+            turn = turn => turn,
+            () = self.batch.is_due.notified() => None,
+        }
+    }
+
+    fn sender(&self) -> BatchSender<'_> {
+        BatchSender { producer: &self.producer, batch: &self.batch, queue: None }
+    }
+}
+
+impl Drop for BatchTask {
+    fn drop(&mut self) {
+        self.sender().finish();
+    }
+}
+
+async fn send_alone(mut sending: Sending<'_>) {
+    let end = Box::pin(sending.request()).await;
+    sending.end(end);
+}
+
+/// Whether the messages of a request are not stored, and may succeed alone.
+fn may_continue_alone(end: &BatchEnd) -> bool {
+    let Err(error) = &end.result else { return false };
+    let has_expired_unsent = error.certainty() == Certainty::NotSent
+        && !plan::is_worth_starting(end.deadline.remaining(Instant::now()));
+    end.keys.len() > 1 && (has_expired_unsent || end.is_rejected())
+}

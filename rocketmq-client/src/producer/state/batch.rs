@@ -1,0 +1,343 @@
+//! A batch that a producer makes by itself, from its first message to the outcomes of all.
+
+use std::{
+    fmt, mem,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    task::{Context, Poll, Waker},
+};
+
+use rocketmq_transport::{Certainty, RequestDeadline};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    time::Instant,
+};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+use tracing::Span;
+
+use crate::{
+    message::{Message, UniqueKey},
+    producer::outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
+    protocol::{produce::batch, status::StatusClass},
+};
+
+pub(crate) struct Batch {
+    pub(crate) origin: Origin,
+    /// The deadline of the first message.
+    pub(super) deadline: RequestDeadline,
+    /// Has a permit for each batch without keys of its topic that may be in flight before others wait.
+    pub(crate) turns: Arc<Semaphore>,
+    gathered: Mutex<Gathered>,
+    /// Notified when it is to be sent without a further wait.
+    pub(crate) is_due: Notify,
+    /// Notified when all callers have left.
+    pub(crate) is_abandoned: Notify,
+    /// The first request that has succeeded, and the numbers of its messages in ascending order. Their callers make their receipts from it.
+    stored: OnceLock<(BatchEnd, Vec<usize>)>,
+}
+
+/// How the messages of a batch were given to the producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// By futures of `send`, whose drop withdraws them.
+    Send,
+    /// By `submit`. Such batches are numbered in the order in which they begin.
+    Submit(u64),
+}
+
+/// What a new batch takes over from its topic.
+#[derive(Clone, Copy)]
+pub(super) struct Template<'a> {
+    pub(super) turns: &'a Arc<Semaphore>,
+    /// The number of messages to make room for.
+    pub(super) expected: usize,
+}
+
+#[derive(Default)]
+struct Gathered {
+    /// The messages that have not been taken out.
+    entries: Vec<BatchEntry>,
+    bytes: usize,
+    /// By the numbers of the messages.
+    slots: Vec<SlotState>,
+    /// The number of callers that have not left.
+    callers: usize,
+    has_task: bool,
+    /// Whether no message can join.
+    is_complete: bool,
+}
+
+#[derive(Default)]
+struct SlotState {
+    waker: Option<Waker>,
+    outcome: OwnOutcome,
+}
+
+/// The outcome of a message, if it has one that is not in [`Batch::stored`].
+type OwnOutcome = Option<Box<Result<SendReceipt, SendError>>>;
+
+/// A message in a batch.
+pub(crate) struct BatchEntry {
+    pub(crate) message: Message,
+    pub(crate) began: Instant,
+    pub(crate) deadline: RequestDeadline,
+    pub(crate) in_progress: Option<TaskTrackerToken>,
+    /// That of a submitted message, which has no future to end it.
+    pub(crate) span: Span,
+    /// Set when it is first sent.
+    pub(crate) id: Option<UniqueKey>,
+    /// An upper bound of its size in a batch, in bytes.
+    pub(super) size: usize,
+    /// Messages are numbered in the order in which they join.
+    number: usize,
+}
+
+/// A request with messages of a batch that has ended.
+pub(crate) struct BatchEnd {
+    pub(crate) keys: Vec<UniqueKey>,
+    pub(crate) began: Instant,
+    /// The first of the deadlines, at which the request ends.
+    pub(crate) deadline: RequestDeadline,
+    pub(crate) result: Result<SendReceipt, SendError>,
+}
+
+/// The place of a message in a batch, where its caller waits for the outcome.
+pub(crate) struct BatchSlot {
+    pub(crate) batch: Arc<Batch>,
+    pub(crate) number: usize,
+    began: Instant,
+    deadline: RequestDeadline,
+    /// The size of the body.
+    bytes: usize,
+}
+
+impl BatchEntry {
+    pub(crate) fn new(
+        message: Message,
+        began: Instant,
+        deadline: RequestDeadline,
+        in_progress: TaskTrackerToken,
+    ) -> Self {
+        let (size, in_progress) = (batch::size_bound(&message), Some(in_progress));
+        Self { message, began, deadline, in_progress, span: Span::none(), id: None, size, number: 0 }
+    }
+
+    pub(crate) fn key(&self) -> &str {
+        self.message.sharding_key().unwrap_or_default()
+    }
+
+    /// Its outcome as message `index` of a request.
+    pub(crate) fn outcome(&self, index: usize, end: &BatchEnd) -> Result<SendReceipt, SendError> {
+        end.of_message(index, self.message.body().len(), self.began, self.deadline)
+    }
+}
+
+impl BatchEnd {
+    /// The result for message `index`, whose body has `bytes` bytes.
+    #[inline]
+    fn of_message(
+        &self,
+        index: usize,
+        bytes: usize,
+        began: Instant,
+        deadline: RequestDeadline,
+    ) -> Result<SendReceipt, SendError> {
+        let (message_id, budget) = (self.keys[index], deadline.budget());
+        let part = BatchPart { index, message_id, bytes, budget, began, batch_began: self.began };
+        match &self.result {
+            Ok(receipt) => Ok(receipt.of_message(&part)),
+            Err(error) => Err(error.of_message(&part)),
+        }
+    }
+
+    /// Whether the batch is stored nowhere, because a broker does not accept it as it is.
+    pub(crate) fn is_rejected(&self) -> bool {
+        let Err(error) = &self.result else { return false };
+        let SendErrorKind::Answer { code, remark } = error.kind() else { return false };
+        error.certainty() == Certainty::Refused && StatusClass::of(*code, remark) == StatusClass::Rejected
+    }
+}
+
+impl Batch {
+    /// A batch that begins with `first`.
+    pub(super) fn begin(
+        origin: Origin,
+        first: BatchEntry,
+        Template { turns, expected }: Template<'_>,
+    ) -> BatchSlot {
+        let (entries, slots) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
+        let batch = Arc::new(Self {
+            origin,
+            deadline: first.deadline,
+            turns: Arc::clone(turns),
+            gathered: Mutex::new(Gathered { entries, slots, ..Gathered::default() }),
+            is_due: Notify::new(),
+            is_abandoned: Notify::new(),
+            stored: OnceLock::new(),
+        });
+        let (began, deadline, bytes) = (first.began, first.deadline, first.message.body().len());
+        let number = lock(&batch.gathered).add(first);
+        BatchSlot { batch, number, began, deadline, bytes }
+    }
+
+    /// Adds a message. If the batch would then exceed `max_bytes`, it is [closed](Self::close) instead.
+    pub(super) fn try_add(
+        self: Arc<Self>,
+        entry: BatchEntry,
+        max_bytes: usize,
+    ) -> Result<BatchSlot, Box<BatchEntry>> {
+        let mut gathered = lock(&self.gathered);
+        if gathered.is_complete || gathered.bytes + entry.size > max_bytes {
+            drop(gathered);
+            self.close();
+            return Err(Box::new(entry));
+        }
+        let (began, deadline, bytes) = (entry.began, entry.deadline, entry.message.body().len());
+        let number = gathered.add(entry);
+        drop(gathered);
+        Ok(BatchSlot { batch: self, number, began, deadline, bytes })
+    }
+
+    /// Accepts no more messages, and has the batch sent without a further wait.
+    pub(super) fn close(&self) {
+        lock(&self.gathered).is_complete = true;
+        self.is_due.notify_one();
+    }
+
+    /// Whether the caller is the first to ask, and so has to start the task of the batch.
+    pub(crate) fn needs_task(&self) -> bool {
+        !mem::replace(&mut lock(&self.gathered).has_task, true)
+    }
+
+    /// Accepts no more messages, and takes out those that it has.
+    pub(crate) fn take(&self) -> Vec<BatchEntry> {
+        let mut gathered = lock(&self.gathered);
+        gathered.is_complete = true;
+        mem::take(&mut gathered.entries)
+    }
+
+    /// The same if only one message has joined, and it is its turn.
+    pub(crate) fn take_only(&self) -> Option<(BatchEntry, OwnedSemaphorePermit)> {
+        let mut gathered = lock(&self.gathered);
+        let permit = (gathered.slots.len() == 1).then(|| self.turns.clone().try_acquire_owned().ok())??;
+        gathered.is_complete = true;
+        gathered.entries.pop().map(|entry| (entry, permit))
+    }
+
+    /// Takes out the messages that `filter` accepts.
+    pub(crate) fn extract(&self, mut filter: impl FnMut(&BatchEntry) -> bool) -> Vec<BatchEntry> {
+        let mut gathered = lock(&self.gathered);
+        let extracted = Vec::from_iter(gathered.entries.extract_if(.., |entry| filter(entry)));
+        gathered.bytes -= extracted.iter().map(|entry| entry.size).sum::<usize>();
+        extracted
+    }
+
+    pub(crate) fn has_callers(&self) -> bool {
+        lock(&self.gathered).callers > 0
+    }
+
+    /// Tells the callers of `entries` that the request with them has succeeded.
+    pub(crate) fn succeed(&self, entries: Vec<BatchEntry>, end: BatchEnd) {
+        match self.stored.set((end, entries.iter().map(|entry| entry.number).collect())) {
+            Ok(()) => self.wake(entries.into_iter().map(|entry| (entry.number, None)).collect()),
+            Err((end, _)) => {
+                let outcomes =
+                    Vec::from_iter(entries.iter().enumerate().map(|(index, it)| it.outcome(index, &end)));
+                self.end(entries, outcomes);
+            }
+        }
+    }
+
+    /// Tells the caller of each of `entries` its outcome.
+    pub(crate) fn end(
+        &self,
+        entries: Vec<BatchEntry>,
+        outcomes: impl IntoIterator<Item = Result<SendReceipt, SendError>>,
+    ) {
+        self.wake(
+            entries
+                .into_iter()
+                .zip(outcomes)
+                .map(|(it, outcome)| (it.number, Some(Box::new(outcome))))
+                .collect(),
+        );
+    }
+
+    fn wake(&self, ended: Vec<(usize, OwnOutcome)>) {
+        let mut gathered = lock(&self.gathered);
+        let wakers = Vec::from_iter(ended.into_iter().filter_map(|(number, outcome)| {
+            mem::replace(&mut gathered.slots[number], SlotState { waker: None, outcome }).waker
+        }));
+        drop(gathered);
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Gathered {
+    /// Returns the number of the message.
+    fn add(&mut self, entry: BatchEntry) -> usize {
+        let number = self.slots.len();
+        self.slots.push(SlotState::default());
+        (self.callers, self.bytes) = (self.callers + 1, self.bytes + entry.size);
+        self.entries.push(BatchEntry { number, ..entry });
+        number
+    }
+}
+
+impl BatchSlot {
+    pub(crate) fn poll_outcome(&self, context: &Context<'_>) -> Poll<Result<SendReceipt, SendError>> {
+        let (end, index) = match self.stored() {
+            Some(stored) => stored,
+            None => {
+                let slot = &mut lock(&self.batch.gathered).slots[self.number];
+                // The wakers are taken after the success is set.
+                match (slot.outcome.take(), self.stored()) {
+                    (Some(outcome), _) => return Poll::Ready(*outcome),
+                    (None, Some(stored)) => stored,
+                    (None, None) => {
+                        slot.waker = Some(context.waker().clone());
+                        return Poll::Pending;
+                    }
+                }
+            }
+        };
+        Poll::Ready(end.of_message(index, self.bytes, self.began, self.deadline))
+    }
+
+    /// The request that has stored the message, and its position there.
+    fn stored(&self) -> Option<(&BatchEnd, usize)> {
+        let (end, numbers) = self.batch.stored.get()?;
+        let is_in_place = numbers.get(self.number) == Some(&self.number);
+        Some((end, if is_in_place { self.number } else { numbers.binary_search(&self.number).ok()? }))
+    }
+}
+
+/// Withdraws the message of a `send`, unless it was taken out of the batch.
+impl Drop for BatchSlot {
+    fn drop(&mut self) {
+        if self.batch.origin != Origin::Send || self.stored().is_some() {
+            return;
+        }
+        let mut gathered = lock(&self.batch.gathered);
+        let index = gathered.entries.binary_search_by_key(&self.number, |entry| entry.number);
+        let withdrawn = index.map(|index| gathered.entries.remove(index));
+        gathered.bytes -= withdrawn.as_ref().map_or(0, |entry| entry.size);
+        gathered.callers -= 1;
+        let is_abandoned = gathered.callers == 0;
+        gathered.is_complete |= is_abandoned;
+        drop(gathered);
+        if is_abandoned {
+            self.batch.is_abandoned.notify_one();
+        }
+    }
+}
+
+impl fmt::Debug for BatchSlot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BatchSlot").field("number", &self.number).finish_non_exhaustive()
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No code that can panic runs under the locks while the state is inconsistent.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

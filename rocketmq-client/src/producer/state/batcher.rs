@@ -1,0 +1,380 @@
+//! Gathers the messages of `send` and `submit` into batches.
+//!
+//! Messages without a sharding key join the open batch of their topic, and each such batch has a task. Those with a key join the last batch
+//! of their queue. One task sends the batches of a queue in order, and all unfinished messages of a key are in one queue.
+
+use std::{
+    collections::{BTreeSet, HashMap, VecDeque},
+    sync::{Arc, Mutex, Weak},
+    time::Duration,
+};
+
+use rocketmq_transport::{Limit, RequestDeadline};
+use tokio::{
+    runtime,
+    sync::{Notify, Semaphore},
+    time::Instant,
+};
+
+use super::{
+    batch::{Batch, BatchEntry, BatchSlot, Origin, Template, lock},
+    permits::SendPermits,
+    sharding_keys::{PausedKey, ShardingKeys},
+};
+use crate::{
+    message::queue::MessageQueue,
+    producer::outcome::{error::SendError, error_kind::SendErrorKind},
+};
+
+/// The limits of the batches that a producer makes by itself
+/// ([`ProducerBuilder::auto_batch`](crate::ProducerBuilder::auto_batch)).
+///
+/// Messages of one topic that [`Producer::send`](crate::Producer::send) gets at the same time share a request and a queue. A
+/// message waits only while four batches of its topic are in flight, up to 20 ms, unless [`max_delay`](Self::max_delay) is set.
+/// This time counts as [`Stage::Admission`](rocketmq_transport::Stage::Admission).
+///
+/// Each message has its own id, receipt, deadline and error. A broker stores a batch as a whole or not at all, so the outcome of a
+/// batch is that of each message. If the future of a send is dropped before its batch is complete, the message is not sent.
+/// Later it is sent with the others, unless the futures of all of them are dropped.
+///
+/// These messages have a request of their own: those with a delay, a priority, a lite topic, a sharding key or
+/// [`SendOptions`](crate::SendOptions) other than
+/// a deadline, those for retry topics, those that are compressed, and those that are larger than [`max_bytes`](Self::max_bytes) or
+/// expire too soon to wait. [`Producer::submit`](crate::Producer::submit) makes batches with the same limits, also of messages with sharding keys.
+/// Messages share a batch only if their remaining times differ by at most a tenth. It ends at the first of their deadlines. If
+/// it was not sent until then, the others continue alone. So do all messages of a batch that the broker rejects.
+///
+/// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) finds each message by its id.
+///
+/// # Examples
+///
+/// ```
+/// use rocketmq_client::{AutoBatch, Producer};
+///
+/// let mut limits = AutoBatch::default();
+/// limits.max_bytes = 32 << 10;
+/// let producer = Producer::builder("orders").namesrv("127.0.0.1:9876").auto_batch(limits).build()?;
+/// # Ok::<(), rocketmq_client::BuildError>(())
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AutoBatch {
+    /// How long a batch waits for further messages after its first one. Default zero: only messages that are ready together
+    /// share a batch.
+    pub max_delay: Duration,
+    /// The maximum size of a batch in bytes, with properties. Default 128 KiB. The producer's `max_message_size` is a limit as well.
+    pub max_bytes: usize,
+    /// The maximum number of messages in a batch. Default 256, minimum 1.
+    pub max_messages: usize,
+}
+
+impl Default for AutoBatch {
+    fn default() -> Self {
+        Self { max_delay: Duration::ZERO, max_bytes: 128 << 10, max_messages: 256 }
+    }
+}
+
+pub(crate) struct Batcher {
+    pub(crate) limits: AutoBatch,
+    /// The room for unfinished submitted messages.
+    pub(crate) permits: SendPermits,
+    /// Has a permit for each batch of submitted messages without keys that may be in flight, so that no limit of the transport refuses them.
+    pub(crate) requests: Semaphore,
+    /// Notifies its waiters when submitted messages or their batches have finished.
+    pub(crate) finished: Notify,
+    state: Mutex<BatcherState>,
+}
+
+#[derive(Default)]
+struct BatcherState {
+    topics: HashMap<Arc<str>, TopicBatches>,
+    submitted: Submitted,
+}
+
+/// What a flush has to know.
+#[derive(Default)]
+struct Submitted {
+    /// The number of the next batch.
+    next: u64,
+    unfinished: BTreeSet<u64>,
+    /// The first failure that no flush has returned.
+    failure: Option<SendError>,
+}
+
+struct TopicBatches {
+    sent: OpenBatch,
+    submitted: OpenBatch,
+    turns: Arc<Semaphore>,
+    /// The batches with keys, of which the first may be in flight. A queue is here as long as its task runs.
+    ordered: HashMap<MessageQueue, VecDeque<Arc<Batch>>>,
+    keys: ShardingKeys,
+    /// Whether a proxy has refused a batch with several keys.
+    requires_key: bool,
+}
+
+/// The batch that the next message without a key can join.
+#[derive(Default)]
+struct OpenBatch {
+    batch: Weak<Batch>,
+    /// That of all its callers.
+    runtime: Option<runtime::Id>,
+    /// The number of messages that have joined it, and so are expected for the next one.
+    joined: usize,
+}
+
+/// Who gives a message to the batcher, and whether it may share a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Joining {
+    Sent,
+    Submitted,
+    SubmittedAlone,
+}
+
+/// What has become of a message with a key.
+pub(crate) enum Queued {
+    /// Its queue needs a task.
+    First(BatchSlot),
+    Behind(BatchSlot),
+    /// Its key has unfinished messages for another queue.
+    Moved(Box<BatchEntry>),
+    Paused(Box<BatchEntry>, SendErrorKind),
+}
+
+/// Messages that must not overtake a failed one, each with its failure.
+type PausedEntries = Vec<(BatchEntry, SendErrorKind)>;
+
+impl Batcher {
+    pub(crate) fn new(limits: AutoBatch, room: Limit) -> Self {
+        let (permits, requests) = (SendPermits::new(room), Semaphore::new(MAX_SUBMITTED_REQUESTS));
+        Self { limits, permits, requests, finished: Notify::new(), state: Mutex::default() }
+    }
+
+    /// Adds a message without a key to the open batch of its topic, or to a new one if it does not fit there.
+    pub(crate) fn join(&self, entry: BatchEntry, joining: Joining, runtime: runtime::Id) -> BatchSlot {
+        let BatcherState { topics, submitted } = &mut *lock(&self.state);
+        let topic = match topics.get_mut(entry.message.topic()) {
+            Some(topic) => topic,
+            None => topics.entry(entry.message.shared_topic().clone()).or_default(),
+        };
+        let template = Template { turns: &topic.turns, expected: 1 };
+        let open = match joining {
+            Joining::Sent => &mut topic.sent,
+            Joining::Submitted => &mut topic.submitted,
+            Joining::SubmittedAlone => return self.add(None, entry, joining, submitted, template),
+        };
+        let last = open.batch.upgrade().filter(|last| {
+            let is_similar = open.runtime == Some(runtime);
+            if !is_similar {
+                last.close();
+            }
+            is_similar
+        });
+        let slot = self.add(last, entry, joining, submitted, Template { expected: open.joined, ..template });
+        if slot.number == 0 {
+            (open.batch, open.runtime) = (Arc::downgrade(&slot.batch), Some(runtime));
+        }
+        open.joined = slot.number + 1;
+        slot
+    }
+
+    /// Adds a submitted message with a key to the batches of `queue`.
+    pub(crate) fn join_ordered(&self, queue: &MessageQueue, entry: BatchEntry, joining: Joining) -> Queued {
+        let BatcherState { topics, submitted } = &mut *lock(&self.state);
+        let topic = match topics.get_mut(queue.topic()) {
+            Some(topic) => topic,
+            None => topics.entry(queue.topic().into()).or_default(),
+        };
+        if let Some(paused) = topic.keys.refusal(entry.key()) {
+            return Queued::Paused(Box::new(entry), paused);
+        } else if !topic.keys.begin(entry.key(), queue) {
+            return Queued::Moved(Box::new(entry));
+        }
+        let template = Template { turns: &topic.turns, expected: 1 };
+        let Some(batches) = topic.ordered.get_mut(queue) else {
+            let slot = self.add(None, entry, joining, submitted, template);
+            topic.ordered.insert(queue.clone(), VecDeque::from([Arc::clone(&slot.batch)]));
+            return Queued::First(slot);
+        };
+        let last = batches.back().filter(|_| joining != Joining::SubmittedAlone).cloned();
+        let slot = self.add(last, entry, joining, submitted, template);
+        if slot.number == 0 {
+            batches.push_back(Arc::clone(&slot.batch));
+        }
+        Queued::Behind(slot)
+    }
+
+    /// Adds a message to the batch `last`. If it does not fit, that is closed, and it begins another one.
+    fn add(
+        &self,
+        last: Option<Arc<Batch>>,
+        entry: BatchEntry,
+        joining: Joining,
+        submitted: &mut Submitted,
+        template: Template<'_>,
+    ) -> BatchSlot {
+        let joined = match last {
+            Some(last) if are_close(last.deadline, entry.deadline, entry.began) => {
+                last.try_add(entry, self.limits.max_bytes)
+            }
+            Some(last) => {
+                last.close();
+                Err(Box::new(entry))
+            }
+            None => Err(Box::new(entry)),
+        };
+        let slot = joined.unwrap_or_else(|entry| {
+            let origin =
+                if joining == Joining::Sent { Origin::Send } else { Origin::Submit(submitted.begin()) };
+            Batch::begin(origin, *entry, template)
+        });
+        if slot.number + 1 >= self.limits.max_messages || joining == Joining::SubmittedAlone {
+            slot.batch.close();
+        }
+        slot
+    }
+
+    /// The first batch of `queue`. If there is none, the task of the queue has to end.
+    pub(crate) fn first_of(&self, queue: &MessageQueue) -> Option<Arc<Batch>> {
+        self.with_topic(queue.topic(), |topic| {
+            let first = topic.ordered.get(queue)?.front().cloned();
+            if first.is_none() {
+                topic.ordered.remove(queue);
+            }
+            first
+        })
+    }
+
+    /// Records that all messages of `batch` have their outcomes. It is the first one of its `queue`, if it has one.
+    pub(crate) fn batch_finished(&self, batch: &Batch, queue: Option<&MessageQueue>) {
+        let Origin::Submit(number) = batch.origin else { return };
+        if let Some(queue) = queue {
+            self.with_topic(queue.topic(), |topic| topic.ordered.get_mut(queue).map(VecDeque::pop_front));
+        }
+        lock(&self.state).submitted.unfinished.remove(&number);
+        self.finished.notify_waiters();
+    }
+
+    /// Records the end of submitted messages, which have keys if they were for a `queue`.
+    pub(crate) fn finish(&self, queue: Option<&MessageQueue>, entries: &[BatchEntry]) {
+        if let Some(queue) = queue {
+            self.with_topic(queue.topic(), |topic| entries.iter().for_each(|it| topic.keys.finish(it.key())));
+            self.finished.notify_waiters();
+        }
+        self.permits.release(entries.iter().map(|entry| entry.size));
+    }
+
+    /// Keeps the failure of a submitted message for the next flush, unless there is an earlier one.
+    pub(crate) fn failed(&self, error: &SendError) {
+        lock(&self.state).submitted.failure.get_or_insert_with(|| error.clone());
+    }
+
+    /// Pauses the keys of `failed` messages. Takes the later messages of these keys out of the batches of `queue`.
+    pub(crate) fn pause<'a>(
+        &self,
+        queue: &MessageQueue,
+        failed: impl Iterator<Item = (&'a BatchEntry, &'a SendError)>,
+    ) -> Vec<(Arc<Batch>, PausedEntries)> {
+        self.with_topic(queue.topic(), |TopicBatches { ordered, keys, .. }| {
+            failed.for_each(|(entry, error)| keys.pause(entry.key(), error));
+            let later = |batch: &Arc<Batch>| {
+                let paused = batch.extract(|entry| keys.pause_of(entry.key()).is_some()).into_iter();
+                (
+                    Arc::clone(batch),
+                    paused.filter_map(|it| keys.pause_of(it.key()).map(|kind| (it, kind))).collect(),
+                )
+            };
+            ordered.get(queue).into_iter().flatten().map(later).collect()
+        })
+    }
+
+    /// Waits until the messages that were submitted so far have finished, without their delay. Returns the first failure that no flush has
+    /// returned. Cancel safe.
+    pub(crate) async fn flush(&self) -> Result<(), SendError> {
+        let end = {
+            let state = lock(&self.state);
+            state
+                .topics
+                .values()
+                .filter_map(|topic| topic.submitted.batch.upgrade())
+                .for_each(|open| open.close());
+            state.submitted.next
+        };
+        loop {
+            let finished = self.finished.notified();
+            if let submitted = &mut lock(&self.state).submitted
+                && submitted.unfinished.first().is_none_or(|first| *first >= end)
+            {
+                return submitted.failure.take().map_or(Ok(()), Err);
+            }
+            finished.await;
+        }
+    }
+
+    /// Returns whether the key was paused.
+    pub(crate) fn resume(&self, topic: &str, key: &str) -> bool {
+        lock(&self.state).topics.get_mut(topic).is_some_and(|topic| topic.keys.resume(key))
+    }
+
+    pub(crate) fn resume_all(&self) {
+        lock(&self.state).topics.values_mut().for_each(|topic| topic.keys.resume_all());
+    }
+
+    pub(crate) fn paused_keys(&self) -> Vec<PausedKey> {
+        let mut paused =
+            Vec::from_iter(lock(&self.state).topics.iter().flat_map(|(name, topic)| topic.keys.paused(name)));
+        paused.sort_unstable_by(|one, other| (&one.topic, &one.key).cmp(&(&other.topic, &other.key)));
+        paused
+    }
+
+    /// Whether each batch for the topic of `queue` must have a single key.
+    pub(crate) fn requires_key(&self, queue: &MessageQueue) -> bool {
+        self.with_topic(queue.topic(), |topic| topic.requires_key)
+    }
+
+    pub(crate) fn require_key(&self, queue: &MessageQueue) {
+        self.with_topic(queue.topic(), |topic| topic.requires_key = true);
+    }
+
+    fn with_topic<T>(&self, name: &str, change: impl FnOnce(&mut TopicBatches) -> T) -> T {
+        let topics = &mut lock(&self.state).topics;
+        match topics.get_mut(name) {
+            Some(topic) => change(topic),
+            None => change(topics.entry(name.into()).or_default()),
+        }
+    }
+}
+
+impl Submitted {
+    /// Returns the number of a new batch.
+    fn begin(&mut self) -> u64 {
+        self.unfinished.insert(self.next);
+        self.next += 1;
+        self.next - 1
+    }
+}
+
+impl Default for TopicBatches {
+    fn default() -> Self {
+        let (sent, submitted, ordered, keys) = Default::default();
+        Self {
+            sent,
+            submitted,
+            turns: Arc::new(Semaphore::new(MAX_IN_FLIGHT)),
+            ordered,
+            keys,
+            requires_key: false,
+        }
+    }
+}
+
+/// Whether the remaining times differ by at most a tenth of the longer one.
+fn are_close(one: RequestDeadline, other: RequestDeadline, now: Instant) -> bool {
+    let (one, other) = (one.remaining(now), other.remaining(now));
+    one.abs_diff(other) <= one.max(other) / 10
+}
+
+/// The number of batches of a topic in flight, after which those that are not full wait for a turn.
+const MAX_IN_FLIGHT: usize = 4;
+/// How long a batch waits for its turn.
+pub(crate) const MAX_TURN: Duration = Duration::from_millis(20);
+const MAX_SUBMITTED_REQUESTS: usize = 128;
