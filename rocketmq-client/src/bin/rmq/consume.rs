@@ -3,17 +3,17 @@
 mod ack_line;
 mod group;
 mod message_line;
+mod output;
 mod pop;
 mod pull;
 mod settlement;
 mod source;
 mod watch;
 
-use std::{io, process::ExitCode, time::Duration};
+use std::{num::NonZeroUsize, process::ExitCode, time::Duration};
 
 use rocketmq_client::{CorruptMessage, CorruptMessageKind, MessageFilter, QueuePosition, ReceiveError};
 use rocketmq_transport::ErrorChain;
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::message_line::MessageObject;
@@ -21,6 +21,7 @@ use self::{
     ack_line::AckWriter,
     group::GroupSource,
     message_line::LineFormat,
+    output::LineWrite,
     pop::PopSource,
     pull::PullSource,
     source::{MessageSource, SourceReport as _},
@@ -29,7 +30,7 @@ use self::{
 use crate::{
     args::{ConsumeArgs, ModeArg, OffsetPoint},
     error::{CommandError, INCOMPLETE},
-    signals, stderr, stdout,
+    signals, stderr,
 };
 
 /// Receives messages and writes each to standard output.
@@ -116,29 +117,56 @@ impl<S: MessageSource> ConsumeRun<S> {
         watch: &StatusWatch,
         interrupt: &CancellationToken,
     ) -> Result<(), CommandError> {
-        while self.count.is_none_or(|count| self.written < count) {
-            let Some(next) = interrupt.run_until_cancelled(self.next(watch)).await else {
+        loop {
+            let left = self.count.map_or(MAX_BATCH, |count| (count - self.written).min(MAX_BATCH));
+            let Some(max) = NonZeroUsize::new(left as usize) else { return Ok(()) };
+            let Some(next) = interrupt.run_until_cancelled(self.next(max, watch)).await else {
                 return watch.check();
             };
-            let Some(message) = next? else { return Ok(()) };
-            let written = write(self.format.line(&message), interrupt).await;
-            if !matches!(written, Ok(true)) {
-                self.source.add_unwritten(message);
-                return written.map(drop);
+            let Some(messages) = next? else { return Ok(()) };
+            if !self.write(messages, interrupt).await? {
+                return Ok(());
             }
-            self.written += 1;
-            self.source.add_written(message).await;
         }
-        Ok(())
     }
 
-    /// The next message; none after the time limit.
-    async fn next(&mut self, watch: &StatusWatch) -> Result<Option<S::Message>, CommandError> {
+    /// Writes a line for each message, and settles it. Returns false after an interrupt.
+    async fn write(
+        &mut self,
+        messages: Vec<S::Message>,
+        interrupt: &CancellationToken,
+    ) -> Result<bool, CommandError> {
+        let mut write = LineWrite::begin(messages.iter().map(|message| self.format.line(message)).collect());
+        let (count, mut messages) = (messages.len(), messages.into_iter());
+        let ended = loop {
+            let waited = interrupt.run_until_cancelled(write.wait()).await;
+            let new = write.written() - (count - messages.len());
+            for message in messages.by_ref().take(new) {
+                self.written += 1;
+                self.source.add_written(message).await;
+            }
+            match waited {
+                Some(Ok(false)) => {}
+                Some(ended) => break ended,
+                None => break Ok(false),
+            }
+        };
+        drop(write);
+        messages.for_each(|message| self.source.add_unwritten(message));
+        ended
+    }
+
+    /// The next messages, up to `max`; none after the time limit.
+    async fn next(
+        &mut self,
+        max: NonZeroUsize,
+        watch: &StatusWatch,
+    ) -> Result<Option<Vec<S::Message>>, CommandError> {
         let received = match self.idle_timeout {
-            None => self.source.receive().await,
+            None => self.source.receive(max).await,
             Some(limit) => tokio::select! {
                 biased;
-                received = self.source.receive() => received,
+                received = self.source.receive(max) => received,
                 idle = watch.idle(limit) => return idle.map(|()| None),
             },
         };
@@ -153,19 +181,8 @@ impl<S: MessageSource> ConsumeRun<S> {
     }
 }
 
-/// Writes a line to standard output. Returns false after an interrupt.
-async fn write(line: Vec<u8>, interrupt: &CancellationToken) -> Result<bool, CommandError> {
-    // In a thread of its own, because a reader that does not read must not delay an interrupt.
-    let write = spawn_blocking(move || stdout::write(&line));
-    let Some(ended) = interrupt.run_until_cancelled(write).await else { return Ok(false) };
-    let failure = |error: io::Error| match error.kind() {
-        io::ErrorKind::BrokenPipe => CommandError::OutputClosed,
-        _ => CommandError::failed(format_args!("the output cannot be written: {error}")),
-    };
-    ended.map_err(io::Error::from).flatten().map_err(failure)?;
-    Ok(true)
-}
-
+/// The most messages that are written together.
+const MAX_BATCH: u64 = 256;
 /// How long a broker without messages holds a request. The end of a run waits for the last request.
 const POLL_TIME: Duration = Duration::from_secs(1);
 /// How long name servers may fail at the start.

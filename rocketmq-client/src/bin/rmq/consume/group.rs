@@ -1,5 +1,7 @@
 //! Messages of the queues that a member of a group is assigned.
 
+use std::num::NonZeroUsize;
+
 use rocketmq_client::{BuildError, GroupConsumer, GroupDelivery, GroupShutdownReport, ReceiveError};
 use rocketmq_transport::ErrorChain;
 
@@ -48,8 +50,8 @@ impl MessageSource for GroupSource {
         StatusWatch::new(move || consumer.status()).with_locks()
     }
 
-    async fn receive(&mut self) -> Result<GroupDelivery, ReceiveError> {
-        self.consumer.receive().await
+    async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<GroupDelivery>, ReceiveError> {
+        self.consumer.receive_batch(max).await
     }
 
     async fn add_written(&mut self, delivery: GroupDelivery) {

@@ -1,6 +1,6 @@
 //! Messages that the consumers of a group share.
 
-use std::time::Duration;
+use std::{num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{Consumer, Delivery, ReceiveError, StartPosition};
 use rocketmq_transport::ErrorChain;
@@ -56,14 +56,14 @@ impl MessageSource for PopSource {
         StatusWatch::new(move || consumer.status())
     }
 
-    async fn receive(&mut self) -> Result<Delivery, ReceiveError> {
+    async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<Delivery>, ReceiveError> {
         if self.settlement.has_batch() {
-            if let Ok(received) = timeout(MAX_BATCH_WAIT, self.consumer.receive()).await {
+            if let Ok(received) = timeout(MAX_BATCH_WAIT, self.consumer.receive_batch(max)).await {
                 return received;
             }
             self.settlement.ack_batch().await;
         }
-        self.consumer.receive().await
+        self.consumer.receive_batch(max).await
     }
 
     async fn add_written(&mut self, delivery: Delivery) {

@@ -1,5 +1,7 @@
 //! Messages of all queues, from an offset on.
 
+use std::num::NonZeroUsize;
+
 use rocketmq_client::{PullConsumer, PullShutdownReport, PulledMessage, ReceiveError};
 use rocketmq_transport::ErrorChain;
 
@@ -45,8 +47,8 @@ impl MessageSource for PullSource {
         StatusWatch::new(move || consumer.status())
     }
 
-    async fn receive(&mut self) -> Result<PulledMessage, ReceiveError> {
-        self.consumer.receive().await
+    async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<PulledMessage>, ReceiveError> {
+        self.consumer.receive_batch(max).await
     }
 
     async fn add_written(&mut self, message: PulledMessage) {

@@ -195,7 +195,7 @@ fn cost(delivery: &Delivery) -> usize {
 }
 
 /// The maximum number of acks in flight.
-const MAX_ACKS: usize = 64;
+const MAX_ACKS: usize = 1_024;
 /// The number of messages that are acked together.
 const BATCH: usize = 32;
 /// The memory for messages that are kept until the end.

@@ -1,6 +1,6 @@
 //! Where `rmq consume` has its messages from.
 
-use std::{fmt, ops::Deref};
+use std::{fmt, num::NonZeroUsize, ops::Deref};
 
 use rocketmq_client::{ReceiveError, ReceivedMessage};
 
@@ -13,8 +13,8 @@ pub(super) trait MessageSource {
     /// Follows the status of the consumer.
     fn watch(&self) -> StatusWatch;
 
-    /// Waits for the next message. Cancel safe.
-    async fn receive(&mut self) -> Result<Self::Message, ReceiveError>;
+    /// Waits for the next message, and returns it with those that are buffered, up to `max`. Cancel safe.
+    async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<Self::Message>, ReceiveError>;
 
     /// Acks a message that was written, if acks are wanted.
     async fn add_written(&mut self, message: Self::Message);
