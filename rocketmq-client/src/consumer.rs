@@ -1,6 +1,7 @@
 //! Receiving messages: one folder for each kind of consumer, and beside them what they share.
 
 mod api;
+mod depth;
 mod error;
 mod fetch;
 mod filter;

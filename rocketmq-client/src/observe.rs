@@ -14,6 +14,6 @@ pub(crate) use self::metrics::{GroupMetrics, ProducerMetrics};
 #[cfg(not(feature = "metrics"))]
 pub(crate) use self::no_metrics::{GroupMetrics, ProducerMetrics};
 pub(crate) use self::{
-    consumer_observer::ConsumerObserver,
+    consumer_observer::{ConsumerObserver, DetachedOperation},
     operation::{ConsumerOperation, ErrorType},
 };

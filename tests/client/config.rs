@@ -182,7 +182,14 @@ fn subscriptions_keep_their_text_and_an_error_names_the_topic() {
 #[tokio::test]
 async fn each_limit_of_a_group_reaches_its_setter() {
     let client = Network::default().client();
-    let counts = ["max_attempts", "max_span", "max_buffered", "max_buffered_bytes", "max_body_bytes"];
+    let counts = [
+        "max_attempts",
+        "max_span",
+        "max_pulls_per_queue",
+        "max_buffered",
+        "max_buffered_bytes",
+        "max_body_bytes",
+    ];
     let times = ["process_timeout", "rebalance_interval", "commit_interval"];
     for (key, zero) in
         counts.map(|key| (key, json!(0))).into_iter().chain(times.map(|key| (key, json!("0s"))))

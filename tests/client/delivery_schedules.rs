@@ -51,7 +51,7 @@ fn check_steps(kinds: &[Kind], steps: &[Step]) {
     check(kinds.iter().map(|kind| Schedule::scripted(*kind, steps)));
 }
 
-fn seeds(default: u64) -> Range<u64> {
+pub(crate) fn seeds(default: u64) -> Range<u64> {
     let Ok(seeds) = env::var("SEEDS") else { return 0..default };
     let parse = |seed: &str| seed.parse::<u64>().expect("SEEDS is a number or a range");
     match seeds.split_once("..") {

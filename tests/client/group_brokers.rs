@@ -31,7 +31,7 @@ use crate::{
         ACK, BATCH_ACK, CHANGE_TIME, COMMIT, COMMITTED, GROUP_SETTINGS, HEARTBEAT, MEMBERS, POP, PULL, SEND,
         UNREGISTER,
     },
-    pull_network::number,
+    pull_network::{is_check, number},
     records::{Place, record_at},
 };
 
@@ -73,6 +73,7 @@ pub(crate) struct Brokers {
     pub(crate) allows_skips: bool,
     /// Offset 0 is named only for a [young](Queue::is_young) queue, as in version 5. Otherwise also for an empty one, as in version 4.
     pub(crate) names_zero_only_if_young: bool,
+    pub(crate) responses: PullResponses,
     /// Wakes the held POPs, because a message or a lease is new.
     pub(crate) changed: Arc<Notify>,
     /// Wakes all connections, because a server has stopped.
@@ -80,6 +81,42 @@ pub(crate) struct Brokers {
     settings: BTreeMap<String, Broker>,
     leases: Vec<Lease>,
     created: Created,
+}
+
+/// How far the response to a pull reaches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum PullResponses {
+    #[default]
+    AsRequested,
+    /// Up to this many messages.
+    Limited(usize),
+    /// Up to 32 messages, and one in four has fewer.
+    Short,
+    /// Up to 32 messages, and one in four has further ones, as if the last were a batch that is stored as one record.
+    Long,
+    /// Only the messages that [pass](Self::passes), within the next 100 offsets.
+    Filtered,
+}
+
+impl PullResponses {
+    pub(crate) fn passes(self, offset: usize) -> bool {
+        self != Self::Filtered || offset % 7 < 2 && offset % 900 < 700
+    }
+
+    fn end(self, offset: usize, requested: usize) -> usize {
+        let (usual, is_unusual) =
+            (requested.min(32), matches!(self, Self::Short | Self::Long) && fastrand::u8(..4) == 0);
+        match self {
+            Self::AsRequested => offset + requested,
+            Self::Limited(limit) => offset + requested.min(limit),
+            Self::Short if is_unusual => offset + fastrand::usize(1..=usual),
+            Self::Long if is_unusual && requested > 1 => offset + usual + fastrand::usize(1..80),
+            Self::Short | Self::Long => offset + usual,
+            Self::Filtered => {
+                1 + (offset..offset + 100).filter(|at| self.passes(*at)).nth(usual - 1).unwrap_or(offset + 99)
+            }
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -307,7 +344,7 @@ impl Brokers {
     }
 
     fn pull(&mut self, name: &MessageQueue, at_replica: bool, request: &Command) -> Response {
-        let queue = self.queue(name);
+        let (responses, queue) = (self.responses, self.queue(name));
         let (offset, first, end) = (size(request, "queueOffset"), queue.first, queue.end(at_replica));
         let reset = queue.reset.take_if(|_| !at_replica && text(request, "consumerGroup") != TOOLS_GROUP);
         queue.committed = reset.or(queue.committed);
@@ -316,16 +353,19 @@ impl Brokers {
             None if offset < first => (21, "OFFSET_TOO_SMALL", first),
             None if offset > end => (21, "OFFSET_OVERFLOW_BADLY", end),
             None if offset == end => (19, "OFFSET_OVERFLOW_ONE", end),
-            None => (0, "FOUND", end.min(offset + size(request, "maxMsgNums"))),
+            None => (0, "FOUND", end.min(responses.end(offset, size(request, "maxMsgNums")))),
         };
         let mut body = Vec::new();
         if code == 0 {
-            // A request that may not be held only checks a message.
-            if number(request, "sysFlag") & 2 != 0 {
+            if !is_check(request) {
                 queue.pulled = next;
             }
-            (offset..next).for_each(|offset| body.extend(self.encode(name, offset, String::new())));
+            for offset in (offset..next).filter(|offset| responses.passes(*offset)) {
+                body.extend(self.encode(name, offset, String::new()));
+            }
         }
+        let (code, remark) =
+            if code == 0 && body.is_empty() { (20, "NO_MATCHED_MESSAGE") } else { (code, remark) };
         let fields = [
             ("suggestWhichBrokerId", 0),
             ("nextBeginOffset", next),

@@ -30,7 +30,7 @@ use tokio::{
 use crate::{
     group_brokers::{Brokers, Caller, Server, status, text, with_body},
     network::{MS, POP, PULL, ROUTE, lock, seed_once},
-    pull_network::{SECOND, number, queue},
+    pull_network::{SECOND, is_check, number, queue},
 };
 
 pub(crate) const GROUP: &str = "billing";
@@ -60,11 +60,15 @@ pub(crate) struct Path {
     pub(crate) has_stale_routes: bool,
     /// Each request and each response takes a random time up to this number of milliseconds.
     pub(crate) max_latency: u64,
+    /// Each of them takes this time in addition.
+    pub(crate) latency: Duration,
     /// How long brokers take to notice the end of a connection.
     pub(crate) linger: Duration,
     /// The only broker to which the faults apply. Default: all.
     pub(crate) faulty_broker: Option<&'static str>,
     pub(crate) seen: Vec<Command>,
+    /// The numbers of the pulls and POPs of `orders` in flight, by their queue id, and the highest of them so far.
+    in_flight: (HashMap<i64, usize>, usize),
     faults: HashMap<i32, Fault>,
     routes: HashMap<String, Option<String>>,
 }
@@ -75,6 +79,8 @@ pub(crate) enum Fault {
     Refuse(i32, &'static str),
     RefuseOnce(i32),
     Lose,
+    /// The next one is processed, and its response is lost.
+    LoseOneResponse,
     /// It is processed after this time.
     Delay(Duration),
     /// It is processed at once, and its response takes this time.
@@ -159,6 +165,13 @@ impl Cluster {
         }
     }
 
+    /// A host with a round trip of 10 ms.
+    pub(crate) fn distant_host(&self) -> Host {
+        let host = self.host();
+        host.path().latency = 5 * MS;
+        host
+    }
+
     /// The settings of a member on a new host.
     pub(crate) fn member(&self) -> GroupConsumerBuilder {
         self.host().member()
@@ -206,6 +219,16 @@ impl Host {
         self.cut();
     }
 
+    /// The number of pulls of a queue that are in flight.
+    pub(crate) fn pulls_in_flight(&self, id: u32) -> usize {
+        self.path().in_flight.0.get(&id.into()).copied().unwrap_or(0)
+    }
+
+    /// The most pulls of a queue, or POPs, that were in flight together since the last call.
+    pub(crate) fn take_depth(&self) -> usize {
+        std::mem::take(&mut self.path().in_flight.1)
+    }
+
     /// The requests with `code`, in order.
     pub(crate) fn seen(&self, code: i32) -> Vec<Command> {
         self.path().seen.iter().filter(|it| it.code().0 == code).cloned().collect()
@@ -236,8 +259,17 @@ impl Host {
         path.routes[&topic].as_ref().map_or_else(|| status(17, "No topic route info"), with_body)
     }
 
+    fn count_in_flight(&self, queue: Option<i64>, change: isize) {
+        let (counts, most) = &mut self.path().in_flight;
+        if let Some(count) = queue.map(|queue| counts.entry(queue).or_default()) {
+            *count = count.saturating_add_signed(change);
+            *most = (*most).max(*count);
+        }
+    }
+
     fn latency(&self) -> Duration {
-        Duration::from_millis(fastrand::u64(..=self.path().max_latency))
+        let path = self.path();
+        path.latency + Duration::from_millis(fastrand::u64(..=path.max_latency))
     }
 }
 
@@ -274,7 +306,7 @@ impl Connection {
         }
         let code = if code == ROUTE || path.faults.contains_key(&code) { code } else { ANY };
         match *path.faults.get(&code)? {
-            Fault::RefuseOnce(_) => path.faults.remove(&code),
+            Fault::RefuseOnce(_) | Fault::LoseOneResponse => path.faults.remove(&code),
             fault => Some(fault),
         }
     }
@@ -304,13 +336,19 @@ impl Handler for Connection {
             Some(Fault::Refuse(code, remark)) => return Some(status(code, remark)),
             Some(Fault::RefuseOnce(code)) => return Some(status(code, "")),
             Some(Fault::Lose) => pending().await,
+            Some(Fault::LoseOneResponse) => return self.respond(request).await.and(None),
             Some(Fault::Delay(delay)) => (delay, Duration::ZERO),
             Some(Fault::DelayResponse(delay)) => (Duration::ZERO, delay),
             None => (self.host.latency(), self.host.latency()),
         };
+        let has_messages = request.code().0 == POP || (request.code().0 == PULL && !is_check(&request));
+        let queue =
+            (has_messages && text(&request, "topic") == "orders").then(|| number(&request, "queueId"));
+        self.host.count_in_flight(queue, 1);
         wait(before).await;
         let response = self.respond(request).await;
         wait(after).await;
+        self.host.count_in_flight(queue, -1);
         response
     }
 

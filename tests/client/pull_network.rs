@@ -22,6 +22,11 @@ pub(crate) fn number(request: &Command, field: &str) -> i64 {
     request.field(field).and_then(|value| value.parse().ok()).expect("a number")
 }
 
+/// Whether a pull only looks at one message, and buffers nothing.
+pub(crate) fn is_check(request: &Command) -> bool {
+    number(request, "sysFlag") & 2 == 0 && number(request, "maxMsgNums") == 1
+}
+
 /// The reply of a broker whose queue has the offsets `first..end`.
 pub(crate) fn pull(request: &Command, first: i64, end: i64) -> Reply {
     let (offset, most) = (number(request, "queueOffset"), number(request, "maxMsgNums"));
@@ -130,7 +135,6 @@ async fn a_suggested_replica_is_read_until_it_fails() {
     let network = Network::default();
     network.name_server(WITH_REPLICA);
     // After a change of the server, a request that is not held checks the last message.
-    let is_check = |request: &Command| number(request, "sysFlag") & 2 == 0;
     let master = broker(&network, "a:1", 0, |request, _| suggesting(pull(request, 0, 1_000), 1));
     let replica = broker(&network, "a:2", 0, move |request, _| match number(request, "queueOffset") {
         offset if offset < 4 || is_check(request) => suggesting(pull(request, 0, 1_000), 1),

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     network::{COMMIT, COMMITTED, MS, Network, PULL, Reply, answer, lock},
+    pull_network::{is_check, pull},
     records::{Popped, Pulled},
 };
 
@@ -241,7 +242,7 @@ async fn apply(steps: &[Step], consumer: &PullConsumer, ledger: &Mutex<Ledger>) 
     }
 }
 
-async fn run(window: usize, steps: Vec<Step>, acts: Vec<Act>) -> Result<(), TestCaseError> {
+async fn run(window: usize, max_pulls: usize, steps: Vec<Step>, acts: Vec<Act>) -> Result<(), TestCaseError> {
     let (network, ledger) = (Network::default(), Arc::new(Mutex::new(Ledger::default())));
     network.name_server(THREE_QUEUES);
     let log = Arc::clone(&ledger);
@@ -250,11 +251,12 @@ async fn run(window: usize, steps: Vec<Step>, acts: Vec<Act>) -> Result<(), Test
         let mut ledger = lock(&log);
         match request.code().0 {
             // It checks that the queue still has its last message, and buffers nothing.
-            PULL if field("sysFlag") & 2 == 0 => crate::pull_network::pull(request, 0, i64::MAX),
+            PULL if is_check(request) && is_visible(field("queueOffset")) => pull(request, 0, i64::MAX),
             PULL => {
                 let act = acts.get(ledger.pulls).copied().unwrap_or(Act::Hold);
                 ledger.pulls += 1;
-                ledger.pull(request, act, window)
+                // The model cannot tell which of several pulls the consumer has abandoned.
+                ledger.pull(request, act, if max_pulls == 1 { window } else { usize::MAX })
             }
             COMMITTED => {
                 let queue = u32::try_from(field("queueId")).expect("a small number");
@@ -269,7 +271,8 @@ async fn run(window: usize, steps: Vec<Step>, acts: Vec<Act>) -> Result<(), Test
         }
     });
     let client = network.client();
-    let consumer = client.pull_consumer("audit", "orders").max_buffered(window);
+    let consumer =
+        client.pull_consumer("audit", "orders").max_buffered(window).max_pulls_per_queue(max_pulls);
     let consumer = consumer.poll_time(Duration::from_secs(2)).build().expect("valid settings");
     // The consumer gets its queues.
     drop(timeout(Duration::ZERO, consumer.receive()).await);
@@ -299,12 +302,13 @@ proptest! {
     #[test]
     fn a_pull_consumer_hands_out_each_message_once_and_commits_none_that_is_not_acked(
         window in 1..50usize,
+        max_pulls in prop::sample::select(&[1, 16][..]),
         steps in prop::collection::vec(step(), 0..80),
         acts in prop::collection::vec(act(), 0..60),
     ) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-        runtime.block_on(run(window, steps, acts))?;
+        runtime.block_on(run(window, max_pulls, steps, acts))?;
     }
 }
 

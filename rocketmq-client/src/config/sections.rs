@@ -249,6 +249,8 @@ consumer_config!(
         /// Which messages are received. See [`PullConsumerBuilder::filter`].
         #[serde(deserialize_with = "values::text")]
         pub filter: Option<MessageFilter>,
+        /// The most pulls of one queue in flight. See [`PullConsumerBuilder::max_pulls_per_queue`].
+        pub max_pulls_per_queue: Option<usize>,
     }
 );
 
@@ -262,6 +264,7 @@ impl PullConsumerBuilder {
         let builder = set(builder, config.retry_delays.clone(), Self::retry_delays);
         let builder = set(builder, config.process_timeout, Self::process_timeout);
         let builder = set(builder, config.commit_interval, Self::commit_interval);
+        let builder = set(builder, config.max_pulls_per_queue, Self::max_pulls_per_queue);
         let builder = set(builder, config.filter.clone(), Self::filter);
         config.apply_shared(builder)
     }
@@ -311,6 +314,8 @@ consumer_config!(
         pub commit_interval: Option<Duration>,
         /// How far a queue is read beyond its lowest unfinished offset. See [`GroupConsumerBuilder::max_span`].
         pub max_span: Option<u32>,
+        /// The most pulls of one queue in flight. See [`GroupConsumerBuilder::max_pulls_per_queue`].
+        pub max_pulls_per_queue: Option<usize>,
     }
 );
 
@@ -332,6 +337,7 @@ impl GroupConsumerBuilder {
         let builder = set(builder, config.handover_timeout, Self::handover_timeout);
         let builder = set(builder, config.rebalance_interval, Self::rebalance_interval);
         let builder = set(builder, config.commit_interval, Self::commit_interval);
+        let builder = set(builder, config.max_pulls_per_queue, Self::max_pulls_per_queue);
         let builder = set(builder, config.max_span, Self::max_span);
         config.apply_shared(builder)
     }

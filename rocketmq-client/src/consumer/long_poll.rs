@@ -15,10 +15,16 @@ use crate::runtime::time::Backoff;
 /// `poll_time`, or less if others wait for the credit.
 pub(super) fn call_options<B: Buffered>(poll_time: Duration, credit: &Credit<'_, B>) -> CallOptions {
     let suspend = if credit.is_contended { SHORT_POLL.min(poll_time) } else { poll_time };
-    let mut options = CallOptions::from(RequestDeadline::after(suspend + POLL_MARGIN));
+    let mut options = options_with(suspend);
     if credit.is_contended {
         options.connect_within = SHORT_POLL;
     }
+    options
+}
+
+/// The options of a request for messages that a broker may hold for `suspend`.
+pub(super) fn options_with(suspend: Duration) -> CallOptions {
+    let mut options = CallOptions::from(RequestDeadline::after(suspend + POLL_MARGIN));
     (options.class, options.admission, options.suspend) = (Class::LongPoll, Admission::Wait, suspend);
     options
 }

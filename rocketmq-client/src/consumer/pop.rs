@@ -1,6 +1,7 @@
 //! The consumer whose brokers lend each message to one member of its group (POP).
 
 mod ack_queues;
+mod background_acks;
 mod batch_message;
 mod batch_size;
 mod buffer;
@@ -10,6 +11,7 @@ mod delivery;
 mod handler;
 mod lease;
 mod poll;
+mod polling;
 mod proxy;
 mod receive;
 mod receive_all;
@@ -30,10 +32,11 @@ use std::{
 
 use futures_core::Stream;
 use rocketmq_transport::Excerpt;
-use tokio::time::timeout;
+use tokio::{sync::Notify, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
+    background_acks::BackgroundAcks,
     batch_size::BatchSize,
     buffer::LeaseBuffer,
     dead_letters::AttemptLimit,
@@ -119,18 +122,18 @@ impl ConsumerBuilder {
         let subscription = client.subscribe(common.subscription(self.order.sharing()))?;
         let context = HandlerContext::new(client, common);
         let poller = Poller {
-            log: Arc::clone(&context.log),
-            settler: Arc::new(self.settler()),
+            settler: Arc::new(self.settler(&context)),
             monitor: Monitor::consumer().topic(common.monitor_settings(client, None)),
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),
             closing: client.tasks.shutdown_token(),
-            window: Arc::new(Window::new(LeaseBuffer::default(), common.limits)),
+            window: Arc::new(Window::new(LeaseBuffer::default(), common.limits, common.prefetch)),
             settings: Arc::new(PollSettings {
                 common: common.clone(),
                 ordered_messages: AtomicUsize::new(1),
                 invisible_time: self.invisible_time,
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
+                prefetched: Notify::new(),
             }),
         };
         let shared = Arc::new(PopShared {
@@ -167,13 +170,14 @@ impl ConsumerBuilder {
         )
     }
 
-    fn settler(&self) -> Settler {
+    fn settler(&self, context: &HandlerContext) -> Settler {
         let (client, group, topic) = (&self.client, &self.common.group, &self.common.topic);
         let namespace = client.routes.namespace();
         let names = (namespace.qualify(group).into(), namespace.qualify(topic).into());
         Settler {
             observer: ConsumerObserver::new(topic, group),
             acks: Arc::new(ack_queues::AckQueues::new(client.transport.clone(), client.tasks.clone(), names)),
+            log: Arc::clone(&context.log),
             retries: RetrySender::new(Arc::clone(client), Arc::clone(group)).timeout(self.ack_timeout),
             tasks: client.tasks.clone(),
             transport: client.transport.clone(),
@@ -184,6 +188,8 @@ impl ConsumerBuilder {
             state: SettlerState {
                 attempts: AttemptLimit::new(self.max_attempts),
                 counters: Counters::default(),
+                background_acks: BackgroundAcks::default(),
+                finished: AtomicUsize::new(0),
                 has_abandoned_polls: AtomicBool::new(false),
                 batch_warning: Once::new(),
             },
@@ -313,6 +319,9 @@ impl Consumer {
     /// unless a [`HandlerError`](crate::HandlerError) chooses another delay or a dead letter.
     /// After a panic it is delivered again when its invisible time ends. That is extended while a
     /// message is processed, up to the [`ConsumerBuilder::process_timeout`]. [`ConsumerBuilder::on_expired`] says if that has failed.
+    ///
+    /// An ack does not count toward `concurrency`: it is sent [in the background](Delivery::ack_in_background), and `run` waits for all
+    /// before it returns. An ordered message, or one of a batch that is stored as one record, counts until its ack is confirmed.
     ///
     /// Each failure is logged as a warning, and many share a line. The line has the causes of a [`HandlerError`](crate::HandlerError), a `Box<dyn Error + Send + Sync>` or an
     /// `io::Error`. Other types are formatted with `{:#}`, which has the causes for `anyhow` and `eyre`. So box an error of your own to
@@ -457,6 +466,7 @@ impl PopShared {
         let finished = async {
             tokio::join!(returned, handlers.finished());
             poller.running.wait().await;
+            poller.settler.state.background_acks.until(BackgroundAcks::is_empty).await;
         };
         if timeout(bound, finished).await.is_err() {
             self.close();

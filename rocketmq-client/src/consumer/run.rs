@@ -119,6 +119,7 @@ impl<'a, S: DeliverySource> Run<'a, S> {
 
     async fn end(mut self, cause: ReceiveError) -> Result<ConsumerReport, ReceiveError> {
         self.tasks.fewer_than(1).await;
-        if matches!(cause, ReceiveError::Closed) { Ok(self.counters.ended()) } else { Err(cause) }
+        self.source.supervisor().counted(&self.counters).await;
+        if matches!(cause, ReceiveError::Closed) { Ok(self.counters.report().processed) } else { Err(cause) }
     }
 }

@@ -10,7 +10,11 @@ use std::{
 use bytes::Bytes;
 use tracing::Span;
 
-use super::{filter::MessageFilter, monitor::MonitorSettings, window::Size};
+use super::{
+    filter::MessageFilter,
+    monitor::MonitorSettings,
+    window::{Prefetch, Size},
+};
 use crate::{
     core::{
         ClientCore,
@@ -39,6 +43,7 @@ pub(crate) struct ConsumerSettings {
     /// How long a broker holds a request while it has no message.
     pub(super) poll_time: Duration,
     pub(super) limits: Size,
+    pub(super) prefetch: Prefetch,
     pub(super) decode: DecodeLimits,
     pub(super) on_unreadable: Option<OnUnreadable>,
     pub(super) before_process: Option<BeforeProcess>,
@@ -62,12 +67,17 @@ impl ConsumerSettings {
             wait_for_topic: false,
             poll_time: Duration::from_secs(15),
             limits: Size { messages: max_buffered, bytes: 16 << 20 },
+            prefetch: Prefetch::Adaptive,
             decode: DecodeLimits::default(),
             on_unreadable: None,
             before_process: None,
             process_timeout: Duration::from_secs(15 * 60),
             is_optional: false,
         }
+    }
+
+    pub(super) const fn set_max_buffered(&mut self, messages: usize) {
+        (self.limits.messages, self.prefetch) = (messages, Prefetch::Fixed);
     }
 
     pub(super) fn check(&self, check_topic: fn(&str) -> Result<(), MessageError>) -> Result<(), BuildError> {

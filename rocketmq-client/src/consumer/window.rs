@@ -17,9 +17,11 @@ use super::error::ReceiveError;
 ///
 /// Requests ask for no more messages than there is room for. Everything that arrives is stored, also beyond the limits, so that no
 /// response has to wait for the application.
+///
+/// Each requester waits for the room for one request. Further requests in flight are *ahead*: they only take room that is free.
 #[derive(Debug)]
 pub(crate) struct Window<B> {
-    /// No request is made while the buffer has this many bytes.
+    /// No request is made while the buffer and the expected responses have this many bytes.
     pub(crate) limits: Size,
     state: Mutex<WindowState<B>>,
     /// Wakes one receiver, because a message has become ready or a request has failed.
@@ -37,6 +39,21 @@ pub(crate) struct Window<B> {
 pub(crate) struct Size {
     pub(crate) messages: usize,
     pub(crate) bytes: usize,
+}
+
+impl Size {
+    pub(super) const fn add(self, other: Self) -> Self {
+        Self { messages: self.messages + other.messages, bytes: self.bytes + other.bytes }
+    }
+}
+
+/// Whether the limit by messages also applies to requests that are ahead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prefetch {
+    /// It does: the application has set the limit.
+    Fixed,
+    /// They ask for up to [`MAX_AHEAD`] further messages.
+    Adaptive,
 }
 
 /// The messages in a window.
@@ -57,10 +74,17 @@ struct WindowState<B> {
     /// The current limit by messages, which is lower than that of the settings if messages have waited for too long. Each requester may ask
     /// for one in any case.
     max_messages: usize,
-    /// The number of messages that requests in flight ask for.
+    prefetch: Prefetch,
+    /// The number of messages that requests in flight ask for, without those that are ahead.
     requested: usize,
     /// The part of them that brokers may hold for the poll time.
     held: usize,
+    /// What the requests ahead ask for.
+    ahead: Size,
+    /// The buffered messages that the last of them has allowed for.
+    expected_backlog: usize,
+    /// The expected length of all responses in flight that are not held.
+    expected_bytes: usize,
     /// The number of requesters that share the room.
     requesters: usize,
     /// What a requester waits for. `None` once it is woken.
@@ -77,6 +101,8 @@ struct WindowState<B> {
 struct Demand {
     max: usize,
     may_be_held: bool,
+    /// The expected length of the response.
+    bytes: usize,
 }
 
 /// The room for the messages that one request asks for. Its drop gives it back.
@@ -88,17 +114,23 @@ pub(crate) struct Credit<'a, B: Buffered> {
     pub(super) is_contended: bool,
     /// Its part of [`WindowState::held`].
     held: usize,
+    bytes: usize,
+    is_ahead: bool,
 }
 
 impl<B: Buffered> Window<B> {
-    pub(super) fn new(buffer: B, limits: Size) -> Self {
+    pub(super) fn new(buffer: B, limits: Size, prefetch: Prefetch) -> Self {
         Self {
             limits,
             state: Mutex::new(WindowState {
                 buffer,
                 max_messages: limits.messages,
+                prefetch,
                 requested: 0,
                 held: 0,
+                ahead: Size::default(),
+                expected_backlog: 0,
+                expected_bytes: 0,
                 requesters: 1,
                 wanted: None,
                 woken: None,
@@ -159,13 +191,38 @@ impl<B: Buffered> Window<B> {
 
     /// Waits for room for at least half of the requester's share or of `max`, and takes up to all of it. Cancel safe.
     pub(super) async fn reserve(&self, max: usize) -> Credit<'_, B> {
-        self.wait_for_room(Demand { max, may_be_held: true }).await
+        self.wait_for_room(Demand { max, may_be_held: true, bytes: 0 }).await
     }
 
-    /// The same for a request that is not held, because the queue has messages. It may exceed its share, so that many queues do not mean
-    /// small requests.
-    pub(super) async fn reserve_briefly(&self, max: usize) -> Credit<'_, B> {
-        self.wait_for_room(Demand { max, may_be_held: false }).await
+    /// The same for a request that is not held, because the queue has messages, and whose response is expected to have `bytes`. It may exceed
+    /// its share, so that many queues do not mean small requests.
+    pub(super) async fn reserve_briefly(&self, max: usize, bytes: usize) -> Credit<'_, B> {
+        self.wait_for_room(Demand { max, may_be_held: false, bytes }).await
+    }
+
+    /// Takes room for a request beside others of its requester, unless more than `backlog` messages wait for the application.
+    ///
+    /// Such requests get at most half of each limit, so that a silent broker leaves room for the others.
+    pub(super) fn reserve_ahead(&self, wanted: Size, backlog: usize) -> Option<Credit<'_, B>> {
+        let (mut state, limits) = (self.state(), self.limits);
+        let (buffered, ahead) = (state.buffer.size(), state.ahead.add(wanted));
+        let has_messages = match state.prefetch {
+            Prefetch::Fixed => {
+                ahead.messages <= limits.messages / 2
+                    && state.free(limits) >= wanted.messages
+                    && state.wanted.is_none()
+            }
+            Prefetch::Adaptive => ahead.messages <= MAX_AHEAD && buffered.messages <= backlog,
+        };
+        let has_bytes = ahead.bytes <= limits.bytes / 2
+            && buffered.bytes + state.expected_bytes + wanted.bytes <= limits.bytes;
+        if !(has_messages && has_bytes && state.buffer.is_open() && state.max_messages == limits.messages) {
+            return None;
+        }
+        (state.ahead, state.expected_backlog) = (ahead, backlog.min(MAX_AHEAD));
+        state.expected_bytes += wanted.bytes;
+        let Size { messages, bytes } = wanted;
+        Some(Credit { window: self, messages, is_contended: false, held: 0, bytes, is_ahead: true })
     }
 
     async fn wait_for_room(&self, demand: Demand) -> Credit<'_, B> {
@@ -212,8 +269,9 @@ impl<B: Buffered> Window<B> {
         let held = if demand.may_be_held { messages } else { 0 };
         state.requested += messages;
         state.held += held;
+        state.expected_bytes += demand.bytes;
         let is_contended = state.requesters > self.limits.messages;
-        Some(Credit { window: self, messages, is_contended, held })
+        Some(Credit { window: self, messages, is_contended, held, bytes: demand.bytes, is_ahead: false })
     }
 
     /// Makes one receiver fail that finds no message.
@@ -272,7 +330,7 @@ impl<B: Buffered> WindowState<B> {
     }
 
     /// The most messages that one request may ask for.
-    fn share(&self, limits: Size, Demand { max, may_be_held }: Demand) -> usize {
+    fn share(&self, limits: Size, Demand { max, may_be_held, .. }: Demand) -> usize {
         let limit = self.max_messages(limits);
         let burst =
             if may_be_held { 0 } else { (limit / MIN_BRIEF_REQUESTS).min(limit.saturating_sub(self.held)) };
@@ -287,11 +345,20 @@ impl<B: Buffered> WindowState<B> {
 
     /// The number of messages that may be requested.
     fn free(&self, limits: Size) -> usize {
-        self.max_messages(limits).saturating_sub(self.buffer.size().messages + self.requested)
+        let buffered = self.buffer.size().messages;
+        let taken = match self.prefetch {
+            Prefetch::Fixed => buffered + self.ahead.messages,
+            // Otherwise the backlog of one requester would keep the buffer too full for the others.
+            Prefetch::Adaptive if self.ahead.messages > 0 => buffered.saturating_sub(self.expected_backlog),
+            Prefetch::Adaptive => buffered,
+        };
+        self.max_messages(limits).saturating_sub(taken + self.requested)
     }
 
     fn has_room(&self, limits: Size, messages: usize) -> bool {
-        self.buffer.is_open() && self.free(limits) >= messages && self.buffer.size().bytes < limits.bytes
+        self.buffer.is_open()
+            && self.free(limits) >= messages
+            && self.buffer.size().bytes + self.expected_bytes < limits.bytes
     }
 
     /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer before the one that it has
@@ -311,15 +378,39 @@ impl<B: Buffered> WindowState<B> {
     }
 }
 
+impl<B: Buffered> Credit<'_, B> {
+    pub(super) const fn size(&self) -> Size {
+        Size { messages: self.messages, bytes: self.bytes }
+    }
+
+    /// Replaces the expected length of the response by the real one. Returns whether that is no longer, or within the limit.
+    pub(super) fn resize(&mut self, bytes: usize) -> bool {
+        let (mut state, before) = (self.window.state(), std::mem::replace(&mut self.bytes, bytes));
+        state.expected_bytes = state.expected_bytes - before + bytes;
+        if self.is_ahead {
+            state.ahead.bytes = state.ahead.bytes - before + bytes;
+        }
+        bytes <= before || state.buffer.size().bytes + state.expected_bytes <= self.window.limits.bytes
+    }
+}
+
 impl<B: Buffered> Drop for Credit<'_, B> {
     fn drop(&mut self) {
         let mut state = self.window.state();
-        state.requested -= self.messages;
+        if self.is_ahead {
+            state.ahead.messages -= self.messages;
+            state.ahead.bytes -= self.bytes;
+        } else {
+            state.requested -= self.messages;
+        }
         state.held -= self.held;
+        state.expected_bytes -= self.bytes;
         self.window.unlock(state, false);
     }
 }
 
+/// How many messages the requests ahead ask for at most, unless the application has set a limit.
+const MAX_AHEAD: usize = 4_096;
 /// This many requests that exceed their share fit into a window.
 const MIN_BRIEF_REQUESTS: usize = 32;
 /// This many requests that are not held keep the receivers busy.

@@ -35,6 +35,14 @@ pub(crate) struct ObservedOperation<'a> {
     stopwatch: Stopwatch,
 }
 
+/// An operation that goes on without a future.
+#[derive(Debug)]
+pub(crate) struct DetachedOperation {
+    operation: ConsumerOperation,
+    pub(crate) span: Span,
+    stopwatch: Stopwatch,
+}
+
 impl ConsumerObserver {
     pub(crate) fn new(topic: &Arc<str>, group: &Arc<str>) -> Self {
         let (topic, group) = (Arc::clone(topic), Arc::clone(group));
@@ -50,6 +58,21 @@ impl ConsumerObserver {
     ) -> ObservedOperation<'_> {
         let span = span::consumer(operation, &self.0.topic, &self.0.group, message);
         ObservedOperation { observer: self, operation, span, stopwatch: self.0.metrics.start(operation) }
+    }
+
+    /// Begins an operation that is [resumed](Self::resume) for its end.
+    pub(crate) fn begin_detached(
+        &self,
+        operation: ConsumerOperation,
+        message: &ReceivedMessage,
+    ) -> DetachedOperation {
+        let span = span::consumer(operation, &self.0.topic, &self.0.group, Some(message));
+        DetachedOperation { operation, span, stopwatch: self.0.metrics.start(operation) }
+    }
+
+    pub(crate) fn resume(&self, detached: DetachedOperation) -> ObservedOperation<'_> {
+        let DetachedOperation { operation, span, stopwatch } = detached;
+        ObservedOperation { observer: self, operation, span, stopwatch }
     }
 
     /// Counts a message that is passed to the application.

@@ -29,6 +29,11 @@ struct Handle {
 }
 
 impl Brokers {
+    /// The number of deliveries that are neither acked nor returned.
+    pub(crate) fn lent(&self) -> usize {
+        self.leases.iter().filter(|lease| lease.is_counted).count()
+    }
+
     /// Until when a POP is held at most, if there is no message for it.
     pub(crate) fn hold_pop(&mut self, broker: &str, pop: &Command, deadline: Instant) -> Option<Instant> {
         self.revive(broker);

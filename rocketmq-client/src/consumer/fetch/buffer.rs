@@ -27,7 +27,7 @@ use crate::{
     consumer::{
         long_poll::MAX_BATCH,
         position::QueuePosition,
-        window::{Buffered, Size},
+        window::{Buffered, Prefetch, Size},
     },
     message::queue::MessageQueue,
 };
@@ -58,6 +58,7 @@ pub(crate) struct Buffer {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BufferRules {
     pub(crate) limits: Size,
+    pub(crate) prefetch: Prefetch,
     /// How many offsets a queue is read beyond its first unfinished message.
     pub(crate) max_span: usize,
     /// Whether no pull may exceed the share of its queue, because messages can stay for long.
@@ -223,6 +224,22 @@ impl Buffer {
         let demand = self.rules.demand(queue, self.share, offset);
         queue.waiting_pull = demand.is_none().then_some(offset);
         demand
+    }
+
+    /// Whether a queue may have pulls in flight that are `requested` in all, and reach up to the offset `end`.
+    pub(crate) fn has_room_ahead(&self, id: QueueId, end: i64, requested: Size) -> bool {
+        let (Some(queue), BufferRules { max_span, has_strict_shares, prefetch, .. }) =
+            (self.get(id), self.rules)
+        else {
+            return false;
+        };
+        let (buffered, share) = (queue.buffered(), self.share);
+        let Size { messages, bytes } = buffered.add(requested);
+        let is_in_share =
+            bytes <= share.bytes && (messages <= share.messages || prefetch == Prefetch::Adaptive);
+        queue.offset().is_some_and(|first| end.saturating_sub(first) <= max_span as i64)
+            && buffered.messages <= share.messages.max(requested.messages)
+            && (is_in_share || !has_strict_shares)
     }
 
     /// Begins the next entry of any queue. Returns `None` if `accepts` rejects it.

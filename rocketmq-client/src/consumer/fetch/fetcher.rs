@@ -91,7 +91,7 @@ impl Fetcher {
         settings: FetchSettings,
         QueueSource { queues, file }: QueueSource,
     ) -> Arc<Self> {
-        let (group, limits) = (Arc::clone(&topics[0].group), topics[0].limits);
+        let (group, limits, prefetch) = (Arc::clone(&topics[0].group), topics[0].limits, topics[0].prefetch);
         let store = Arc::new(OffsetStore::new(Arc::clone(&client), Arc::clone(&group), file));
         let consumer = Monitor::consumer();
         let topic = |topic: ConsumerSettings| {
@@ -123,7 +123,11 @@ impl Fetcher {
         };
         Arc::new(Self {
             topics: topics.into_iter().map(topic).collect(),
-            window: Arc::new(Window::new(Buffer::new(settings.buffer_rules(limits)), limits)),
+            window: Arc::new(Window::new(
+                Buffer::new(settings.buffer_rules(limits, prefetch)),
+                limits,
+                prefetch,
+            )),
             retries: RetrySender::new(Arc::clone(&client), Arc::clone(&group)),
             closing: client.tasks.shutdown_token(),
             handlers: TaskTracker::new(),
@@ -245,6 +249,11 @@ impl Queue {
 
     pub(crate) fn read<T>(&self, read: impl FnOnce(&QueueState) -> T) -> Option<T> {
         self.fetcher.window.read(|buffer| buffer.get(self.id).map(read))
+    }
+
+    /// The number of its messages in the buffer.
+    pub(super) fn buffered(&self) -> usize {
+        self.read(|state| state.buffered().messages).unwrap_or(0)
     }
 
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut QueueState) -> T) -> Option<T> {

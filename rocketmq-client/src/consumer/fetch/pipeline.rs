@@ -1,371 +1,182 @@
-//! Pulling the messages of one queue.
+//! Several pulls of one queue in flight, at predicted offsets.
+//!
+//! A broker serves pulls in any order, and a response may end before or after the next pull begins. The pipeline returns the responses in
+//! the order of their offsets, and pulls what is missing between two of them. The buffer drops messages that it already has.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use bytes::Bytes;
-use rocketmq_transport::Peer;
-use tokio::time::{Instant, sleep, sleep_until};
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use tokio::time::Instant;
 
 use super::{
-    buffer::{Buffer, Content, Epoch, Phase, PullStart, QueueState, Signal},
-    fetcher::Queue,
-    filter_check::{self, FilterState},
+    buffer::{Buffer, Content, Pulled},
+    forecast::{Asked, Forecast, Stride},
     read::read,
     request::PullTarget,
-    truncation::{self, Contact},
 };
 use crate::{
-    consumer::{
-        error::ReceiveError,
-        long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, report_failure},
-        monitor::{MAX_ABSENCE, SourceMonitor},
-        position::{InvalidOffset, QueuePosition, log_move},
-        start::{StartTime, after_loss},
-        window::Credit,
-    },
+    consumer::window::{Buffered, Credit, Size},
     error::operation::OperationError,
-    offsets::OffsetError,
-    protocol::{
-        consume::pull::{PullResponse, PullStatus},
-        route::BrokerData,
-    },
-    runtime::time::{Backoff, until},
+    protocol::consume::pull::{PullResponse, PullStatus},
 };
 
-/// The task of `queue`: it pulls its messages and ends their delays, until the queue is released. The monitor knows the queue from this call on.
-pub(crate) fn run(queue: Queue) -> impl Future<Output = ()> + Send {
-    let monitor = queue.topic().monitor.source(queue.name.shared_broker());
-    Box::pin(async move {
-        let work = async {
-            tokio::join!(Puller::new(&queue, monitor).run(), end_delays(&queue), truncation::watch(&queue))
-        };
-        tokio::select! {
-            biased;
-            _ = queue.until(|state| (state.phase() >= Phase::Released).then_some(())) => {}
-            _ = work => {}
-        }
-    })
+/// The pulls for the backlog of a queue. Its drop abandons them; a reset that is told to one is still followed.
+pub(super) struct Pipeline<'a> {
+    target: &'a PullTarget<'a>,
+    /// Each returns its offset.
+    in_flight: FuturesUnordered<BoxFuture<'a, (i64, PullResult)>>,
+    /// The pulls in flight and those whose responses wait for earlier ones, by offset.
+    pulls: BTreeMap<i64, Pull<'a>>,
+    /// From where the next pull would begin to the known end of the queue. The broker would reject a later offset.
+    unrequested: Range<i64>,
+    sent: u32,
 }
 
-/// Never ends.
-async fn end_delays(queue: &Queue) {
-    loop {
-        let next = queue.update(|state| state.end_delays(Instant::now())).flatten();
-        until(next, queue.signals.delay.notified()).await;
-    }
+type PullResult = Result<(PullStatus, PullResponse), OperationError>;
+
+struct Pull<'a> {
+    asked: Asked,
+    credit: Credit<'a, Buffer>,
+    arrived: Option<(Bytes, PullResponse, Duration)>,
 }
 
-/// Pulls one queue, with one request at a time.
-struct Puller<'a> {
-    queue: &'a Queue,
-    /// When the current epoch began.
-    since: StartTime,
-    filter: FilterState,
-    contact: Contact,
-    pauses: Backoff,
-    monitor: SourceMonitor,
-    /// The id of the broker to read from: the master, or the replica that it has suggested.
-    source: i64,
-    /// The end of the queue, if the last request had a response.
-    end: Option<i64>,
-    /// When the broker was last in the route.
-    last_in_route: Instant,
-    /// The earliest time for the next request.
-    next_request: Instant,
+/// The next response in the order of offsets.
+pub(super) struct InOrder<'a> {
+    pub(super) pulled: Pulled,
+    pub(super) response: PullResponse,
+    pub(super) round_trip: Duration,
+    /// To be dropped once the messages are in the buffer.
+    pub(super) credit: Credit<'a, Buffer>,
 }
 
-/// Records that a pull is in flight, until it is dropped.
-struct InFlight<'a>(&'a Queue);
-
-impl<'a> InFlight<'a> {
-    fn new(queue: &'a Queue) -> Self {
-        queue.update(|state| state.activity.idle_since = None);
-        Self(queue)
-    }
-}
-
-impl Drop for InFlight<'_> {
-    fn drop(&mut self) {
-        self.0.update(|state| state.activity.idle_since = Some(Instant::now()));
-    }
-}
-
-impl<'a> Puller<'a> {
-    fn new(queue: &'a Queue, monitor: SourceMonitor) -> Self {
-        let now = Instant::now();
-        Self {
-            queue,
-            since: StartTime::now(),
-            filter: FilterState::new(&queue.topic().settings.filter),
-            contact: Contact::default(),
-            pauses: POLL_PAUSES,
-            monitor,
-            source: BrokerData::MASTER,
-            end: None,
-            last_in_route: now,
-            next_request: now,
-        }
+impl<'a> Pipeline<'a> {
+    /// Begins with a pull at the start of `backlog`, for which there is `credit`.
+    pub(super) fn new(
+        target: &'a PullTarget<'a>,
+        backlog: Range<i64>,
+        credit: Credit<'a, Buffer>,
+        (forecast, stride): (&Forecast, Stride),
+    ) -> Self {
+        let unrequested = backlog.start.saturating_add(stride.offsets_of(credit.messages))..backlog.end;
+        let (in_flight, pulls) = Default::default();
+        let mut pipeline = Self { target, in_flight, pulls, unrequested, sent: 0 };
+        pipeline.send(backlog.start, credit, forecast);
+        pipeline
     }
 
-    /// Ends when the queue is removed.
-    async fn run(mut self) {
-        let (queue, mut current) = (self.queue, None);
-        while let Some((epoch, start)) = self.monitor.paused_until(queue.until(QueueState::next_pull)).await {
-            if current.replace(epoch) != Some(epoch) {
-                self.since = StartTime::now();
-            }
-            tokio::select! {
-                biased;
-                // A seek or a pause ends the request.
-                _ = queue.until(|state| (state.epoch() != epoch).then_some(())) => {}
-                () = self.advance(epoch, start) => {}
-            }
-        }
-    }
-
-    async fn advance(&mut self, epoch: Epoch, start: PullStart) {
-        if Instant::now() < self.next_request {
-            sleep_until(self.next_request).await;
-        }
-        let found = match start {
-            PullStart::At(QueuePosition::Offset(offset)) => return self.pull(epoch, offset).await,
-            PullStart::At(position) => Box::pin(self.seek(epoch, position)).await,
-            PullStart::Committed => Box::pin(self.start(epoch)).await,
-        };
-        match found {
-            Ok(()) => self.pauses.reset(),
-            Err(error) => self.position_failed(error),
-        }
-    }
-
-    async fn seek(&self, epoch: Epoch, position: QueuePosition) -> Result<(), OffsetError> {
-        let offset = self.since.find(&self.queue.fetcher.store, &self.queue.name, position).await?;
-        self.queue.update(|state| state.begin_at(epoch, offset));
-        Ok(())
-    }
-
-    async fn start(&self, epoch: Epoch) -> Result<(), OffsetError> {
-        let start = self.queue.topic().start.find(&self.queue.name, self.since).await?;
-        let commits_soon = !start.is_stored && self.queue.fetcher.settings.commits_by_itself();
-        self.queue.update(|state| {
-            state.start(epoch, start, Instant::now());
-            if commits_soon {
-                state.signal(Signal::CommitSoon);
-            }
-        });
-        Ok(())
-    }
-
-    fn position_failed(&mut self, error: OffsetError) {
-        // The route watcher reports a missing route, and ends the task of a queue that was removed.
-        let is_reported = match error {
-            OffsetError::Route(_) => false,
-            OffsetError::NoSuchQueue => {
-                self.queue.topic().monitor.settings.brokers.is_some() && self.pauses.is_at_max()
-            }
-            _ => true,
-        };
-        if matches!(error, OffsetError::NoSuchBroker) {
-            self.queue.fetcher.client.routes.request_refresh(&self.queue.topic().name);
-        }
-        let error = ReceiveError::Position { queue: self.queue.name.clone(), error };
-        if is_reported {
-            report_failure(error, &self.monitor, &self.queue.fetcher.window);
-        }
-        self.next_request = Instant::now() + self.pauses.next();
-    }
-
-    async fn pull(&mut self, epoch: Epoch, offset: i64) {
-        let queue = self.queue;
-        if self.filter == FilterState::Unchecked {
-            return Box::pin(self.check_filter()).await;
-        }
-        self.monitor.positioned();
-        let credit = self.reserve(offset).await;
-        let Some((id, peer)) = self.server() else { return };
-        // A broker may respond at once that it has no message.
-        self.next_request = self.last_in_route + MIN_PAUSE;
-        let options = call_options(self.monitor.poll_time(queue.topic().settings.poll_time), &credit);
-        let (target, in_flight) = (PullTarget { queue, epoch, id, peer, options }, InFlight::new(queue));
-        let result = self.request(&target, offset, credit.messages).await;
-        drop(in_flight);
-        match result {
-            // A replica may lack the last messages.
-            Ok((PullStatus::OffsetReset | PullStatus::OffsetInvalid, _)) if !target.is_master() => {
-                self.source = BrokerData::MASTER;
-                if queue.fetcher.client.routes.master(queue.name.topic(), queue.name.broker()).is_none() {
-                    self.absent();
-                }
-            }
-            Ok((status, response)) => {
-                self.monitor.responded();
-                (self.source, self.end) = (response.suggested_broker, Some(response.max_offset));
-                match status {
-                    PullStatus::Found(body) => self.take_in(target, offset, body, &response),
-                    PullStatus::NotFound | PullStatus::NoneMatches => {
-                        self.take_in(target, offset, Bytes::new(), &response)
-                    }
-                    PullStatus::OffsetReset => {}
-                    PullStatus::OffsetInvalid => {
-                        drop(credit);
-                        Box::pin(self.leave_invalid(&target, offset, response)).await;
-                    }
-                }
-            }
-            Err(error) if !target.is_master() && id == self.source => {
-                tracing::warn!(broker = queue.name.broker(), id, peer = %target.peer, %error, "a replica delivers no messages; the master is asked");
-                self.source = BrokerData::MASTER;
-            }
-            Err(error) => self.request_failed(error),
-        }
-    }
-
-    /// Waits until the queue and the buffer have room for messages from `offset` on.
-    async fn reserve(&mut self, offset: i64) -> Credit<'a, Buffer> {
-        let Queue { fetcher, id, signals, .. } = self.queue;
-        let max = loop {
-            match fetcher.update(|buffer| buffer.demand(*id, offset)) {
-                Some(messages) => break messages,
-                None => signals.demand.notified().await,
-            }
-        };
-        if self.end.take().is_some_and(|end| offset < end) {
-            fetcher.window.reserve_briefly(max).await
-        } else {
-            fetcher.window.reserve(max).await
-        }
-    }
-
-    /// The id and the address of the server to ask.
-    fn server(&mut self) -> Option<(i64, Peer)> {
-        let Queue { fetcher, name, .. } = self.queue;
-        let server = fetcher.client.routes.reader(name.topic(), name.broker(), self.source);
-        match server {
-            Some(_) => self.last_in_route = Instant::now(),
-            None => self.absent(),
-        }
-        server
-    }
-
-    fn absent(&mut self) {
-        self.monitor.absent(self.last_in_route.elapsed());
-        if self.last_in_route.elapsed() < MAX_ABSENCE {
-            self.queue.fetcher.client.routes.request_refresh(&self.queue.topic().name);
-        }
-        (self.contact, self.next_request) = (Contact::default(), Instant::now() + MAX_PAUSE);
-    }
-
-    fn request_failed(&mut self, error: OperationError) {
-        if matches!(error, OperationError::Transport(_)) {
-            self.queue.update(|state| state.stored.lose_contact(Instant::now()));
-        }
-        let error = ReceiveError::at(&self.monitor.broker, error);
-        report_failure(error, &self.monitor, &self.queue.fetcher.window);
-        self.queue.fetcher.client.routes.request_refresh(&self.queue.topic().name);
-        (self.contact, self.next_request) = (Contact::default(), Instant::now() + self.pauses.next());
-    }
-
-    async fn check_filter(&mut self) {
-        let Some((_, peer)) = self.server() else { return };
-        match filter_check::check(self.queue, &peer).await {
-            Ok(state) => self.filter = state,
-            Err(error) => self.request_failed(error),
-        }
-    }
-
-    /// Pulls, with the checks that are due. The offset is also invalid if the messages before it are no longer those that were pulled.
-    async fn request(
+    /// Keeps pulls in flight, and waits for the response that continues the queue. `None` if there is no pull left, or the responses cannot be
+    /// used. A single pull then finds out why.
+    pub(super) async fn next(
         &mut self,
-        target: &PullTarget<'_>,
-        offset: i64,
-        messages: usize,
-    ) -> Result<(PullStatus, PullResponse), OperationError> {
-        // Also at a replica, which may have been elected since the route was read.
-        if !self.contact.is_unbroken(&target.peer, target.epoch)
-            && let Some(last) = self.queue.read(|state| state.last_message).flatten()
-            && let Some(response) = Box::pin(truncation::detect(target, last)).await?
-        {
-            return Ok((PullStatus::OffsetInvalid, response));
+        forecast: &mut Forecast,
+    ) -> Result<Option<InOrder<'a>>, OperationError> {
+        let Some(offset) = self.position() else { return Ok(None) };
+        loop {
+            if !self.fill_gap(offset, forecast) {
+                return Ok(None);
+            }
+            self.add_pulls(offset, forecast);
+            let Some(first) = self.pulls.first_entry() else { return Ok(None) };
+            if first.get().arrived.is_none() {
+                let Some((from, result)) = self.in_flight.next().await else { return Ok(None) };
+                if !self.keep(from, result?, forecast) {
+                    forecast.stride = None;
+                    return Ok(None);
+                }
+            } else if let Pull { asked, credit, arrived: Some((body, response, round_trip)) } = first.remove()
+                && (asked.offset == offset || response.next_offset > offset)
+            {
+                let (bytes, pulled) = (body.len(), read(self.target.queue, body, asked.offset, &response));
+                // The offset of an unreadable record is not known, and so neither whether it was reported before.
+                let is_unreadable = |content: &Content| matches!(content, Content::Unreadable(_));
+                if asked.offset < offset && pulled.entries.iter().any(|entry| is_unreadable(&entry.content)) {
+                    forecast.stride = None;
+                    return Ok(None);
+                }
+                forecast.learn(asked, &pulled, bytes);
+                return Ok(Some(InOrder { pulled, response, round_trip, credit }));
+            }
         }
-        let (status, response) = target.pull(offset, messages).await?;
-        if self.filter == FilterState::Unproven && matches!(status, PullStatus::Found(_)) {
-            self.filter = Box::pin(filter_check::prove(target, offset)).await?;
-        }
-        Ok((status, response))
     }
 
-    /// Puts the messages of the response to a pull from `offset` into the buffer.
-    fn take_in(&mut self, target: PullTarget<'_>, offset: i64, body: Bytes, response: &PullResponse) {
-        let (pulled, now) = (read(self.queue, body, offset, response), Instant::now());
-        if !pulled.entries.is_empty() {
-            self.queue.topic().statistics.pulled(pulled.entries.len(), now - self.last_in_route);
-            // A failure that lasts is reported again.
-            drop(self.queue.fetcher.window.take_failure());
-        }
-        if pulled.next_offset > offset || !pulled.entries.is_empty() {
-            self.next_request = self.last_in_route;
-        }
-        self.contact = Contact::new(&target.peer, target.epoch);
-        self.pauses.reset();
-        self.queue.update(|state| {
-            state.activity.server = Some(target.peer);
-            state.add(target.epoch, pulled, now);
-        });
+    /// Where the queue continues. `None` once it has been moved or paused.
+    fn position(&self) -> Option<i64> {
+        let PullTarget { queue, epoch, .. } = self.target;
+        queue.read(|state| state.next_offset().filter(|_| state.epoch() == *epoch))?
     }
 
-    /// Applies the rule for an offset that the queue does not have.
-    async fn leave_invalid(&mut self, target: &PullTarget<'_>, offset: i64, response: PullResponse) {
-        let (PullResponse { min_offset: earliest, max_offset: latest, .. }, queue) = (response, self.queue);
-        let is_in_queue = (earliest..=latest).contains(&offset);
-        self.contact = Contact::default();
-        let last = queue.update(|state| {
-            state.is_truncated |= offset >= earliest;
-            state.last_message
-        });
-        let position = match (queue.fetcher.settings.invalid_offset, last.flatten()) {
-            (InvalidOffset::Fail, _) if !is_in_queue => {
-                let error =
-                    ReceiveError::InvalidOffset { queue: queue.name.clone(), offset, earliest, latest };
-                tracing::warn!(%error, "a consumer receives no more messages of a queue");
-                queue.update(|state| state.fail(target.epoch, Content::Failure(Box::new(error))));
+    /// Pulls from `offset` on, if the first pull begins later. Returns false if there is no room for that.
+    fn fill_gap(&mut self, offset: i64, forecast: &Forecast) -> bool {
+        let Some((&next, _)) = self.pulls.first_key_value().filter(|(next, _)| **next > offset) else {
+            return true;
+        };
+        let Some(Stride { messages, bytes, .. }) = forecast.stride else { return false };
+        let messages = messages.min(usize::try_from(next - offset).unwrap_or(usize::MAX));
+        let credit = self.target.queue.fetcher.window.reserve_ahead(Size { messages, bytes }, usize::MAX);
+        credit.map(|credit| self.send(offset, credit, forecast)).is_some()
+    }
+
+    /// Makes further pulls, up to the depth and as long as the application keeps up.
+    fn add_pulls(&mut self, offset: i64, forecast: &Forecast) {
+        let (queue, fetcher) = (self.target.queue, &self.target.queue.fetcher);
+        let depth = forecast.depth.requests().min(fetcher.settings.max_pulls);
+        let Some(stride) = forecast.stride.filter(|_| depth > 1) else { return };
+        self.unrequested.start =
+            if self.pulls.is_empty() { offset } else { self.unrequested.start.max(offset) };
+        while self.pulls.len() < depth && !self.unrequested.is_empty() {
+            let Stride { messages, offsets, bytes } =
+                if self.sent.is_multiple_of(PROBE_INTERVAL) { stride.probe() } else { stride };
+            let (from, to) = (self.unrequested.start, self.unrequested.start.saturating_add(offsets));
+            let wanted = Size { messages, bytes };
+            let requested = self.pulls.values().map(|pull| pull.credit.size()).fold(wanted, Size::add);
+            let has_room =
+                |buffer: &Buffer| buffer.is_open() && buffer.has_room_ahead(queue.id, to, requested);
+            if !fetcher.window.read(has_room) {
                 return;
             }
-            (InvalidOffset::Latest, _) if !is_in_queue => QueuePosition::Offset(latest),
-            _ if offset < earliest => QueuePosition::Offset(earliest),
-            (_, Some(last)) => QueuePosition::Time(last.stored_at + Duration::from_millis(1)),
-            (_, None) => after_loss(&queue.fetcher.client, &target.peer, offset, earliest..latest).await,
-        };
-        match position.find(&queue.fetcher.store.offsets, &queue.name).await {
-            Ok(found) if offset < earliest => self.skip(target.epoch, offset, found.min(latest)),
-            Ok(found) => self.rewind(target.epoch, offset, found.min(latest)).await,
-            Err(error) => return self.position_failed(error),
-        }
-        // The broker may reject the next offset as well.
-        self.next_request = Instant::now() + self.pauses.next();
-    }
-
-    /// Passes the messages from `offset` on, which the broker has deleted.
-    fn skip(&self, epoch: Epoch, offset: i64, next_offset: i64) {
-        if self.queue.update(|state| state.begin_at(epoch, next_offset)) == Some(true) {
-            self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
-            log_move(&self.queue.name, Some(offset), next_offset, "deleted");
+            let Some(credit) = fetcher.window.reserve_ahead(wanted, fetcher.window.limits.messages) else {
+                // The probe is left out, so that it keeps no smaller pull from being made.
+                self.sent += u32::from(self.sent.is_multiple_of(PROBE_INTERVAL));
+                return;
+            };
+            self.unrequested.start = to;
+            self.send(from, credit, forecast);
         }
     }
 
-    /// Goes back from `offset` to `next_offset`, or to the first unfinished message if that comes earlier.
-    async fn rewind(&self, epoch: Epoch, offset: i64, next_offset: i64) {
-        // The buffer may have the only copies of its messages.
-        while self.queue.read(|state| state.buffered().messages > 0) == Some(true) {
-            sleep(MIN_PAUSE).await;
-        }
-        let rewind = |state: &mut QueueState| {
-            let next_offset = state.offset().filter(|_| state.epoch() == epoch)?.min(next_offset);
-            state.seek(QueuePosition::Offset(next_offset));
-            Some(next_offset)
+    fn send(&mut self, offset: i64, credit: Credit<'a, Buffer>, forecast: &Forecast) {
+        let (target, messages) = (self.target, credit.messages);
+        let asked = Asked { offset, messages, flight: forecast.depth.begin(Instant::now()) };
+        self.sent = self.sent.wrapping_add(1);
+        self.pulls.insert(offset, Pull { asked, credit, arrived: None });
+        self.in_flight.push(Box::pin(async move { (offset, target.pull_stored(offset, messages).await) }));
+    }
+
+    /// Keeps the response to the pull at `from` until its turn. Returns false if it is no part of a backlog, or too long to wait.
+    fn keep(
+        &mut self,
+        from: i64,
+        (status, response): (PullStatus, PullResponse),
+        forecast: &mut Forecast,
+    ) -> bool {
+        let body = match status {
+            _ if response.next_offset <= from => return false,
+            PullStatus::Found(body) => body,
+            PullStatus::NotFound | PullStatus::NoneMatches => Bytes::new(),
+            PullStatus::OffsetReset | PullStatus::OffsetInvalid => return false,
         };
-        if let Some(next_offset) = self.queue.update(rewind).flatten() {
-            self.queue.fetcher.truncated.fetch_add(1, Relaxed);
-            log_move(&self.queue.name, Some(offset), next_offset, "truncated");
+        let is_first = self.pulls.first_key_value().is_some_and(|(first, _)| *first == from);
+        let (Some(pull), now) = (self.pulls.get_mut(&from), Instant::now()) else { return false };
+        if !pull.credit.resize(body.len()) && !is_first {
+            return false;
         }
+        forecast.arrived(pull.asked, self.target.queue.buffered(), now);
+        self.unrequested.end = self.unrequested.end.max(response.max_offset);
+        pull.arrived = Some((body, response, now - pull.asked.flight.sent));
+        true
     }
 }
+
+/// One pull in this many asks for more than the last response had.
+const PROBE_INTERVAL: u32 = 16;

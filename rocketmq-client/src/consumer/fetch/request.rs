@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{
     cluster::retry::call_options,
-    consumer::{filter::MessageFilter, long_poll::millis},
+    consumer::{
+        filter::MessageFilter,
+        long_poll::{millis, options_with},
+    },
     error::operation::OperationError,
     protocol::{
         consume::pull::{PullRequest, PullResponse, PullStatus},
@@ -54,7 +57,18 @@ impl<'a> PullTarget<'a> {
         request.max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
         request.sys_flag |= PullRequest::SUSPEND;
         request.suspend_ms = millis(self.options.suspend);
-        self.send(request).await
+        self.send(request, self.options).await
+    }
+
+    /// The same for an offset before the end of the queue, with a deadline of its own. The broker responds at once.
+    pub(super) async fn pull_stored(
+        &self,
+        offset: i64,
+        messages: usize,
+    ) -> Result<(PullStatus, PullResponse), OperationError> {
+        let mut request = self.request(offset, &self.queue.topic().settings.filter);
+        request.max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
+        self.send(request, options_with(Duration::ZERO)).await
     }
 
     /// Asks for the first message from `offset` on that passes `filter`. The broker responds at once.
@@ -63,7 +77,7 @@ impl<'a> PullTarget<'a> {
         offset: i64,
         filter: &'a MessageFilter,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
-        self.send(self.request(offset, filter)).await
+        self.send(self.request(offset, filter), self.options).await
     }
 
     fn request(&self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {
@@ -79,12 +93,15 @@ impl<'a> PullTarget<'a> {
     }
 
     /// A broker tells an operator's reset to one pull only. So it is followed here, even if the future is dropped or has timed out.
-    async fn send(&self, request: PullRequest<'_>) -> Result<(PullStatus, PullResponse), OperationError> {
+    async fn send(
+        &self,
+        request: PullRequest<'_>,
+        options: CallOptions,
+    ) -> Result<(PullStatus, PullResponse), OperationError> {
         let (transport, request) = (&self.queue.fetcher.client.transport, request.request(Bytes::new()));
         let on_late = |late| self.follow_late_reset(late);
-        let response = operation::call_keeping_late(transport, &self.peer, request, self.options, on_late)
-            .await?
-            .response;
+        let response =
+            operation::call_keeping_late(transport, &self.peer, request, options, on_late).await?.response;
         let (status, response) = operation::read::<PullRequest<'_>>(&response)?
             .map_err(|error| OperationError::Unreadable { content: "response", reason: Arc::new(error) })?;
         if status == PullStatus::OffsetReset && self.is_master() {

@@ -11,9 +11,10 @@ use crate::{
     consumer::{
         position::{InvalidOffset, QueuePosition},
         retry::{DelayLimit, RetryPolicy},
-        settings::guarded,
-        window::Size,
+        settings::{check, guarded},
+        window::{Prefetch, Size},
     },
+    error::build::BuildError,
     message::{
         properties::SHARDING_KEY,
         received::{BufferedMessage, ReceivedMessage},
@@ -27,6 +28,8 @@ pub(crate) struct FetchSettings {
     pub(crate) invalid_offset: InvalidOffset,
     pub(crate) order: Order,
     pub(crate) max_span: u32,
+    /// Of one queue at the same time.
+    pub(crate) max_pulls: usize,
     /// [`Duration::MAX`] if only the application commits.
     pub(crate) commit_interval: Duration,
     pub(crate) retry: RetryPolicy,
@@ -60,9 +63,15 @@ impl FetchSettings {
             invalid_offset: InvalidOffset::Earliest,
             order: Order::None,
             max_span,
+            max_pulls: 16,
             commit_interval: Duration::from_secs(5),
             retry: RetryPolicy::new(DelayLimit::TwoHours),
         }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), BuildError> {
+        self.retry.check()?;
+        check("max_pulls_per_queue", (1..=256).contains(&self.max_pulls), "must be 1 to 256")
     }
 
     pub(crate) const fn is_ordered(&self) -> bool {
@@ -88,9 +97,10 @@ impl FetchSettings {
         self.commit_interval != Duration::MAX
     }
 
-    pub(super) fn buffer_rules(&self, limits: Size) -> BufferRules {
+    pub(super) fn buffer_rules(&self, limits: Size, prefetch: Prefetch) -> BufferRules {
         BufferRules {
             limits,
+            prefetch,
             max_span: self.max_span as usize,
             has_strict_shares: self.is_ordered() || self.kind == Kind::Broadcast,
             fills_gaps: self.kind != Kind::Pull,

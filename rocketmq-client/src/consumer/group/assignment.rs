@@ -27,7 +27,7 @@ use super::{builder::QueueHook, member::Member};
 use crate::{
     consumer::{
         error::ReceiveError,
-        fetch::{buffer::Lease, commit, pipeline},
+        fetch::{buffer::Lease, commit, puller},
         settings::guarded,
     },
     message::queue::MessageQueue,
@@ -208,7 +208,7 @@ impl BrokerAssignment {
             if !member.is_broadcast() {
                 queue.update(|state| state.renew(lease, Instant::now()));
             }
-            pulls.push(pipeline::run(queue.clone()));
+            pulls.push(puller::run(queue.clone()));
             self.owned.insert(name.clone(), QueueOwnership::new(Arc::clone(member), queue, is_locked));
             taken.push(name.clone());
             false

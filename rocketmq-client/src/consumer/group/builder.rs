@@ -191,18 +191,33 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets how many messages are requested before the application receives them, over all topics. Default 2,048.
+    /// Sets how many messages are requested before the application receives them, over all topics. Default 2,048, and up to 4,096 more in
+    /// [further pulls](Self::max_pulls_per_queue) while the application keeps up. A number that is set covers those too.
     ///
     /// Use at least twice as many as the member has queues. With fewer than queues, one after the other is asked, for up to a second each.
     /// A queue whose messages all wait for an earlier one counts with no more than its share, here and in the limit by bytes.
     pub const fn max_buffered(mut self, messages: usize) -> Self {
-        self.common.limits.messages = messages;
+        self.common.set_max_buffered(messages);
         self
     }
 
-    /// Sets the number of bytes in the buffer from which no more messages are requested. Default 16 MiB. The requests in flight can exceed it.
+    /// Sets the number of bytes from which no more messages are requested. Default 16 MiB.
+    ///
+    /// It covers the buffer and the responses in flight, each expected to be as long as the last one of its queue. The first response after
+    /// a queue had no messages can exceed it.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.common.limits.bytes = bytes;
+        self
+    }
+
+    /// Sets how many pulls of one queue may be in flight. Default 16, from 1 to 256.
+    ///
+    /// A broker returns 32 messages for a pull, or 8 old ones. So while a queue has a backlog, the consumer makes as many pulls at once as the
+    /// application takes responses in two round trips. Messages are delivered in their order all the same. An idle queue or a slow application
+    /// has one pull, and so has a queue for 3 s after a pull has failed.
+    #[doc(alias("pipelining", "depth"))]
+    pub const fn max_pulls_per_queue(mut self, pulls: usize) -> Self {
+        self.fetch.max_pulls = pulls;
         self
     }
 
@@ -261,7 +276,7 @@ impl GroupConsumerBuilder {
         let (fetch, settings) = (&self.fetch, &self.settings);
         let is_within =
             |time, seconds| (Duration::from_millis(1)..=Duration::from_secs(seconds)).contains(time);
-        fetch.retry.check()?;
+        fetch.check()?;
         check("start", !matches!(fetch.start, QueuePosition::Offset(..0)), "must be no negative offset")?;
         check("max_span", fetch.max_span > 0, "must be at least 1")?;
         check("handover_timeout", is_within(&settings.handover_timeout, 30), "must be 1 ms to 30 s")?;

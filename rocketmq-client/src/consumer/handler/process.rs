@@ -50,6 +50,11 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
         processed: &Processed,
         in_progress: InProgress,
     ) -> impl Future<Output = ()> + Send;
+
+    /// Waits until the outcomes of concluded messages are in `counters`.
+    fn counted(&self, _counters: &Counters) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 }
 
 /// The outcome of a handler. `None` if it was stopped.

@@ -43,6 +43,9 @@ pub struct ConsumerShutdownReport {
     pub dead_letters: u64,
     /// Deliveries of messages that [cannot be read](crate::ConsumerBuilder::on_unreadable).
     pub unreadable: u64,
+    /// Calls of [`Delivery::ack_in_background`](crate::Delivery::ack_in_background) that no broker has confirmed. Their messages may be
+    /// delivered again.
+    pub unconfirmed_acks: u64,
 }
 
 /// The outcome of a message that was processed.
@@ -66,6 +69,8 @@ pub(crate) struct Counters {
 struct Counts {
     report: ConsumerShutdownReport,
     in_progress: u64,
+    /// The messages in progress that only wait for the confirmation of their acks.
+    acking: u64,
 }
 
 /// Messages that are processed together. The drop counts their outcome.
@@ -73,6 +78,8 @@ struct Counts {
 pub(crate) struct InProgress {
     counters: Counters,
     messages: u64,
+    /// Its part of [`Counts::acking`].
+    acking: u64,
     /// `None` if the processing was stopped, or has panicked.
     pub(crate) outcome: Option<Handled>,
 }
@@ -110,7 +117,7 @@ impl Counters {
     pub(crate) fn begin_processing(&self, messages: usize) -> InProgress {
         let messages = messages as u64;
         self.update(|counts| counts.in_progress += messages);
-        InProgress { counters: self.clone(), messages, outcome: None }
+        InProgress { counters: self.clone(), messages, acking: 0, outcome: None }
     }
 
     /// Counts the confirmation of an ack that was counted as unconfirmed.
@@ -134,6 +141,20 @@ impl Counters {
         });
     }
 
+    /// Counts an ack that the application does not await.
+    pub(crate) fn begin_background_ack(&self) {
+        self.update(|counts| counts.report.unconfirmed_acks += 1);
+    }
+
+    pub(crate) fn confirm_background_ack(&self) {
+        self.update(|counts| counts.report.unconfirmed_acks -= 1);
+    }
+
+    /// Whether a processed message waits for the confirmation of its ack.
+    pub(crate) fn is_acking(&self) -> bool {
+        lock(&self.own).acking > 0
+    }
+
     pub(crate) fn add_dead_letter(&self) {
         self.update(|counts| counts.report.dead_letters += 1);
     }
@@ -146,7 +167,8 @@ impl Counters {
     pub(crate) fn report(&self) -> ConsumerShutdownReport {
         let counts = lock(&self.own);
         let mut report = counts.report;
-        report.processed.stopped += counts.in_progress;
+        report.processed.stopped += counts.in_progress - counts.acking;
+        report.processed.unconfirmed += counts.acking;
         report
     }
 
@@ -164,7 +186,14 @@ impl InProgress {
     /// Separates one of the messages, so that it can have an outcome of its own.
     pub(crate) fn split(&mut self) -> Self {
         self.messages -= 1;
-        Self { counters: self.counters.clone(), messages: 1, outcome: None }
+        Self { counters: self.counters.clone(), messages: 1, acking: 0, outcome: None }
+    }
+
+    /// Records that only the confirmation of the acks is left.
+    pub(crate) fn acking(mut self) -> Self {
+        (self.acking, self.outcome) = (self.messages, Some(Handled::Unconfirmed));
+        self.counters.update(|counts| counts.acking += self.acking);
+        self
     }
 
     /// Counts the outcome, and returns the counters.
@@ -178,6 +207,7 @@ impl Drop for InProgress {
         let unfinished = if thread::panicking() { Handled::Failed } else { Handled::Stopped };
         self.counters.update(|counts| {
             counts.in_progress -= self.messages;
+            counts.acking -= self.acking;
             counts.report.processed.count(self.outcome.unwrap_or(unfinished), self.messages);
         });
     }

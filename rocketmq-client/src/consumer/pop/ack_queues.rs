@@ -2,6 +2,8 @@
 
 use std::{
     collections::BTreeMap,
+    fmt,
+    future::pending,
     mem,
     pin::{Pin, pin},
     sync::{
@@ -34,7 +36,7 @@ use crate::{
 /// Sends the acks of a consumer. Those for one broker share a request if they are ready together.
 ///
 /// An ack is sent at once, unless a request with acks is in flight at its broker. Then it waits for the response to that request, up to
-/// [`MAX_TURN`], and shares the next request with all others that wait.
+/// [`MAX_FLUSH_WAIT`], and shares the next request with all others that wait. [`ENOUGH_ACKS`] wait for no response.
 #[derive(Debug)]
 pub(super) struct AckQueues {
     transport: Transport,
@@ -52,32 +54,74 @@ pub(super) struct AckQueues {
 #[derive(Debug, Default)]
 struct AckQueue {
     waiting: Vec<WaitingAck>,
-    /// Whether a [`Turn`] exists. It takes the waiting acks, or starts the next turn.
-    has_turn: bool,
+    /// Whether a [leading](Role::Leading) flush exists. It takes the waiting acks, or starts the next one.
+    has_flush: bool,
+    /// Whether a flush is about to take the waiting acks.
+    is_flush_due: bool,
     /// Whether the broker does not know requests with several acks. These are all before version 5.1.3.
     is_single_only: bool,
-    /// The timer of the last turn, which nobody waits for. A timer that is the earliest of its runtime wakes a thread with a system call.
-    /// While this one runs, those of the next acks and turns are not the earliest.
+    /// The timer of the last flush, which nobody waits for. A timer that is the earliest of its runtime wakes a thread with a system call.
+    /// While this one runs, those of the next acks and flushes are not the earliest.
     last_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl AckQueue {
     fn is_in_use(&self) -> bool {
-        self.has_turn || !self.waiting.is_empty()
+        self.has_flush || !self.waiting.is_empty()
+    }
+
+    /// The flush that the caller has to start for the waiting acks, if any.
+    fn next_flush(&mut self) -> Option<Role> {
+        let role = match self.waiting.len() {
+            1.. if !self.has_flush => Role::Leading,
+            ENOUGH_ACKS.. if !self.is_flush_due => Role::Extra,
+            _ => return None,
+        };
+        (self.has_flush, self.is_flush_due) = (true, true);
+        Some(role)
     }
 }
 
 #[derive(Debug)]
 struct WaitingAck {
-    number: u64,
     handle: ReceiptHandle,
     deadline: RequestDeadline,
-    result: oneshot::Sender<AckResult>,
+    waiter: Waiter,
+}
+
+/// Who gets the result of an ack.
+enum Waiter {
+    /// The future of the ack with this number.
+    Caller(u64, oneshot::Sender<AckResult>),
+    Background(OnResult),
+}
+
+/// Gets the result of an ack that nobody awaits. It is dropped instead if the runtime ends.
+pub(super) type OnResult = Box<dyn FnOnce(AckResult) + Send>;
+
+impl Waiter {
+    fn is_gone(&self) -> bool {
+        matches!(self, Self::Caller(_, result) if result.is_closed())
+    }
+
+    fn end(self, result: AckResult) {
+        match self {
+            // The future of the ack may have been dropped.
+            Self::Caller(_, sender) => drop(sender.send(result)),
+            Self::Background(on_result) => on_result(result),
+        }
+    }
+}
+
+impl fmt::Debug for Waiter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if matches!(self, Self::Caller(..)) { "Caller" } else { "Background" })
+    }
 }
 
 /// The end of the request with an ack.
 #[derive(Clone, Debug)]
-enum AckResult {
+pub(super) enum AckResult {
     Ended(Result<(), OperationError>),
     /// The ack needs a request of its own. If it was part of one with others, this is the response to that.
     Separate(Option<OperationError>),
@@ -100,68 +144,85 @@ impl AckQueues {
         deadline: RequestDeadline,
     ) -> Result<(), OperationError> {
         let began = Instant::now();
-        let Some((number, mut result)) = self.enqueue(broker, handle, deadline) else {
-            // Boxed, so that the future of an ack that shares a request is small.
-            return Box::pin(self.send_one(broker, handle, deadline)).await;
-        };
+        let (number, (sender, mut result)) = (self.next_number.fetch_add(1, Relaxed), oneshot::channel());
+        self.enqueue(
+            broker,
+            WaitingAck { handle: handle.clone(), deadline, waiter: Waiter::Caller(number, sender) },
+        );
         let result = match until(deadline.at(), &mut result).await {
             Some(result) => result.ok(),
             // The transport then reports at which stage the deadline has passed.
             None if self.withdraw(broker, number) => Some(AckResult::Separate(None)),
             // The request ends at this deadline, or has ended before.
-            None => timeout(MAX_TURN, result).await.ok().and_then(Result::ok),
+            None => timeout(MAX_FLUSH_WAIT, result).await.ok().and_then(Result::ok),
         };
         match result {
-            Some(AckResult::Ended(result)) => result,
-            Some(AckResult::Separate(earlier)) => {
-                let result = Box::pin(self.send_one(broker, handle, deadline)).await;
-                let may_be_done = |earlier: &OperationError| certainty(earlier) == Certainty::Unknown;
-                result.map_err(|error| earlier.filter(may_be_done).unwrap_or(error))
-            }
+            Some(result) => self.complete(broker, handle, deadline, result).await,
             // The runtime of the request has ended, or does not run.
             None => Err(OperationError::Silent { elapsed: began.elapsed() }),
         }
     }
 
-    /// Adds an ack to the queue of its broker. Returns its number. `None` if it needs a request of its own.
-    fn enqueue(
+    /// Acks a message at `broker` without a future. `on_result` may be called at once, and has to [`complete`](Self::complete) the ack.
+    pub(super) fn ack_then(
         self: &Arc<Self>,
+        broker: &BrokerAddress,
+        handle: ReceiptHandle,
+        deadline: RequestDeadline,
+        on_result: OnResult,
+    ) {
+        self.enqueue(broker, WaitingAck { handle, deadline, waiter: Waiter::Background(on_result) });
+    }
+
+    /// The outcome of an ack that has left the queue with `result`.
+    pub(super) async fn complete(
+        &self,
         broker: &BrokerAddress,
         handle: &ReceiptHandle,
         deadline: RequestDeadline,
-    ) -> Option<(u64, oneshot::Receiver<AckResult>)> {
-        if !BatchAck::accepts(handle) {
-            return None;
+        result: AckResult,
+    ) -> Result<(), OperationError> {
+        match result {
+            AckResult::Ended(result) => result,
+            AckResult::Separate(earlier) => {
+                // Boxed, so that the future of an ack that shares a request is small.
+                let result = Box::pin(self.send_one(broker, handle, deadline)).await;
+                let may_be_done = |earlier: &OperationError| certainty(earlier) == Certainty::Unknown;
+                result.map_err(|error| earlier.filter(may_be_done).unwrap_or(error))
+            }
         }
-        let (result, receiver) = oneshot::channel();
-        let number = self.next_number.fetch_add(1, Relaxed);
+    }
+
+    /// Adds an ack to the queue of its broker, or tells its waiter that it needs a request of its own.
+    fn enqueue(self: &Arc<Self>, broker: &BrokerAddress, ack: WaitingAck) {
         let mut brokers = self.brokers();
-        let known = brokers.len();
-        let queue = brokers.entry(broker.clone()).or_default();
-        if queue.is_single_only {
-            return None;
+        let queue = match brokers.get_mut(broker) {
+            Some(queue) => queue,
+            None => {
+                // The broker may have moved. Its earlier addresses are not needed any more.
+                brokers.retain(|other, queue| other.name != broker.name || queue.is_in_use());
+                brokers.entry(broker.clone()).or_default()
+            }
+        };
+        if queue.is_single_only || !BatchAck::accepts(&ack.handle) {
+            drop(brokers);
+            return ack.waiter.end(AckResult::Separate(None));
         }
-        queue.waiting.push(WaitingAck { number, handle: handle.clone(), deadline, result });
-        let is_first = !mem::replace(&mut queue.has_turn, true);
-        if brokers.len() > known {
-            // The broker may have moved. Its earlier addresses are not needed any more.
-            brokers.retain(|other, queue| other.name != broker.name || queue.is_in_use());
-        }
+        queue.waiting.push(ack);
+        let flush = queue.next_flush();
         drop(brokers);
-        if is_first {
-            self.start_turn(broker.clone());
-        }
-        Some((number, receiver))
+        self.start_flush(broker, flush);
     }
 
     /// Removes an ack from the queue at its deadline. Returns false if it is part of a request.
     fn withdraw(&self, broker: &BrokerAddress, number: u64) -> bool {
         let mut brokers = self.brokers();
         let Some(queue) = brokers.get_mut(broker) else { return false };
-        let Some(position) = queue.waiting.iter().position(|ack| ack.number == number) else { return false };
+        let has_number = |ack: &WaitingAck| matches!(ack.waiter, Waiter::Caller(its, _) if its == number);
+        let Some(position) = queue.waiting.iter().position(has_number) else { return false };
         let _ack = queue.waiting.remove(position);
-        // The runtime of the turn may not run any more. Then the next ack starts another one.
-        queue.has_turn = false;
+        // The runtime of the flush may not run any more. Then the next ack starts another one.
+        queue.has_flush = false;
         true
     }
 
@@ -173,20 +234,28 @@ impl AckQueues {
         mem::take(&mut queue.waiting)
     }
 
-    fn start_turn(self: &Arc<Self>, broker: BrokerAddress) {
-        let turn = Turn { queues: Arc::clone(self), broker, has_begun: false, timer: None };
-        self.tasks.spawn_to_end(turn.run());
+    fn start_flush(self: &Arc<Self>, broker: &BrokerAddress, role: Option<Role>) {
+        if let Some(role) = role {
+            let flush = Flush {
+                queues: Arc::clone(self),
+                broker: broker.clone(),
+                role,
+                has_begun: false,
+                timer: None,
+            };
+            self.tasks.spawn_to_end(flush.run());
+        }
     }
 
     /// Sends `acks` in one request, and passes its result to each of them.
     async fn send_together(&self, broker: &BrokerAddress, acks: Vec<WaitingAck>, deadline: RequestDeadline) {
-        let (handles, mut results): (Vec<_>, Vec<_>) =
-            acks.into_iter().map(|ack| (ack.handle, ack.result)).unzip();
+        let (handles, mut waiters): (Vec<_>, Vec<_>) =
+            acks.into_iter().map(|ack| (ack.handle, ack.waiter)).unzip();
         let sent = tokio::select! {
             biased;
             sent = self.send(broker, &handles, deadline) => sent,
             // The request is withdrawn if it has not started.
-            () = all_dropped(&mut results) => return,
+            () = all_dropped(&mut waiters) => return,
         };
         let result = match sent {
             // One of the acks may be the cause, or the broker does not know such requests.
@@ -194,16 +263,13 @@ impl AckQueues {
                 if handles.len() > 1 && retry_after(&error).is_none() =>
             {
                 if code == Code::REQUEST_CODE_NOT_SUPPORTED {
-                    results.extend(self.separate(broker).into_iter().map(|ack| ack.result));
+                    waiters.extend(self.separate(broker).into_iter().map(|ack| ack.waiter));
                 }
                 AckResult::Separate(Some(error))
             }
             sent => AckResult::Ended(sent),
         };
-        for sender in results {
-            // The future of the ack may have been dropped.
-            let _ = sender.send(result.clone());
-        }
+        waiters.into_iter().for_each(|waiter| waiter.end(result.clone()));
     }
 
     async fn send(
@@ -239,69 +305,95 @@ impl AckQueues {
     }
 }
 
-/// The right to send the next request with acks to a broker. Its drop passes it on.
-struct Turn {
+/// The task that sends one request with acks to a broker.
+struct Flush {
     queues: Arc<AckQueues>,
     broker: BrokerAddress,
+    role: Role,
     has_begun: bool,
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl Turn {
-    /// Sends acks that wait. Lasts until the response, but not longer than [`MAX_TURN`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    /// Later acks wait for its drop, which starts the next flush.
+    Leading,
+    /// It runs beside the leading one, because many acks wait.
+    Extra,
+}
+
+impl Flush {
+    /// Sends acks that wait. Leads until the response, but not longer than [`MAX_FLUSH_WAIT`].
     async fn run(mut self) {
         // Callers whose acks have just succeeded are about to ack their next messages.
         yield_now().await;
         let Some((acks, deadline)) = self.take() else { return };
         let (queues, broker) = (Arc::clone(&self.queues), self.broker.clone());
+        let next = queues.brokers().get_mut(&broker).and_then(AckQueue::next_flush);
+        queues.start_flush(&broker, next);
         let mut exchange = pin!(queues.send_together(&broker, acks, deadline));
-        tokio::select! {
-            biased;
-            () = &mut exchange => return,
-            () = self.timer.insert(Box::pin(sleep(MAX_TURN))) => {}
+        if self.role == Role::Leading {
+            tokio::select! {
+                biased;
+                () = &mut exchange => return,
+                () = self.timer.insert(Box::pin(sleep(MAX_FLUSH_WAIT))) => {}
+            }
         }
         drop(self);
         exchange.await;
     }
 
-    /// Takes the acks of the next request, which ends at the first of their deadlines. The others are later by [`MAX_TURN`] at most.
+    /// Takes the acks of the next request, which ends at the first of their deadlines. The others are later by [`MAX_FLUSH_WAIT`] at most.
     fn take(&mut self) -> Option<(Vec<WaitingAck>, RequestDeadline)> {
         self.has_begun = true;
         let now = Instant::now();
         let mut brokers = self.queues.brokers();
-        let waiting = &mut brokers.get_mut(&self.broker)?.waiting;
-        waiting.retain(|ack| !ack.result.is_closed());
+        let AckQueue { waiting, is_flush_due, .. } = brokers.get_mut(&self.broker)?;
+        *is_flush_due = false;
+        waiting.retain(|ack| !ack.waiter.is_gone());
         let first = waiting.iter().map(|ack| ack.deadline).min_by_key(|deadline| deadline.remaining(now))?;
-        let last = first.remaining(now).saturating_add(MAX_TURN);
+        let last = first.remaining(now).saturating_add(MAX_FLUSH_WAIT);
         let acks = waiting.extract_if(.., |ack| ack.deadline.remaining(now) <= last).take(MAX_ACKS);
         Some((acks.collect(), first))
     }
 }
 
-impl Drop for Turn {
+impl Drop for Flush {
     fn drop(&mut self) {
         let mut brokers = self.queues.brokers();
         let Some(queue) = brokers.get_mut(&self.broker) else { return };
-        // A turn that has not begun was dropped with its runtime. The next one would be dropped as well.
-        queue.has_turn = self.has_begun && !queue.waiting.is_empty();
-        mem::swap(&mut queue.last_timer, &mut self.timer);
-        let has_next = queue.has_turn;
+        if self.role == Role::Leading {
+            queue.has_flush = false;
+            mem::swap(&mut queue.last_timer, &mut self.timer);
+        }
+        if self.has_begun {
+            let next = queue.next_flush();
+            drop(brokers);
+            return self.queues.start_flush(&self.broker, next);
+        }
+        // It was dropped with its runtime, and so would be the next one. Callers withdraw their acks at their deadlines.
+        queue.is_flush_due = false;
+        let is_background = |ack: &mut WaitingAck| matches!(ack.waiter, Waiter::Background(_));
+        let abandoned = Vec::from_iter(queue.waiting.extract_if(.., is_background));
         drop(brokers);
-        if has_next {
-            self.queues.start_turn(self.broker.clone());
+        drop(abandoned);
+    }
+}
+
+/// Waits until the futures of all acks were dropped. Never ends if one has none.
+async fn all_dropped(waiters: &mut [Waiter]) {
+    for waiter in waiters {
+        match waiter {
+            Waiter::Caller(_, result) => result.closed().await,
+            Waiter::Background(_) => pending().await,
         }
     }
 }
 
-/// Waits until the futures of all acks were dropped.
-async fn all_dropped(results: &mut [oneshot::Sender<AckResult>]) {
-    for result in results {
-        result.closed().await;
-    }
-}
-
 /// How long the response to one request with acks delays the next request.
-const MAX_TURN: Duration = Duration::from_millis(20);
+const MAX_FLUSH_WAIT: Duration = Duration::from_millis(20);
+/// So many acks are worth a request beside those in flight.
+const ENOUGH_ACKS: usize = 64;
 /// The maximum number of acks in a request. A broker processes them one after another.
 const MAX_ACKS: usize = 256;
 

@@ -20,6 +20,8 @@ pub(super) struct Leased {
     pub(super) lease: Lease,
     /// The next messages of its ordered queue. They only go to the same receiver.
     pub(super) following: Vec<Self>,
+    /// When it has arrived, if it was requested ahead.
+    pub(super) ahead_since: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -32,7 +34,7 @@ pub(super) struct LeaseBuffer {
 
 impl Leased {
     pub(super) const fn new(message: PackedMessage, lease: Lease) -> Self {
-        Self { message, lease, following: Vec::new() }
+        Self { message, lease, following: Vec::new(), ahead_since: None }
     }
 
     /// This message and the following ones, each by itself.
@@ -75,6 +77,15 @@ impl LeaseBuffer {
         let Size { messages, bytes } = leased.size();
         self.size = Size { messages: self.size.messages - messages, bytes: self.size.bytes - bytes };
         Some(leased)
+    }
+
+    /// Takes the messages after the first `limit` that were requested ahead, and have arrived until `arrived`.
+    pub(super) fn take_surplus(&mut self, limit: usize, arrived: Instant) -> Vec<Leased> {
+        let mut all = Vec::from(self.take_all());
+        let is_old = |leased: &mut Leased| leased.ahead_since.is_some_and(|since| since <= arrived);
+        let surplus = Vec::from_iter(all.extract_if(limit.min(all.len()).., is_old));
+        self.push(all);
+        surplus
     }
 
     /// Returns the messages that the buffer may not keep then.

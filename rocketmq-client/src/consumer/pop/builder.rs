@@ -145,17 +145,19 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets how many messages are requested before the application receives them. Default 32.
+    /// Sets how many messages are requested before the application receives them. Default 32, and more while a broker has a backlog and
+    /// the application keeps up: as many as it takes in four round trips, and at most 1,024 for each broker. If it then slows down, those
+    /// beyond 32 go back to their brokers within 5 s. A number that is set is never exceeded, and from 64 on allows several requests at once.
     ///
     /// Messages wait in the buffer during their invisible time. So use few if the application takes long for each, but at least as many as the
     /// topic has brokers. Otherwise one broker after the other is asked.
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
-        self.common.limits.messages = messages;
+        self.common.set_max_buffered(messages);
         self
     }
 
-    /// Sets the number of bytes in the buffer from which no more messages are requested. Default 16 MiB. The requests in flight can exceed it.
+    /// Sets the number of bytes from which no more messages are requested. Default 16 MiB. One response of each broker can exceed it.
     ///
     /// Bodies and properties count as they are stored. A compressed body is decompressed when its message is handed out.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {

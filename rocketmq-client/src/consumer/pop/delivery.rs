@@ -10,24 +10,28 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Excerpt, RequestDeadline};
 use tokio::time::Instant;
-use tracing::Instrument;
+use tracing::{Instrument, Span};
 
 use super::{
+    ack_queues::AckResult,
     lease::{Lease, Outcome},
     settle::Settler,
 };
 use crate::{
     consumer::{
         error::SettleError,
-        handler::error::{FailureAction, HandlerError},
+        handler::{
+            error::{FailureAction, HandlerError},
+            report::{Handled, InProgress},
+        },
         held::{HeldMessage, HeldMessages},
         retry::RetryPolicy,
     },
     core::trace_topic::{MessageTrace, TracedProcessing},
     message::received::ReceivedMessage,
-    observe::ConsumerOperation,
+    observe::{ConsumerOperation, DetachedOperation},
 };
 
 /// A message that [`Consumer::receive`](crate::Consumer::receive) has returned.
@@ -92,7 +96,7 @@ impl Delivery {
     /// Those that it holds when its process is killed do not come again. An ordered consumer gets the whole record again instead.
     ///
     /// Acks that are ready together share a request if the broker is of version 5.1.3 or later. An ack waits for the response to the request
-    /// before it, but not longer than 20 ms. The request is repeated within the consumer's `ack_timeout`.
+    /// before it, but not longer than 20 ms, or until 64 acks wait. The request is repeated within the consumer's `ack_timeout`.
     ///
     /// A success does not prove that the message will not be delivered again. A broker also accepts an ack after the invisible time, but may have
     /// delivered the message again by then. From a request with several acks, it skips those with an illegal queue or offset, and reports
@@ -108,6 +112,39 @@ impl Delivery {
     /// repeated.
     pub async fn ack(&self) -> Result<(), SettleError> {
         self.send_outcome(ConsumerOperation::Ack, Outcome::Ack).await
+    }
+
+    /// Acks the message without waiting for the broker, so that a loop does not take a round trip for each message.
+    ///
+    /// The ack is sent and repeated as that of [`ack`](Self::ack). If it fails, a warning has the id of the message, which may be delivered
+    /// again. [`Consumer::shutdown`](crate::Consumer::shutdown) waits for these acks, and counts those that were
+    /// [not confirmed](crate::ConsumerShutdownReport::unconfirmed_acks). [`Client::shutdown`](crate::Client::shutdown) waits for them, too.
+    ///
+    /// While 4,096 of them, or those of 16 MiB of bodies, are unconfirmed, the consumer hands out no further message.
+    #[doc(alias("ack_async", "no_wait", "fire-and-forget"))]
+    pub fn ack_in_background(self) {
+        self.settler.state.counters.begin_background_ack();
+        self.ack_for(None);
+    }
+
+    /// Acks the message in the background, for the handler that has processed it, or for the application.
+    pub(super) fn ack_for(self, handler: Option<InProgress>) {
+        self.disarm();
+        let (acks, record) = (Arc::clone(&self.settler.acks), self.lease.record.clone());
+        let deadline = RequestDeadline::after(self.settler.timeout);
+        let handle = self.lease.is_independent().then(|| record.outcome().0);
+        let observed = self.settler.observer.begin_detached(ConsumerOperation::Ack, &self.message);
+        self.settler.state.background_acks.begin(self.body().len());
+        let ack = BackgroundAck { delivery: self, handler, observed: Some(observed), deadline };
+        match handle {
+            Some(handle) => acks.ack_then(
+                record.broker(),
+                handle,
+                deadline,
+                Box::new(|result| ack.continue_after(Some(result))),
+            ),
+            None => ack.continue_after(None),
+        }
     }
 
     /// Returns the message to the broker, which delivers it again after `delay`, or after 3 days if that is longer.
@@ -187,13 +224,17 @@ impl Delivery {
         let settling = self.settler.observer.begin(operation, Some(&self.message));
         let settled = self.settler.settle(&self.lease, outcome).instrument(settling.span.clone()).await;
         settling.end(&settled);
-        if let (Some((held, _)), Ok(())) = (&self.lent, &settled) {
-            held.settle();
-        }
-        if let (Some(traced), Ok(())) = (&self.traced, &settled) {
-            traced.end(is_ack);
-        }
-        settled
+        settled.inspect(|()| self.confirmed(is_ack))
+    }
+
+    fn confirmed(&self, is_ack: bool) {
+        self.lent.iter().for_each(|(held, _)| held.settle());
+        self.traced.iter().for_each(|traced| traced.end(is_ack));
+    }
+
+    /// Logs that the broker has not confirmed its outcome.
+    pub(super) fn warn_unconfirmed(&self, error: &SettleError) {
+        self.settler.log.warn("the outcome of a message was not confirmed", Some(self), &error.to_string());
     }
 
     /// Extends the invisible time: it ends after `duration` from now on, at most 3 days.
@@ -219,8 +260,57 @@ impl Delivery {
     }
 }
 
+/// An ack that nobody awaits. Unless it [ends](Self::end) with a success, it counts as unconfirmed.
+struct BackgroundAck {
+    delivery: Delivery,
+    handler: Option<InProgress>,
+    observed: Option<DetachedOperation>,
+    deadline: RequestDeadline,
+}
+
+impl BackgroundAck {
+    /// `queued` is its result in the queue of its broker, if it was there. Only a failure needs a task.
+    fn continue_after(self, queued: Option<AckResult>) {
+        if matches!(queued, Some(AckResult::Ended(Ok(())))) {
+            return self.end(&Ok(()));
+        }
+        let span = self.observed.as_ref().map_or_else(Span::none, |observed| observed.span.clone());
+        let tasks = self.delivery.settler.tasks.clone();
+        let completed = async move {
+            let Delivery { settler, lease, .. } = &self.delivery;
+            let result = if queued.is_some() {
+                settler.complete_ack(&lease.record, &lease.record.outcome().0, self.deadline, queued).await
+            } else {
+                settler.settle(lease, Outcome::Ack).await
+            };
+            self.end(&result);
+        };
+        tasks.spawn_to_end(completed.instrument(span));
+    }
+
+    fn end(mut self, result: &Result<(), SettleError>) {
+        let settler = &self.delivery.settler;
+        self.observed.take().into_iter().for_each(|observed| settler.observer.resume(observed).end(result));
+        match (result, &mut self.handler) {
+            (Err(error), _) => return self.delivery.warn_unconfirmed(error),
+            (Ok(()), Some(handler)) => handler.outcome = Some(Handled::Acked),
+            (Ok(()), None) => settler.state.counters.confirm_background_ack(),
+        }
+        self.delivery.confirmed(true);
+    }
+}
+
+impl Drop for BackgroundAck {
+    fn drop(&mut self) {
+        // Those who wait for the acks read the counters next.
+        drop(self.handler.take());
+        self.delivery.settler.state.background_acks.end(self.delivery.body().len());
+    }
+}
+
 impl Drop for Delivery {
     fn drop(&mut self) {
+        self.settler.state.count_finished();
         if *self.fails_on_drop.get_mut() {
             self.settler.state.attempts.remember_failure(&self.message);
         }

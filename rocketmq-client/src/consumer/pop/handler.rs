@@ -86,12 +86,21 @@ impl Supervisor for Handlers {
     /// If no more time is left, the message is returned to its broker.
     async fn conclude(&self, delivery: Delivery, processed: &Processed, mut in_progress: InProgress) {
         let Some(result) = processed else { return self.poller.settle(delivery.lease(), Outcome::Release) };
+        if result.is_ok() && delivery.lease().is_independent() {
+            return delivery.ack_for(Some(in_progress.acking()));
+        }
         in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
         tokio::select! {
             biased;
-            () = self.settle(&delivery, result, in_progress) => {}
+            // Boxed, so that the future of each handler stays small.
+            () = Box::pin(self.settle(&delivery, result, in_progress)) => {}
             () = self.stop.cancelled() => {}
         }
+    }
+
+    async fn counted(&self, counters: &Counters) {
+        let acked = self.poller.settler.state.background_acks.until(|_| !counters.is_acking());
+        self.stop.run_until_cancelled(acked).await;
     }
 }
 
@@ -139,7 +148,7 @@ impl Handlers {
         result: &Result<(), HandlerFailure>,
         mut in_progress: InProgress,
     ) {
-        let (log, record) = (&self.poller.log, &delivery.lease().record);
+        let (log, record) = (&self.poller.settler.log, &delivery.lease().record);
         let settled = match result {
             Ok(()) => delivery.ack().await,
             Err(HandlerFailure::Error(error, action)) => {
@@ -156,9 +165,7 @@ impl Handlers {
             }
         };
         match settled {
-            Err(error) => {
-                log.warn("the outcome of a message was not confirmed", Some(delivery), &error.to_string())
-            }
+            Err(error) => delivery.warn_unconfirmed(&error),
             Ok(()) if result.is_err() => {}
             Ok(()) if record.is_acked() => in_progress.outcome = Some(Handled::Acked),
             // Other messages of its record are not settled yet.

@@ -13,34 +13,43 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{batch_message::BatchMessage, dead_letters::DeadLetter};
+use super::{batch_message::BatchMessage, dead_letters::DeadLetter, source::Source};
 use crate::{
-    consumer::handler::report::Counters, message::received::ReceivedMessage,
+    address::broker::BrokerAddress, consumer::handler::report::Counters, message::received::ReceivedMessage,
     protocol::consume::receipt_handle::ReceiptHandle,
 };
 
 /// One message of a [`LeasedRecord`]. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Lease {
-    pub(super) record: Arc<LeasedRecord>,
+    pub(super) record: LeasedRecord,
     pub(super) queue_offset: i64,
     /// Set if the broker cannot deliver the record again, so that the message needs a copy unless it is acked.
     pub(super) in_batch: Option<Arc<BatchMessage<Outcome>>>,
 }
 
-/// A record that its broker keeps from other consumers.
+/// The records of one response.
+#[derive(Debug)]
+pub(super) struct ResponseLease {
+    /// The broker that has delivered them.
+    broker: BrokerAddress,
+    /// Whether their queue waits for them.
+    is_ordered: bool,
+    records: Mutex<Vec<LeaseState>>,
+    /// Held while the invisible time of a record with several messages is extended, because that replaces their handle.
+    extension: tokio::sync::Mutex<()>,
+    /// Notified when the invisible time of an ordered record ends or changes.
+    changed: Notify,
+}
+
+/// A record that its broker keeps from other consumers. Cheap to clone.
 ///
 /// It has one message, or several that were sent as a batch. Brokers know the record only. So its messages are settled together, with the last
 /// one, and share their invisible time.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct LeasedRecord {
-    /// The address of the broker that has delivered the record.
-    pub(super) peer: Peer,
-    state: Mutex<LeaseState>,
-    /// Held while the invisible time is extended, because that replaces the handle.
-    pub(super) extension: tokio::sync::Mutex<()>,
-    /// Notified when the end of the invisible time changes.
-    changed: Notify,
+    response: Arc<ResponseLease>,
+    index: usize,
 }
 
 #[derive(Debug)]
@@ -48,8 +57,11 @@ struct LeaseState {
     handle: ReceiptHandle,
     /// `None` if it does not end.
     valid_until: Option<Instant>,
+    /// The queue offset of its first message.
+    first_offset: i64,
     /// The queue offsets of the messages of a batch that are not settled. Empty for a single message.
     unsettled: BTreeSet<i64>,
+    is_batch: bool,
     /// The outcome over the messages that are settled.
     outcome: Outcome,
     /// Whether it counts as a buffered record whose return is not confirmed.
@@ -87,29 +99,70 @@ impl Outcome {
     }
 }
 
-impl LeasedRecord {
-    /// A record with one message so far.
-    pub(super) const fn new(handle: ReceiptHandle, peer: Peer, valid_until: Option<Instant>) -> Self {
-        let state = LeaseState {
-            handle,
-            valid_until,
-            unsettled: BTreeSet::new(),
-            outcome: Outcome::Ack,
-            is_returning: false,
-            is_acked: false,
-            awaiting_ack: Vec::new(),
-        };
-        let (extension, changed) = (tokio::sync::Mutex::const_new(()), Notify::const_new());
-        Self { peer, state: Mutex::new(state), extension, changed }
+impl ResponseLease {
+    pub(super) fn new(source: &Source, peer: &Peer, records: usize) -> Arc<Self> {
+        let (broker, is_ordered) = (BrokerAddress { name: Arc::clone(&source.broker), peer: peer.clone() }, source.is_ordered());
+        let records = Mutex::new(Vec::with_capacity(records));
+        Arc::new(Self { broker, is_ordered, records, extension: tokio::sync::Mutex::default(), changed: Notify::new() })
     }
 
-    pub(super) fn has_handle(&self, handle: &ReceiptHandle) -> bool {
-        self.state().handle == *handle
+    /// Adds the next message of the response. It is part of the last record if it has the same handle.
+    pub(super) fn add(
+        self: &Arc<Self>,
+        handle: ReceiptHandle,
+        queue_offset: i64,
+        valid_until: Option<Instant>,
+    ) -> Lease {
+        let mut records = self.records();
+        match records.last_mut().filter(|last| last.handle == handle) {
+            Some(last) => {
+                if !mem::replace(&mut last.is_batch, true) {
+                    last.unsettled.insert(last.first_offset);
+                }
+                last.unsettled.insert(queue_offset);
+            }
+            None => records.push(LeaseState {
+                handle,
+                valid_until,
+                first_offset: queue_offset,
+                unsettled: BTreeSet::new(),
+                is_batch: false,
+                outcome: Outcome::Ack,
+                is_returning: false,
+                is_acked: false,
+                awaiting_ack: Vec::new(),
+            }),
+        }
+        let record = LeasedRecord { response: Arc::clone(self), index: records.len() - 1 };
+        Lease { record, queue_offset, in_batch: None }
+    }
+
+    fn records(&self) -> MutexGuard<'_, Vec<LeaseState>> {
+        // No code that can panic runs under the lock while the state is inconsistent.
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PartialEq for LeasedRecord {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.response, &other.response) && self.index == other.index
+    }
+}
+
+impl LeasedRecord {
+    /// The broker that has delivered it.
+    pub(super) fn broker(&self) -> &BrokerAddress {
+        &self.response.broker
+    }
+
+    /// Waits until no other message of the record is extended.
+    pub(super) async fn lock_extension(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        if self.state(|state| state.is_batch) { Some(self.response.extension.lock().await) } else { None }
     }
 
     /// The end of the invisible time. `None` if it does not end.
     pub(super) fn valid_until(&self) -> Option<Instant> {
-        self.state().valid_until
+        self.state(|state| state.valid_until)
     }
 
     /// Whether the broker keeps the record from others at `now`.
@@ -119,63 +172,61 @@ impl LeasedRecord {
 
     /// The current handle and outcome.
     pub(super) fn outcome(&self) -> (ReceiptHandle, Outcome) {
-        let state = self.state();
-        (state.handle.clone(), state.outcome.clone())
+        self.state(|state| (state.handle.clone(), state.outcome.clone()))
     }
 
     /// Records that it was copied to the dead letters, so that only its ack is left.
     pub(super) fn copied(&self) {
-        self.state().outcome = Outcome::Ack;
+        self.state(|state| state.outcome = Outcome::Ack);
     }
 
     /// Records that the broker has confirmed its ack.
     pub(super) fn acked(&self) {
-        let mut state = self.state();
-        (state.is_acked, state.valid_until) = (true, Some(Instant::now()));
-        mem::take(&mut state.awaiting_ack).iter().for_each(Counters::confirm_ack);
-        drop(state);
-        self.changed.notify_waiters();
+        self.change(|state| {
+            (state.is_acked, state.valid_until) = (true, Some(Instant::now()));
+            mem::take(&mut state.awaiting_ack).iter().for_each(Counters::confirm_ack);
+        });
     }
 
     pub(super) fn is_acked(&self) -> bool {
-        self.state().is_acked
+        self.state(|state| state.is_acked)
     }
 
     /// Confirms one ack in `counters` once the record is acked.
     pub(super) fn count_when_acked(&self, counters: Counters) {
-        let mut state = self.state();
-        if state.is_acked { counters.confirm_ack() } else { state.awaiting_ack.push(counters) }
+        self.state(
+            |state| if state.is_acked { counters.confirm_ack() } else { state.awaiting_ack.push(counters) },
+        );
     }
 
     /// Counts it as a buffered record that is returned, once for all its messages.
     pub(super) fn begin_return(&self, counters: &Counters) {
-        if !mem::replace(&mut self.state().is_returning, true) {
+        if !self.state(|state| mem::replace(&mut state.is_returning, true)) {
             counters.begin_return();
         }
     }
 
     /// Counts the confirmation, if the return was counted.
     pub(super) fn confirm_return(&self, counters: &Counters) {
-        if mem::take(&mut self.state().is_returning) {
+        if self.state(|state| mem::take(&mut state.is_returning)) {
             counters.confirm_return();
         }
     }
 
     /// Sets the result of a change of the invisible time. `None` keeps the handle.
     pub(super) fn renew(&self, handle: Option<ReceiptHandle>, valid_until: Option<Instant>) {
-        let mut state = self.state();
-        state.valid_until = valid_until;
-        if let Some(handle) = handle {
-            state.handle = handle;
-        }
-        drop(state);
-        self.changed.notify_waiters();
+        self.change(|state| {
+            state.valid_until = valid_until;
+            if let Some(handle) = handle {
+                state.handle = handle;
+            }
+        });
     }
 
-    /// Waits until the record was acked, or the broker can deliver it again.
+    /// Waits until an ordered record was acked, or the broker can deliver it again.
     pub(super) async fn ended(&self) {
         loop {
-            let changed = self.changed.notified();
+            let changed = self.response.changed.notified();
             match self.valid_until() {
                 Some(until) if until <= Instant::now() => return,
                 Some(until) => tokio::select! {
@@ -187,21 +238,23 @@ impl LeasedRecord {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, LeaseState> {
-        // No code that can panic runs under the lock while the state is inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state<T>(&self, access: impl FnOnce(&mut LeaseState) -> T) -> T {
+        access(&mut self.response.records()[self.index])
+    }
+
+    /// Changes the end of the invisible time.
+    fn change(&self, change: impl FnOnce(&mut LeaseState)) {
+        self.state(change);
+        if self.response.is_ordered {
+            self.response.changed.notify_waiters();
+        }
     }
 }
 
 impl Lease {
-    pub(super) const fn new(record: Arc<LeasedRecord>, queue_offset: i64) -> Self {
-        Self { record, queue_offset, in_batch: None }
-    }
-
-    /// Adds another message to the record, which then is a batch.
-    pub(super) fn add(&self, queue_offset: i64) -> Self {
-        self.record.state().unsettled.extend([self.queue_offset, queue_offset]);
-        Self::new(Arc::clone(&self.record), queue_offset)
+    /// Whether its record has no other message, and no queue waits for it. Its ack then needs nothing but its handle.
+    pub(super) fn is_independent(&self) -> bool {
+        self.in_batch.is_none() && !self.record.response.is_ordered && !self.record.state(|state| state.is_batch)
     }
 
     /// Sets the outcome of the message. Returns whether all messages of its record are settled now. One that needs a copy is
@@ -214,9 +267,10 @@ impl Lease {
             }
             message.settled();
         }
-        let mut state = self.record.state();
-        state.unsettled.remove(&self.queue_offset);
-        state.outcome = state.outcome.and(outcome);
-        state.unsettled.is_empty()
+        self.record.state(|state| {
+            state.unsettled.remove(&self.queue_offset);
+            state.outcome = state.outcome.and(outcome);
+            state.unsettled.is_empty()
+        })
     }
 }

@@ -1,24 +1,21 @@
-//! Receiving messages from one broker.
+//! One request for messages, and the way of its messages to the application or back to the broker.
 
 use std::{
     borrow::Cow,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::AtomicUsize},
     time::Duration,
 };
 
 use bytes::Bytes;
 use rocketmq_transport::{Completed, ErrorChain, LateAnswer, Peer, Stage};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{sync::Notify, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     batch_size::BatchSize,
     buffer::{LeaseBuffer, Leased},
     delivery::Delivery,
-    lease::{Lease, LeasedRecord, Outcome},
+    lease::{Lease, Outcome, ResponseLease},
     proxy::pop_error,
     settle::Settler,
     source::Source,
@@ -27,9 +24,8 @@ use super::{
 use crate::{
     consumer::{
         error::ReceiveError,
-        handler::message_log::MessageLog,
-        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, millis, report_failure},
-        monitor::{MAX_ABSENCE, Monitor, SourceMonitor},
+        long_poll::{MAX_BATCH, call_options, millis},
+        monitor::{Monitor, SourceMonitor},
         settings::ConsumerSettings,
         window::{Credit, Window},
     },
@@ -38,7 +34,6 @@ use crate::{
     protocol::{
         consume::pop::{PopRequest, PopResponse, PoppedMessage, StartPosition},
         operation::{self, Operation},
-        status::StatusClass,
     },
     runtime::tasks::BackgroundTasks,
 };
@@ -54,7 +49,6 @@ pub(super) struct Poller {
     /// Cancelled when no more requests are made. Those in flight are completed.
     pub(super) closing: CancellationToken,
     pub(super) window: Arc<Window<LeaseBuffer>>,
-    pub(super) log: Arc<MessageLog>,
     pub(super) settings: Arc<PollSettings>,
 }
 
@@ -65,132 +59,41 @@ pub(super) struct PollSettings {
     pub(super) ordered_messages: AtomicUsize,
     pub(super) invisible_time: Duration,
     pub(super) batch_size: BatchSize,
+    /// Notified when messages have arrived that were requested ahead.
+    pub(super) prefetched: Notify,
 }
 
 /// One request for messages.
 #[derive(Clone, Copy)]
-struct Poll<'a> {
-    source: &'a Source,
-    monitor: &'a SourceMonitor,
-    attempt_id: &'a str,
-    peer: &'a Peer,
-    poll_time: Duration,
+pub(super) struct Poll<'a> {
+    pub(super) source: &'a Source,
+    pub(super) monitor: &'a SourceMonitor,
+    pub(super) attempt_id: &'a str,
+    pub(super) peer: &'a Peer,
+    pub(super) poll_time: Duration,
+}
+
+/// Its response.
+#[derive(Default)]
+pub(super) struct Popped {
+    pub(super) messages: Vec<Leased>,
+    pub(super) bytes: usize,
+    /// The number of messages that the broker has left.
+    pub(super) rest: usize,
 }
 
 impl Poller {
-    /// Receives messages from `source` as long as the window has room. Ends when the consumer closes, or the broker has not been in the
-    /// route for [`MAX_ABSENCE`].
-    ///
-    /// The messages of an ordered queue are requested when the previous ones were acked or their invisible time has ended.
-    pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
-        let (mut pauses, mut last_in_route) = (POLL_PAUSES, Instant::now());
-        let (mut attempt_id, mut unsettled) = (source.new_attempt_id(), Vec::new());
-        while let Some(credit) = self.closing.run_until_cancelled(self.reserve(&source, &mut unsettled)).await
-        {
-            let Some(peer) = self.settler.routes.master(&self.settler.topic, &source.broker) else {
-                drop(credit);
-                monitor.absent(last_in_route.elapsed());
-                if last_in_route.elapsed() > MAX_ABSENCE {
-                    return;
-                }
-                // It may be restarted, or get a new master.
-                self.settler.routes.request_refresh(&self.settler.topic);
-                self.pause(MAX_PAUSE).await;
-                continue;
-            };
-            last_in_route = Instant::now();
-            let usual = if unsettled.is_empty() { self.settings.common.poll_time } else { Duration::ZERO };
-            let poll_time = monitor.poll_time(usual);
-            let request =
-                Poll { source: &source, monitor: &monitor, attempt_id: &attempt_id, peer: &peer, poll_time };
-            let pause = match self.poll(request, &starts, &credit).await {
-                Ok(messages) => {
-                    pauses.reset();
-                    monitor.responded();
-                    attempt_id = source.new_attempt_id();
-                    // A broker may respond at once that it has no message.
-                    let interval = if messages.is_empty() { MIN_PAUSE } else { Duration::ZERO };
-                    self.take_in(&source, messages, &credit, &mut unsettled);
-                    interval.saturating_sub(last_in_route.elapsed())
-                }
-                Err(error) => {
-                    let is_gone = source.is_ordered() && is_misdirected(&error);
-                    report_failure(error, &monitor, &self.window);
-                    self.settler.routes.request_refresh(&self.settler.topic);
-                    if is_gone {
-                        // The queue may not exist any more. If it does, the next lookup of the route finds it.
-                        drop(credit);
-                        return self.pause(MAX_PAUSE).await;
-                    }
-                    pauses.next()
-                }
-            };
-            drop(credit);
-            self.pause(pause).await;
-        }
-    }
-
-    async fn pause(&self, time: Duration) {
-        if !time.is_zero() {
-            self.closing.run_until_cancelled(sleep(time)).await;
-        }
-    }
-
-    /// Waits until the next request may be made. `unsettled` are the records that an ordered queue waits for.
-    ///
-    /// While they are with the broker after a failure, the queue is asked now and then: a reset of the offsets only applies at a request.
-    async fn reserve(
-        &self,
-        source: &Source,
-        unsettled: &mut Vec<Arc<LeasedRecord>>,
-    ) -> Credit<'_, LeaseBuffer> {
-        while let Some(record) = unsettled.last() {
-            if timeout(RESET_CHECK, record.ended()).await.is_ok() {
-                unsettled.pop();
-            } else if unsettled
-                .iter()
-                .all(|it| !it.is_valid(Instant::now()) || matches!(it.outcome().1, Outcome::Retry(_)))
-            {
-                break;
-            }
-        }
-        let ordered = self.settings.ordered_messages.load(Relaxed).min(MAX_BATCH);
-        self.window.reserve(if source.is_ordered() { ordered } else { MAX_BATCH }).await
-    }
-
-    /// Puts the messages of a response into the buffer.
-    fn take_in(
-        &self,
-        source: &Source,
-        mut messages: Vec<Leased>,
-        credit: &Credit<'_, LeaseBuffer>,
-        unsettled: &mut Vec<Arc<LeasedRecord>>,
-    ) {
-        if messages.is_empty() {
-            return;
-        }
-        if source.is_ordered() {
-            *unsettled = messages.iter().map(|leased| Arc::clone(&leased.lease.record)).collect();
-            if credit.messages > 1 {
-                messages[0].following = messages.split_off(1);
-            }
-        }
-        // A failure that lasts is reported again.
-        drop(self.window.take_failure());
-        self.release(self.window.update(|buffer| buffer.push(messages)));
-    }
-
-    async fn poll(
+    pub(super) async fn poll(
         &self,
         poll: Poll<'_>,
         starts: &BrokerStarts,
         credit: &Credit<'_, LeaseBuffer>,
-    ) -> Result<Vec<Leased>, ReceiveError> {
+    ) -> Result<Popped, ReceiveError> {
         let connect_within = call_options(poll.poll_time, credit).connect_within;
         let start = starts.position(poll.monitor, poll.peer, connect_within).await?;
         poll.monitor.positioned();
         match self.pop(poll, start, credit).await {
-            Ok(messages) => Ok(messages),
+            Ok(popped) => Ok(popped),
             Err(error) => Err(pop_error(&self.settler, poll.monitor, poll.peer, error).await),
         }
     }
@@ -200,7 +103,7 @@ impl Poller {
         poll: Poll<'_>,
         start: StartPosition,
         credit: &Credit<'_, LeaseBuffer>,
-    ) -> Result<Vec<Leased>, OperationError> {
+    ) -> Result<Popped, OperationError> {
         let Poll { source, attempt_id, peer, .. } = poll;
         let (broker, Settler { acks, transport, .. }) = (&source.broker, &*self.settler);
         let PollSettings { common, invisible_time, batch_size, .. } = &*self.settings;
@@ -223,7 +126,7 @@ impl Poller {
             broker: Cow::Borrowed(broker),
         };
         let began = Instant::now();
-        let on_late = |late| self.release_late(late, broker, peer);
+        let on_late = |late| self.release_late(late, source, peer);
         let call =
             operation::call_keeping_late(transport, peer, request.request(Bytes::new()), options, on_late);
         let Completed { response, clock, .. } = call.await.inspect_err(|error| batch_size.reduce(error))?;
@@ -233,17 +136,22 @@ impl Poller {
         let held = clock.spent(Stage::AwaitingResponse).unwrap_or_default();
         let delivered = clock.elapsed() - held.saturating_sub(poll_time + MAX_DELAY);
         let valid_until = began.checked_add(delivered.saturating_add(*invisible_time));
-        Ok(popped.map_or_else(Vec::new, |popped| self.read(&popped, broker, peer, valid_until)))
+        Ok(popped.map_or_else(Popped::default, |popped| Popped {
+            messages: self.read(&popped, source, peer, valid_until),
+            bytes: popped.body.len(),
+            rest: usize::try_from(popped.rest).unwrap_or(0),
+        }))
     }
 
     /// The messages of a response, with their leases. Messages that the filter rejects are acked.
     fn read(
         &self,
         response: &PopResponse,
-        broker: &Arc<str>,
+        source: &Source,
         peer: &Peer,
         valid_until: Option<Instant>,
     ) -> Vec<Leased> {
+        let broker = &source.broker;
         let messages = self.decode(response, broker);
         let handles = response.receipt_handles(
             broker,
@@ -254,7 +162,8 @@ impl Poller {
                 handle: message.check_point(),
             }),
         );
-        let mut leased: Vec<Leased> = Vec::with_capacity(messages.len());
+        let mut leased = Vec::with_capacity(messages.len());
+        let of_response = ResponseLease::new(source, peer, messages.len());
         for (mut message, handle) in messages.into_iter().zip(handles) {
             let handle = match handle {
                 Ok(handle) => handle,
@@ -266,15 +175,7 @@ impl Poller {
             if let Some(earlier) = response.order_count(&handle) {
                 message.header.set_attempt(earlier.cast_unsigned().saturating_add(1));
             }
-            let queue_offset = message.header.queue_offset();
-            let previous = leased.last().map(|previous| &previous.lease);
-            let lease = match previous.filter(|previous| previous.record.has_handle(&handle)) {
-                Some(previous) => previous.add(queue_offset),
-                None => {
-                    let record = Arc::new(LeasedRecord::new(handle, peer.clone(), valid_until));
-                    Lease::new(record, queue_offset)
-                }
-            };
+            let lease = of_response.add(handle, message.header.queue_offset(), valid_until);
             let lease = self.settler.keep_if_in_batch(lease, &message, &self.running);
             leased.push(Leased::new(message, lease));
         }
@@ -322,7 +223,7 @@ impl Poller {
     /// Returns the text of the error with its causes.
     fn report_unreadable(&self, error: &CorruptMessage) -> String {
         let text = ErrorChain::new(error).to_string();
-        self.log.warn("a message cannot be read", error.header(), &text);
+        self.settler.log.warn("a message cannot be read", error.header(), &text);
         self.settler.state.counters.add_unreadable();
         self.settings.common.report_unreadable(error);
         text
@@ -349,34 +250,32 @@ impl Poller {
         if !lease.settle(outcome) {
             return;
         }
-        let (settler, record, log) =
-            (Arc::clone(&self.settler), Arc::clone(&lease.record), Arc::clone(&self.log));
+        let (settler, record) = (Arc::clone(&self.settler), lease.record.clone());
         self.tasks.spawn_to_end(self.running.track_future(async move {
             if let Err(error) = settler.finish(&record).await {
-                log.warn("a message is delivered again after its invisible time", None, &error.to_string());
+                settler.log.warn(
+                    "a message is delivered again after its invisible time",
+                    None,
+                    &error.to_string(),
+                );
             }
         }));
     }
 
     /// Returns the messages of a response that arrives after its request has ended.
-    fn release_late(&self, late: LateAnswer, broker: &Arc<str>, peer: &Peer) {
-        let (poller, broker, peer) = (self.clone(), Arc::clone(broker), peer.clone());
+    fn release_late(&self, late: LateAnswer, source: &Source, peer: &Peer) {
+        let (poller, source, peer) = (self.clone(), source.clone(), peer.clone());
         self.tasks.spawn(async move {
             if let Some(response) = late.wait().await
                 && let Ok(Ok(Some(popped))) = operation::read::<PopRequest<'_>>(&response)
             {
-                let messages = poller.read(&popped, &broker, &peer, None);
-                tracing::info!(broker = &*broker, messages = messages.len(), "late messages are returned");
+                let messages = poller.read(&popped, &source, &peer, None);
+                tracing::info!(broker = &*source.broker, messages = messages.len(), "late messages are returned");
                 // Not counted: they may be those that were returned from the buffer.
                 messages.iter().for_each(|leased| poller.settle(&leased.lease, Outcome::Release));
             }
         });
     }
-}
-
-fn is_misdirected(error: &ReceiveError) -> bool {
-    matches!(error, ReceiveError::Unavailable { error: OperationError::Answer { code, remark }, .. }
-        if StatusClass::of(*code, remark) == StatusClass::Misdirected)
 }
 
 fn unreadable(error: rocketmq_transport::FieldError) -> OperationError {
@@ -385,7 +284,5 @@ fn unreadable(error: rocketmq_transport::FieldError) -> OperationError {
 
 /// How long after the poll time a broker may respond, because it checks the requests that it holds at intervals.
 const MAX_DELAY: Duration = Duration::from_secs(5);
-/// How often an ordered queue is asked while it waits for a retry.
-const RESET_CHECK: Duration = Duration::from_secs(3);
 /// When an unreadable message is delivered again. Another consumer may be able to read it, but waiting does not help.
 const UNREADABLE_DELAY: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use tokio::{sync::futures::Notified, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    background_acks::BackgroundAcks,
     buffer::Leased,
     delivery::Delivery,
     handler::Handlers,
@@ -64,9 +65,13 @@ impl PopShared {
                 resets,
             ))
         });
+        let next = async {
+            poller.settler.state.background_acks.until(BackgroundAcks::has_room).await;
+            poller.window.next().await
+        };
         tokio::select! {
             biased;
-            next = poller.window.next() => next,
+            next = next => next,
             () = poller.closing.cancelled() => Err(ReceiveError::Closed),
         }
     }
@@ -74,9 +79,8 @@ impl PopShared {
     /// Gives up the messages of an ordered queue that a receiver has left after one with the record of `last`. Those of that record stay,
     /// because it is settled as a whole.
     fn leave(&self, last: Option<&Delivery>, mut rest: Vec<Leased>) {
-        let is_of_record = |leased: &mut Leased| {
-            last.is_some_and(|last| Arc::ptr_eq(&last.lease().record, &leased.lease.record))
-        };
+        let is_of_record =
+            |leased: &mut Leased| last.is_some_and(|last| last.lease().record == leased.lease.record);
         let kept = rest.extract_if(.., is_of_record).collect();
         self.poller.release(self.poller.window.update(|buffer| buffer.put_back(kept)));
         self.poller.release(rest);

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -28,7 +28,11 @@ pub(super) async fn receive_from_all(
     let receive = async {
         poller
             .closing
-            .run_until_cancelled(join(add_sources(&poller, &starts, order, &mut sources), resets))
+            .run_until_cancelled(join3(
+                add_sources(&poller, &starts, order, &mut sources),
+                resets,
+                poller.release_surplus(),
+            ))
             .await;
         while sources.join_next().await.is_some() {}
     };

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Once,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 
 use super::{
-    ack_queues::AckQueues,
+    ack_queues::{AckQueues, AckResult},
+    background_acks::BackgroundAcks,
     batch_message::BatchMessage,
     dead_letters::{AttemptLimit, DeadLetter},
     lease::{Lease, LeasedRecord, Outcome},
@@ -23,7 +24,7 @@ use crate::{
     cluster::{retry::BrokerRetry, routes::Routes},
     consumer::{
         error::SettleError,
-        handler::report::Counters,
+        handler::{message_log::MessageLog, report::Counters},
         retry::{Destination, FailedMessage, RetrySender},
     },
     error::operation::{OperationError, PeerFailure},
@@ -41,6 +42,7 @@ use crate::{
 pub(super) struct Settler {
     pub(super) observer: ConsumerObserver,
     pub(super) acks: Arc<AckQueues>,
+    pub(super) log: Arc<MessageLog>,
     pub(super) retries: RetrySender,
     pub(super) tasks: BackgroundTasks,
     pub(super) transport: Transport,
@@ -55,9 +57,20 @@ pub(super) struct Settler {
 pub(super) struct SettlerState {
     pub(super) attempts: AttemptLimit,
     pub(super) counters: Counters,
+    pub(super) background_acks: BackgroundAcks,
+    /// How many deliveries have ended, up to [`MAX_COUNTED`]. `Relaxed`, because it guards no memory.
+    pub(super) finished: AtomicUsize,
     /// Whether a broker may hold a request that a shutdown has not waited for. `Relaxed`, because it guards no memory.
     pub(super) has_abandoned_polls: AtomicBool,
     pub(super) batch_warning: Once,
+}
+
+impl SettlerState {
+    pub(super) fn count_finished(&self) {
+        if self.finished.load(Relaxed) < MAX_COUNTED {
+            self.finished.fetch_add(1, Relaxed);
+        }
+    }
 }
 
 impl Settler {
@@ -225,7 +238,7 @@ impl Settler {
         for letter in letters {
             let DeadLetter { message, reason } = &**letter;
             let message_id = &*Excerpt::name(message.message_id()).into_cow();
-            let failed = FailedMessage { message, server: record.peer.clone(), is_in_log: true };
+            let failed = FailedMessage { message, server: record.broker().peer.clone(), is_in_log: true };
             if let Err(error) = self.retries.send(failed, Destination::DeadLetters).await {
                 let certainty = error.certainty().as_str();
                 tracing::warn!(message_id, %error, certainty, "a message was not moved to the dead letters");
@@ -247,15 +260,30 @@ impl Settler {
 
     /// Makes a record invisible for `duration` from now on.
     pub(super) async fn extend(&self, record: &LeasedRecord, duration: Duration) -> Result<(), SettleError> {
-        let _extension = record.extension.lock().await;
+        let _extension = record.lock_extension().await;
         self.change(record, duration, NextAttempt::Higher).await
     }
 
-    /// Sends an ack until its outcome is final. A repeated ack changes nothing.
     async fn ack(&self, record: &LeasedRecord, handle: &ReceiptHandle) -> Result<(), SettleError> {
-        let deadline = RequestDeadline::after(self.timeout);
-        let ack = |peer| async move {
-            self.acks.ack(&BrokerAddress { name: handle.broker.clone(), peer }, handle, deadline).await
+        self.complete_ack(record, handle, RequestDeadline::after(self.timeout), None).await
+    }
+
+    /// Sends an ack until its outcome is final. `queued` is its result in the queue, if it has been there. A repeated ack changes nothing.
+    pub(super) async fn complete_ack(
+        &self,
+        record: &LeasedRecord,
+        handle: &ReceiptHandle,
+        deadline: RequestDeadline,
+        mut queued: Option<AckResult>,
+    ) -> Result<(), SettleError> {
+        let ack = |peer| {
+            let (broker, queued) = (BrokerAddress { name: handle.broker.clone(), peer }, queued.take());
+            async move {
+                match queued {
+                    Some(result) => self.acks.complete(&broker, handle, deadline, result).await,
+                    None => self.acks.ack(&broker, handle, deadline).await,
+                }
+            }
         };
         self.retry(record, handle, deadline).run(ack).await.map_err(|failure| settle_error(&failure))?;
         record.acked();
@@ -292,7 +320,7 @@ impl Settler {
         handle: &'a ReceiptHandle,
         deadline: RequestDeadline,
     ) -> BrokerRetry<'a> {
-        BrokerRetry::new(&self.routes, &self.topic, &handle.broker, record.peer.clone(), deadline)
+        BrokerRetry::new(&self.routes, &self.topic, &handle.broker, record.broker().peer.clone(), deadline)
     }
 }
 
@@ -307,6 +335,8 @@ fn settle_error(failure: &PeerFailure) -> SettleError {
     SettleError::new(failure.error().clone(), failure.certainty())
 }
 
+/// More than a consumer requests from a broker at the same time.
+const MAX_COUNTED: usize = 1_024;
 /// How long the copy of a message from a batch record is repeated in the background: longer than the restart of a broker.
 const MAX_COPY_TIME: Duration = Duration::from_secs(180);
 const COPY_PAUSE: Duration = Duration::from_secs(2);

@@ -14,7 +14,7 @@ use crate::{
         fetch::{
             commit,
             fetcher::{Fetcher, Queue},
-            pipeline,
+            puller,
         },
         route_watcher::RouteWatcher,
     },
@@ -107,7 +107,7 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
             }
             assigned.entry(name).or_insert_with_key(|name| {
                 let queue = fetcher.assign(name.clone(), 0);
-                tasks.spawn(pipeline::run(queue.clone()));
+                tasks.spawn(puller::run(queue.clone()));
                 queue
             });
         }

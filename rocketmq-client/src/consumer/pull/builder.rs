@@ -123,18 +123,29 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets how many messages are requested before the application receives them, over all queues. Default 1,024.
+    /// Sets how many messages are requested before the application receives them, over all queues. Default 1,024, and up to 4,096 more in
+    /// [further pulls](Self::max_pulls_per_queue) while the application keeps up. A number that is set covers those too.
     ///
     /// Use at least as many as there are queues. Otherwise one queue after the other is asked, for up to a second each.
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
-        self.settings.limits.messages = messages;
+        self.settings.set_max_buffered(messages);
         self
     }
 
-    /// Sets the number of bytes in the buffer from which no more messages are requested. Default 16 MiB. The requests in flight can exceed it.
+    /// Sets the number of bytes from which no more messages are requested. Default 16 MiB.
+    ///
+    /// It covers the buffer and the responses in flight, each expected to be as long as the last one of its queue. The first response after
+    /// a queue had no messages can exceed it.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.settings.limits.bytes = bytes;
+        self
+    }
+
+    /// As [`GroupConsumerBuilder::max_pulls_per_queue`](crate::GroupConsumerBuilder::max_pulls_per_queue). Default 16, from 1 to 256.
+    #[doc(alias("pipelining", "depth"))]
+    pub const fn max_pulls_per_queue(mut self, pulls: usize) -> Self {
+        self.fetch.max_pulls = pulls;
         self
     }
 
@@ -163,7 +174,7 @@ impl PullConsumerBuilder {
 
     pub(super) fn check(&self) -> Result<(), BuildError> {
         self.settings.check(validate::existing_topic)?;
-        self.fetch.retry.check()?;
+        self.fetch.check()?;
         let (queues, commit_interval, topic) =
             (&self.queues, self.fetch.commit_interval, &self.settings.topic);
         let are_of_topic = |queues: &Vec<MessageQueue>| queues.iter().all(|queue| queue.topic() == &**topic);

@@ -23,7 +23,7 @@ impl Buffered for usize {
 }
 
 fn full(messages: usize) -> Window<usize> {
-    let window = Window::new(0, Size { messages, bytes: usize::MAX });
+    let window = Window::new(0, Size { messages, bytes: usize::MAX }, Prefetch::Fixed);
     window.update(|buffered| *buffered += messages);
     window
 }
@@ -73,9 +73,9 @@ async fn half_a_request_is_made_only_if_few_responses_are_on_their_way() {
     let (window, mut in_flight) = (full(1_024), Vec::new());
     take(&window, MANY_REQUESTS * 32 + 16);
     for _ in 0..MANY_REQUESTS {
-        in_flight.push(window.reserve_briefly(32).await);
+        in_flight.push(window.reserve_briefly(32, 0).await);
     }
-    let mut next = pin!(window.reserve_briefly(32));
+    let mut next = pin!(window.reserve_briefly(32, 0));
     assert!(timeout(Duration::from_secs(1), &mut next).await.is_err());
     window.update(|buffered| *buffered += 32);
     in_flight.pop();

@@ -76,7 +76,7 @@ impl BatchAck {
                 == (handle.queue_id, handle.start_offset, handle.pop_time)
                 && (&*acks.retry, &*acks.group, &*acks.topic) == (handle.retry.as_str(), group, topic)
         };
-        if let Some(acks) = self.acks.iter_mut().find(same_delivery) {
+        if let Some(acks) = self.acks.iter_mut().rfind(same_delivery) {
             acks.offsets.insert(bit);
             return Ok(());
         }

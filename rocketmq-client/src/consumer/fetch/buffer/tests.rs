@@ -22,6 +22,7 @@ impl OneQueue {
     fn new(offset: i64, is_stored: bool) -> Self {
         let mut buffer = Buffer::new(BufferRules {
             limits: Size { messages: 64, bytes: usize::MAX },
+            prefetch: Prefetch::Fixed,
             max_span: 1_000,
             has_strict_shares: false,
             fills_gaps: true,

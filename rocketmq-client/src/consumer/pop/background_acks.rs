@@ -1,0 +1,55 @@
+//! The acks that nobody awaits. Each keeps its message until the broker has responded, so their size is limited.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+
+use tokio::sync::Notify;
+
+#[derive(Debug, Default)]
+pub(super) struct BackgroundAcks {
+    /// The sum of their [weights](Self::weight).
+    bytes: AtomicUsize,
+    /// Saves the notification while nobody waits. It is set before a condition is checked, and read after an ack has ended.
+    is_watched: AtomicBool,
+    ended: Notify,
+}
+
+impl BackgroundAcks {
+    /// Counts the ack of a message whose body has `len` bytes.
+    pub(super) fn begin(&self, len: usize) {
+        self.bytes.fetch_add(Self::weight(len), SeqCst);
+    }
+
+    pub(super) fn end(&self, len: usize) {
+        self.bytes.fetch_sub(Self::weight(len), SeqCst);
+        if self.is_watched.load(SeqCst) && self.is_watched.swap(false, SeqCst) {
+            self.ended.notify_waiters();
+        }
+    }
+
+    /// Whether further messages may be handed out.
+    pub(super) fn has_room(&self) -> bool {
+        self.bytes.load(SeqCst) < MAX_BYTES
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.load(SeqCst) == 0
+    }
+
+    /// Waits for a condition that the end of an ack makes true. Cancel safe.
+    pub(super) async fn until(&self, is_met: impl Fn(&Self) -> bool) {
+        while !is_met(self) {
+            let ended = self.ended.notified();
+            self.is_watched.store(true, SeqCst);
+            if !is_met(self) {
+                ended.await;
+            }
+        }
+    }
+
+    fn weight(len: usize) -> usize {
+        len.max(MAX_BYTES / MAX_ACKS)
+    }
+}
+
+const MAX_ACKS: usize = 4_096;
+const MAX_BYTES: usize = 16 << 20;

@@ -1,0 +1,254 @@
+//! The loop that receives messages from one source: with one request at a time, or with several while it has a backlog.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    buffer::{LeaseBuffer, Leased},
+    lease::{LeasedRecord, Outcome},
+    poll::{Poll, Poller, Popped},
+    source::Source,
+    start::BrokerStarts,
+};
+use crate::{
+    consumer::{
+        depth::{Depth, Flight},
+        error::ReceiveError,
+        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, report_failure},
+        monitor::{MAX_ABSENCE, SourceMonitor},
+        window::{Buffered, Credit, Size},
+    },
+    error::operation::OperationError,
+    protocol::status::StatusClass,
+};
+
+/// What the responses of a source say about its backlog.
+#[derive(Default)]
+struct Backlog {
+    depth: Depth,
+    /// The number of those that had messages.
+    responses: u64,
+    /// The length of the last one.
+    bytes: usize,
+    /// The messages that were left after the last one.
+    rest: usize,
+}
+
+impl Poller {
+    /// Receives messages from `source` as long as the window has room. Ends when the consumer closes, or the broker has not been in the
+    /// route for [`MAX_ABSENCE`].
+    ///
+    /// The messages of an ordered queue are requested when the previous ones were acked or their invisible time has ended.
+    pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
+        let (mut pauses, mut last_in_route) = (POLL_PAUSES, Instant::now());
+        let (mut attempt_id, mut unsettled) = (source.new_attempt_id(), Vec::new());
+        let mut backlog = Backlog::default();
+        while let Some(credit) = self.closing.run_until_cancelled(self.reserve(&source, &mut unsettled)).await
+        {
+            let Some(peer) = self.settler.routes.master(&self.settler.topic, &source.broker) else {
+                drop(credit);
+                monitor.absent(last_in_route.elapsed());
+                if last_in_route.elapsed() > MAX_ABSENCE {
+                    return;
+                }
+                // It may be restarted, or get a new master.
+                self.settler.routes.request_refresh(&self.settler.topic);
+                self.pause(MAX_PAUSE).await;
+                continue;
+            };
+            last_in_route = Instant::now();
+            let usual = if unsettled.is_empty() { self.settings.common.poll_time } else { Duration::ZERO };
+            let poll_time = monitor.poll_time(usual);
+            let request =
+                Poll { source: &source, monitor: &monitor, attempt_id: &attempt_id, peer: &peer, poll_time };
+            let pause = match self.receive(request, &starts, credit, &mut backlog, &mut unsettled).await {
+                Ok(interval) => {
+                    pauses.reset();
+                    attempt_id = source.new_attempt_id();
+                    interval.saturating_sub(last_in_route.elapsed())
+                }
+                Err(error) => {
+                    backlog.depth.fall_back(Instant::now());
+                    let is_gone = source.is_ordered() && is_misdirected(&error);
+                    report_failure(error, &monitor, &self.window);
+                    self.settler.routes.request_refresh(&self.settler.topic);
+                    if is_gone {
+                        // The queue may not exist any more. If it does, the next lookup of the route finds it.
+                        return self.pause(MAX_PAUSE).await;
+                    }
+                    pauses.next()
+                }
+            };
+            self.pause(pause).await;
+        }
+    }
+
+    /// Makes the request of `credit`, and further ones if there is a backlog. Returns the least time from its start to the next request.
+    async fn receive(
+        &self,
+        poll: Poll<'_>,
+        starts: &BrokerStarts,
+        credit: Credit<'_, LeaseBuffer>,
+        backlog: &mut Backlog,
+        unsettled: &mut Vec<LeasedRecord>,
+    ) -> Result<Duration, ReceiveError> {
+        let flight = backlog.depth.begin(Instant::now());
+        let popped = self.poll(poll, starts, &credit).await?;
+        poll.monitor.responded();
+        self.learn(backlog, flight, &popped);
+        // A broker may respond at once that it has no message.
+        let interval = if popped.messages.is_empty() { MIN_PAUSE } else { Duration::ZERO };
+        self.take_in(poll.source, popped.messages, &credit, unsettled);
+        drop(credit);
+        if backlog.rest == 0 {
+            backlog.depth.rest();
+        } else if backlog.depth.requests() > 1 {
+            Box::pin(self.pop_ahead(poll, starts, backlog)).await?;
+        }
+        Ok(interval)
+    }
+
+    async fn pause(&self, time: Duration) {
+        if !time.is_zero() {
+            self.closing.run_until_cancelled(sleep(time)).await;
+        }
+    }
+
+    /// Waits until the next request may be made. `unsettled` are the records that an ordered queue waits for.
+    ///
+    /// While they are with the broker after a failure, the queue is asked now and then: a reset of the offsets only applies at a request.
+    async fn reserve(&self, source: &Source, unsettled: &mut Vec<LeasedRecord>) -> Credit<'_, LeaseBuffer> {
+        while let Some(record) = unsettled.last() {
+            if timeout(RESET_CHECK, record.ended()).await.is_ok() {
+                unsettled.pop();
+            } else if unsettled
+                .iter()
+                .all(|it| !it.is_valid(Instant::now()) || matches!(it.outcome().1, Outcome::Retry(_)))
+            {
+                break;
+            }
+        }
+        let ordered = self.settings.ordered_messages.load(Relaxed).min(MAX_BATCH);
+        self.window.reserve(if source.is_ordered() { ordered } else { MAX_BATCH }).await
+    }
+
+    /// Puts the messages of a response into the buffer.
+    fn take_in(
+        &self,
+        source: &Source,
+        mut messages: Vec<Leased>,
+        credit: &Credit<'_, LeaseBuffer>,
+        unsettled: &mut Vec<LeasedRecord>,
+    ) {
+        if messages.is_empty() {
+            return;
+        }
+        if source.is_ordered() {
+            *unsettled = messages.iter().map(|leased| leased.lease.record.clone()).collect();
+            if credit.messages > 1 {
+                messages[0].following = messages.split_off(1);
+            }
+        }
+        // A failure that lasts is reported again.
+        drop(self.window.take_failure());
+        self.release(self.window.update(|buffer| buffer.push(messages)));
+    }
+
+    /// Keeps further requests in flight while the broker has a backlog and the application keeps up. No broker holds them.
+    ///
+    /// All are awaited, also after a failure, because their messages are lent to this consumer.
+    async fn pop_ahead(
+        &self,
+        poll: Poll<'_>,
+        starts: &BrokerStarts,
+        backlog: &mut Backlog,
+    ) -> Result<(), ReceiveError> {
+        let (poll, mut in_flight, mut result) =
+            (Poll { poll_time: Duration::ZERO, ..poll }, FuturesUnordered::new(), Ok(()));
+        loop {
+            while result.is_ok()
+                && let Some(credit) = self.reserve_ahead(poll, backlog, in_flight.len())
+            {
+                let flight = backlog.depth.begin(Instant::now());
+                in_flight.push(async move { (self.poll(poll, starts, &credit).await, credit, flight) });
+            }
+            match in_flight.next().await {
+                Some((Ok(mut popped), credit, flight)) => {
+                    poll.monitor.responded();
+                    let now = self.learn(backlog, flight, &popped);
+                    popped.messages.iter_mut().for_each(|leased| leased.ahead_since = Some(now));
+                    self.take_in(poll.source, popped.messages, &credit, &mut Vec::new());
+                    self.settings.prefetched.notify_one();
+                }
+                Some((Err(error), ..)) => result = result.and(Err(error)),
+                None => return result,
+            }
+        }
+    }
+
+    /// The room for a request beside those `in_flight`, if one would help.
+    fn reserve_ahead(
+        &self,
+        poll: Poll<'_>,
+        backlog: &Backlog,
+        in_flight: usize,
+    ) -> Option<Credit<'_, LeaseBuffer>> {
+        let (settler, peer) = (&self.settler, Some(poll.peer));
+        // Many handlers take their first messages at once, however slow they are.
+        let proven = settler.state.finished.load(Relaxed) / MAX_BATCH;
+        let depth = backlog.depth.requests().min(proven).min(MAX_IN_FLIGHT);
+        let helps =
+            depth > in_flight.max(1) && in_flight * MAX_BATCH < backlog.rest && !poll.source.is_ordered();
+        if !helps
+            || self.closing.is_cancelled()
+            || settler.routes.master(&settler.topic, &poll.source.broker).as_ref() != peer
+        {
+            return None;
+        }
+        // Responses can arrive together, so the buffer may have as much as is in flight.
+        let buffered = (2 * depth - in_flight - 1) * MAX_BATCH;
+        self.window.reserve_ahead(Size { messages: MAX_BATCH, bytes: backlog.bytes }, buffered)
+    }
+
+    /// Records a response before its messages go into the buffer. Returns the time.
+    fn learn(&self, backlog: &mut Backlog, flight: Flight, popped: &Popped) -> Instant {
+        let (now, untaken) =
+            (Instant::now(), self.window.read(Buffered::size).messages as f64 / MAX_BATCH as f64);
+        backlog.rest = popped.rest;
+        if popped.bytes > 0 {
+            backlog.depth.end(flight, backlog.responses as f64 - untaken, now);
+            (backlog.responses, backlog.bytes) = (backlog.responses + 1, popped.bytes);
+        }
+        now
+    }
+
+    /// Returns messages that were requested ahead to their brokers, if the application has become too slow for them. Never ends.
+    pub(super) async fn release_surplus(&self) {
+        let patience = MAX_SURPLUS_TIME.min(self.settings.invisible_time / 4) / 2;
+        loop {
+            self.settings.prefetched.notified().await;
+            let arrived = Instant::now();
+            sleep(patience).await;
+            self.release(
+                self.window.update(|buffer| buffer.take_surplus(self.window.limits.messages, arrived)),
+            );
+        }
+    }
+}
+
+fn is_misdirected(error: &ReceiveError) -> bool {
+    matches!(error, ReceiveError::Unavailable { error: OperationError::Answer { code, remark }, .. }
+        if StatusClass::of(*code, remark) == StatusClass::Misdirected)
+}
+
+/// How often an ordered queue is asked while it waits for a retry.
+const RESET_CHECK: Duration = Duration::from_secs(3);
+/// The most requests at one broker. Further ones would mostly find its queues locked.
+const MAX_IN_FLIGHT: usize = 16;
+/// How long a message may wait beyond the limit of the buffer.
+const MAX_SURPLUS_TIME: Duration = Duration::from_secs(5);
