@@ -1,7 +1,6 @@
 //! One socket from open to close.
 
 mod batch;
-mod deadline_queue;
 mod deadlines;
 mod driver;
 mod effects;

@@ -6,7 +6,7 @@
 use std::{
     convert::Infallible,
     pin::Pin,
-    sync::{Arc, Weak},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -16,21 +16,19 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
-use super::deadline_queue::DeadlineQueue;
 use crate::{
     core::{
+        pending::GenerationTable,
         request::{Cancellation, RequestRecord, Terms},
-        sync::Mutex,
     },
     runtime::tasks::current_runtime,
 };
 
-/// The limits of the requests of one connection.
+/// The timer of one connection. The limits of its requests are in its table.
 #[derive(Debug)]
 pub(crate) struct Deadlines {
     /// The runtime of the connection's tasks; `None` if there are none.
     runtime: Option<runtime::Id>,
-    queue: Mutex<DeadlineQueue<Weak<RequestRecord>>>,
     /// Notified of a limit before the one that [`run`](Self::run) waits for.
     earlier: Notify,
 }
@@ -42,7 +40,7 @@ pub(crate) struct CallerTimer(Option<Pin<Box<Sleep>>>);
 impl Deadlines {
     /// For a connection whose tasks run in the current runtime.
     pub(crate) fn new() -> Self {
-        Self { runtime: current_runtime(), queue: Mutex::default(), earlier: Notify::new() }
+        Self { runtime: current_runtime(), earlier: Notify::new() }
     }
 
     /// Whether the connection's tasks run in `runtime`.
@@ -50,28 +48,29 @@ impl Deadlines {
         self.runtime == runtime
     }
 
-    /// Has `record` ended at its limits: by [`run`](Self::run), or by the caller if a timer is returned.
+    /// The timer that the caller of a request needs, if it has a limit and the caller is outside the connection's runtime.
     #[inline]
-    pub(crate) fn add(&self, record: &Arc<RequestRecord>) -> Option<CallerTimer> {
-        let limit = record.terms.start_limit()?;
-        if self.runtime.is_none() || current_runtime() != self.runtime {
-            return Some(CallerTimer(Some(Box::pin(sleep_until(limit)))));
-        }
-        if self.queue.lock().add(limit, Arc::downgrade(record), is_held) {
-            self.earlier.notify_one();
-        }
-        None
+    pub(crate) fn caller_timer(&self, terms: &Terms) -> Option<CallerTimer> {
+        let limit = terms.start_limit()?;
+        let is_outside = self.runtime.is_none() || current_runtime() != self.runtime;
+        is_outside.then(|| CallerTimer(Some(Box::pin(sleep_until(limit)))))
     }
 
-    /// Passes each request whose limit has come to `cancel`, for ever. Cancel safe.
+    /// The table has a limit before the one that [`run`](Self::run) waits for.
+    pub(crate) fn notify_earlier(&self) {
+        self.earlier.notify_one();
+    }
+
+    /// Passes each request of `table` whose limit has come to `cancel`, for ever. Cancel safe.
     pub(crate) async fn run(
         &self,
+        table: &GenerationTable,
         cancel: impl Fn(&Arc<RequestRecord>, Cancellation, Instant),
     ) -> Infallible {
         let mut due = Vec::new();
         loop {
             let now = Instant::now();
-            let next = self.take_due(now, &mut due);
+            let next = table.take_due(now, MAX_EXPIRED_PER_PASS, &mut due);
             let is_partial = due.len() == MAX_EXPIRED_PER_PASS;
             for record in due.drain(..) {
                 if let Some(cancellation) = record.terms.expired(now) {
@@ -87,27 +86,6 @@ impl Deadlines {
                 () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
             }
         }
-    }
-
-    /// Takes requests whose limit has come at `now`. Returns the next limit.
-    fn take_due(&self, now: Instant, due: &mut Vec<Arc<RequestRecord>>) -> Option<Instant> {
-        let mut queue = self.queue.lock();
-        while due.len() < MAX_EXPIRED_PER_PASS
-            && let Some(record) = queue.take_due(now, is_held)
-        {
-            let Some(record) = record.upgrade() else { continue };
-            if let Some(deadline) = record.terms.deadline.at().filter(|at| *at > now) {
-                // Only the start-by instant has come.
-                queue.add(deadline, Arc::downgrade(&record), is_held);
-            }
-            due.push(record);
-        }
-        queue.next()
-    }
-
-    /// Releases memory that the pending requests do not need.
-    pub(crate) fn shrink(&self) {
-        self.queue.lock().shrink(is_held);
     }
 }
 
@@ -131,12 +109,6 @@ impl CallerTimer {
         }
         Poll::Pending
     }
-}
-
-/// Whether anybody still holds the request. Its caller, its table and a handle to its late response do.
-#[inline]
-fn is_held(record: &Weak<RequestRecord>) -> bool {
-    record.strong_count() > 0
 }
 
 /// The maximum number of requests expired per pass, so that other tasks are not starved.

@@ -14,8 +14,7 @@ use crate::{
     core::{
         failure::{CloseCause, RetireReason},
         generation::PendingRequestOwner,
-        lane::Lanes,
-        pending::{GenerationTable, PendingRequestTable, Refused},
+        pending::{Expiry, GenerationLanes, GenerationTable, PendingRequestTable, Refused, TimerChange},
         request::RequestRecord,
     },
     io::pool::BufferPool,
@@ -26,7 +25,7 @@ use crate::{
 pub(crate) struct ConnectionShared {
     pub(crate) config: Arc<TransportConfig>,
     pub(crate) table: Arc<GenerationTable>,
-    pub(crate) lanes: Lanes,
+    pub(crate) lanes: GenerationLanes,
     pub(crate) deadlines: Deadlines,
     pub(crate) liveness: Liveness,
     pub(crate) heads: Arc<BufferPool>,
@@ -46,10 +45,11 @@ impl ConnectionShared {
         heads: Arc<BufferPool>,
         now: Instant,
     ) -> Self {
+        let table = pending.open(config.first_opaque, config.opaques_per_connection);
         Self {
-            table: pending.open(config.first_opaque, config.opaques_per_connection),
             config,
-            lanes: Lanes::new(),
+            lanes: table.lanes(),
+            table,
             deadlines: Deadlines::new(),
             liveness: Liveness::new(now),
             heads,
@@ -70,10 +70,11 @@ impl ConnectionShared {
         record: &Arc<RequestRecord>,
         now: Instant,
     ) -> Result<Option<CallerTimer>, Refused> {
-        self.table.register(record, now)?;
-        let timer = self.deadlines.add(record);
-        // If the lanes are closed, the task that closed them ends the record.
-        let _ = self.lanes.push(record);
+        let timer = self.deadlines.caller_timer(&record.terms);
+        let expiry = if timer.is_some() { Expiry::ByCaller } else { Expiry::ByConnection };
+        if self.table.submit(record, expiry, now)? == TimerChange::Earlier {
+            self.deadlines.notify_earlier();
+        }
         Ok(timer)
     }
 
@@ -92,7 +93,6 @@ impl ConnectionShared {
         // Set first, so that a use from now on notifies the keeper again.
         self.liveness.begin_shrinking(now);
         self.heads.shrink();
-        self.deadlines.shrink();
         self.lanes.shrink();
         let is_done = self.table.shrink();
         if is_done {

@@ -14,13 +14,16 @@ use crate::core::{
 };
 
 /// The two lanes of one connection. They need no bound of their own: every queued request holds a permit.
+///
+/// Their lock protects an `S`, which contains their state. In a connection that is the table of pending requests.
 #[derive(Debug)]
-pub(crate) struct Lanes {
-    inner: Mutex<Inner>,
+pub(crate) struct Lanes<S = LaneState> {
+    inner: Arc<Mutex<S>>,
 }
 
+/// The queued frames, and the writer that waits for them.
 #[derive(Debug)]
-struct Inner {
+pub(crate) struct LaneState {
     control: Lane,
     data: Lane,
     /// The number of control frames started since the last data frame.
@@ -48,31 +51,23 @@ pub(crate) enum Ready {
 #[derive(Debug)]
 pub(crate) struct LanesClosed;
 
+#[cfg(test)]
 impl Lanes {
+    /// Lanes with a lock of their own.
     pub(crate) fn new() -> Self {
-        let inner = Inner {
-            control: Lane::new(),
-            data: Lane::new(),
-            streak: 0,
-            closed: false,
-            writer: None,
-            wake_on_push: false,
-            shrink: false,
-        };
-        Self { inner: Mutex::new(inner) }
+        Self::within(Arc::new(Mutex::new(LaneState::new())))
+    }
+}
+
+impl<S: AsMut<LaneState>> Lanes<S> {
+    /// The lanes that are part of `inner`.
+    pub(crate) const fn within(inner: Arc<Mutex<S>>) -> Self {
+        Self { inner }
     }
 
     /// Queues `record` at the end of its lane.
-    #[inline]
     pub(crate) fn push(&self, record: &Arc<RequestRecord>) -> Result<(), LanesClosed> {
-        let mut inner = self.inner.lock();
-        if inner.closed {
-            return Err(LanesClosed);
-        }
-        let slot = inner.lane(record.terms.class).push(Arc::clone(record));
-        record.set_lane_slot(slot);
-        let waker = if inner.wake_on_push { inner.writer.take() } else { None };
-        drop(inner);
+        let waker = self.locked(|state| state.push(record))?;
         if let Some(waker) = waker {
             waker.wake();
         }
@@ -81,7 +76,7 @@ impl Lanes {
 
     /// Removes `record`, if it is queued and not taken by the writer. Its request has been ended before.
     pub(crate) fn remove(&self, record: &Arc<RequestRecord>) {
-        let removed = self.inner.lock().lane(record.terms.class).remove(record);
+        let removed = self.locked(|state| state.lane(record.terms.class).remove(record));
         drop(removed);
     }
 
@@ -91,7 +86,7 @@ impl Lanes {
     /// Control goes first, at most [`MAX_CONTROL_STREAK`] frames while data waits. Within a lane the order is kept.
     pub(crate) fn take(&self, max_frames: usize, max_bytes: usize, batch: &mut Vec<Arc<RequestRecord>>) {
         let mut guard = self.inner.lock();
-        let Inner { control, data, streak, .. } = &mut *guard;
+        let LaneState { control, data, streak, .. } = guard.as_mut();
         let (mut streak, mut room) = (*streak, max_bytes as u64);
         let (mut next_control, mut next_data) = (control.list.first(), data.list.first());
         while batch.len() < max_frames && room > 0 {
@@ -101,8 +96,10 @@ impl Lanes {
             let Some(slot) = *next else { break };
             *next = lane.records.next(slot);
             streak = if from_control { streak + 1 } else { 0 };
-            if let Some(record) = lane.records.get_mut(slot).and_then(Option::take) {
-                room = room.saturating_sub(record.terms.frame_bytes());
+            if let Some(Slot { record, frame_bytes }) = lane.records.get_mut(slot)
+                && let Some(record) = record.take()
+            {
+                room = room.saturating_sub(*frame_bytes);
                 batch.push(record);
             }
         }
@@ -110,7 +107,8 @@ impl Lanes {
 
     /// Frees the slots of taken records whose frames were started, in the order in which they were offered.
     pub(crate) fn free_started<'a>(&self, started: impl Iterator<Item = &'a Arc<RequestRecord>>) {
-        let mut inner = self.inner.lock();
+        let mut guard = self.inner.lock();
+        let inner = guard.as_mut();
         for record in started {
             inner.streak = if record.terms.class == Class::Control { inner.streak + 1 } else { 0 };
             inner.lane(record.terms.class).free(record.lane_slot());
@@ -119,29 +117,31 @@ impl Lanes {
 
     /// Frees the slot of a taken record whose request has ended.
     pub(crate) fn free(&self, record: &Arc<RequestRecord>) {
-        self.inner.lock().lane(record.terms.class).free(record.lane_slot());
+        self.locked(|state| state.lane(record.terms.class).free(record.lane_slot()));
     }
 
     /// Puts taken records back into their slots, where they can be withdrawn again.
     pub(crate) fn put_back<'a>(&self, records: impl Iterator<Item = &'a Arc<RequestRecord>>) {
-        let mut inner = self.inner.lock();
+        let mut guard = self.inner.lock();
+        let inner = guard.as_mut();
         for record in records {
             if let Some(slot) = inner.lane(record.terms.class).records.get_mut(record.lane_slot()) {
-                *slot = Some(Arc::clone(record));
+                slot.record = Some(Arc::clone(record));
             }
         }
     }
 
     /// Waits for frames or for the close.
     pub(crate) fn poll_ready(&self, cx: &Context<'_>) -> Poll<Ready> {
-        let mut inner = self.inner.lock();
+        let mut guard = self.inner.lock();
+        let inner = guard.as_mut();
         if inner.closed {
             return Poll::Ready(Ready::Closed);
         }
         match inner.len() {
             0 if mem::take(&mut inner.shrink) => {
                 let lanes = inner.take_lanes();
-                drop(inner);
+                drop(guard);
                 drop(lanes);
                 Poll::Ready(Ready::Shrink)
             }
@@ -156,7 +156,8 @@ impl Lanes {
 
     /// Waits for the close alone, while the socket accepts nothing.
     pub(crate) fn poll_closed(&self, cx: &Context<'_>) -> Poll<()> {
-        let mut inner = self.inner.lock();
+        let mut guard = self.inner.lock();
+        let inner = guard.as_mut();
         if inner.closed {
             return Poll::Ready(());
         }
@@ -167,16 +168,17 @@ impl Lanes {
 
     /// The number of frames that are queued or offered.
     pub(crate) fn len(&self) -> usize {
-        self.inner.lock().len()
+        self.locked(|state| state.len())
     }
 
     /// Has the writer release the memory of the lanes, and its own, as soon as nothing is queued.
     pub(crate) fn shrink(&self) {
-        let mut inner = self.inner.lock();
+        let mut guard = self.inner.lock();
+        let inner = guard.as_mut();
         inner.shrink = true;
         // With frames in the queue, the writer comes back by itself.
         let waker = if inner.len() == 0 { inner.writer.take() } else { None };
-        drop(inner);
+        drop(guard);
         if let Some(waker) = waker {
             waker.wake();
         }
@@ -184,10 +186,11 @@ impl Lanes {
 
     /// Refuses further frames and stops the writer. Queued records stay until [`clear`](Self::clear).
     pub(crate) fn close(&self) {
-        let mut inner = self.inner.lock();
+        let mut guard = self.inner.lock();
+        let inner = guard.as_mut();
         inner.closed = true;
         let waker = inner.writer.take();
-        drop(inner);
+        drop(guard);
         if let Some(waker) = waker {
             waker.wake();
         }
@@ -195,12 +198,45 @@ impl Lanes {
 
     /// Drops the queued records, whose requests have been ended.
     pub(crate) fn clear(&self) {
-        let lanes = self.inner.lock().take_lanes();
+        let lanes = self.locked(LaneState::take_lanes);
         drop(lanes);
+    }
+
+    fn locked<T>(&self, access: impl FnOnce(&mut LaneState) -> T) -> T {
+        access(self.inner.lock().as_mut())
     }
 }
 
-impl Inner {
+#[cfg(test)]
+impl AsMut<Self> for LaneState {
+    fn as_mut(&mut self) -> &mut Self {
+        self
+    }
+}
+
+impl LaneState {
+    pub(crate) const fn new() -> Self {
+        Self {
+            control: Lane::new(),
+            data: Lane::new(),
+            streak: 0,
+            closed: false,
+            writer: None,
+            wake_on_push: false,
+            shrink: false,
+        }
+    }
+
+    /// Queues `record` at the end of its lane. A returned waker is the writer's, to be called after the lock is released.
+    #[inline]
+    pub(crate) fn push(&mut self, record: &Arc<RequestRecord>) -> Result<Option<Waker>, LanesClosed> {
+        if self.closed {
+            return Err(LanesClosed);
+        }
+        record.set_lane_slot(self.lane(record.terms.class).push(Arc::clone(record)));
+        Ok(if self.wake_on_push { self.writer.take() } else { None })
+    }
+
     const fn lane(&mut self, class: Class) -> &mut Lane {
         match class {
             Class::Control => &mut self.control,
@@ -224,11 +260,19 @@ impl Inner {
     }
 }
 
-/// Queued records, in order. A slot is empty while the writer has taken its record.
+/// Queued records, in order.
 #[derive(Debug)]
 struct Lane {
-    records: LinkedSlab<Option<Arc<RequestRecord>>>,
+    records: LinkedSlab<Slot>,
     list: List,
+}
+
+#[derive(Debug, Default)]
+struct Slot {
+    /// `None` while the writer has taken it.
+    record: Option<Arc<RequestRecord>>,
+    /// A copy, so that the writer does not hold the lock while it fetches a batch of records from the caches of other cores.
+    frame_bytes: u64,
 }
 
 impl Lane {
@@ -238,14 +282,15 @@ impl Lane {
 
     #[inline]
     fn push(&mut self, record: Arc<RequestRecord>) -> u32 {
-        self.records.push(&mut self.list, Some(record))
+        let frame_bytes = record.terms.frame_bytes();
+        self.records.push(&mut self.list, Slot { record: Some(record), frame_bytes })
     }
 
     /// Removes `record` if its slot still holds it. The slot may have been reused, and while the writer has taken the record, it is
     /// the writer's to free.
     fn remove(&mut self, record: &Arc<RequestRecord>) -> Option<Arc<RequestRecord>> {
         let slot = record.lane_slot();
-        let removed = self.records.get_mut(slot)?.take_if(|queued| Arc::ptr_eq(queued, record))?;
+        let removed = self.records.get_mut(slot)?.record.take_if(|queued| Arc::ptr_eq(queued, record))?;
         self.free(slot);
         Some(removed)
     }
@@ -257,7 +302,7 @@ impl Lane {
             return;
         }
         self.records.unlink(slot, &mut self.list);
-        let record = self.records.remove(slot);
+        let Slot { record, .. } = self.records.remove(slot);
         debug_assert!(record.is_none(), "a record is not dropped under the lock");
     }
 }

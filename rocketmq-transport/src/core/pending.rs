@@ -2,6 +2,8 @@
 
 mod completion;
 mod counters;
+mod deadline_queue;
+mod expiry;
 mod generation;
 mod hasher;
 mod maintenance;
@@ -25,7 +27,8 @@ pub use self::counters::Counters;
 pub(crate) use self::{
     completion::{Completions, Unmatched},
     counters::RequestCounts,
-    generation::{Change, GenerationTable, Phase, Refused, Removal},
+    expiry::{Expiry, TimerChange},
+    generation::{Change, GenerationLanes, GenerationTable, Phase, Refused, Removal},
 };
 
 /// The requests that await a response on all connections of a transport, keyed by (owner, opaque).

@@ -133,7 +133,8 @@ impl<'a> Generation<'a> {
     #[must_use]
     pub fn register(&'a self, deadline: RequestDeadline) -> Option<PendingRequest<'a>> {
         let now = Instant::now();
-        let record = self.add(deadline, now)?;
+        let record = self.admit(deadline, now)?;
+        self.shared.table.register(&record, now).ok()?;
         if let Some(frame) = record.offer(now) {
             drop(frame);
             drop(record.settle(Accepted::All, now));
@@ -145,8 +146,9 @@ impl<'a> Generation<'a> {
     /// or the budget is used up.
     #[must_use]
     pub fn queue(&'a self, deadline: RequestDeadline) -> Option<PendingRequest<'a>> {
-        let record = self.add(deadline, Instant::now())?;
-        self.shared.lanes.push(&record).ok()?;
+        let now = Instant::now();
+        let record = self.admit(deadline, now)?;
+        self.shared.submit(&record, now).ok()?;
         Some(PendingRequest { record, shared: &self.shared })
     }
 
@@ -155,8 +157,8 @@ impl<'a> Generation<'a> {
         self.shared.retire(RetireReason::Silence, Instant::now());
     }
 
-    /// Admits a request and adds it to the table.
-    fn add(&self, deadline: RequestDeadline, now: Instant) -> Option<Arc<RequestRecord>> {
+    /// Admits a request and gives it the next opaque.
+    fn admit(&self, deadline: RequestDeadline, now: Instant) -> Option<Arc<RequestRecord>> {
         let opaque = self.shared.table.next_opaque()?;
         let terms = Terms {
             code: Code(0),
@@ -171,10 +173,7 @@ impl<'a> Generation<'a> {
         let mut permit = self.budget.try_acquire(Class::Data, cost, now).ok()?;
         let frame = Frame { head: Vec::new(), body: Bytes::new(), permit: permit.split_bytes(1) };
         let clock = StageClock::start(Stage::BeforeWrite, now);
-        let record = Arc::new(RequestRecord::new(opaque, terms, (frame, permit), clock, Waker::noop()));
-        self.shared.table.register(&record, now).ok()?;
-        drop(self.shared.deadlines.add(&record));
-        Some(record)
+        Some(Arc::new(RequestRecord::new(opaque, terms, (frame, permit), clock, Waker::noop())))
     }
 }
 

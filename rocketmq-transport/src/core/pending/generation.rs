@@ -1,4 +1,6 @@
 //! The pending requests and tombstones of one generation, by opaque.
+//!
+//! The lock of the table also protects the deadlines and the lanes, so that a request enters all three in one step.
 
 use std::{mem, sync::Arc};
 
@@ -7,6 +9,8 @@ use tokio::time::Instant;
 use super::{
     completion::{Completions, Unmatched},
     counters::RequestCounts,
+    deadline_queue::DeadlineQueue,
+    expiry::{Expiry, TimerChange, is_pending},
     opaque_map::OpaqueMap,
     tombstones::{Entry, Status, Tombstones},
 };
@@ -18,6 +22,7 @@ use crate::{
     core::{
         failure::RetireReason,
         generation::PendingRequestOwner,
+        lane::{LaneState, Lanes},
         request::{Effect, RequestRecord},
         sync::{
             Mutex,
@@ -37,16 +42,22 @@ pub(crate) struct GenerationTable {
     requested: AtomicU64,
     /// A copy of `phase == Phase::Accepting` for readers without the lock; a hint only, hence `Relaxed`.
     accepting: AtomicBool,
-    pub(super) inner: Mutex<Inner>,
+    pub(super) inner: Arc<Mutex<Inner>>,
 }
 
+/// The lanes of a generation, under the lock of its table.
+pub(crate) type GenerationLanes = Lanes<Inner>;
+
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(crate) struct Inner {
     phase: Phase,
     pub(super) entries: OpaqueMap<Entry>,
     pub(super) tombstones: Tombstones,
     /// Without the counts of pending requests and tombstones, which follow from the fields above.
     pub(super) counts: RequestCounts,
+    /// Opaques, so that a request that has ended holds no memory here but its item.
+    pub(super) deadlines: DeadlineQueue<i32>,
+    lanes: LaneState,
 }
 
 /// The states of a generation.
@@ -92,6 +103,8 @@ impl GenerationTable {
             entries: OpaqueMap::new(first_opaque),
             tombstones: Tombstones::default(),
             counts: RequestCounts::default(),
+            deadlines: DeadlineQueue::default(),
+            lanes: LaneState::new(),
         };
         Self {
             owner,
@@ -99,12 +112,16 @@ impl GenerationTable {
             max_opaques,
             requested: AtomicU64::new(0),
             accepting: AtomicBool::new(true),
-            inner: Mutex::new(inner),
+            inner: Arc::new(Mutex::new(inner)),
         }
     }
 
     pub(crate) const fn owner(&self) -> PendingRequestOwner {
         self.owner
+    }
+
+    pub(crate) fn lanes(&self) -> GenerationLanes {
+        Lanes::within(Arc::clone(&self.inner))
     }
 
     /// The next opaque; `None` once they are used up.
@@ -125,18 +142,29 @@ impl GenerationTable {
         (1..=issued).contains(&back) || (back == 0 && issued > u64::from(u32::MAX))
     }
 
-    /// Adds `record`. The checks are made in the order of the variants of [`Refused`].
+    /// Adds `record` to table, deadlines and lanes, and wakes the writer.
     #[inline]
-    pub(crate) fn register(&self, record: &Arc<RequestRecord>, now: Instant) -> Result<(), Refused> {
+    pub(crate) fn submit(
+        &self,
+        record: &Arc<RequestRecord>,
+        expiry: Expiry,
+        now: Instant,
+    ) -> Result<TimerChange, Refused> {
         let mut inner = self.inner.lock();
-        if !record.terms.may_start(now) {
-            return Err(Refused::Expired);
+        let change = inner.register(record, expiry, now)?;
+        // If the lanes are closed, the task that closed them ends the record.
+        let pushed = inner.lanes.push(record);
+        drop(inner);
+        if let Ok(Some(writer)) = pushed {
+            writer.wake();
         }
-        if inner.phase != Phase::Accepting {
-            return Err(Refused::Retired);
-        }
-        let entry = Entry { record: Arc::clone(record), status: Status::Pending };
-        if inner.entries.insert(record.opaque.0, entry) { Ok(()) } else { Err(Refused::OpaqueInUse) }
+        Ok(change)
+    }
+
+    /// [`submit`](Self::submit) without the lanes.
+    #[cfg(any(test, feature = "test-support"))]
+    pub(crate) fn register(&self, record: &Arc<RequestRecord>, now: Instant) -> Result<(), Refused> {
+        self.inner.lock().register(record, Expiry::ByConnection, now).map(drop)
     }
 
     /// Hands each response to the record with its opaque, all under one lock.
@@ -217,7 +245,7 @@ impl GenerationTable {
         false
     }
 
-    /// Whether it accepts requests, as far as is known without the lock; [`register`](Self::register) decides.
+    /// Whether it accepts requests, as far as is known without the lock; [`submit`](Self::submit) decides.
     pub(crate) fn is_accepting(&self) -> bool {
         self.accepting.load(Relaxed)
     }
@@ -239,6 +267,7 @@ impl GenerationTable {
         debug_assert_eq!(inner.phase, Phase::Closed, "closed before it is drained");
         inner.counts.failed += inner.pending() as u64;
         inner.tombstones = Tombstones::default();
+        inner.deadlines = DeadlineQueue::default();
         inner.entries.take().map(|entry| entry.record).collect()
     }
 
@@ -255,8 +284,38 @@ impl GenerationTable {
     }
 }
 
+impl AsMut<LaneState> for Inner {
+    #[inline]
+    fn as_mut(&mut self) -> &mut LaneState {
+        &mut self.lanes
+    }
+}
+
 impl Inner {
-    fn pending(&self) -> usize {
+    /// Adds `record` to table and deadlines. The checks are made in the order of the variants of [`Refused`].
+    #[inline]
+    fn register(
+        &mut self,
+        record: &Arc<RequestRecord>,
+        expiry: Expiry,
+        now: Instant,
+    ) -> Result<TimerChange, Refused> {
+        let (opaque, limit) = (record.opaque.0, record.terms.start_limit());
+        if limit.is_some_and(|limit| limit <= now) {
+            return Err(Refused::Expired);
+        }
+        if !matches!(self.phase, Phase::Accepting) {
+            return Err(Refused::Retired);
+        }
+        if !self.entries.insert(opaque, Entry { record: Arc::clone(record), status: Status::Pending }) {
+            return Err(Refused::OpaqueInUse);
+        }
+        let is_earlier = expiry == Expiry::ByConnection
+            && limit.is_some_and(|limit| self.deadlines.add(limit, opaque, is_pending(&self.entries)));
+        Ok(if is_earlier { TimerChange::Earlier } else { TimerChange::None })
+    }
+
+    pub(super) fn pending(&self) -> usize {
         self.entries.len() - self.tombstones.count()
     }
 

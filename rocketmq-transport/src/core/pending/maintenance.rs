@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{
+    expiry::is_pending,
     generation::{Change, GenerationTable, Inner},
     tombstones::Status,
 };
@@ -76,7 +77,9 @@ impl GenerationTable {
 
     /// Releases memory that is not needed for the current entries. False if there are so many that another call is worthwhile.
     pub(crate) fn shrink(&self) -> bool {
-        let mut inner = self.inner.lock();
+        let mut guard = self.inner.lock();
+        let inner = &mut *guard;
+        inner.deadlines.shrink(inner.pending(), is_pending(&inner.entries));
         inner.entries.shrink();
         inner.tombstones.shrink();
         inner.entries.len() <= FEW

@@ -18,11 +18,13 @@ pub(super) struct OpaqueMap<T> {
     ring: Vec<Option<(i32, T)>>,
     in_ring: usize,
     old: HashMap<i32, T, FibonacciHash>,
+    /// The largest distance from the first opaque of one that was moved to `old`. Recent opaques are beyond it, and need no hashing.
+    furthest_old: u32,
 }
 
 impl<T> OpaqueMap<T> {
     pub(super) fn new(first: i32) -> Self {
-        Self { first, furthest: None, ring: Vec::new(), in_ring: 0, old: HashMap::default() }
+        Self { first, furthest: None, ring: Vec::new(), in_ring: 0, old: HashMap::default(), furthest_old: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -33,7 +35,7 @@ impl<T> OpaqueMap<T> {
     pub(super) fn get(&self, opaque: i32) -> Option<&T> {
         match self.ring.get(self.slot(opaque)) {
             Some(Some((there, value))) if *there == opaque => Some(value),
-            _ if self.old.is_empty() => None,
+            _ if self.distance(opaque) > self.furthest_old => None,
             _ => self.old.get(&opaque),
         }
     }
@@ -49,7 +51,7 @@ impl<T> OpaqueMap<T> {
     /// False if the opaque is present.
     #[inline]
     pub(super) fn insert(&mut self, opaque: i32, value: T) -> bool {
-        let ahead = opaque.wrapping_sub(self.first).cast_unsigned();
+        let ahead = self.distance(opaque);
         if self.furthest.is_none_or(|furthest| ahead > furthest) {
             self.furthest = Some(ahead);
         } else if self.get(opaque).is_some() {
@@ -121,9 +123,15 @@ impl<T> OpaqueMap<T> {
         match self.ring[slot].replace((opaque, value)) {
             None => self.in_ring += 1,
             Some((old, value)) => {
+                self.furthest_old = self.furthest_old.max(self.distance(old));
                 self.old.insert(old, value);
             }
         }
+    }
+
+    #[inline]
+    const fn distance(&self, opaque: i32) -> u32 {
+        opaque.wrapping_sub(self.first).cast_unsigned()
     }
 
     #[inline]
