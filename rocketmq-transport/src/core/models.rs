@@ -3,6 +3,7 @@
 mod budget;
 mod lane;
 mod record;
+mod submit;
 mod table;
 
 use std::{
