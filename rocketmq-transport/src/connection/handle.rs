@@ -17,6 +17,8 @@ use crate::{
 };
 
 /// One generation: a socket, its tasks, and its pending requests.
+// Every call changes the count of its `Arc`. The alignment keeps that out of the cache line of the fields, which calls only read.
+#[repr(align(64))]
 pub(crate) struct Connection {
     pub(crate) shared: Arc<ConnectionShared>,
     pub(crate) remote: Option<SocketAddr>,

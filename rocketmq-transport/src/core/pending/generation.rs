@@ -39,7 +39,7 @@ pub(crate) struct GenerationTable {
     /// How many opaques may be issued.
     max_opaques: u64,
     /// How often an opaque was requested. Only needs to be unique, hence `Relaxed`.
-    requested: AtomicU64,
+    requested: CacheLine<AtomicU64>,
     /// A copy of `phase == Phase::Accepting` for readers without the lock; a hint only, hence `Relaxed`.
     accepting: AtomicBool,
     pub(super) inner: Arc<Mutex<Inner>>,
@@ -59,6 +59,11 @@ pub(crate) struct Inner {
     pub(super) deadlines: DeadlineQueue<i32>,
     lanes: LaneState,
 }
+
+/// A value that every call writes, apart from those that every call only reads.
+#[derive(Debug)]
+#[repr(align(64))]
+struct CacheLine<T>(T);
 
 /// The states of a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +115,7 @@ impl GenerationTable {
             owner,
             first_opaque,
             max_opaques,
-            requested: AtomicU64::new(0),
+            requested: CacheLine(AtomicU64::new(0)),
             accepting: AtomicBool::new(true),
             inner: Arc::new(Mutex::new(inner)),
         }
@@ -127,7 +132,7 @@ impl GenerationTable {
     /// The next opaque; `None` once they are used up.
     #[inline]
     pub(crate) fn next_opaque(&self) -> Option<Opaque> {
-        let before = self.requested.fetch_add(1, Relaxed);
+        let before = self.requested.0.fetch_add(1, Relaxed);
         (before < self.max_opaques).then(|| Opaque(self.nth_opaque(before)))
     }
 
@@ -137,7 +142,7 @@ impl GenerationTable {
     }
 
     fn was_issued(&self, opaque: i32) -> bool {
-        let issued = self.requested.load(Relaxed).min(self.max_opaques);
+        let issued = self.requested.0.load(Relaxed).min(self.max_opaques);
         let back = u64::from(self.nth_opaque(issued).wrapping_sub(opaque).cast_unsigned());
         (1..=issued).contains(&back) || (back == 0 && issued > u64::from(u32::MAX))
     }
