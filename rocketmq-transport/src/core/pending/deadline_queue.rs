@@ -125,11 +125,18 @@ impl<T> Run<T> {
 
     #[inline]
     fn push(&mut self, at: Instant, item: T, is_alive: impl Fn(&T) -> bool) {
+        if self.items.len().is_multiple_of(TRIM_INTERVAL) {
+            self.trim(is_alive);
+        }
+        self.items.push_back((at, item));
+    }
+
+    #[inline(never)]
+    fn trim(&mut self, is_alive: impl Fn(&T) -> bool) {
         self.drop_dead_front(&is_alive);
         if self.items.len() >= self.sweep_at {
             self.sweep(is_alive);
         }
-        self.items.push_back((at, item));
     }
 
     fn first(&self) -> Option<Instant> {
@@ -150,6 +157,8 @@ impl<T> Run<T> {
 
 /// Enough for a few timeout settings, and for threads that overtake each other between reading the clock and adding.
 const MAX_RUNS: usize = 8;
+/// A run drops dead items at each multiple of this length, so that a first item that lives long is not checked at every addition.
+const TRIM_INTERVAL: usize = 16;
 /// The least length at which dead items are dropped, so that the cost is spread over many additions.
 const MIN_SWEEP: usize = 64;
 
@@ -183,7 +192,7 @@ mod tests {
         for item in 0..100_000 {
             let at = start + if item % 3 == 0 { second } else { 2 * second };
             queue.add(at, item, |alive| *alive == 0 || *alive == item);
-            assert!(queue.len() <= 5 + MIN_SWEEP);
+            assert!(queue.len() <= MIN_SWEEP + TRIM_INTERVAL);
         }
         assert_eq!(queue.take_due(start + second, |alive| *alive == 0), Some(0));
     }
@@ -217,7 +226,7 @@ mod tests {
                 other + IN_FLIGHT > item
             };
             queue.add(at(item), item, is_alive);
-            assert!(queue.others.is_empty() && queue.len() as u64 <= DISTANT + IN_FLIGHT);
+            assert!(queue.others.is_empty() && queue.len() <= (DISTANT + IN_FLIGHT) as usize + TRIM_INTERVAL);
             if item % 1_000 == 0 {
                 queue.shrink((DISTANT + IN_FLIGHT) as usize, is_alive);
             }
