@@ -27,8 +27,7 @@ pub use self::counters::Counters;
 pub(crate) use self::{
     completion::{Completions, Unmatched},
     counters::RequestCounts,
-    expiry::{Expiry, TimerChange},
-    generation::{Change, GenerationLanes, GenerationTable, Phase, Refused, Removal},
+    generation::{Change, Expiry, GenerationLanes, GenerationTable, Phase, Refused, Removal, TimerChange},
 };
 
 /// The requests that await a response on all connections of a transport, keyed by (owner, opaque).

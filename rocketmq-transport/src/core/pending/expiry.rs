@@ -5,28 +5,10 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{
-    generation::{GenerationTable, Inner},
-    opaque_map::OpaqueMap,
-    tombstones::{Entry, Status},
+    generation::{GenerationTable, Inner, is_pending},
+    tombstones::Entry,
 };
 use crate::core::request::RequestRecord;
-
-/// Who ends a request at its limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Expiry {
-    /// The timer of the connection, which [takes](GenerationTable::take_due) it from the table.
-    ByConnection,
-    /// A timer of its caller.
-    ByCaller,
-}
-
-/// Whether a new request concerns the timer of the connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TimerChange {
-    None,
-    /// Its limit comes before the one that the timer is set to.
-    Earlier,
-}
 
 impl GenerationTable {
     /// Fills `due`, up to a length of `max`, with the pending requests whose limit has come at `now`. Returns the next limit.
@@ -50,10 +32,4 @@ impl GenerationTable {
         }
         deadlines.next()
     }
-}
-
-/// Tells whether the caller of the request with an opaque still waits.
-#[inline]
-pub(super) fn is_pending(entries: &OpaqueMap<Entry>) -> impl Fn(&i32) -> bool {
-    |opaque| entries.get(*opaque).is_some_and(|entry| matches!(entry.status, Status::Pending))
 }

@@ -10,7 +10,6 @@ use super::{
     completion::{Completions, Unmatched},
     counters::RequestCounts,
     deadline_queue::DeadlineQueue,
-    expiry::{Expiry, TimerChange, is_pending},
     opaque_map::OpaqueMap,
     tombstones::{Entry, Status, Tombstones},
 };
@@ -83,6 +82,23 @@ pub(crate) enum Refused {
     Retired,
     /// The opaque is in use; the request needs another.
     OpaqueInUse,
+}
+
+/// Who ends a request at its limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Expiry {
+    /// The timer of the connection, which [takes](GenerationTable::take_due) it from the table.
+    ByConnection,
+    /// A timer of its caller.
+    ByCaller,
+}
+
+/// Whether a new request concerns the timer of the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TimerChange {
+    None,
+    /// Its limit comes before the one that the timer is set to.
+    Earlier,
 }
 
 /// How a record leaves the table, for the counters.
@@ -373,6 +389,12 @@ impl Inner {
         }
         Some(record)
     }
+}
+
+/// Tells whether the caller of the request with an opaque still waits.
+#[inline]
+pub(super) fn is_pending(entries: &OpaqueMap<Entry>) -> impl Fn(&i32) -> bool {
+    |opaque| entries.get(*opaque).is_some_and(|entry| matches!(entry.status, Status::Pending))
 }
 
 /// No entry has the opaque; whether it was ever issued is known to the table.

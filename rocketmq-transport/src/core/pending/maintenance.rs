@@ -5,8 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{
-    expiry::is_pending,
-    generation::{Change, GenerationTable, Inner},
+    generation::{Change, GenerationTable, Inner, is_pending},
     tombstones::Status,
 };
 use crate::core::request::RequestRecord;
