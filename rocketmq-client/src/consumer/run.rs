@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::FutureExt;
 use tokio::task::coop::consume_budget;
 
 use super::{
@@ -104,7 +105,7 @@ impl<'a, S: DeliverySource> Run<'a, S> {
     {
         let (supervisor, messages) = (self.source.supervisor(), deliveries.as_ref());
         // A shutdown either sees this token, or has begun before the admission.
-        let _admitted = supervisor.handlers().token();
+        let admitted = supervisor.handlers().token();
         if !supervisor.admit(messages) {
             return None;
         }
@@ -113,8 +114,8 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         let processed = catch_unwind(AssertUnwindSafe(|| process(messages)));
         // A panic of the function counts as one of its future.
         let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
-        let handled = handle(Arc::clone(supervisor), deliveries, processed, counted);
-        Some(self.tasks.boxed(supervisor.handlers().track_future(handled)))
+        let handled = handle(Arc::clone(supervisor), deliveries, processed, counted, self.tasks.next_start());
+        Some(self.tasks.boxed(handled.map(move |()| drop(admitted))))
     }
 
     async fn end(mut self, cause: ReceiveError) -> Result<ConsumerReport, ReceiveError> {

@@ -41,11 +41,23 @@ impl ProducerMetrics {
 
     /// A send of `messages` to `topic` has succeeded.
     pub(crate) fn sent(&self, topic: &str, messages: usize, elapsed: Duration) {
-        let record = |metrics: &Arc<SendMetrics>| {
+        self.record(topic, |metrics| {
             metrics.duration.record(elapsed);
             metrics.messages.increment(messages as u64);
-        };
-        let recorded = self.topics.read().unwrap_or_else(PoisonError::into_inner).get(topic).map(record);
+        });
+    }
+
+    /// Sends of one message each to `topic` have succeeded, after these times.
+    pub(crate) fn sent_each(&self, topic: &str, elapsed: impl ExactSizeIterator<Item = Duration> + Clone) {
+        self.record(topic, |metrics| {
+            elapsed.clone().for_each(|elapsed| metrics.duration.record(elapsed));
+            metrics.messages.increment(elapsed.len() as u64);
+        });
+    }
+
+    #[inline]
+    fn record(&self, topic: &str, record: impl Fn(&Arc<SendMetrics>)) {
+        let recorded = self.topics.read().unwrap_or_else(PoisonError::into_inner).get(topic).map(&record);
         recorded.unwrap_or_else(|| record(&self.register(topic)));
     }
 

@@ -28,6 +28,9 @@ impl ProducerMetrics {
     pub(crate) const fn sent(&self, _: &str, _: usize, _: Duration) {}
 
     #[inline(always)]
+    pub(crate) fn sent_each(&self, _: &str, _: impl Iterator<Item = Duration>) {}
+
+    #[inline(always)]
     pub(crate) const fn failed(&self, _: Option<&str>, _: usize, _: Duration, _: &'static str) {}
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use rocketmq_transport::{RequestDeadline, Stage, StageClock};
-use tokio::{runtime::Handle, time::Instant};
+use tokio::{task::coop::consume_budget, time::Instant};
 use tracing::Span;
 
 use super::{
@@ -20,6 +20,7 @@ use super::{
         ProducerState,
         batch::{BatchEntry, BatchSlot},
         batcher::{Joining, Queued},
+        permits::SendPermit,
         sharding_keys::PausedKey,
     },
 };
@@ -91,9 +92,19 @@ impl Producer {
     /// ```
     #[doc(alias("ordered", "FIFO", "pipelining"))]
     pub async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
-        let observed = ObservedSend::prepared(&self.0, &mut message);
-        let submitted = submit(&self.0, message, &observed.span).await;
-        submitted.inspect_err(|error| observed.failed(error))
+        // A caller that always finds room must not keep the batches from its thread.
+        consume_budget().await;
+        let mut span = None;
+        if self.0.is_observed() {
+            span = Some(ObservedSend::prepared(&self.0, &mut message).span)
+                .filter(|it| !it.is_disabled())
+                .map(Box::new);
+        }
+        let submission = Submission { producer: &self.0, called: Instant::now(), span };
+        match submission.try_submit(message) {
+            Ok(submitted) => submitted,
+            Err(message) => Box::pin(submission.submit(*message)).await,
+        }
     }
 
     /// Waits until all messages that were [submitted](Self::submit) before the call are stored or have failed, whichever handle of the
@@ -145,67 +156,107 @@ impl Producer {
     }
 }
 
-async fn submit(
-    producer: &Arc<ProducerState>,
-    mut message: Message,
-    span: &Span,
-) -> Result<PendingSend, SendError> {
-    let (batcher, called) = (&producer.batcher, Instant::now());
-    let refuse = |message: Message, stage, kind| {
-        let mut send = SendState::new(producer, message.clone(), SendOptions::default());
-        send.clock = StageClock::start(stage, called);
-        Err(returning(message, send.fail(kind)))
-    };
-    if let Err(error) = message.check_content(producer.settings.max_message_size) {
-        return refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error));
-    }
-    let joining = if may_share(producer, &message) { Joining::Submitted } else { Joining::SubmittedAlone };
-    let permit = batcher.permits.take(batch::size_bound(&message)).await;
-    let slot = loop {
-        let mut began = Instant::now();
-        let route = match producer.client.routes.cached(message.topic(), began) {
-            Some(route) => route,
-            None => {
-                let found = Box::pin(look_up_route(producer, &message)).await;
-                began = Instant::now();
-                found.map_err(|error| returning(message.clone(), error))?
+/// One call of `submit`.
+struct Submission<'p> {
+    producer: &'p Arc<ProducerState>,
+    called: Instant,
+    span: Option<Box<Span>>,
+}
+
+impl<'p> Submission<'p> {
+    /// Waits for room, for the route, and for the messages of its key in another queue.
+    async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
+        let (producer, batcher) = (self.producer, &self.producer.batcher);
+        let mut permit = Some(batcher.permits.take(batch::size_bound(&message)).await);
+        loop {
+            let route = match producer.client.routes.cached(message.topic(), Instant::now()) {
+                Some(route) => route,
+                None => {
+                    look_up_route(producer, &message).await.map_err(|error| self.failed(&message, error))?
+                }
+            };
+            let finished = batcher.finished.notified();
+            match self.join(message, &mut permit, &route, Instant::now()) {
+                Ok(submitted) => return submitted,
+                Err(moved) => message = *moved,
             }
-        };
-        let queue = message.sharding_key().map(|key| route.queue_of_key(key));
+            finished.await;
+        }
+    }
+
+    /// Submits or refuses the message. Returns it if it has to wait.
+    #[inline(always)]
+    fn try_submit(&self, message: Message) -> Result<Result<PendingSend, SendError>, Box<Message>> {
+        let ProducerState { settings, batcher, client, .. } = &**self.producer;
+        if let Err(error) = message.check_content(settings.max_message_size) {
+            return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
+        }
+        let mut permit = batcher.permits.try_take(batch::size_bound(&message));
+        match client.routes.cached(message.topic(), self.called).filter(|_| permit.is_some()) {
+            Some(route) => self.join(message, &mut permit, &route, self.called),
+            None => Err(Box::new(message)),
+        }
+    }
+
+    /// Adds the message to a batch, which takes over the `permit`. Returns it if its key has unfinished messages in another queue.
+    #[inline(always)]
+    fn join(
+        &self,
+        message: Message,
+        permit: &mut Option<SendPermit<'p>>,
+        route: &PublishRoute,
+        now: Instant,
+    ) -> Result<Result<PendingSend, SendError>, Box<Message>> {
+        let (producer, batcher) = (self.producer, &self.producer.batcher);
+        let refuse = |message, stage, kind| Ok(Err(self.refuse(message, stage, kind)));
         // Taken before the check, so that a later shutdown waits for this message.
         let in_progress = producer.member.begin();
         if producer.member.is_closed() {
             return refuse(message, Stage::Admission, SendErrorKind::Closed);
         }
-        let deadline = RequestDeadline::from(began, producer.settings.timeout);
-        let mut entry = BatchEntry::new(message, began, deadline, in_progress);
-        entry.span = span.clone();
-        let Some(queue) = queue else {
-            let slot = batcher.join(entry, joining, Handle::current().id());
-            if slot.number == 0 {
-                BatchTask::spawn(producer, &slot.batch, Span::none());
-            }
-            break slot;
+        let joining =
+            if may_share(producer, &message) { Joining::Submitted } else { Joining::SubmittedAlone };
+        let queue = message.sharding_key().map(|key| route.queue_of_key(key));
+        let mut entry =
+            BatchEntry::new(message, now, RequestDeadline::from(now, producer.settings.timeout), in_progress);
+        entry.span.clone_from(&self.span);
+        let slot = match &queue {
+            None => match batcher.join(entry, joining, None) {
+                Ok(slot) => slot,
+                Err(invalid) => {
+                    return refuse(invalid.0.message, Stage::Route, SendErrorKind::InvalidMessage(invalid.1));
+                }
+            },
+            Some(queue) => match batcher.join_ordered(queue, entry, joining) {
+                Queued::Moved(moved) => return Err(Box::new(moved.message)),
+                Queued::Paused(paused, kind) => return refuse(paused.message, Stage::Admission, kind),
+                Queued::Behind(slot) => slot,
+                Queued::First(slot) => {
+                    QueueTask::spawn(producer.clone(), queue.clone());
+                    slot
+                }
+            },
         };
-        let finished = batcher.finished.notified();
-        message = match batcher.join_ordered(&queue, entry, joining) {
-            Queued::Moved(moved) => moved.message,
-            Queued::Paused(paused, kind) => return refuse(paused.message, Stage::Admission, kind),
-            Queued::Behind(slot) => break slot,
-            Queued::First(slot) => {
-                QueueTask::spawn(producer.clone(), queue);
-                break slot;
-            }
-        };
-        finished.await;
-    };
-    permit.forget();
-    Ok(PendingSend(slot))
-}
+        permit.take().into_iter().for_each(SendPermit::forget);
+        if queue.is_none() && slot.number == 0 {
+            BatchTask::spawn(producer, &slot.batch, Span::none());
+        }
+        Ok(Ok(PendingSend(slot)))
+    }
 
-fn returning(message: Message, mut error: SendError) -> SendError {
-    error.attach(message);
-    error
+    #[cold]
+    fn refuse(&self, message: Message, stage: Stage, kind: SendErrorKind) -> SendError {
+        let mut send = SendState::new(self.producer, message.clone(), SendOptions::default());
+        send.clock = StageClock::start(stage, self.called);
+        self.failed(&message, send.fail(kind))
+    }
+
+    fn failed(&self, message: &Message, mut error: SendError) -> SendError {
+        let span = self.span.as_deref().map_or_else(Span::none, Span::clone);
+        ObservedSend::continued(self.producer, message, span).failed(&error);
+        error.attach(message.clone());
+        error
+    }
 }
 
 /// Looks up the route as a send does, within a `timeout` of its own.

@@ -9,7 +9,8 @@ mod signals;
 mod stored;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
+    hash::{BuildHasherDefault, Hasher},
     mem,
     sync::Arc,
 };
@@ -36,7 +37,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Buffer {
     rules: BufferRules,
-    queues: BTreeMap<QueueId, Box<Slot>>,
+    queues: HashMap<QueueId, Box<Slot>, BuildHasherDefault<NumberHasher>>,
     /// Without the queues that only hold a message of an operator.
     names: BTreeMap<MessageQueue, QueueId>,
     next_number: u64,
@@ -79,6 +80,28 @@ struct Slot {
     is_expired: bool,
 }
 
+/// Hashes numbers that the buffer has chosen itself. Each message looks its queue up several times.
+#[derive(Default)]
+struct NumberHasher(u64);
+
+impl Hasher for NumberHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
+    }
+
+    fn write_u64(&mut self, number: u64) {
+        self.0 = (self.0 ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    }
+
+    fn write_usize(&mut self, number: usize) {
+        self.write_u64(number as u64);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Move {
     Seek(QueuePosition),
@@ -98,7 +121,7 @@ impl Buffer {
     pub(crate) fn new(rules: BufferRules) -> Self {
         Self {
             rules,
-            queues: BTreeMap::new(),
+            queues: HashMap::default(),
             names: BTreeMap::new(),
             next_number: 0,
             ready: ReadyList::default(),

@@ -27,6 +27,7 @@ use crate::{
             context::HandlerContext,
             process::{Processed, Supervisor},
             report::{Counters, Handled, InProgress},
+            tasks::Start,
         },
         source::{Batch, DeliverySource, Receiver},
     },
@@ -217,9 +218,10 @@ impl Supervisor for Fetcher {
         &self.handlers
     }
 
-    /// The process may have been stopped since the messages were taken.
-    fn may_begin(&self, deliveries: &[Fetched]) -> bool {
-        !deliveries.iter().any(Fetched::is_revoked)
+    /// The queue may have been released while the handler waited for its task, and a lock can expire at any time.
+    fn may_begin(&self, deliveries: &[Fetched], start: Start) -> bool {
+        (start == Start::AtOnce && !self.settings.needs_locks())
+            || !deliveries.iter().any(Fetched::is_revoked)
     }
 
     async fn supervise<T: Send>(

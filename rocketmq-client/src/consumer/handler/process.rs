@@ -14,6 +14,7 @@ use super::{
     error::{FailureAction, HandlerError},
     message_log::describe_error,
     report::{Counters, InProgress},
+    tasks::Start,
 };
 use crate::message::received::ReceivedMessage;
 
@@ -34,7 +35,7 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     }
 
     /// Whether the future of a handler may get its first poll.
-    fn may_begin(&self, deliveries: &[Self::Delivery]) -> bool;
+    fn may_begin(&self, deliveries: &[Self::Delivery], start: Start) -> bool;
 
     /// Waits for `process`, and keeps the messages from other consumers meanwhile. `None` if it had to be stopped.
     fn supervise<T: Send>(
@@ -95,15 +96,17 @@ pub(crate) async fn handle<S: Supervisor, E: fmt::Display + Send + 'static>(
     deliveries: impl AsRef<[S::Delivery]> + IntoIterator<Item = S::Delivery, IntoIter: ExactSizeIterator>,
     process: impl Future<Output = Result<(), E>> + Send,
     mut in_progress: InProgress,
+    start: Start,
 ) {
     // A panic of a hook around the handler counts as one of the handler.
-    let processed = AssertUnwindSafe(call(&*supervisor, deliveries.as_ref(), process)).catch_unwind().await;
+    let processed =
+        AssertUnwindSafe(call(&*supervisor, deliveries.as_ref(), process, start)).catch_unwind().await;
     let processed = processed.unwrap_or(Some(Err(HandlerFailure::Panic)));
     let mut deliveries = deliveries.into_iter();
     if deliveries.len() > 1 {
         // Together, so that their acks share requests.
         let all = deliveries.map(|delivery| supervisor.conclude(delivery, &processed, in_progress.split()));
-        join_all(Vec::from_iter(all)).await;
+        Box::pin(join_all(Vec::from_iter(all))).await;
     } else if let Some(delivery) = deliveries.next() {
         supervisor.conclude(delivery, &processed, in_progress).await;
     }
@@ -113,16 +116,18 @@ async fn call<S: Supervisor, E: fmt::Display + Send + 'static>(
     supervisor: &S,
     deliveries: &[S::Delivery],
     process: impl Future<Output = Result<(), E>> + Send,
+    start: Start,
 ) -> Processed {
-    let context = supervisor.context(deliveries.first().filter(|_| supervisor.may_begin(deliveries))?);
+    let context = supervisor.context(deliveries.first().filter(|_| supervisor.may_begin(deliveries, start))?);
     // Pinned here, because the task would otherwise have room for a copy in each wrapper.
     let mut observed = pin!(context.observe(deliveries, process));
     // A handler that does not wait needs no timer.
     if let Some(result) = poll_immediate(&mut observed).await {
         return Some(result.map_err(HandlerFailure::new));
     }
-    let limited = pin!(timeout(context.timeout, observed));
-    Some(match supervisor.supervise(deliveries, limited).await? {
+    // Boxed, so that the future of each message, which is moved several times, is small.
+    let supervised = Box::pin(supervisor.supervise(deliveries, timeout(context.timeout, observed)));
+    Some(match supervised.await? {
         Ok(result) => result.map_err(HandlerFailure::new),
         Err(_) => {
             let reason = format!("it was stopped after the process_timeout of {:?}", context.timeout);

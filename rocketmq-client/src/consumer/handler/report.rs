@@ -1,7 +1,10 @@
 //! The numbers of messages by their outcome.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
     thread,
 };
 
@@ -54,32 +57,52 @@ pub(crate) enum Handled {
     Acked,
     Failed,
     Unconfirmed,
-    Stopped,
 }
 
-/// The counters of a consumer. Cheap to clone.
+/// The counters of a consumer, or of one of its runs. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Counters {
-    own: Arc<Mutex<Counts>>,
-    /// Those of the consumer, if these are of one run.
-    total: Option<Arc<Mutex<Counts>>>,
-}
+pub(crate) struct Counters(Arc<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
-    report: ConsumerShutdownReport,
-    in_progress: u64,
-    /// The messages in progress that only wait for the confirmation of their acks.
-    acking: u64,
+    /// By [`Event`]. They only grow.
+    events: [AtomicU64; EVENTS],
+    /// The counts of its runs, which are added to these when they are read.
+    runs: Mutex<Vec<Arc<Counts>>>,
 }
+
+/// What has happened to a message. They are read in this order, in which each comes before those that it follows. So no difference is negative.
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    /// The ends of [`Acking`](Self::Acking).
+    AckConfirmed,
+    AckFailed,
+    /// The record of an [`Unconfirmed`](Self::Unconfirmed) message was acked.
+    RecordAcked,
+    /// The ends of [`Begun`](Self::Begun).
+    Acking,
+    Acked,
+    Failed,
+    Unconfirmed,
+    Stopped,
+    Begun,
+    Returned,
+    Returning,
+    BackgroundAckConfirmed,
+    BackgroundAck,
+    DeadLetter,
+    Unreadable,
+}
+
+const EVENTS: usize = Event::Unreadable as usize + 1;
 
 /// Messages that are processed together. The drop counts their outcome.
 #[derive(Debug)]
 pub(crate) struct InProgress {
     counters: Counters,
     messages: u64,
-    /// Its part of [`Counts::acking`].
-    acking: u64,
+    /// Whether only the confirmation of their acks is left.
+    is_acking: bool,
     /// `None` if the processing was stopped, or has panicked.
     pub(crate) outcome: Option<Handled>,
 }
@@ -97,88 +120,132 @@ impl ConsumerReport {
             ..ShutdownReport::default()
         }
     }
-
-    const fn count(&mut self, handled: Handled, messages: u64) {
-        match handled {
-            Handled::Acked => self.acked += messages,
-            Handled::Failed => self.failed += messages,
-            Handled::Unconfirmed => self.unconfirmed += messages,
-            Handled::Stopped => self.stopped += messages,
-        }
-    }
 }
 
 impl Counters {
     /// New counters for one run, whose changes also apply to these.
     pub(crate) fn of_run(&self) -> Self {
-        Self { own: Arc::default(), total: Some(Arc::clone(&self.own)) }
+        let (run, mut runs) = (Self::default(), self.0.runs());
+        for ended in runs.extract_if(.., |run| Arc::get_mut(run).is_some()) {
+            self.0
+                .events
+                .iter()
+                .zip(ended.read())
+                .for_each(|(total, count)| _ = total.fetch_add(count, SeqCst));
+        }
+        runs.push(Arc::clone(&run.0));
+        run
     }
 
     pub(crate) fn begin_processing(&self, messages: usize) -> InProgress {
         let messages = messages as u64;
-        self.update(|counts| counts.in_progress += messages);
-        InProgress { counters: self.clone(), messages, acking: 0, outcome: None }
+        self.add(Event::Begun, messages);
+        InProgress { counters: self.clone(), messages, is_acking: false, outcome: None }
     }
 
     /// Counts the confirmation of an ack that was counted as unconfirmed.
     pub(crate) fn confirm_ack(&self) {
-        self.update(|counts| {
-            counts.report.processed.unconfirmed -= 1;
-            counts.report.processed.acked += 1;
-        });
+        self.add(Event::RecordAcked, 1);
     }
 
     /// Counts a buffered message that is returned to its broker.
     pub(crate) fn begin_return(&self) {
-        self.update(|counts| counts.report.unreturned += 1);
+        self.add(Event::Returning, 1);
     }
 
     /// Counts the confirmation of a return.
     pub(crate) fn confirm_return(&self) {
-        self.update(|counts| {
-            counts.report.unreturned -= 1;
-            counts.report.returned += 1;
-        });
+        self.add(Event::Returned, 1);
     }
 
     /// Counts an ack that the application does not await.
     pub(crate) fn begin_background_ack(&self) {
-        self.update(|counts| counts.report.unconfirmed_acks += 1);
+        self.add(Event::BackgroundAck, 1);
     }
 
     pub(crate) fn confirm_background_ack(&self) {
-        self.update(|counts| counts.report.unconfirmed_acks -= 1);
+        self.add(Event::BackgroundAckConfirmed, 1);
+    }
+
+    pub(crate) fn add_dead_letter(&self) {
+        self.add(Event::DeadLetter, 1);
+    }
+
+    pub(crate) fn add_unreadable(&self) {
+        self.add(Event::Unreadable, 1);
     }
 
     /// Whether a processed message waits for the confirmation of its ack.
     pub(crate) fn is_acking(&self) -> bool {
-        lock(&self.own).acking > 0
+        self.snapshot().acking() > 0
     }
 
-    pub(crate) fn add_dead_letter(&self) {
-        self.update(|counts| counts.report.dead_letters += 1);
-    }
-
-    pub(crate) fn add_unreadable(&self) {
-        self.update(|counts| counts.report.unreadable += 1);
-    }
-
-    /// The numbers at this moment. Messages that are still processed count as stopped.
+    /// The numbers at this moment. Messages that are still processed count as stopped, and those that wait for their acks as unconfirmed.
     pub(crate) fn report(&self) -> ConsumerShutdownReport {
-        let counts = lock(&self.own);
-        let mut report = counts.report;
-        report.processed.stopped += counts.in_progress - counts.acking;
-        report.processed.unconfirmed += counts.acking;
-        report
+        let counts = self.snapshot();
+        let mut processed = counts.ended();
+        processed.unconfirmed += counts.acking();
+        processed.stopped =
+            counts.of(Event::Begun) - processed.acked - processed.failed - processed.unconfirmed;
+        ConsumerShutdownReport {
+            processed,
+            returned: counts.of(Event::Returned),
+            unreturned: counts.of(Event::Returning) - counts.of(Event::Returned),
+            dead_letters: counts.of(Event::DeadLetter),
+            unreadable: counts.of(Event::Unreadable),
+            unconfirmed_acks: counts.of(Event::BackgroundAck) - counts.of(Event::BackgroundAckConfirmed),
+        }
     }
 
     /// The messages whose processing has ended.
     pub(crate) fn ended(&self) -> ConsumerReport {
-        lock(&self.own).report.processed
+        self.snapshot().ended()
     }
 
-    fn update(&self, change: impl Fn(&mut Counts)) {
-        self.total.iter().chain([&self.own]).for_each(|counts| change(&mut lock(counts)));
+    fn add(&self, event: Event, messages: u64) {
+        self.0.events[event as usize].fetch_add(messages, SeqCst);
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let runs = self.0.runs();
+        let mut totals = self.0.read();
+        for run in runs.iter() {
+            totals.iter_mut().zip(run.read()).for_each(|(total, count)| *total += count);
+        }
+        Snapshot(totals)
+    }
+}
+
+impl Counts {
+    fn read(&self) -> [u64; EVENTS] {
+        self.events.each_ref().map(|count| count.load(SeqCst))
+    }
+
+    fn runs(&self) -> MutexGuard<'_, Vec<Arc<Self>>> {
+        // No code that can panic runs under the lock.
+        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+struct Snapshot([u64; EVENTS]);
+
+impl Snapshot {
+    const fn of(&self, event: Event) -> u64 {
+        self.0[event as usize]
+    }
+
+    const fn acking(&self) -> u64 {
+        self.of(Event::Acking) - self.of(Event::AckConfirmed) - self.of(Event::AckFailed)
+    }
+
+    const fn ended(&self) -> ConsumerReport {
+        ConsumerReport {
+            acked: self.of(Event::Acked) + self.of(Event::AckConfirmed) + self.of(Event::RecordAcked),
+            failed: self.of(Event::Failed),
+            unconfirmed: self.of(Event::Unconfirmed) + self.of(Event::AckFailed)
+                - self.of(Event::RecordAcked),
+            stopped: self.of(Event::Stopped),
+        }
     }
 }
 
@@ -186,13 +253,13 @@ impl InProgress {
     /// Separates one of the messages, so that it can have an outcome of its own.
     pub(crate) fn split(&mut self) -> Self {
         self.messages -= 1;
-        Self { counters: self.counters.clone(), messages: 1, acking: 0, outcome: None }
+        Self { counters: self.counters.clone(), messages: 1, is_acking: false, outcome: None }
     }
 
     /// Records that only the confirmation of the acks is left.
     pub(crate) fn acking(mut self) -> Self {
-        (self.acking, self.outcome) = (self.messages, Some(Handled::Unconfirmed));
-        self.counters.update(|counts| counts.acking += self.acking);
+        self.is_acking = true;
+        self.counters.add(Event::Acking, self.messages);
         self
     }
 
@@ -204,16 +271,14 @@ impl InProgress {
 
 impl Drop for InProgress {
     fn drop(&mut self) {
-        let unfinished = if thread::panicking() { Handled::Failed } else { Handled::Stopped };
-        self.counters.update(|counts| {
-            counts.in_progress -= self.messages;
-            counts.acking -= self.acking;
-            counts.report.processed.count(self.outcome.unwrap_or(unfinished), self.messages);
-        });
+        let event = match self.outcome {
+            Some(Handled::Acked) if self.is_acking => Event::AckConfirmed,
+            _ if self.is_acking => Event::AckFailed,
+            Some(Handled::Acked) => Event::Acked,
+            Some(Handled::Unconfirmed) => Event::Unconfirmed,
+            None if !thread::panicking() => Event::Stopped,
+            Some(Handled::Failed) | None => Event::Failed,
+        };
+        self.counters.add(event, self.messages);
     }
-}
-
-fn lock(counts: &Mutex<Counts>) -> MutexGuard<'_, Counts> {
-    // No code that can panic runs under the lock.
-    counts.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -18,6 +18,13 @@ pub(crate) struct HandlerTasks {
 
 pub(crate) type Handler = ReusableBoxFuture<'static, ()>;
 
+/// When a future gets its first poll.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    AtOnce,
+    InTask,
+}
+
 impl HandlerTasks {
     pub(crate) fn new() -> Self {
         Self { tasks: JoinSet::new(), quick: 0, spare: None }
@@ -43,9 +50,13 @@ impl HandlerTasks {
         spare
     }
 
+    pub(crate) const fn next_start(&self) -> Start {
+        if self.quick >= QUICK_SERIES { Start::AtOnce } else { Start::InTask }
+    }
+
     /// After many quick futures, polls this one here, and gives it a task only if it waits. Never waits itself.
     pub(crate) async fn start(&mut self, mut handler: Handler) {
-        if self.quick >= QUICK_SERIES {
+        if self.next_start() == Start::AtOnce {
             // A sample is enough to notice slow ones, and the clock costs as much as a quick one.
             let ended = if self.quick.is_multiple_of(SAMPLE) {
                 first_poll(&mut handler).await

@@ -12,6 +12,7 @@ use crate::consumer::{
         context::HandlerContext,
         process::{HandlerFailure, PANICKED, Processed, Supervisor},
         report::{Counters, Handled, InProgress},
+        tasks::Start,
     },
     retry::RetryPolicy,
 };
@@ -50,8 +51,8 @@ impl Supervisor for Handlers {
         !is_closing
     }
 
-    fn may_begin(&self, _: &[Delivery]) -> bool {
-        !self.stop.is_cancelled()
+    fn may_begin(&self, _: &[Delivery], start: Start) -> bool {
+        start == Start::AtOnce || !self.stop.is_cancelled()
     }
 
     /// The invisible time is extended each time that half of what is left has passed. So a message that has waited in the buffer is extended

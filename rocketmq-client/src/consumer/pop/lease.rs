@@ -101,9 +101,16 @@ impl Outcome {
 
 impl ResponseLease {
     pub(super) fn new(source: &Source, peer: &Peer, records: usize) -> Arc<Self> {
-        let (broker, is_ordered) = (BrokerAddress { name: Arc::clone(&source.broker), peer: peer.clone() }, source.is_ordered());
+        let (broker, is_ordered) =
+            (BrokerAddress { name: Arc::clone(&source.broker), peer: peer.clone() }, source.is_ordered());
         let records = Mutex::new(Vec::with_capacity(records));
-        Arc::new(Self { broker, is_ordered, records, extension: tokio::sync::Mutex::default(), changed: Notify::new() })
+        Arc::new(Self {
+            broker,
+            is_ordered,
+            records,
+            extension: tokio::sync::Mutex::default(),
+            changed: Notify::new(),
+        })
     }
 
     /// Adds the next message of the response. It is part of the last record if it has the same handle.
@@ -254,7 +261,9 @@ impl LeasedRecord {
 impl Lease {
     /// Whether its record has no other message, and no queue waits for it. Its ack then needs nothing but its handle.
     pub(super) fn is_independent(&self) -> bool {
-        self.in_batch.is_none() && !self.record.response.is_ordered && !self.record.state(|state| state.is_batch)
+        self.in_batch.is_none()
+            && !self.record.response.is_ordered
+            && !self.record.state(|state| state.is_batch)
     }
 
     /// Sets the outcome of the message. Returns whether all messages of its record are settled now. One that needs a copy is

@@ -270,7 +270,11 @@ impl Poller {
                 && let Ok(Ok(Some(popped))) = operation::read::<PopRequest<'_>>(&response)
             {
                 let messages = poller.read(&popped, &source, &peer, None);
-                tracing::info!(broker = &*source.broker, messages = messages.len(), "late messages are returned");
+                tracing::info!(
+                    broker = &*source.broker,
+                    messages = messages.len(),
+                    "late messages are returned"
+                );
                 // Not counted: they may be those that were returned from the buffer.
                 messages.iter().for_each(|leased| poller.settle(&leased.lease, Outcome::Release));
             }

@@ -14,7 +14,7 @@ use super::{
     unordered::BatchTask,
 };
 use crate::{
-    message::{Message, validate},
+    message::Message,
     producer::{
         outcome::{error::SendError, receipt::SendReceipt},
         policy::options::SendOptions,
@@ -56,7 +56,6 @@ impl<'p> AutoSend<'p> {
             && batch::size_bound(&message) <= limits.max_bytes
             && deadline.remaining(began) > limits.max_delay.saturating_add(MAX_TURN)
             && message.sharding_key().is_none()
-            && validate::topic(message.topic()).is_ok()
             && may_share(producer, &message)
             && message.check_content(producer.settings.max_message_size).is_ok();
         let alone = |message| Self::Alone(send_alone(SendState::new(producer, message, options)));
@@ -64,7 +63,10 @@ impl<'p> AutoSend<'p> {
             return alone(message);
         };
         let entry = BatchEntry::new(message, began, deadline, in_progress);
-        Self::Joined(JoinedSend { producer, slot: producer.batcher.join(entry, Joining::Sent, runtime) })
+        match producer.batcher.join(entry, Joining::Sent, Some(runtime)) {
+            Ok(slot) => Self::Joined(JoinedSend { producer, slot }),
+            Err(invalid) => alone(invalid.0.message),
+        }
     }
 
     /// Waits until a broker has stored the message.

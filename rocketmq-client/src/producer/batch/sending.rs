@@ -8,7 +8,7 @@ use tracing::Instrument;
 
 use crate::{
     message::{
-        Message,
+        Message, UniqueKey,
         queue::{MessageQueue, RETRY_PREFIX},
     },
     producer::{
@@ -39,6 +39,8 @@ pub(super) struct BatchSender<'a> {
 pub(super) struct Sending<'a> {
     pub(super) sender: BatchSender<'a>,
     pub(super) entries: Vec<BatchEntry>,
+    /// Their ids, while a request is in flight.
+    ids: Vec<UniqueKey>,
 }
 
 /// Whether `message` can be a part of a batch, if its size allows it.
@@ -55,7 +57,7 @@ pub(super) fn waited<'p>(producer: &'p ProducerState, entry: &BatchEntry) -> Sen
     let mut send = SendState::new(producer, entry.message.clone(), options);
     send.is_accepted = true;
     send.clock = StageClock::start(Stage::Admission, entry.began);
-    send.message_id = entry.id.unwrap_or(send.message_id);
+    send.message_id = entry.id.as_deref().map_or(send.message_id, |id| *id);
     send
 }
 
@@ -76,7 +78,7 @@ impl<'a> BatchSender<'a> {
     }
 
     pub(super) const fn sending(self, entries: Vec<BatchEntry>) -> Sending<'a> {
-        Sending { sender: self, entries }
+        Sending { sender: self, entries, ids: Vec::new() }
     }
 
     /// Fails the messages that are still in the batch, and records its end.
@@ -114,7 +116,7 @@ impl<'a> BatchSender<'a> {
         if self.batch.origin != Origin::Send {
             for (entry, error) in entries.iter().zip(&mut errors) {
                 error.attach(entry.message.clone());
-                ObservedSend::continued(self.producer, &entry.message, entry.span.clone()).failed(error);
+                ObservedSend::continued(self.producer, &entry.message, entry.span()).failed(error);
             }
             self.producer.batcher.failed(&errors[0]);
             self.producer.batcher.finish(self.queue, &entries);
@@ -133,13 +135,13 @@ impl<'a> BatchSender<'a> {
     /// Shows the success of submitted messages to operators. Metrics alone need no receipts.
     fn observe(self, entries: &[BatchEntry], end: &BatchEnd) {
         let (producer, now) = (self.producer, Instant::now());
+        if producer.client.trace.is_none() && entries.iter().all(|entry| entry.span.is_none()) {
+            return producer
+                .metrics
+                .sent_each(entries[0].message.topic(), entries.iter().map(|entry| now - entry.began));
+        }
         for (index, entry) in entries.iter().enumerate() {
-            if producer.client.trace.is_some() || !entry.span.is_disabled() {
-                ObservedSend::continued(producer, &entry.message, entry.span.clone())
-                    .end(&entry.outcome(index, end));
-            } else {
-                producer.metrics.sent(entry.message.topic(), 1, now - entry.began);
-            }
+            ObservedSend::continued(producer, &entry.message, entry.span()).end(&entry.outcome(index, end));
         }
     }
 }
@@ -149,14 +151,14 @@ impl Sending<'_> {
     pub(super) async fn request(&mut self) -> BatchEnd {
         let (BatchSender { producer, queue, .. }, entries, began) =
             (self.sender, &mut self.entries, Instant::now());
-        let keys = entries.iter().map(|entry| entry.id).collect::<Option<Vec<_>>>();
-        let keys = keys.unwrap_or_else(|| producer.keys.several(entries.len(), began));
-        entries.iter_mut().zip(&keys).for_each(|(entry, id)| entry.id = Some(*id));
+        let earlier = entries.iter().map(|entry| entry.id.as_deref().copied()).collect::<Option<Vec<_>>>();
+        self.ids = earlier.unwrap_or_else(|| producer.keys.several(entries.len(), began));
+        let keys = &self.ids;
         let limited = entries.iter().map(|it| it.deadline).filter(|deadline| deadline.at().is_some());
         let deadline = limited.min_by_key(RequestDeadline::at).unwrap_or(RequestDeadline::never());
         let message = match &entries[..] {
             [only] => only.message.clone(),
-            several => batch::encode(several.iter().map(|it| &it.message), &keys),
+            several => batch::encode(several.iter().map(|it| &it.message), keys),
         };
         let options =
             SendOptions { deadline: Some(deadline), queue: queue.cloned(), ..SendOptions::default() };
@@ -169,9 +171,17 @@ impl Sending<'_> {
         }
         // While the send lasts, it counts as one of its messages.
         entries[0].in_progress = None;
-        let result = send.confirmed().instrument(entries[0].span.clone()).await;
+        let result = send.confirmed().instrument(entries[0].span()).await;
         entries[0].in_progress = Some(send.in_progress);
-        BatchEnd { keys, began, deadline, result }
+        if result.is_err() {
+            self.keep_ids();
+        }
+        BatchEnd { keys: mem::take(&mut self.ids), began, deadline, result }
+    }
+
+    /// Lets the messages have the ids of the request in flight, for a further request or their errors.
+    fn keep_ids(&mut self) {
+        self.entries.iter_mut().zip(&self.ids).for_each(|(entry, id)| entry.id = Some(Box::new(*id)));
     }
 
     /// Gives each message the outcome of the request.
@@ -211,6 +221,7 @@ impl Drop for Sending<'_> {
         if self.entries.is_empty() || !self.sender.batch.has_callers() {
             return;
         }
+        self.keep_ids();
         let interrupted = |entry| {
             let mut send = waited(self.sender.producer, entry);
             send.clock.enter(Stage::AwaitingResponse, send.now);

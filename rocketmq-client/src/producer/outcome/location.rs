@@ -25,10 +25,12 @@ impl MessageLocation {
     }
 
     /// The location of message `index` of a batch, if `self` is that of the batch. Its message id lists those of all messages.
+    #[inline]
     pub(crate) fn of_message(&self, index: usize) -> Self {
         let ids = &self.offset_message_id;
         // All ids of a broker have the same length.
-        let length = ids.find(',').unwrap_or(ids.len());
+        let is_usual = ids.as_bytes().get(USUAL_ID_LENGTH) == Some(&b',');
+        let length = if is_usual { USUAL_ID_LENGTH } else { ids.find(',').unwrap_or(ids.len()) };
         let start = index * (length + 1);
         Self {
             queue: self.queue.clone(),
@@ -61,6 +63,9 @@ impl MessageLocation {
         &self.offset_message_id
     }
 }
+
+/// That of an id with an IPv4 address.
+const USUAL_ID_LENGTH: usize = 32;
 
 impl fmt::Debug for MessageLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -70,6 +70,7 @@ pub struct SendReceipt {
 
 impl SendReceipt {
     /// The receipt for one message, if `self` is that for its batch.
+    #[inline]
     pub(crate) fn of_message(&self, part: &BatchPart) -> Self {
         let sent = ReceiptDetails {
             message_id: part.message_id,

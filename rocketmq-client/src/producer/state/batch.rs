@@ -2,6 +2,7 @@
 
 use std::{
     fmt, mem,
+    ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     task::{Context, Poll, Waker},
 };
@@ -22,8 +23,8 @@ use crate::{
 
 pub(crate) struct Batch {
     pub(crate) origin: Origin,
-    /// The deadline of the first message.
-    pub(super) deadline: RequestDeadline,
+    /// The deadlines of messages that may join: within a tenth of its remaining time from that of the first one.
+    deadlines: RangeInclusive<Option<Instant>>,
     /// Has a permit for each batch without keys of its topic that may be in flight before others wait.
     pub(crate) turns: Arc<Semaphore>,
     gathered: Mutex<Gathered>,
@@ -81,10 +82,10 @@ pub(crate) struct BatchEntry {
     pub(crate) began: Instant,
     pub(crate) deadline: RequestDeadline,
     pub(crate) in_progress: Option<TaskTrackerToken>,
-    /// That of a submitted message, which has no future to end it.
-    pub(crate) span: Span,
-    /// Set when it is first sent.
-    pub(crate) id: Option<UniqueKey>,
+    /// That of a submitted message, which has no future to end it. `None` if nobody listens.
+    pub(crate) span: Option<Box<Span>>,
+    /// Set once a request with it has failed. Boxed, because each byte of an entry costs time.
+    pub(crate) id: Option<Box<UniqueKey>>,
     /// An upper bound of its size in a batch, in bytes.
     pub(super) size: usize,
     /// Messages are numbered in the order in which they join.
@@ -111,6 +112,7 @@ pub(crate) struct BatchSlot {
 }
 
 impl BatchEntry {
+    #[inline(always)]
     pub(crate) fn new(
         message: Message,
         began: Instant,
@@ -118,7 +120,11 @@ impl BatchEntry {
         in_progress: TaskTrackerToken,
     ) -> Self {
         let (size, in_progress) = (batch::size_bound(&message), Some(in_progress));
-        Self { message, began, deadline, in_progress, span: Span::none(), id: None, size, number: 0 }
+        Self { message, began, deadline, in_progress, span: None, id: None, size, number: 0 }
+    }
+
+    pub(crate) fn span(&self) -> Span {
+        self.span.as_deref().map_or_else(Span::none, Span::clone)
     }
 
     pub(crate) fn key(&self) -> &str {
@@ -165,9 +171,10 @@ impl Batch {
         Template { turns, expected }: Template<'_>,
     ) -> BatchSlot {
         let (entries, slots) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
+        let (at, margin) = (first.deadline.at(), first.deadline.remaining(first.began) / 10);
         let batch = Arc::new(Self {
             origin,
-            deadline: first.deadline,
+            deadlines: at.map(|at| at - margin)..=at.map(|at| at.checked_add(margin).unwrap_or(at)),
             turns: Arc::clone(turns),
             gathered: Mutex::new(Gathered { entries, slots, ..Gathered::default() }),
             is_due: Notify::new(),
@@ -179,14 +186,18 @@ impl Batch {
         BatchSlot { batch, number, began, deadline, bytes }
     }
 
-    /// Adds a message. If the batch would then exceed `max_bytes`, it is [closed](Self::close) instead.
+    /// Adds a message. If its deadline differs or the batch would exceed `max_bytes`, that is [closed](Self::close) instead.
+    #[inline(always)]
     pub(super) fn try_add(
         self: Arc<Self>,
         entry: BatchEntry,
         max_bytes: usize,
     ) -> Result<BatchSlot, Box<BatchEntry>> {
         let mut gathered = lock(&self.gathered);
-        if gathered.is_complete || gathered.bytes + entry.size > max_bytes {
+        if gathered.is_complete
+            || gathered.bytes + entry.size > max_bytes
+            || !self.deadlines.contains(&entry.deadline.at())
+        {
             drop(gathered);
             self.close();
             return Err(Box::new(entry));
@@ -238,7 +249,16 @@ impl Batch {
     /// Tells the callers of `entries` that the request with them has succeeded.
     pub(crate) fn succeed(&self, entries: Vec<BatchEntry>, end: BatchEnd) {
         match self.stored.set((end, entries.iter().map(|entry| entry.number).collect())) {
-            Ok(()) => self.wake(entries.into_iter().map(|entry| (entry.number, None)).collect()),
+            Ok(()) => {
+                drop(entries);
+                self.wake(
+                    self.stored
+                        .get()
+                        .into_iter()
+                        .flat_map(|(_, numbers)| numbers)
+                        .map(|number| (*number, None)),
+                );
+            }
             Err((end, _)) => {
                 let outcomes =
                     Vec::from_iter(entries.iter().enumerate().map(|(index, it)| it.outcome(index, &end)));
@@ -253,16 +273,13 @@ impl Batch {
         entries: Vec<BatchEntry>,
         outcomes: impl IntoIterator<Item = Result<SendReceipt, SendError>>,
     ) {
-        self.wake(
-            entries
-                .into_iter()
-                .zip(outcomes)
-                .map(|(it, outcome)| (it.number, Some(Box::new(outcome))))
-                .collect(),
-        );
+        // The messages are dropped first, and not under the lock.
+        let ended =
+            entries.into_iter().zip(outcomes).map(|(it, outcome)| (it.number, Some(Box::new(outcome))));
+        self.wake(Vec::from_iter(ended));
     }
 
-    fn wake(&self, ended: Vec<(usize, OwnOutcome)>) {
+    fn wake(&self, ended: impl IntoIterator<Item = (usize, OwnOutcome)>) {
         let mut gathered = lock(&self.gathered);
         let wakers = Vec::from_iter(ended.into_iter().filter_map(|(number, outcome)| {
             mem::replace(&mut gathered.slots[number], SlotState { waker: None, outcome }).waker
@@ -274,6 +291,7 @@ impl Batch {
 
 impl Gathered {
     /// Returns the number of the message.
+    #[inline(always)]
     fn add(&mut self, entry: BatchEntry) -> usize {
         let number = self.slots.len();
         self.slots.push(SlotState::default());
@@ -284,6 +302,7 @@ impl Gathered {
 }
 
 impl BatchSlot {
+    #[inline]
     pub(crate) fn poll_outcome(&self, context: &Context<'_>) -> Poll<Result<SendReceipt, SendError>> {
         let (end, index) = match self.stored() {
             Some(stored) => stored,

@@ -4,16 +4,15 @@
 //! of their queue. One task sends the batches of a queue in order, and all unfinished messages of a key are in one queue.
 
 use std::{
-    collections::{BTreeSet, HashMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
-use rocketmq_transport::{Limit, RequestDeadline};
+use rocketmq_transport::Limit;
 use tokio::{
     runtime,
     sync::{Notify, Semaphore},
-    time::Instant,
 };
 
 use super::{
@@ -22,7 +21,7 @@ use super::{
     sharding_keys::{PausedKey, ShardingKeys},
 };
 use crate::{
-    message::queue::MessageQueue,
+    message::{MessageError, queue::MessageQueue, validate},
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
 };
 
@@ -87,7 +86,7 @@ pub(crate) struct Batcher {
 
 #[derive(Default)]
 struct BatcherState {
-    topics: HashMap<Arc<str>, TopicBatches>,
+    topics: BTreeMap<Arc<str>, TopicBatches>,
     submitted: Submitted,
 }
 
@@ -116,7 +115,7 @@ struct TopicBatches {
 #[derive(Default)]
 struct OpenBatch {
     batch: Weak<Batch>,
-    /// That of all its callers.
+    /// That of all callers of `send`.
     runtime: Option<runtime::Id>,
     /// The number of messages that have joined it, and so are expected for the next one.
     joined: usize,
@@ -149,21 +148,31 @@ impl Batcher {
         Self { limits, permits, requests, finished: Notify::new(), state: Mutex::default() }
     }
 
-    /// Adds a message without a key to the open batch of its topic, or to a new one if it does not fit there.
-    pub(crate) fn join(&self, entry: BatchEntry, joining: Joining, runtime: runtime::Id) -> BatchSlot {
+    /// Adds a message without a key to the open batch of its topic, or to a new one if it does not fit there, or has another `runtime`.
+    /// Returns it if its topic is invalid.
+    #[inline(always)]
+    pub(crate) fn join(
+        &self,
+        entry: BatchEntry,
+        joining: Joining,
+        runtime: Option<runtime::Id>,
+    ) -> Result<BatchSlot, Box<(BatchEntry, MessageError)>> {
         let BatcherState { topics, submitted } = &mut *lock(&self.state);
         let topic = match topics.get_mut(entry.message.topic()) {
             Some(topic) => topic,
-            None => topics.entry(entry.message.shared_topic().clone()).or_default(),
+            None => match validate::topic(entry.message.topic()) {
+                Ok(()) => topics.entry(entry.message.shared_topic().clone()).or_default(),
+                Err(error) => return Err(Box::new((entry, error))),
+            },
         };
         let template = Template { turns: &topic.turns, expected: 1 };
         let open = match joining {
             Joining::Sent => &mut topic.sent,
             Joining::Submitted => &mut topic.submitted,
-            Joining::SubmittedAlone => return self.add(None, entry, joining, submitted, template),
+            Joining::SubmittedAlone => return Ok(self.add(None, entry, joining, submitted, template)),
         };
         let last = open.batch.upgrade().filter(|last| {
-            let is_similar = open.runtime == Some(runtime);
+            let is_similar = open.runtime == runtime;
             if !is_similar {
                 last.close();
             }
@@ -171,10 +180,10 @@ impl Batcher {
         });
         let slot = self.add(last, entry, joining, submitted, Template { expected: open.joined, ..template });
         if slot.number == 0 {
-            (open.batch, open.runtime) = (Arc::downgrade(&slot.batch), Some(runtime));
+            (open.batch, open.runtime) = (Arc::downgrade(&slot.batch), runtime);
         }
         open.joined = slot.number + 1;
-        slot
+        Ok(slot)
     }
 
     /// Adds a submitted message with a key to the batches of `queue`.
@@ -204,6 +213,7 @@ impl Batcher {
     }
 
     /// Adds a message to the batch `last`. If it does not fit, that is closed, and it begins another one.
+    #[inline(always)]
     fn add(
         &self,
         last: Option<Arc<Batch>>,
@@ -213,13 +223,7 @@ impl Batcher {
         template: Template<'_>,
     ) -> BatchSlot {
         let joined = match last {
-            Some(last) if are_close(last.deadline, entry.deadline, entry.began) => {
-                last.try_add(entry, self.limits.max_bytes)
-            }
-            Some(last) => {
-                last.close();
-                Err(Box::new(entry))
-            }
+            Some(last) => last.try_add(entry, self.limits.max_bytes),
             None => Err(Box::new(entry)),
         };
         let slot = joined.unwrap_or_else(|entry| {
@@ -365,12 +369,6 @@ impl Default for TopicBatches {
             requires_key: false,
         }
     }
-}
-
-/// Whether the remaining times differ by at most a tenth of the longer one.
-fn are_close(one: RequestDeadline, other: RequestDeadline, now: Instant) -> bool {
-    let (one, other) = (one.remaining(now), other.remaining(now));
-    one.abs_diff(other) <= one.max(other) / 10
 }
 
 /// The number of batches of a topic in flight, after which those that are not full wait for a turn.

@@ -33,6 +33,12 @@ impl SendPermits {
         SendPermit { send, bytes: self.bytes.acquire_many(bytes).await.expect(NEVER_CLOSED) }
     }
 
+    /// The same if nobody has to wait.
+    pub(crate) fn try_take(&self, bytes: usize) -> Option<SendPermit<'_>> {
+        let send = self.sends.try_acquire().ok()?;
+        Some(SendPermit { send, bytes: self.bytes.try_acquire_many(self.charge(bytes)).ok()? })
+    }
+
     /// Returns the [forgotten](SendPermit::forget) permits for bodies of these sizes.
     pub(crate) fn release(&self, sizes: impl ExactSizeIterator<Item = usize>) {
         self.sends.add_permits(sizes.len());

@@ -68,7 +68,7 @@ pub(crate) struct QueueState {
 }
 
 /// Identifies a queue from when it is added to a buffer until it is removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct QueueId {
     pub(super) number: u64,
     /// The index of its topic in the consumer.
