@@ -68,6 +68,7 @@ pub(super) struct PollSettings {
 pub(super) struct Poll<'a> {
     pub(super) source: &'a Source,
     pub(super) monitor: &'a SourceMonitor,
+    pub(super) starts: &'a BrokerStarts,
     pub(super) attempt_id: &'a str,
     pub(super) peer: &'a Peer,
     pub(super) poll_time: Duration,
@@ -86,11 +87,10 @@ impl Poller {
     pub(super) async fn poll(
         &self,
         poll: Poll<'_>,
-        starts: &BrokerStarts,
         credit: &Credit<'_, LeaseBuffer>,
     ) -> Result<Popped, ReceiveError> {
         let connect_within = call_options(poll.poll_time, credit).connect_within;
-        let start = starts.position(poll.monitor, poll.peer, connect_within).await?;
+        let start = poll.starts.position(poll.monitor, poll.peer, connect_within).await?;
         poll.monitor.positioned();
         match self.pop(poll, start, credit).await {
             Ok(popped) => Ok(popped),

@@ -64,9 +64,15 @@ impl Poller {
             last_in_route = Instant::now();
             let usual = if unsettled.is_empty() { self.settings.common.poll_time } else { Duration::ZERO };
             let poll_time = monitor.poll_time(usual);
-            let request =
-                Poll { source: &source, monitor: &monitor, attempt_id: &attempt_id, peer: &peer, poll_time };
-            let pause = match self.receive(request, &starts, credit, &mut backlog, &mut unsettled).await {
+            let request = Poll {
+                source: &source,
+                monitor: &monitor,
+                starts: &starts,
+                attempt_id: &attempt_id,
+                peer: &peer,
+                poll_time,
+            };
+            let pause = match self.receive(request, credit, &mut backlog, &mut unsettled).await {
                 Ok(interval) => {
                     pauses.reset();
                     attempt_id = source.new_attempt_id();
@@ -92,13 +98,12 @@ impl Poller {
     async fn receive(
         &self,
         poll: Poll<'_>,
-        starts: &BrokerStarts,
         credit: Credit<'_, LeaseBuffer>,
         backlog: &mut Backlog,
         unsettled: &mut Vec<LeasedRecord>,
     ) -> Result<Duration, ReceiveError> {
         let flight = backlog.depth.begin(Instant::now());
-        let popped = self.poll(poll, starts, &credit).await?;
+        let popped = self.poll(poll, &credit).await?;
         poll.monitor.responded();
         self.learn(backlog, flight, &popped);
         // A broker may respond at once that it has no message.
@@ -108,7 +113,7 @@ impl Poller {
         if backlog.rest == 0 {
             backlog.depth.rest();
         } else if backlog.depth.requests() > 1 {
-            Box::pin(self.pop_ahead(poll, starts, backlog)).await?;
+            Box::pin(self.pop_ahead(poll, backlog)).await?;
         }
         Ok(interval)
     }
@@ -162,12 +167,7 @@ impl Poller {
     /// Keeps further requests in flight while the broker has a backlog and the application keeps up. No broker holds them.
     ///
     /// All are awaited, also after a failure, because their messages are lent to this consumer.
-    async fn pop_ahead(
-        &self,
-        poll: Poll<'_>,
-        starts: &BrokerStarts,
-        backlog: &mut Backlog,
-    ) -> Result<(), ReceiveError> {
+    async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut Backlog) -> Result<(), ReceiveError> {
         let (poll, mut in_flight, mut result) =
             (Poll { poll_time: Duration::ZERO, ..poll }, FuturesUnordered::new(), Ok(()));
         loop {
@@ -175,7 +175,7 @@ impl Poller {
                 && let Some(credit) = self.reserve_ahead(poll, backlog, in_flight.len())
             {
                 let flight = backlog.depth.begin(Instant::now());
-                in_flight.push(async move { (self.poll(poll, starts, &credit).await, credit, flight) });
+                in_flight.push(async move { (self.poll(poll, &credit).await, credit, flight) });
             }
             match in_flight.next().await {
                 Some((Ok(mut popped), credit, flight)) => {

@@ -60,7 +60,11 @@ impl BatchTask {
 
     /// Waits until the batch is full, or its delay has passed and it is its turn.
     async fn gather(&self) -> Option<OwnedSemaphorePermit> {
-        let max_delay = self.producer.batcher.limits.max_delay;
+        let mut max_delay = self.producer.batcher.limits.max_delay;
+        if self.batch.origin != Origin::Send {
+            // A send that has too little time for the delay joins no batch.
+            max_delay = max_delay.min(self.producer.settings.timeout / 2);
+        }
         let turn = async {
             if max_delay.is_zero() {
                 // Other callers that are ready join meanwhile.

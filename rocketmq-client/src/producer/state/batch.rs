@@ -45,14 +45,6 @@ pub(crate) enum Origin {
     Submit(u64),
 }
 
-/// What a new batch takes over from its topic.
-#[derive(Clone, Copy)]
-pub(super) struct Template<'a> {
-    pub(super) turns: &'a Arc<Semaphore>,
-    /// The number of messages to make room for.
-    pub(super) expected: usize,
-}
-
 #[derive(Default)]
 struct Gathered {
     /// The messages that have not been taken out.
@@ -164,11 +156,12 @@ impl BatchEnd {
 }
 
 impl Batch {
-    /// A batch that begins with `first`.
+    /// A batch that begins with `first`, and has room for `expected` messages.
     pub(super) fn begin(
         origin: Origin,
         first: BatchEntry,
-        Template { turns, expected }: Template<'_>,
+        turns: &Arc<Semaphore>,
+        expected: usize,
     ) -> BatchSlot {
         let (entries, slots) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
         let (at, margin) = (first.deadline.at(), first.deadline.remaining(first.began) / 10);

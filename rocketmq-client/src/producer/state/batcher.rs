@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::{
-    batch::{Batch, BatchEntry, BatchSlot, Origin, Template, lock},
+    batch::{Batch, BatchEntry, BatchSlot, Origin, lock},
     permits::SendPermits,
     sharding_keys::{PausedKey, ShardingKeys},
 };
@@ -59,7 +59,7 @@ use crate::{
 #[non_exhaustive]
 pub struct AutoBatch {
     /// How long a batch waits for further messages after its first one. Default zero: only messages that are ready together
-    /// share a batch.
+    /// share a batch. Submitted messages wait for at most half of their `timeout`.
     pub max_delay: Duration,
     /// The maximum size of a batch in bytes, with properties. Default 128 KiB. The producer's `max_message_size` is a limit as well.
     pub max_bytes: usize,
@@ -165,11 +165,12 @@ impl Batcher {
                 Err(error) => return Err(Box::new((entry, error))),
             },
         };
-        let template = Template { turns: &topic.turns, expected: 1 };
+        let mut begin =
+            |first, expected| Batch::begin(submitted.origin(joining), first, &topic.turns, expected);
         let open = match joining {
             Joining::Sent => &mut topic.sent,
             Joining::Submitted => &mut topic.submitted,
-            Joining::SubmittedAlone => return Ok(self.add(None, entry, joining, submitted, template)),
+            Joining::SubmittedAlone => return Ok(self.add(None, entry, joining, |first| begin(first, 1))),
         };
         let last = open.batch.upgrade().filter(|last| {
             let is_similar = open.runtime == runtime;
@@ -178,7 +179,7 @@ impl Batcher {
             }
             is_similar
         });
-        let slot = self.add(last, entry, joining, submitted, Template { expected: open.joined, ..template });
+        let slot = self.add(last, entry, joining, |first| begin(first, open.joined));
         if slot.number == 0 {
             (open.batch, open.runtime) = (Arc::downgrade(&slot.batch), runtime);
         }
@@ -198,39 +199,35 @@ impl Batcher {
         } else if !topic.keys.begin(entry.key(), queue) {
             return Queued::Moved(Box::new(entry));
         }
-        let template = Template { turns: &topic.turns, expected: 1 };
+        let mut begin =
+            |first, expected| Batch::begin(submitted.origin(joining), first, &topic.turns, expected);
         let Some(batches) = topic.ordered.get_mut(queue) else {
-            let slot = self.add(None, entry, joining, submitted, template);
+            let slot = self.add(None, entry, joining, |first| begin(first, 1));
             topic.ordered.insert(queue.clone(), VecDeque::from([Arc::clone(&slot.batch)]));
             return Queued::First(slot);
         };
         let last = batches.back().filter(|_| joining != Joining::SubmittedAlone).cloned();
-        let slot = self.add(last, entry, joining, submitted, template);
+        let slot = self.add(last, entry, joining, |first| begin(first, 1));
         if slot.number == 0 {
             batches.push_back(Arc::clone(&slot.batch));
         }
         Queued::Behind(slot)
     }
 
-    /// Adds a message to the batch `last`. If it does not fit, that is closed, and it begins another one.
+    /// Adds a message to the batch `last`. If it does not fit, that is closed, and `begin` gets the message.
     #[inline(always)]
     fn add(
         &self,
         last: Option<Arc<Batch>>,
         entry: BatchEntry,
         joining: Joining,
-        submitted: &mut Submitted,
-        template: Template<'_>,
+        begin: impl FnOnce(BatchEntry) -> BatchSlot,
     ) -> BatchSlot {
         let joined = match last {
             Some(last) => last.try_add(entry, self.limits.max_bytes),
             None => Err(Box::new(entry)),
         };
-        let slot = joined.unwrap_or_else(|entry| {
-            let origin =
-                if joining == Joining::Sent { Origin::Send } else { Origin::Submit(submitted.begin()) };
-            Batch::begin(origin, *entry, template)
-        });
+        let slot = joined.unwrap_or_else(|entry| begin(*entry));
         if slot.number + 1 >= self.limits.max_messages || joining == Joining::SubmittedAlone {
             slot.batch.close();
         }
@@ -349,11 +346,14 @@ impl Batcher {
 }
 
 impl Submitted {
-    /// Returns the number of a new batch.
-    fn begin(&mut self) -> u64 {
+    /// The origin of a new batch. One of submitted messages is unfinished from now on.
+    fn origin(&mut self, joining: Joining) -> Origin {
+        if joining == Joining::Sent {
+            return Origin::Send;
+        }
         self.unfinished.insert(self.next);
         self.next += 1;
-        self.next - 1
+        Origin::Submit(self.next - 1)
     }
 }
 

@@ -274,7 +274,7 @@ pub(crate) const CODES: [CodeText; 37] = [
         code: "RMQ-C23",
         meaning: "A message was not sent, because it would overtake a submitted message with the same sharding key that \
                   has failed. While 65,536 keys of a topic are paused, this applies to all of its keys.",
-        developer: "Call `resume_key`, and submit the failed messages again in their order. If the first failure is \
+        developer: "Call `resume_key`, and submit the failed messages (`SendError::message`) again in their order. `paused_keys` lists the keys. If the first failure is \
                     `Unknown`, wait for its `late_outcome` before.",
         operator: "Find the failure of a send to this topic just before. The key stays paused until the program resumes it.",
     },
