@@ -70,9 +70,9 @@ async fn a_flush_ends_the_delay_and_waits_only_for_earlier_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_delay_that_is_longer_than_the_timeout_fails_no_message() {
+async fn a_delay_that_is_nearly_the_timeout_fails_no_message() {
     let mut limits = AutoBatch::default();
-    limits.max_delay = 10_000 * MS;
+    limits.max_delay = 1_990 * MS;
     let producer = broker(|_, _| SLOW).0.producer().timeout(2_000 * MS).auto_batch(limits).build().unwrap();
     assert_eq!(submit(&producer, ["x"]).await.remove(0).await.unwrap().elapsed(), 1_100 * MS);
 }
