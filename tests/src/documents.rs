@@ -36,6 +36,7 @@ documents! {
     ConsumerFigures = "docs/performance/consumers.md",
     AdminFigures = "docs/performance/admin.md",
     GroupFigures = "docs/performance/groups.md",
+    NetworkFigures = "docs/performance/network.md",
     OffsetFigures = "docs/performance/offsets.md",
     ProducerFigures = "docs/performance/producers.md",
     TlsFigures = "docs/performance/tls.md",
