@@ -194,6 +194,22 @@ async fn the_messages_of_a_rejected_batch_are_sent_alone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_send_that_was_dropped_is_not_repeated_after_the_rejection_of_its_batch() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let broker = network.peer("a:1", |request, _| match is_batch(request) {
+        true => Reply::Answer(100 * MS, 13, "illegal"),
+        false => STORED,
+    });
+    let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
+    let [dropped, kept] = ["dropped", "kept"].map(|body| producer.send(Message::new("orders", body)));
+    let (dropped, kept) = join(tokio::time::timeout(50 * MS, dropped), kept).await;
+    assert!(dropped.is_err() && kept.is_ok());
+    sleep(100 * MS).await;
+    assert_eq!(Vec::from_iter(broker.seen(SEND).iter().map(|it| contains(it, "dropped"))), [true, false]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_message_is_sent_again_alone_if_it_was_rejected_alone_or_its_batch_may_be_stored() {
     for (reply, messages, certainty) in
         [(answer(13, "illegal"), 1, Certainty::Refused), (answer(1, "an exception"), 2, Certainty::Unknown)]

@@ -53,7 +53,9 @@ impl BatchTask {
             return sending.end(end);
         }
         let now = Instant::now();
-        let left = sending.end_except(&end, |entry| plan::is_worth_starting(entry.deadline.remaining(now)));
+        let left = sending.end_except(&end, |entry| {
+            self.batch.is_wanted(entry) && plan::is_worth_starting(entry.deadline.remaining(now))
+        });
         let singles = Vec::from_iter(left.into_iter().map(|entry| self.sender().sending(vec![entry])));
         join_all(singles.into_iter().map(send_alone)).await;
     }

@@ -63,6 +63,8 @@ struct Gathered {
 struct SlotState {
     waker: Option<Waker>,
     outcome: OwnOutcome,
+    /// Whether the caller of a send has dropped its future.
+    has_left: bool,
 }
 
 /// The outcome of a message, if it has one that is not in [`Batch::stored`].
@@ -212,6 +214,11 @@ impl Batch {
         !mem::replace(&mut lock(&self.gathered).has_task, true)
     }
 
+    /// Whether `entry` was submitted, or its caller still waits.
+    pub(crate) fn is_wanted(&self, entry: &BatchEntry) -> bool {
+        !lock(&self.gathered).slots[entry.number].has_left
+    }
+
     /// Accepts no more messages, and takes out those that it has.
     pub(crate) fn take(&self) -> Vec<BatchEntry> {
         let mut gathered = lock(&self.gathered);
@@ -275,7 +282,9 @@ impl Batch {
     fn wake(&self, ended: impl IntoIterator<Item = (usize, OwnOutcome)>) {
         let mut gathered = lock(&self.gathered);
         let wakers = Vec::from_iter(ended.into_iter().filter_map(|(number, outcome)| {
-            mem::replace(&mut gathered.slots[number], SlotState { waker: None, outcome }).waker
+            let slot = &mut gathered.slots[number];
+            slot.outcome = outcome;
+            slot.waker.take()
         }));
         drop(gathered);
         wakers.into_iter().for_each(Waker::wake);
@@ -333,6 +342,7 @@ impl Drop for BatchSlot {
         let index = gathered.entries.binary_search_by_key(&self.number, |entry| entry.number);
         let withdrawn = index.map(|index| gathered.entries.remove(index));
         gathered.bytes -= withdrawn.as_ref().map_or(0, |entry| entry.size);
+        gathered.slots[self.number].has_left = true;
         gathered.callers -= 1;
         let is_abandoned = gathered.callers == 0;
         gathered.is_complete |= is_abandoned;
