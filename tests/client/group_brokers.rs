@@ -74,6 +74,8 @@ pub(crate) struct Brokers {
     /// Offset 0 is named only for a [young](Queue::is_young) queue, as in version 5. Otherwise also for an empty one, as in version 4.
     pub(crate) names_zero_only_if_young: bool,
     pub(crate) responses: PullResponses,
+    /// Whether the responses to pulls have an `offsetDelta`, as those of a static topic do.
+    pub(crate) has_static_topics: bool,
     /// Wakes the held POPs, because a message or a lease is new.
     pub(crate) changed: Arc<Notify>,
     /// Wakes all connections, because a server has stopped.
@@ -371,6 +373,7 @@ impl Brokers {
             ("nextBeginOffset", next),
             ("minOffset", first),
             ("maxOffset", end),
+            (if self.has_static_topics { "offsetDelta" } else { "topicSysFlag" }, 0),
         ];
         Response { header: Box::new(header(fields)), body: body.into(), ..status(code, remark) }
     }

@@ -92,6 +92,14 @@ async fn the_setting_limits_the_depth() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_static_topic_has_one_pull_in_flight() {
+    let (cluster, host) = backlog(1_000, PullResponses::Limited(32));
+    cluster.brokers().has_static_topics = true;
+    consume(&member(&host).build().unwrap(), 0..1_000, Duration::ZERO).await;
+    assert_eq!(host.take_depth(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_or_idle_consumer_makes_the_requests_of_one_without_pipelining() {
     let mut requests = Vec::new();
     for limit in [1, 16] {
