@@ -11,6 +11,8 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct Depth {
     responses: f64,
+    /// The number of responses that have gone into the buffer.
+    received: u64,
     /// The shortest recent round trip, and when it was measured.
     shortest: Option<(Duration, Instant)>,
     /// At the last response.
@@ -43,8 +45,20 @@ impl Depth {
         Flight { sent: now, before: self.last }
     }
 
-    /// Records a response at `now`, by when the application has `taken` that many responses in all. One that is partly taken counts in part.
-    pub(super) fn end(&mut self, Flight { sent, before }: Flight, taken: f64, now: Instant) {
+    /// Counts a response whose messages go into the buffer.
+    pub(super) const fn add_response(&mut self) {
+        self.received += 1;
+    }
+
+    /// Records the end of a request at `now`, when the buffer has `buffered` messages, and a response has `per_response`.
+    pub(super) fn end(
+        &mut self,
+        Flight { sent, before }: Flight,
+        buffered: usize,
+        per_response: usize,
+        now: Instant,
+    ) {
+        let taken = self.received as f64 - buffered as f64 / per_response as f64;
         let round_trip = now - sent;
         self.shortest.take_if(|(shortest, at)| round_trip <= *shortest || now - *at > ROUND_TRIP_LIFE);
         let (shortest, _) = *self.shortest.get_or_insert((round_trip, now));
@@ -81,12 +95,13 @@ mod tests {
     /// The depth after each of eight rounds. In a round, all requests take the `round_trip` for their number, and the application takes up to
     /// `max_taken` responses.
     fn depths(depth: &mut Depth, round_trip: impl Fn(u32) -> Duration, max_taken: f64) -> [usize; 8] {
-        let (mut now, mut taken) = (Instant::now(), 0.0);
+        let (mut now, mut buffered) = (Instant::now(), 0);
         [(); 8].map(|()| {
             let (requests, flight) = (depth.requests() as u32, depth.begin(now));
             now += round_trip(requests);
-            taken += f64::from(requests).min(max_taken);
-            depth.end(flight, taken, now);
+            (0..requests).for_each(|_| depth.add_response());
+            buffered += (2.0 * (f64::from(requests) - max_taken)).max(0.0) as usize;
+            depth.end(flight, buffered, 2, now);
             depth.requests()
         })
     }

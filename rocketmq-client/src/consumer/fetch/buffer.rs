@@ -9,12 +9,12 @@ mod signals;
 mod stored;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    hash::{BuildHasherDefault, Hasher},
+    collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,
 };
 
+use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
 use self::ready_list::ReadyList;
@@ -37,7 +37,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Buffer {
     rules: BufferRules,
-    queues: HashMap<QueueId, Box<Slot>, BuildHasherDefault<NumberHasher>>,
+    queues: FxHashMap<QueueId, Box<Slot>>,
     /// Without the queues that only hold a message of an operator.
     names: BTreeMap<MessageQueue, QueueId>,
     next_number: u64,
@@ -80,28 +80,6 @@ struct Slot {
     is_expired: bool,
 }
 
-/// Hashes numbers that the buffer has chosen itself. Each message looks its queue up several times.
-#[derive(Default)]
-struct NumberHasher(u64);
-
-impl Hasher for NumberHasher {
-    fn write(&mut self, bytes: &[u8]) {
-        bytes.iter().for_each(|byte| self.write_u64((*byte).into()));
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        self.0 = (self.0 ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    }
-
-    fn write_usize(&mut self, number: usize) {
-        self.write_u64(number as u64);
-    }
-
-    fn finish(&self) -> u64 {
-        self.0
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Move {
     Seek(QueuePosition),
@@ -121,7 +99,7 @@ impl Buffer {
     pub(crate) fn new(rules: BufferRules) -> Self {
         Self {
             rules,
-            queues: HashMap::default(),
+            queues: FxHashMap::default(),
             names: BTreeMap::new(),
             next_number: 0,
             ready: ReadyList::default(),

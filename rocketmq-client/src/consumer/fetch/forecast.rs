@@ -13,8 +13,6 @@ pub(super) struct Forecast {
     pub(super) depth: Depth,
     /// `None` while the offsets of later pulls cannot be predicted.
     pub(super) stride: Option<Stride>,
-    /// The number of responses that have gone into the buffer.
-    responses: u64,
 }
 
 /// The expected size of a response.
@@ -37,13 +35,12 @@ pub(super) struct Asked {
 impl Forecast {
     /// Records the round trip of a pull that has ended at `now`, when the queue has `buffered` messages.
     pub(super) fn arrived(&mut self, asked: Asked, buffered: usize, now: Instant) {
-        let untaken = buffered as f64 / self.stride.map_or(MAX_BATCH, |stride| stride.messages) as f64;
-        self.depth.end(asked.flight, self.responses as f64 - untaken, now);
+        self.depth.end(asked.flight, buffered, self.stride.map_or(MAX_BATCH, |stride| stride.messages), now);
     }
 
     /// Learns from a response of `bytes` bytes that goes into the buffer.
     pub(super) fn learn(&mut self, asked: Asked, pulled: &Pulled, bytes: usize) {
-        self.responses += 1;
+        self.depth.add_response();
         let (messages, offsets) = (pulled.entries.len(), pulled.next_offset.saturating_sub(asked.offset));
         // Neither the end of the queue nor a small request shows the limits of the broker.
         let was_small = self.stride.is_some_and(|stride| asked.messages < stride.messages.min(messages + 1));

@@ -53,8 +53,7 @@ impl<'a> PullTarget<'a> {
         offset: i64,
         messages: usize,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
-        let mut request = self.request(offset, &self.queue.topic().settings.filter);
-        request.max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
+        let mut request = self.request_for(offset, messages);
         request.sys_flag |= PullRequest::SUSPEND;
         request.suspend_ms = millis(self.options.suspend);
         self.send(request, self.options).await
@@ -66,9 +65,7 @@ impl<'a> PullTarget<'a> {
         offset: i64,
         messages: usize,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
-        let mut request = self.request(offset, &self.queue.topic().settings.filter);
-        request.max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
-        self.send(request, options_with(Duration::ZERO)).await
+        self.send(self.request_for(offset, messages), options_with(Duration::ZERO)).await
     }
 
     /// Asks for the first message from `offset` on that passes `filter`. The broker responds at once.
@@ -78,6 +75,11 @@ impl<'a> PullTarget<'a> {
         filter: &'a MessageFilter,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
         self.send(self.request(offset, filter), self.options).await
+    }
+
+    fn request_for(&self, offset: i64, messages: usize) -> PullRequest<'a> {
+        let max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
+        PullRequest { max_messages, ..self.request(offset, &self.queue.topic().settings.filter) }
     }
 
     fn request(&self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {

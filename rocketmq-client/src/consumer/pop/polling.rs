@@ -31,9 +31,7 @@ use crate::{
 #[derive(Default)]
 struct Backlog {
     depth: Depth,
-    /// The number of those that had messages.
-    responses: u64,
-    /// The length of the last one.
+    /// The length of the last one that had messages.
     bytes: usize,
     /// The messages that were left after the last one.
     rest: usize,
@@ -217,12 +215,12 @@ impl Poller {
 
     /// Records a response before its messages go into the buffer. Returns the time.
     fn learn(&self, backlog: &mut Backlog, flight: Flight, popped: &Popped) -> Instant {
-        let (now, untaken) =
-            (Instant::now(), self.window.read(Buffered::size).messages as f64 / MAX_BATCH as f64);
+        let now = Instant::now();
         backlog.rest = popped.rest;
         if popped.bytes > 0 {
-            backlog.depth.end(flight, backlog.responses as f64 - untaken, now);
-            (backlog.responses, backlog.bytes) = (backlog.responses + 1, popped.bytes);
+            backlog.depth.end(flight, self.window.read(Buffered::size).messages, MAX_BATCH, now);
+            backlog.depth.add_response();
+            backlog.bytes = popped.bytes;
         }
         now
     }
