@@ -2,10 +2,10 @@
 
 #[cfg(test)]
 mod calls;
-#[path = "../../rocketmq-client/src/bin/rmq/explain/causes.rs"]
+#[path = "../../rocketmq-client/src/bin/rmq/commands/explain/causes.rs"]
 mod causes;
 mod check;
-#[path = "../../rocketmq-client/src/bin/rmq/explain/codes.rs"]
+#[path = "../../rocketmq-client/src/bin/rmq/commands/explain/codes.rs"]
 mod codes;
 #[cfg(test)]
 mod examples;

@@ -21,10 +21,7 @@ mod reference_json;
 
 use std::{env, fs, path::Path};
 
-use self::{
-    client::{address, compatibility, message, protocol},
-    rmq::{json, table},
-};
+use self::client::{address, compatibility, message, protocol};
 
 /// Defines the program of a target. Without cargo-fuzz, it checks its seeds.
 #[macro_export]
@@ -75,8 +72,8 @@ mod client {
     }
 }
 
-#[path = "../../../rocketmq-client/src/bin/rmq"]
-mod rmq {
+#[path = "../../../rocketmq-client/src/bin/rmq/output"]
+mod output {
     #![allow(unused, reason = "the rest of the program is missing")]
 
     pub(crate) mod json;

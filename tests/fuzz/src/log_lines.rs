@@ -7,31 +7,31 @@ use serde_json::json;
 use self::{analysis::Analysis, explanation::Explanation, line::Line};
 use crate::assert_one_short_line;
 
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/analysis.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/analysis.rs"]
 mod analysis;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/causes.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/causes.rs"]
 mod causes;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/codes.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/codes.rs"]
 mod codes;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/diagnosis.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/diagnosis.rs"]
 mod diagnosis;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/error_text.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/error_text.rs"]
 mod error_text;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/explanation.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/explanation.rs"]
 mod explanation;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/failure.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/failure.rs"]
 mod failure;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/fields.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/fields.rs"]
 mod fields;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/html.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/html.rs"]
 mod html;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/line.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/line.rs"]
 mod line;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/text.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/text.rs"]
 mod text;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/time.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/time.rs"]
 mod time;
-#[path = "../../../rocketmq-client/src/bin/rmq/explain/timeline.rs"]
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/timeline.rs"]
 mod timeline;
 
 /// Every line and failure is counted. No text of a log becomes a control sequence, markup or shell syntax.

@@ -1,0 +1,191 @@
+//! `rmq consume`.
+
+mod ack_line;
+pub(super) mod args;
+mod group;
+mod output;
+mod pop;
+mod pull;
+mod settlement;
+mod source;
+mod watch;
+
+use std::{num::NonZeroUsize, process::ExitCode, time::Duration};
+
+use rocketmq_client::{CorruptMessage, CorruptMessageKind, MessageFilter, QueuePosition, ReceiveError};
+use rocketmq_transport::ErrorChain;
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    ack_line::AckWriter,
+    args::{ConsumeArgs, ModeArg},
+    group::GroupSource,
+    output::LineWrite,
+    pop::PopSource,
+    pull::PullSource,
+    source::{MessageSource, SourceReport as _},
+    watch::StatusWatch,
+};
+use crate::{
+    error::{CommandError, INCOMPLETE},
+    input::time::OffsetPoint,
+    output::{message::LineFormat, stderr},
+    signals,
+};
+
+/// Receives messages and writes each to standard output.
+pub(crate) async fn run(args: ConsumeArgs) -> Result<ExitCode, CommandError> {
+    if let Some(reason) = args.conflict() {
+        return Err(CommandError::usage(reason));
+    }
+    if args.filter.as_ref().is_some_and(|tags| tags.replace("||", "").contains([',', '|', '=', '<', '>'])) {
+        stderr::print("warning: --filter takes tags that are separated by ||; for an expression use --sql");
+    }
+    let interrupt = signals::interrupts()?;
+    let ack_writer = args.report_acks.then(|| AckWriter { interrupt: interrupt.clone() });
+    match args.mode {
+        ModeArg::Pop => consume(PopSource::new(&args, ack_writer)?, &args, &interrupt).await,
+        ModeArg::Pull => consume(PullSource::new(&args)?, &args, &interrupt).await,
+        ModeArg::Group => consume(GroupSource::new(&args)?, &args, &interrupt).await,
+    }
+}
+
+async fn consume(
+    source: impl MessageSource,
+    args: &ConsumeArgs,
+    interrupt: &CancellationToken,
+) -> Result<ExitCode, CommandError> {
+    let format = LineFormat { output: args.output, body: args.body };
+    let mut run =
+        ConsumeRun { source, format, count: args.count, idle_timeout: args.idle_timeout(), written: 0 };
+    let watch = run.source.watch();
+    let ended = tokio::select! {
+        ended = run.until_done(&watch, interrupt) => ended,
+        error = watch.report((!args.wait_for_topic).then_some(ROUTE_TIMEOUT)) => Err(error),
+    };
+    let report = run.source.finish().await;
+    stderr::print(&format!("messages written: {}, {report}", run.written));
+    ended?;
+    let is_complete = args.count.is_none_or(|count| run.written == count) && report.is_complete();
+    Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
+}
+
+/// The filter in the notation of the Java client. `*` stands for all messages.
+fn filter(args: &ConsumeArgs) -> MessageFilter {
+    if let Some(expression) = &args.sql {
+        return MessageFilter::Sql(expression.trim().to_owned());
+    }
+    match args.filter.as_deref().map_or("*", str::trim) {
+        "*" => MessageFilter::All,
+        // mqadmin compares the members of a group by the exact text.
+        tags if args.mode == ModeArg::Group => MessageFilter::TagExpression(tags.into()),
+        tags => MessageFilter::tags(tags.split("||").map(str::trim)),
+    }
+}
+
+const fn position(from: OffsetPoint) -> QueuePosition {
+    match from {
+        OffsetPoint::Earliest => QueuePosition::Earliest,
+        OffsetPoint::Latest => QueuePosition::Latest,
+        OffsetPoint::Time(time) => QueuePosition::Time(time),
+    }
+}
+
+fn warn_of_unreadable(error: &CorruptMessage, consequence: &str) {
+    let remedy = if error.kind() == CorruptMessageKind::TooLarge { " (see --max-body-bytes)" } else { "" };
+    stderr::print(&format!("warning: {}{remedy}; {consequence}", ErrorChain::new(error)));
+}
+
+struct ConsumeRun<S> {
+    source: S,
+    format: LineFormat,
+    /// The number of messages after which the run ends.
+    count: Option<u64>,
+    /// The time without a message after which the run ends.
+    idle_timeout: Option<Duration>,
+    written: u64,
+}
+
+impl<S: MessageSource> ConsumeRun<S> {
+    /// Writes messages until one of the limits or an interrupt.
+    ///
+    /// # Errors
+    ///
+    /// The topic cannot be consumed, or standard output cannot be written.
+    async fn until_done(
+        &mut self,
+        watch: &StatusWatch,
+        interrupt: &CancellationToken,
+    ) -> Result<(), CommandError> {
+        loop {
+            let left = self.count.map_or(MAX_BATCH, |count| (count - self.written).min(MAX_BATCH));
+            let Some(max) = NonZeroUsize::new(left as usize) else { return Ok(()) };
+            let Some(next) = interrupt.run_until_cancelled(self.next(max, watch)).await else {
+                return watch.check();
+            };
+            let Some(messages) = next? else { return Ok(()) };
+            if !self.write(messages, interrupt).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Writes a line for each message, and settles it. Returns false after an interrupt.
+    async fn write(
+        &mut self,
+        messages: Vec<S::Message>,
+        interrupt: &CancellationToken,
+    ) -> Result<bool, CommandError> {
+        let mut write = LineWrite::begin(messages.iter().map(|message| self.format.line(message)).collect());
+        let (count, mut messages) = (messages.len(), messages.into_iter());
+        let ended = loop {
+            let waited = interrupt.run_until_cancelled(write.wait()).await;
+            let new = write.written() - (count - messages.len());
+            for message in messages.by_ref().take(new) {
+                self.written += 1;
+                self.source.add_written(message).await;
+            }
+            match waited {
+                Some(Ok(false)) => {}
+                Some(ended) => break ended,
+                None => break Ok(false),
+            }
+        };
+        drop(write);
+        messages.for_each(|message| self.source.add_unwritten(message));
+        ended
+    }
+
+    /// The next messages, up to `max`; none after the time limit.
+    async fn next(
+        &mut self,
+        max: NonZeroUsize,
+        watch: &StatusWatch,
+    ) -> Result<Option<Vec<S::Message>>, CommandError> {
+        let received = match self.idle_timeout {
+            None => self.source.receive(max).await,
+            Some(limit) => tokio::select! {
+                biased;
+                received = self.source.receive(max) => received,
+                idle = watch.idle(limit) => return idle.map(|()| None),
+            },
+        };
+        received.map(Some).map_err(|error| {
+            let advises_pull = matches!(error, ReceiveError::Proxy { .. } | ReceiveError::Refused(_))
+                && error.to_string().contains("PullConsumer");
+            CommandError::failed(format_args!(
+                "{error}{}",
+                if advises_pull { "; try --mode pull" } else { "" }
+            ))
+        })
+    }
+}
+
+/// The most messages that are written together.
+const MAX_BATCH: u64 = 256;
+/// How long a broker without messages holds a request. The end of a run waits for the last request.
+const POLL_TIME: Duration = Duration::from_secs(1);
+/// How long name servers may fail at the start.
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The limit for returning the messages that were received in advance.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,74 @@
+//! Messages of the queues that a member of a group is assigned.
+
+use std::num::NonZeroUsize;
+
+use rocketmq_client::{BuildError, GroupConsumer, GroupDelivery, GroupShutdownReport, ReceiveError};
+use rocketmq_transport::ErrorChain;
+
+use super::{
+    POLL_TIME, SHUTDOWN_TIMEOUT,
+    args::ConsumeArgs,
+    filter, position,
+    source::{MessageSource, OffsetCounts, SourceReport},
+    warn_of_unreadable,
+    watch::StatusWatch,
+};
+use crate::{connect::client, error::CommandError};
+
+pub(super) struct GroupSource {
+    consumer: GroupConsumer,
+    acked: u64,
+}
+
+impl GroupSource {
+    pub(super) fn new(args: &ConsumeArgs) -> Result<Self, CommandError> {
+        let mut builder = client(&args.connect)?
+            .group_consumer(&*args.group)
+            .start(position(args.from))
+            .max_body_bytes(args.max_body_bytes)
+            .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
+            .poll_time(POLL_TIME);
+        for topic in &args.topics {
+            builder = builder.subscribe(topic.as_str(), filter(args));
+        }
+        if let Some(file) = &args.broadcast {
+            builder = builder.broadcast(file);
+        }
+        let builder = if args.ordered { builder.ordered() } else { builder };
+        let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
+        let consumer = builder.build().map_err(|error| match error {
+            BuildError::OffsetFile { .. } => CommandError::failed(error),
+            _ => CommandError::usage(ErrorChain::new(&error)),
+        })?;
+        Ok(Self { consumer, acked: 0 })
+    }
+}
+
+impl MessageSource for GroupSource {
+    type Message = GroupDelivery;
+
+    fn watch(&self) -> StatusWatch {
+        let consumer = self.consumer.clone();
+        StatusWatch::new(move || consumer.status()).with_locks()
+    }
+
+    async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<GroupDelivery>, ReceiveError> {
+        self.consumer.receive_batch(max).await
+    }
+
+    async fn add_written(&mut self, delivery: GroupDelivery) {
+        delivery.ack();
+        self.acked += 1;
+    }
+
+    /// The offset of its queue does not pass the message.
+    fn add_unwritten(&mut self, delivery: GroupDelivery) {
+        delivery.release();
+    }
+
+    async fn finish(self) -> impl SourceReport {
+        let GroupShutdownReport { committed, uncommitted, unreadable, skipped, truncated, .. } =
+            self.consumer.shutdown(SHUTDOWN_TIMEOUT).await;
+        OffsetCounts { acked: self.acked, committed, uncommitted, unreadable, skipped, truncated }
+    }
+}

@@ -1,0 +1,82 @@
+//! Messages that the consumers of a group share.
+
+use std::{num::NonZeroUsize, time::Duration};
+
+use rocketmq_client::{Consumer, Delivery, ReceiveError, StartPosition};
+use rocketmq_transport::ErrorChain;
+use tokio::time::timeout;
+
+use super::{
+    POLL_TIME, SHUTDOWN_TIMEOUT,
+    ack_line::AckWriter,
+    args::ConsumeArgs,
+    filter,
+    settlement::Settlement,
+    source::{MessageSource, SourceReport},
+    warn_of_unreadable,
+    watch::StatusWatch,
+};
+use crate::{connect::client, error::CommandError, input::time::OffsetPoint};
+
+pub(super) struct PopSource {
+    consumer: Consumer,
+    settlement: Settlement,
+}
+
+impl PopSource {
+    pub(super) fn new(args: &ConsumeArgs, writer: Option<AckWriter>) -> Result<Self, CommandError> {
+        let start = match args.from {
+            OffsetPoint::Earliest => StartPosition::Earliest,
+            OffsetPoint::Latest => StartPosition::Latest,
+            OffsetPoint::Time(_) => {
+                return Err(CommandError::usage("--from with a time needs --mode pull or group"));
+            }
+        };
+        let builder = client(&args.connect)?
+            .consumer(&*args.group, &*args.topics[0])
+            .filter(filter(args))
+            .start(start)
+            .max_body_bytes(args.max_body_bytes)
+            .on_unreadable(|error| warn_of_unreadable(error, "this attempt has failed"))
+            .poll_time(POLL_TIME);
+        let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
+        let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
+        Ok(Self { consumer, settlement: Settlement::new(args.ack, writer) })
+    }
+}
+
+impl MessageSource for PopSource {
+    type Message = Delivery;
+
+    fn watch(&self) -> StatusWatch {
+        let consumer = self.consumer.clone();
+        StatusWatch::new(move || consumer.status())
+    }
+
+    async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<Delivery>, ReceiveError> {
+        if self.settlement.has_batch() {
+            if let Ok(received) = timeout(MAX_BATCH_WAIT, self.consumer.receive_batch(max)).await {
+                return received;
+            }
+            self.settlement.ack_batch().await;
+        }
+        self.consumer.receive_batch(max).await
+    }
+
+    async fn add_written(&mut self, delivery: Delivery) {
+        self.settlement.add_written(delivery).await;
+    }
+
+    fn add_unwritten(&mut self, delivery: Delivery) {
+        self.settlement.add_unwritten(delivery);
+    }
+
+    async fn finish(self) -> impl SourceReport {
+        // First, so that a message that is returned is not delivered to this consumer again.
+        let buffered = self.consumer.shutdown(SHUTDOWN_TIMEOUT).await;
+        self.settlement.finish(buffered).await
+    }
+}
+
+/// How long messages wait for others to be acked with.
+const MAX_BATCH_WAIT: Duration = Duration::from_secs(1);

@@ -1,0 +1,137 @@
+//! `rmq doctor`.
+
+use std::{process::ExitCode, sync::Arc, time::Duration};
+
+use clap::Args;
+use indicatif::ProgressBar;
+use rocketmq_client::doctor::{Check, CheckStatus, DoctorOptions, diagnose};
+use rocketmq_transport::{Peer, Resolver, Resolving};
+use serde::Serialize;
+use tokio::net::lookup_host;
+
+use crate::{
+    connect::{self, args::ConnectArgs},
+    error::{CommandError, INCOMPLETE},
+    input::values::{millis, seconds},
+    output::{
+        OutputFormat,
+        json::{self, micros},
+        stdout,
+    },
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct DoctorArgs {
+    /// Checks the route, the permissions and the brokers of this topic [default: all brokers]
+    #[arg(short, long)]
+    pub(crate) topic: Option<String>,
+
+    /// Checks the members, owners and offsets of this consumer group, and the right to read instead of that to send
+    #[arg(short, long)]
+    pub(crate) group: Option<String>,
+
+    /// Makes it a finding if a broker does not serve POP
+    #[arg(long)]
+    pub(crate) pop: bool,
+
+    /// How long a message must have waited before its queue can count as stuck; a bare number is seconds
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds, requires = "group")]
+    pub(crate) stuck_after: Duration,
+
+    /// Pause before a second look at a group that seems to have a problem; it should be longer than the members take
+    /// to commit and to rebalance. A bare number is seconds
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = seconds, requires = "group")]
+    pub(crate) watch: Duration,
+
+    /// Timeout of each step; a bare number is milliseconds
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = millis)]
+    pub(crate) timeout: Duration,
+
+    /// Format of the output
+    #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
+    pub(crate) output: OutputFormat,
+
+    #[command(flatten, next_help_heading = "Connection")]
+    pub(crate) connect: ConnectArgs,
+}
+
+/// Checks a set-up, and prints each step.
+pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, CommandError> {
+    let DoctorArgs { topic, group, pop, stuck_after, watch, timeout, output, connect } = args;
+    let builder = connect::builder(&connect)?;
+    let resolver = connect.network.socks5.is_none().then(|| Arc::new(SystemResolver) as Arc<dyn Resolver>);
+    // It is drawn only on a terminal.
+    let spinner = ProgressBar::new_spinner().with_message(match group {
+        Some(_) => format!("checking; a group with a problem is watched for {watch:?}"),
+        None => "checking".to_owned(),
+    });
+    spinner.enable_steady_tick(Duration::from_millis(100));
+    let options = DoctorOptions { topic, group, needs_pop: pop, timeout, stuck_after, watch, resolver };
+    let checks = diagnose(builder, options).await;
+    spinner.finish_and_clear();
+    let checks = checks.map_err(connect::invalid)?;
+    let steps: Vec<_> = checks.iter().map(StepReport::from).collect();
+    let count = |status| steps.iter().filter(|step| step.status == status).count();
+    let report = DoctorReport { findings: count("finding"), skipped: count("skipped"), steps };
+    stdout::print(&match output {
+        OutputFormat::Text => text(&report).into_bytes(),
+        OutputFormat::Json => json::line(&report),
+    })?;
+    Ok(if report.findings == 0 { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
+}
+
+fn text(report: &DoctorReport<'_>) -> String {
+    let mut lines = Vec::new();
+    for steps in report.steps.chunk_by(|one, next| one.subject == next.subject) {
+        lines.push(steps[0].subject.to_owned());
+        for StepReport { step, status, elapsed_us, detail, finding, remedy, .. } in steps {
+            let ms = Duration::from_micros(*elapsed_us).as_secs_f64() * 1_000.0;
+            let (status, name) =
+                finding.map_or((*status, String::new()), |name| ("FINDING", format!("{name}: ")));
+            lines.push(format!("  {status:7}  {step:11} {ms:7.1} ms  {name}{detail}"));
+            lines.extend(remedy.map(|remedy| format!("           remedy: {remedy}")));
+        }
+    }
+    let DoctorReport { findings, skipped, steps } = report;
+    format!("{}\n\nsteps: {}, skipped: {skipped}, findings: {findings}\n", lines.join("\n"), steps.len())
+}
+
+#[derive(Serialize)]
+struct DoctorReport<'a> {
+    findings: usize,
+    skipped: usize,
+    steps: Vec<StepReport<'a>>,
+}
+
+#[derive(Serialize)]
+struct StepReport<'a> {
+    subject: &'a str,
+    step: &'a str,
+    status: &'a str,
+    elapsed_us: u64,
+    detail: &'a str,
+    finding: Option<&'a str>,
+    remedy: Option<&'a str>,
+}
+
+impl<'a> From<&'a Check> for StepReport<'a> {
+    fn from(check: &'a Check) -> Self {
+        let (status, finding, remedy) = match &check.status {
+            CheckStatus::Ok => ("ok", None, None),
+            CheckStatus::Note => ("note", None, None),
+            CheckStatus::Skipped => ("skipped", None, None),
+            CheckStatus::Finding { name, remedy } => ("finding", Some(*name), Some(remedy.as_str())),
+        };
+        let Check { subject, step, elapsed, detail, .. } = check;
+        Self { subject, step, status, elapsed_us: micros(*elapsed), detail, finding, remedy }
+    }
+}
+
+#[derive(Debug)]
+struct SystemResolver;
+
+impl Resolver for SystemResolver {
+    fn resolve<'a>(&'a self, peer: &'a Peer) -> Resolving<'a> {
+        Box::pin(async move { Ok(lookup_host((peer.host(), peer.port())).await?.collect()) })
+    }
+}

@@ -1,0 +1,168 @@
+//! What a report says of a group of failures, or of a code. These are also the objects of `--output json`.
+
+use rocketmq_transport::Stage;
+use serde::Serialize;
+
+use super::{
+    analysis::Group,
+    causes::{CAUSES, Cause, DOCTOR},
+    codes::CodeText,
+    diagnosis,
+    failure::Failure,
+};
+use crate::output::json::in_order;
+
+#[derive(Debug, Serialize)]
+#[serde(tag = "event", rename = "group")]
+pub(super) struct Explanation<'a> {
+    #[serde(flatten)]
+    pub(super) cause: CauseExplanation,
+    pub(super) broker: Option<&'a str>,
+    pub(super) peer: Option<&'a str>,
+    pub(super) stage: Option<&'static str>,
+    pub(super) count: u64,
+    pub(super) in_request_lines: u64,
+    pub(super) in_error_texts: u64,
+    /// The number of requests that the peer may have carried out.
+    unknown: u64,
+    pub(super) outcome: String,
+    pub(super) first: Option<String>,
+    pub(super) last: Option<String>,
+    #[serde(serialize_with = "in_order")]
+    pub(super) stages_ms: Vec<(&'static str, u64)>,
+    // The rest is of one failure of the group.
+    code_id: &'static str,
+    pub(super) example: String,
+    pub(super) evidence: Vec<String>,
+    pub(super) next: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct CauseExplanation {
+    #[serde(rename = "cause")]
+    pub(super) id: &'static str,
+    pub(super) description: &'static str,
+    pub(super) cannot_tell_apart: &'static [&'static str],
+    pub(super) remedy: &'static str,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(tag = "event", rename = "code")]
+pub(super) struct CodeExplanation {
+    pub(super) code_id: &'static str,
+    pub(super) meaning: &'static str,
+    pub(super) in_the_program: &'static str,
+    pub(super) on_call: &'static str,
+    pub(super) causes: Vec<CauseExplanation>,
+}
+
+impl<'a> Explanation<'a> {
+    pub(super) fn new(group: &'a Group) -> Self {
+        let Group { key, cause, example, in_request_lines, in_error_texts, .. } = group;
+        let unknown = in_request_lines.unknown.max(in_error_texts.unknown);
+        let lookup = (example.is_send && unknown > 0).then_some(FIND_MESSAGE);
+        Self {
+            cause: cause.into(),
+            broker: key.broker.as_deref(),
+            peer: key.peer.as_deref(),
+            stage: key.stage.map(Stage::as_str),
+            count: group.count(),
+            in_request_lines: in_request_lines.all,
+            in_error_texts: in_error_texts.all,
+            unknown,
+            outcome: outcome(example, unknown, group.count()),
+            first: group.first.map(|time| format!("{time:.3}")),
+            last: group.last.map(|time| format!("{time:.3}")),
+            stages_ms: group.mean_times(),
+            code_id: example.code.code,
+            example: sentence(example),
+            evidence: diagnosis::evidence(cause, example),
+            next: [cause.command].into_iter().chain(lookup).map(|next| command(next, example)).collect(),
+        }
+    }
+}
+
+impl From<&Cause> for CauseExplanation {
+    fn from(cause: &Cause) -> Self {
+        Self {
+            id: cause.id,
+            description: cause.text,
+            cannot_tell_apart: cause.candidates,
+            remedy: cause.remedy,
+        }
+    }
+}
+
+impl CodeExplanation {
+    pub(super) fn new(text: &CodeText) -> Self {
+        let &CodeText { code, meaning, developer, operator } = text;
+        let causes = CAUSES.iter().filter(|cause| cause.codes.contains(&code)).map(Into::into).collect();
+        Self { code_id: code, meaning, in_the_program: developer, on_call: operator, causes }
+    }
+}
+
+fn sentence(failure: &Failure) -> String {
+    let parts = [
+        Some(if failure.is_send { "A send" } else { "A request" }.to_owned()),
+        failure.topic.as_ref().map(|topic| format!(" for the topic {topic}")),
+        Some(" failed".to_owned()),
+        failure.elapsed_ms.map(|ms| format!(" after {ms} ms")),
+        failure.budget_ms.map(|ms| format!(" of {ms} ms")),
+        failure.attempt.filter(|attempts| *attempts > 1).map(|attempts| format!(" and {attempts} attempts")),
+        failure.stage.map(|stage| format!(", while it {}", activity(stage))),
+        Some(format!(": {}.", failure.reason.trim_end_matches('.'))),
+    ];
+    parts.into_iter().flatten().collect()
+}
+
+const fn activity(stage: Stage) -> &'static str {
+    match stage {
+        Stage::Route => "was checked and routed",
+        Stage::Admission => "asked for room under the limits of the client",
+        Stage::Connect => "waited for a connection",
+        Stage::Signing => "was signed",
+        Stage::BeforeWrite => "was queued for the socket",
+        Stage::Writing => "was written to the socket",
+        Stage::AwaitingResponse => "waited for the response",
+    }
+}
+
+/// Whether the messages may be stored, if `unknown` of `count` failures leave that open.
+fn outcome(example: &Failure, unknown: u64, count: u64) -> String {
+    let share = if unknown < count { format!(" ({unknown} of {count})") } else { String::new() };
+    match (example.code.code, example.is_send, unknown) {
+        ("RMQ-C09", true, _) | ("RMQ-C13" | "RMQ-C14", ..) => {
+            "Stored: sending again makes a duplicate.".to_owned()
+        }
+        _ if example.certainty.is_none() => "The text does not say what the peer may have done.".to_owned(),
+        (_, true, 0) => "Not stored: sending again makes no duplicate.".to_owned(),
+        (_, true, _) => format!("May be stored{share}: sending again can make a duplicate."),
+        (_, false, 0) => "Not carried out. The request was no send.".to_owned(),
+        (_, false, _) => format!("May have been carried out{share}. The request was no send."),
+    }
+}
+
+/// Fills the placeholders. People paste commands into a shell, so a value from the log has to be a valid name.
+fn command(template: &str, failure: &Failure) -> String {
+    if template == DOCTOR && failure.topic.is_none() {
+        return "rmq doctor".to_owned();
+    }
+    let safe = |value: &Option<String>| {
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || "%|_-".contains(c);
+        let value = value
+            .as_deref()
+            .filter(|value| value.starts_with(|c| c != '-') && value.chars().all(is_valid))?;
+        Some(if value.contains('|') { format!("'{value}'") } else { value.to_owned() })
+    };
+    let value = |word| match word {
+        "TOPIC" => safe(&failure.topic),
+        "ID" => safe(&failure.message_id),
+        "CODE" => Some(failure.code.code.to_owned()),
+        _ => None,
+    };
+    let words = template.split(' ').map(|word| value(word).unwrap_or_else(|| word.to_owned()));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// The command that settles whether a message is stored.
+const FIND_MESSAGE: &str = "rmq message get --topic TOPIC --id ID";

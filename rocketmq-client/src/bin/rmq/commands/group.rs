@@ -1,0 +1,130 @@
+//! `rmq group`.
+
+pub(super) mod args;
+mod describe;
+mod reset;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::ExitCode,
+};
+
+use rocketmq_client::{AdminError, BrokerSelection, GroupOptions, GroupQueue};
+use serde::Serialize;
+use serde_json::json;
+
+use self::args::{ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs};
+use crate::{
+    connect::{admin, selection},
+    error::CommandError,
+    output::{
+        OutputFormat, json,
+        outcomes::{print_changes, require_all, require_plan, successes},
+        stdout,
+        table::{cell, list_cell, table},
+    },
+};
+
+pub(crate) async fn run(command: GroupCommand) -> Result<ExitCode, CommandError> {
+    match command {
+        GroupCommand::Create(args) => create(args).await?,
+        GroupCommand::Delete(args) => delete(args).await?,
+        GroupCommand::Describe(args) => describe::run(args).await?,
+        GroupCommand::List(args) => list(args).await?,
+        GroupCommand::Reset(args) => reset::run(args).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+#[derive(Default, Serialize)]
+struct ListedGroup<'a> {
+    group: &'a str,
+    members: BTreeSet<&'a String>,
+    brokers: Vec<&'a str>,
+}
+
+async fn list(args: ListGroupsArgs) -> Result<(), CommandError> {
+    let outcomes = admin(&args.admin.client)?.groups(&BrokerSelection::All).await?;
+    let mut groups = BTreeMap::new();
+    for (broker, listed) in successes(&outcomes) {
+        for group in listed.iter().filter(|group| args.all || !group.is_system()) {
+            let entry =
+                groups.entry(&group.name).or_insert(ListedGroup { group: &group.name, ..Default::default() });
+            entry.members.extend(&group.member_ids);
+            entry.brokers.push(broker);
+        }
+    }
+    let rows = groups.values().map(|it| vec![cell(it.group), cell(it.members.len()), list_cell(&it.brokers)]);
+    stdout::print(&match args.admin.output {
+        OutputFormat::Text => table(&["GROUP", "MEMBERS", "BROKERS"], rows).into_bytes(),
+        OutputFormat::Json => groups.values().flat_map(json::line).collect(),
+    })?;
+    require_all(&outcomes)
+}
+
+async fn create(args: CreateGroupArgs) -> Result<(), CommandError> {
+    let GroupArgs { name, admin: common } = &args.group;
+    let (admin, brokers) = (admin(&common.client)?, selection(args.cluster, args.brokers));
+    if !args.update {
+        let existing = admin.groups(&brokers).await?;
+        require_plan(&existing)?;
+        if successes(&existing).flat_map(|(_, groups)| groups).any(|group| group.name == *name) {
+            return Err(CommandError::failed("the group exists already; --update changes its settings"));
+        }
+    }
+    let mut options = GroupOptions::default();
+    options.is_enabled = !args.disabled;
+    options.allows_broadcast = !args.no_broadcast;
+    options.is_ordered = args.ordered;
+    options.retry_queues = args.retry_queues;
+    options.max_retries = args.max_retries;
+    let outcomes = admin.create_group(name, options, &brokers).await?;
+    print_changes(&outcomes, &format!("{name} created"), common.output)?;
+    require_all(&outcomes)
+}
+
+async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
+    let GroupArgs { name, admin: common } = &args.group;
+    let admin = admin(&common.client)?;
+    let mut found = admin.describe_group(name).await?.brokers;
+    if let BrokerSelection::Named(names) = selection(None, args.brokers) {
+        if let Some(unknown) = names.iter().find(|name| found.iter().all(|it| &*it.broker != name.as_str())) {
+            return Err(AdminError::NoMaster(format!("broker {unknown}")).into());
+        }
+        found.retain(|it| names.iter().any(|name| name.as_str() == &*it.broker));
+    }
+    require_plan(&found)?;
+    let members: BTreeSet<_> = successes(&found).flat_map(|(_, group)| &group.member_ids).collect();
+    if !members.is_empty() {
+        return Err(CommandError::failed(format_args!(
+            "the group has members; stop them first: {}",
+            list_cell(members)
+        )));
+    }
+    let (mut brokers, mut rows, mut lines) = (Vec::new(), Vec::new(), Vec::new());
+    for (broker, group) in successes(&found).filter(|(_, group)| group.exists()) {
+        let topics: BTreeSet<_> = group.queues.iter().map(|it| it.queue.topic()).collect();
+        let lag = group.queues.iter().filter_map(GroupQueue::lag).fold(0, i64::saturating_add);
+        brokers.push(broker.to_owned());
+        rows.push(vec![cell(broker), cell(lag), list_cell(&topics)]);
+        lines.extend(json::line(
+            &json!({ "plan": "delete", "group": name, "broker": broker, "topics": topics, "lag": lag }),
+        ));
+    }
+    if brokers.is_empty() {
+        return Err(AdminError::GroupNotFound(format!("{name} at the selected brokers")).into());
+    }
+    args.confirm.confirm(&match common.output {
+        OutputFormat::Text => {
+            let table = table(&["BROKER", "LAG", "TOPICS"], rows.into_iter());
+            format!(
+                "plan: delete group {name} and its offsets; its retry topics and dead letters stay\n{table}"
+            )
+            .into()
+        }
+        OutputFormat::Json => lines,
+    })?;
+    let outcomes = admin.delete_group(name, &BrokerSelection::Named(brokers)).await?;
+    print_changes(&outcomes, &format!("{name} deleted"), common.output)?;
+    require_all(&outcomes)
+}

@@ -1,0 +1,135 @@
+//! The arguments of `rmq group`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand, value_parser};
+
+use crate::{
+    connect::args::AdminArgs,
+    input::{time::OffsetPoint, values::seconds_or_zero},
+    output::plan::ConfirmArgs,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum GroupCommand {
+    /// Creates a consumer group at the masters of all brokers, or of some
+    ///
+    /// --timeout applies to the check whether it exists, and again to the change.
+    ///
+    /// Exit code: 0 created everywhere, 1 not created at some brokers, or it exists already, 2 invalid arguments.
+    Create(CreateGroupArgs),
+    /// Deletes the settings and the offsets of a consumer group that has no members
+    ///
+    /// Its retry topics and dead letters stay. --timeout applies to the plan, and again to the change.
+    ///
+    /// Exit code: 0 deleted everywhere, 1 not deleted at some brokers, or no --yes, 2 invalid arguments.
+    Delete(ChangeGroupArgs),
+    /// Prints the members of a consumer group, and its offset, lag and owner in each queue
+    ///
+    /// LAG TIME is the age of the oldest message that is not committed. The group is neither created nor joined.
+    ///
+    /// Exit code: 0 printed, 1 no such group, or a broker has failed, 2 invalid arguments.
+    Describe(GroupArgs),
+    /// Prints the consumer groups, with their brokers and the number of their members
+    ///
+    /// Exit code: 0 printed, 1 a broker has failed, 2 invalid arguments.
+    List(ListGroupsArgs),
+    /// Moves the offsets of a consumer group in a topic, with or without running members
+    ///
+    /// The offsets are calculated again for the change, so `latest` includes messages that arrive after the plan. --timeout
+    /// applies to the plan, again to the change, and to each request to the members.
+    ///
+    /// It waits until the running members have followed, and names those that have not, and those that it cannot check.
+    ///
+    /// Exit code: 0 reset everywhere, 1 not reset at some brokers, a member has not followed, or no --yes, 2 invalid arguments.
+    Reset(ResetGroupArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct GroupArgs {
+    /// The consumer group
+    #[arg(long = "group", short = 'g', value_name = "NAME")]
+    pub(crate) name: String,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListGroupsArgs {
+    /// Includes the groups that brokers create for themselves
+    #[arg(long)]
+    pub(crate) all: bool,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateGroupArgs {
+    /// How often a message is retried for consumers without a limit of their own
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = value_parser!(u32).range(..=i64::from(i32::MAX)))]
+    pub(crate) max_retries: u32,
+
+    /// Number of queues of the retry topic, from 1 to 1024. An existing topic is enlarged, and never reduced
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1024))]
+    pub(crate) retry_queues: u32,
+
+    /// Has proxies deliver to gRPC consumers in order. Brokers before 5.0 ignore it
+    #[arg(long)]
+    pub(crate) ordered: bool,
+
+    /// Forbids broadcasting
+    #[arg(long)]
+    pub(crate) no_broadcast: bool,
+
+    /// Forbids the group to receive messages
+    #[arg(long)]
+    pub(crate) disabled: bool,
+
+    /// Creates it only at these brokers, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
+    pub(crate) brokers: Vec<String>,
+
+    /// Creates it only at the brokers of this cluster
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster: Option<String>,
+
+    /// Also changes a group that exists. Settings that are not given return to their defaults
+    #[arg(long)]
+    pub(crate) update: bool,
+
+    #[command(flatten)]
+    pub(crate) group: GroupArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ChangeGroupArgs {
+    /// Changes it only at these brokers, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) brokers: Vec<String>,
+
+    #[command(flatten)]
+    pub(crate) confirm: ConfirmArgs,
+
+    #[command(flatten)]
+    pub(crate) group: GroupArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ResetGroupArgs {
+    /// The topic
+    #[arg(long, short = 't', value_name = "NAME")]
+    pub(crate) topic: String,
+
+    /// Where the group continues: `earliest`, `latest`, or a time as for `rmq offsets --at`
+    #[arg(long, value_name = "TIME")]
+    pub(crate) to: OffsetPoint,
+
+    /// How long running members may take to follow; 0 checks none. A bare number is seconds
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds_or_zero)]
+    pub(crate) wait: Duration,
+
+    #[command(flatten)]
+    pub(crate) change: ChangeGroupArgs,
+}

@@ -1,0 +1,233 @@
+//! `rmq dlq`.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    process::ExitCode,
+};
+
+use rocketmq_client::{
+    Admin, AdminError, BrokerOutcome, DeadLetterFilter, ReceivedMessage, ResendMode, ResentLetters,
+};
+use rocketmq_transport::{Certainty, Excerpt};
+use serde::Serialize;
+
+use super::{
+    args::{DeadLetterArgs, DlqCommand, MessageFormatArgs, ResendArgs, ResendModeArg},
+    format::{body, escaped, failures, line, time},
+    period::Period,
+};
+use crate::{
+    connect::admin,
+    error::CommandError,
+    output::{
+        OutputFormat, json,
+        outcomes::{Failure, require_none, successes},
+        stderr, stdout,
+        table::table,
+    },
+};
+
+pub(crate) async fn run(command: DlqCommand) -> Result<ExitCode, CommandError> {
+    let (DlqCommand::List(args) | DlqCommand::Resend(ResendArgs { letters: args, .. })) = &command;
+    let admin = admin(&args.client)?;
+    let Selection { letters, truncations, failures } = select(&admin, args).await?;
+    match &command {
+        _ if letters.is_empty() && failures.is_empty() => {
+            stderr::print("no dead letters were found at the running brokers")
+        }
+        DlqCommand::List(_) => {
+            stdout::print(&listing(&letters, args.format))?;
+            truncations.iter().for_each(|text| stderr::print(&format!("warning: {text}")));
+            require_none(failures.iter())?;
+        }
+        DlqCommand::Resend(args) => {
+            let obstacles = [failures, truncations].concat();
+            if !obstacles.is_empty() {
+                return Err(CommandError::failed(format_args!(
+                    "nothing was resent: {}",
+                    obstacles.join("; ")
+                )));
+            }
+            resend(&admin, letters, args).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The dead letters of the arguments, the oldest first, and why some are missing.
+struct Selection {
+    letters: Vec<ReceivedMessage>,
+    truncations: Vec<String>,
+    failures: Vec<String>,
+}
+
+async fn select(admin: &Admin, args: &DeadLetterArgs) -> Result<Selection, CommandError> {
+    let mut filter = DeadLetterFilter::default();
+    Period { from: filter.from, until: filter.until } = Period::new(args.period)?;
+    filter.ids = args.ids.iter().cloned().collect();
+    filter.limit = args.limit as usize;
+    let mut outcomes = match admin.dead_letters(&args.group, &filter).await {
+        Err(AdminError::TopicNotFound(_)) => Vec::new(),
+        outcomes => outcomes?,
+    };
+    if let Some(broker) = &args.broker {
+        outcomes.retain(|outcome| *outcome.broker == **broker);
+        if outcomes.is_empty() {
+            let broker = Excerpt::name(broker);
+            return Err(CommandError::failed(format_args!(
+                "no running broker {broker} has dead letters of the group"
+            )));
+        }
+    }
+    let mut letters =
+        Vec::from_iter(successes(&outcomes).flat_map(|(_, found)| found.messages.iter().cloned()));
+    letters.sort_by_key(ReceivedMessage::stored_at);
+    for letter in &letters {
+        filter.ids.remove(letter.message_id());
+    }
+    let mut failures = failures(&outcomes);
+    failures.extend(filter.ids.iter().map(|id| format!("{} was not found", Excerpt::name(id))));
+    let truncations = successes(&outcomes).filter(|(_, found)| found.is_truncated).map(|(broker, found)| {
+        let (broker, count) = (Excerpt::name(broker), found.messages.len());
+        format!(
+            "{broker} has more dead letters than {count}: raise --limit, or select with --from and --until"
+        )
+    });
+    Ok(Selection { letters, truncations: truncations.collect(), failures })
+}
+
+fn listing(letters: &[ReceivedMessage], format: MessageFormatArgs) -> Vec<u8> {
+    let row = |letter: &ReceivedMessage| {
+        let mut body = body(letter, format.body);
+        if let Some((cut, _)) = body.char_indices().nth(BODY_WIDTH) {
+            body.replace_range(cut.., "…");
+        }
+        let [broker, id, topic] = [letter.queue().broker(), letter.message_id(), letter.topic()]
+            .map(|name| Excerpt::name(name).to_string());
+        vec![time(letter.stored_at()), broker, letter.queue_offset().to_string(), id, topic, body]
+    };
+    match format.output {
+        OutputFormat::Text => {
+            table(&["SINCE", "BROKER", "OFFSET", "ID", "TOPIC", "BODY"], letters.iter().map(row)).into_bytes()
+        }
+        OutputFormat::Json => letters.iter().flat_map(|letter| line(letter, format)).collect(),
+    }
+}
+
+async fn resend(
+    admin: &Admin,
+    mut letters: Vec<ReceivedMessage>,
+    args: &ResendArgs,
+) -> Result<(), CommandError> {
+    // A message that has failed again after a resend is there twice. Applications may reuse an id, so it does not decide alone.
+    let mut seen = HashSet::new();
+    letters.retain(|it| {
+        seen.insert((it.message_id().to_owned(), it.topic().to_owned(), it.born_at(), it.body().clone()))
+    });
+    args.confirm.confirm(&plan(&letters, args))?;
+    let mode = match args.mode {
+        ResendModeArg::Group => ResendMode::Group,
+        ResendModeArg::Pop => ResendMode::Pop,
+    };
+    let outcomes = admin.resend_dead_letters(&args.letters.group, &letters, mode).await?;
+    let reports = Vec::from_iter(outcomes.iter().flat_map(|outcome| LetterReport::all_of(outcome, &letters)));
+    stdout::print(&Vec::from_iter(
+        reports.iter().flat_map(|report| report.line(args.letters.format.output)),
+    ))?;
+    for (broker, _) in successes(&outcomes).filter(|(_, resent)| !resent.has_checked_retry_queues) {
+        let broker = Excerpt::name(broker);
+        stderr::print(&format!(
+            "warning: {broker} does not show the settings of the group; no copy arrives with retryQueueNums=0, or more than the retry topic has"
+        ));
+    }
+    match reports.iter().filter(|report| report.error.is_some()).count() {
+        0 => Ok(()),
+        failed => Err(CommandError::failed(format_args!(
+            "{failed} of {} were not confirmed; --id selects them for another run",
+            letters.len()
+        ))),
+    }
+}
+
+fn plan(letters: &[ReceivedMessage], args: &ResendArgs) -> Vec<u8> {
+    let DeadLetterArgs { group, format, .. } = &args.letters;
+    if format.output == OutputFormat::Json {
+        return letters
+            .iter()
+            .flat_map(|letter| LetterReport::new(letter, "planned", None).line(format.output))
+            .collect();
+    }
+    let way = match args.mode {
+        ResendModeArg::Group => {
+            format!("Its members that divide the queues receive them through %RETRY%{group}.\n")
+        }
+        ResendModeArg::Pop => {
+            let names = BTreeSet::from_iter(
+                letters.iter().map(|letter| format!("{group}_{}", escaped(letter.topic()))),
+            );
+            let way = |name| {
+                format!(
+                    "Its unordered POP consumers receive them through %RETRY%{name}, for which brokers create the group {name}.\n"
+                )
+            };
+            names.iter().map(way).collect()
+        }
+    };
+    let plan = format!(
+        "plan: resend {} to the group {group} only. They stay among its dead letters.\n{way}",
+        letters.len()
+    );
+    [listing(letters, *format), plan.into_bytes()].concat()
+}
+
+/// What is planned for a dead letter, or was done.
+#[derive(Serialize)]
+struct LetterReport<'a> {
+    msg_id: &'a str,
+    topic: &'a str,
+    broker: &'a str,
+    outcome: &'static str,
+    #[serde(flatten)]
+    failure: Option<Failure>,
+    #[serde(skip)]
+    error: Option<&'a AdminError>,
+}
+
+impl<'a> LetterReport<'a> {
+    fn new(letter: &'a ReceivedMessage, outcome: &'static str, error: Option<&'a AdminError>) -> Self {
+        let (msg_id, topic, broker) = (letter.message_id(), letter.topic(), letter.queue().broker());
+        Self { msg_id, topic, broker, outcome, failure: error.map(Failure::from), error }
+    }
+
+    /// The reports of those of `letters` that are at the broker of `outcome`.
+    fn all_of(outcome: &'a BrokerOutcome<ResentLetters>, letters: &'a [ReceivedMessage]) -> Vec<Self> {
+        match &outcome.result {
+            Ok(resent) => Vec::from_iter(resent.letters.iter().map(|(letter, result)| match result {
+                Ok(()) => Self::new(letter, "done", None),
+                Err(error) if error.certainty() == Certainty::Unknown => {
+                    Self::new(letter, "unknown", Some(error))
+                }
+                Err(error) => Self::new(letter, "failed", Some(error)),
+            })),
+            Err(error) => {
+                let own = letters.iter().filter(|letter| *letter.queue().broker() == *outcome.broker);
+                own.map(|letter| Self::new(letter, "failed", Some(error))).collect()
+            }
+        }
+    }
+
+    fn line(&self, output: OutputFormat) -> Vec<u8> {
+        match (output, self.error) {
+            (OutputFormat::Json, _) => json::line(self),
+            (OutputFormat::Text, None) => {
+                format!("{} resent at {}\n", escaped(self.msg_id), Excerpt::name(self.broker)).into_bytes()
+            }
+            (OutputFormat::Text, Some(error)) => {
+                format!("{} {}: {error}\n", escaped(self.msg_id), self.outcome).into_bytes()
+            }
+        }
+    }
+}
+
+/// The characters of a body in the table.
+const BODY_WIDTH: usize = 60;

@@ -1,0 +1,147 @@
+//! `rmq message read`.
+
+use std::{fmt::Display, io, num::NonZeroU64, ops::Range};
+
+use rocketmq_client::{Admin, MessageQueue, Offsets, ReceivedMessage, TimeBoundary};
+use rocketmq_transport::{ErrorChain, Excerpt};
+
+use super::{
+    args::ReadMessagesArgs,
+    format::{line, place, queue_name},
+    period::Period,
+};
+use crate::{
+    connect::client,
+    error::CommandError,
+    output::{stderr, stdout},
+};
+
+pub(super) async fn run(args: &ReadMessagesArgs) -> Result<(), CommandError> {
+    let client = client(&args.client.connect)?;
+    let mut reader = Reader {
+        args,
+        period: Period::new(args.period)?,
+        admin: client.admin().timeout(args.client.timeout()),
+        offsets: client.offsets().timeout(args.client.timeout()),
+        remaining: args.count.map_or(u64::MAX, NonZeroU64::get),
+        is_complete: true,
+    };
+    let queues = reader.queues().await?;
+    for (queue, range) in reader.ranges(queues).await {
+        reader.read(&queue, range).await?;
+    }
+    if reader.is_complete { Ok(()) } else { Err(CommandError::failed("not all messages could be read")) }
+}
+
+struct Reader<'a> {
+    args: &'a ReadMessagesArgs,
+    period: Period,
+    admin: Admin,
+    offsets: Offsets,
+    /// The number of messages that may still be printed.
+    remaining: u64,
+    is_complete: bool,
+}
+
+impl Reader<'_> {
+    async fn queues(&mut self) -> Result<Vec<MessageQueue>, CommandError> {
+        let ReadMessagesArgs { topic, broker, queue, .. } = self.args;
+        let is_selected = |name: &str| broker.as_ref().is_none_or(|broker| broker == name);
+        let route = self.admin.route_listing(topic).await?;
+        stderr::warn_if_partial(&route);
+        let mut queues = self.offsets.queues(topic).await.map_err(CommandError::failed)?;
+        for known in route.entries.iter().filter(|known| known.read_queues > 0 && is_selected(&known.name)) {
+            if queues.iter().all(|queue| queue.broker() != known.name) {
+                self.left_out(Excerpt::name(&known.name), "the route has no readable queue there");
+            }
+        }
+        queues.retain(|known| is_selected(known.broker()) && queue.is_none_or(|id| id == known.id()));
+        if queues.is_empty() {
+            return Err(CommandError::failed(
+                "the topic has no such queue to read; `rmq route` lists its queues",
+            ));
+        }
+        Ok(queues)
+    }
+
+    /// The offsets to be read in each queue.
+    async fn ranges(&mut self, queues: Vec<MessageQueue>) -> Vec<(MessageQueue, Range<i64>)> {
+        let starts = async {
+            match self.period.from {
+                Some(from) => self.offsets.at_time(from, TimeBoundary::Lower, queues.clone()).await,
+                None => self.offsets.earliest(queues.clone()).await,
+            }
+        };
+        let (starts, ends) = tokio::join!(starts, self.offsets.latest(queues.clone()));
+        let mut ranges = Vec::new();
+        for ((queue, start), (_, end)) in starts.iter().zip(ends.iter()) {
+            match (start, end) {
+                (Ok(&start), Ok(&end)) => {
+                    let start =
+                        self.args.last.map_or(start, |last| start.max(end.saturating_sub(last.into())));
+                    ranges.push((queue.clone(), self.args.offset.unwrap_or(start)..end));
+                }
+                (Err(error), _) | (_, Err(error)) => self.left_out(queue_name(queue), error),
+            }
+        }
+        ranges
+    }
+
+    async fn read(&mut self, queue: &MessageQueue, mut range: Range<i64>) -> Result<(), CommandError> {
+        while !range.is_empty() && self.remaining > 0 {
+            let page = match self.admin.read_queue(queue, range.start).await {
+                Ok(page) if page.next_offset > range.start => page,
+                failed => {
+                    let reason = failed.map_or_else(
+                        |error| error.to_string(),
+                        |_| "the queue has become shorter".to_owned(),
+                    );
+                    self.left_out(format!("all from {}", place(queue, range.start)), reason);
+                    break;
+                }
+            };
+            if page.messages.is_empty() {
+                let gap = format!("{} to {}", place(queue, range.start), page.next_offset - 1);
+                self.left_out(gap, "the broker has deleted these messages");
+            }
+            range.start = page.next_offset;
+            for message in page.messages {
+                match message {
+                    _ if self.remaining == 0 => break,
+                    Ok(message) if message.queue_offset() >= range.end => break,
+                    Ok(message) if self.period.until.is_some_and(|until| message.stored_at() >= until) => {
+                        return Ok(());
+                    }
+                    Ok(message) if self.is_wanted(&message) => self.print(&message)?,
+                    Ok(_) => {}
+                    Err(error) => self.left_out("a message", ErrorChain::new(&error)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_wanted(&self, message: &ReceivedMessage) -> bool {
+        let ReadMessagesArgs { id, key, tag, .. } = self.args;
+        self.period.from.is_none_or(|from| message.stored_at() >= from)
+            && id.as_ref().is_none_or(|id| id == message.message_id())
+            && key.as_ref().is_none_or(|key| message.keys().any(|known| known == key))
+            && tag.as_deref().is_none_or(|tag| message.tag() == Some(tag))
+    }
+
+    fn print(&mut self, message: &ReceivedMessage) -> Result<(), CommandError> {
+        match stdout::write(&line(message, self.args.format)) {
+            Ok(()) => self.remaining -= 1,
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => self.remaining = 0,
+            Err(error) => {
+                return Err(CommandError::failed(format_args!("the output cannot be written: {error}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn left_out(&mut self, part: impl Display, reason: impl Display) {
+        self.is_complete = false;
+        stderr::print(&format!("warning: {part} is left out: {reason}"));
+    }
+}

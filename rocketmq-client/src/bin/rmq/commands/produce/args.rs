@@ -1,0 +1,201 @@
+//! The arguments of `rmq produce`.
+
+use std::{str::FromStr, time::Duration};
+
+use clap::{Args, ValueEnum};
+
+use crate::{
+    connect::args::ConnectArgs,
+    input::{bodies::ContentArgs, values},
+    output::OutputFormat,
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct ProduceArgs {
+    /// Starts a broker in this process and sends to it
+    #[arg(long, conflicts_with_all = ["NameServerArgs", "TlsArgs", "NetworkArgs"])]
+    pub(crate) embedded: bool,
+
+    /// The topic; `demo` by default with --embedded
+    #[arg(short, long, value_name = "NAME", required_unless_present = "embedded")]
+    pub(crate) topic: Option<String>,
+
+    /// Number of messages [default: 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "file")]
+    pub(crate) count: Option<u64>,
+
+    #[command(flatten)]
+    pub(crate) content: ContentArgs,
+
+    /// The lines of the file are in base64, as `rmq consume --body base64` writes them. Ends at a line that is not
+    #[arg(long, requires = "file")]
+    pub(crate) base64: bool,
+
+    /// Sends every byte of the file but its line feeds, also carriage returns and a byte order mark. An empty line then
+    /// counts as a failed message
+    #[arg(long, requires = "file", conflicts_with_all = ["base64", "body", "size", "count"])]
+    pub(crate) raw: bool,
+
+    /// Format of the lines of the file: bodies, or the objects of `rmq consume --output json` [default: text]
+    ///
+    /// A message from an object has its body, tag, keys, sharding key, flag and the application's properties, unless
+    /// options replace them. It gets a new id and no delay. The run ends at a line that is no such object.
+    #[arg(long, value_enum, value_name = "FORMAT", requires = "file")]
+    #[arg(conflicts_with_all = ["base64", "raw", "body", "size", "count"])]
+    pub(crate) input: Option<OutputFormat>,
+
+    /// Key for queries, the same for every message; may be repeated
+    #[arg(long = "key", value_name = "KEY")]
+    pub(crate) keys: Vec<String>,
+
+    /// Tag for filters, the same for every message
+    #[arg(long, value_name = "TAG")]
+    pub(crate) tag: Option<String>,
+
+    /// Property of the application, the same for every message; may be repeated
+    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = property)]
+    pub(crate) properties: Vec<(String, String)>,
+
+    /// Sends all messages to the queue for this key, in their order. Those that are ready share a request
+    #[arg(long, value_name = "KEY", conflicts_with = "queue")]
+    pub(crate) sharding_key: Option<String>,
+
+    /// Sends all messages to this queue in their order, for example broker-a:3
+    #[arg(long, value_name = "BROKER:ID", conflicts_with_all = ["auto_batch", "oneway"])]
+    pub(crate) queue: Option<QueueArg>,
+
+    /// Seconds, or a time such as 2h, after which the messages are delivered, for brokers of version 5. With --output json, each message has
+    /// the handle for `rmq recall` (recall_handle)
+    #[arg(long, value_name = "SECONDS", value_parser = values::seconds_or_zero)]
+    pub(crate) delay: Option<Duration>,
+
+    /// Delay level of the messages: 1 to 18, by default from a second to two hours
+    #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u8).range(1..=18), conflicts_with = "delay")]
+    pub(crate) delay_level: Option<u8>,
+
+    /// Compresses bodies from 4 KiB on that become smaller
+    #[arg(long, value_enum, value_name = "FORMAT")]
+    pub(crate) compress: Option<CompressArg>,
+
+    /// Sends each message in a transaction, which then ends in this way. After a rollback the message is not delivered
+    #[arg(long, value_enum, value_name = "END", conflicts_with_all = ["delay", "delay_level", "auto_batch", "oneway"])]
+    pub(crate) transaction: Option<TransactionArg>,
+
+    /// Seconds to wait at the end for commits that are not confirmed. Behind a proxy a commit takes effect only when the
+    /// broker asks about it. Those that stay unconfirmed are listed, and the exit code is 1
+    #[arg(long, value_name = "SECONDS", default_value = "90", value_parser = values::seconds_or_zero, requires = "transaction")]
+    pub(crate) commit_wait: Duration,
+
+    /// Format of the report: text has failures on standard error and a summary on standard output, json has one
+    /// object per line on standard output
+    #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
+    pub(crate) output: OutputFormat,
+
+    #[command(flatten, next_help_heading = "Sending")]
+    pub(crate) sending: SendingArgs,
+
+    #[command(flatten, next_help_heading = "Connection")]
+    pub(crate) connect: ConnectArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SendingArgs {
+    /// Maximum number of sends in flight. Only 1 keeps the order of the input, and is the default with --sharding-key, --queue
+    /// or --input json. With --sharding-key, that one send is a batch
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    #[arg(default_value_ifs = ["sharding_key", "queue"].map(|id| (id, clap::builder::ArgPredicate::IsPresent, "1")))]
+    #[arg(default_value_ifs = ["json", "JSON", "Json"].map(|name| ("input", name, "1")))]
+    pub(crate) concurrency: u16,
+
+    /// Starts at most this many sends per second, evenly spaced; also 5/m or 100/h [default: no limit]
+    #[arg(long = "rate", value_name = "N", value_parser = values::period)]
+    pub(crate) period: Option<Duration>,
+
+    /// Timeout of one send in milliseconds or with a unit such as 3s, including the route lookup, all attempts and the pauses between them
+    #[arg(long, value_name = "MS", default_value = "3000", value_parser = values::millis)]
+    pub(crate) timeout: Duration,
+
+    /// Maximum number of attempts of one send
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) attempts: u32,
+
+    /// Timeout of one attempt in milliseconds, while another broker could take the message [default: two thirds of the
+    /// remaining time]
+    #[arg(long, value_name = "MS", value_parser = values::millis)]
+    pub(crate) attempt_timeout: Option<Duration>,
+
+    /// What a send does if no broker accepts connections: dial again until its timeout, or fail at once
+    #[arg(long, value_enum, value_name = "ACTION", default_value_t = UnreachableArg::Wait)]
+    pub(crate) when_unreachable: UnreachableArg,
+
+    /// Whether to retry a send if the broker may already have the message
+    #[arg(long, value_enum, default_value_t = DuplicatesArg::Allow)]
+    pub(crate) duplicates: DuplicatesArg,
+
+    /// Sends without a response: a message counts as `written`, not `stored`, once a socket has accepted its last byte,
+    /// and is never retried after its first byte
+    #[arg(long, conflicts_with = "duplicates")]
+    pub(crate) oneway: bool,
+
+    /// Lets messages that are ready at the same time share a request. It does not apply to those with a delay or a sharding key
+    #[arg(long, conflicts_with = "oneway")]
+    pub(crate) auto_batch: bool,
+
+    /// Encoding of request headers
+    #[arg(long, value_enum, default_value_t = HeaderArg::Json)]
+    pub(crate) header: HeaderArg,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum CompressArg {
+    Zlib,
+    Lz4,
+    Zstd,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DuplicatesArg {
+    Allow,
+    Forbid,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum HeaderArg {
+    Json,
+    Binary,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum TransactionArg {
+    Commit,
+    Rollback,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum UnreachableArg {
+    Wait,
+    Fail,
+}
+
+/// `BROKER:ID`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct QueueArg {
+    pub(crate) broker: String,
+    pub(crate) id: u32,
+}
+
+impl FromStr for QueueArg {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (broker, id) = text.trim().rsplit_once(':').ok_or("the number of the queue is missing")?;
+        let id = id.parse().map_err(|_| "the number of the queue is not a number")?;
+        Ok(Self { broker: broker.to_owned(), id })
+    }
+}
+
+/// `NAME=VALUE`.
+fn property(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("the value is missing")?;
+    Ok((name.to_owned(), value.to_owned()))
+}

@@ -1,0 +1,158 @@
+//! The settings of a run, from the arguments. Every invalid setting is an error before the first send.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use rocketmq_client::{
+    AutoBatch, Client, ClientBuilder, CompressionFormat, Delay, Duplicates, EmbeddedBroker, Message,
+    MessageError, MessageQueue, Producer, SendOptions, WhenUnreachable,
+};
+use rocketmq_transport::{ErrorChain, HeaderEncoding};
+
+use super::{
+    args::{CompressArg, DuplicatesArg, HeaderArg, ProduceArgs, QueueArg, TransactionArg, UnreachableArg},
+    report::stats::SendMode,
+};
+use crate::{connect, error::CommandError, input::MAX_BODY_BYTES};
+
+/// The settings of a run.
+pub(super) struct ProduceSettings {
+    client: ClientBuilder,
+    pub(super) pattern: MessagePattern,
+    pub(super) options: SendOptions,
+    pub(super) transaction: Option<TransactionArg>,
+    pub(super) budget: Duration,
+    pub(super) mode: SendMode,
+    pub(super) submits: bool,
+    attempts: u32,
+    attempt_timeout: Duration,
+    when_unreachable: WhenUnreachable,
+    auto_batch: Option<AutoBatch>,
+    duplicates: Duplicates,
+    compression: Option<CompressionFormat>,
+}
+
+impl ProduceSettings {
+    pub(super) fn new(args: &ProduceArgs) -> Result<Self, CommandError> {
+        let pattern = MessagePattern {
+            topic: args.topic.as_deref().unwrap_or(EMBEDDED_TOPIC).into(),
+            keys: args.keys.clone(),
+            tag: args.tag.clone(),
+            delay: args.delay.map(Delay::After).or(args.delay_level.map(Delay::Level)),
+            sharding_key: args.sharding_key.clone(),
+            properties: args.properties.clone(),
+        };
+        let any = pattern.build(Message::new(Arc::clone(&pattern.topic), "any"));
+        any.and_then(|message| message.check(MAX_BODY_BYTES)).map_err(CommandError::usage)?;
+        let mut options = SendOptions::default();
+        options.queue = args.queue.as_ref().map(|QueueArg { broker, id }| {
+            MessageQueue::new(Arc::clone(&pattern.topic), broker.as_str(), *id)
+        });
+        let header = match args.sending.header {
+            HeaderArg::Json => HeaderEncoding::Json,
+            HeaderArg::Binary => HeaderEncoding::Binary,
+        };
+        Ok(Self {
+            client: connect::builder(&args.connect)?.header_encoding(header),
+            pattern,
+            options,
+            transaction: args.transaction,
+            budget: args.sending.timeout,
+            mode: if args.sending.oneway { SendMode::Oneway } else { SendMode::Acknowledged },
+            submits: submits(args),
+            attempts: args.sending.attempts,
+            attempt_timeout: args.sending.attempt_timeout.unwrap_or(Duration::MAX),
+            when_unreachable: match args.sending.when_unreachable {
+                UnreachableArg::Wait => WhenUnreachable::Wait,
+                UnreachableArg::Fail => WhenUnreachable::Fail,
+            },
+            auto_batch: args.sending.auto_batch.then(AutoBatch::default),
+            duplicates: match args.sending.duplicates {
+                DuplicatesArg::Allow => Duplicates::Allow,
+                DuplicatesArg::Forbid => Duplicates::Forbid,
+            },
+            compression: args.compress.map(|format| match format {
+                CompressArg::Zlib => CompressionFormat::Zlib,
+                CompressArg::Lz4 => CompressionFormat::Lz4,
+                CompressArg::Zstd => CompressionFormat::Zstd,
+            }),
+        })
+    }
+
+    /// The client, for `embedded` or for the name servers of the arguments. It has not connected yet.
+    pub(super) fn client(&self, embedded: Option<&EmbeddedBroker>) -> Result<Client, CommandError> {
+        let builder = self.client.clone();
+        connect::build(match embedded {
+            Some(embedded) => builder.name_servers([embedded.namesrv().clone()]),
+            None => builder,
+        })
+    }
+
+    /// A producer of `client`. It is not started yet.
+    pub(super) fn producer(&self, client: &Client) -> Result<Producer, CommandError> {
+        let builder = client.producer(GROUP).timeout(self.budget);
+        let builder = builder.attempts(self.attempts).duplicates(self.duplicates);
+        let builder = builder.attempt_timeout(self.attempt_timeout).when_unreachable(self.when_unreachable);
+        let builder = match self.auto_batch {
+            Some(auto_batch) => builder.auto_batch(auto_batch),
+            None => builder,
+        };
+        let builder = match self.compression {
+            Some(format) => builder.compression(format),
+            None => builder,
+        };
+        builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))
+    }
+}
+
+/// Whether the order of a sharding key is to be kept, and its messages can share requests.
+fn submits(args: &ProduceArgs) -> bool {
+    let is_delayed = args.delay.is_some() || args.delay_level.is_some();
+    let is_alone = is_delayed || args.compress.is_some() || args.transaction.is_some() || args.sending.oneway;
+    args.sharding_key.is_some() && args.sending.concurrency == 1 && args.sending.period.is_none() && !is_alone
+}
+
+/// The parts that all messages have in common: everything but the body.
+pub(super) struct MessagePattern {
+    pub(super) topic: Arc<str>,
+    keys: Vec<String>,
+    tag: Option<String>,
+    delay: Option<Delay>,
+    sharding_key: Option<String>,
+    properties: Vec<(String, String)>,
+}
+
+impl MessagePattern {
+    pub(super) fn message(&self, body: Bytes) -> Message {
+        self.apply(Message::new(Arc::clone(&self.topic), body))
+    }
+
+    /// `message` with the parts that the arguments set.
+    pub(super) fn apply(&self, message: Message) -> Message {
+        self.build(message).expect("it was checked before the first send")
+    }
+
+    fn build(&self, mut message: Message) -> Result<Message, MessageError> {
+        if !self.keys.is_empty() {
+            message = message.with_keys(self.keys.iter().cloned());
+        }
+        if let Some(tag) = &self.tag {
+            message = message.with_tag(tag);
+        }
+        if let Some(delay) = self.delay {
+            message = message.with_delay(delay);
+        }
+        for (name, value) in &self.properties {
+            message.set_property(name, value)?;
+        }
+        match &self.sharding_key {
+            Some(key) => message.with_sharding_key(key),
+            None => Ok(message),
+        }
+    }
+}
+
+/// The producer group.
+const GROUP: &str = "rmq-produce";
+/// The default topic with `--embedded`.
+const EMBEDDED_TOPIC: &str = "demo";

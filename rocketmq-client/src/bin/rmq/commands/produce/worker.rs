@@ -1,0 +1,94 @@
+//! One of the workers of a run. Each sends one message after the other.
+
+use std::{io, sync::Arc, time::Duration};
+
+use rocketmq_client::{Message, Producer, SendError, SendOptions, SendReceipt};
+
+use super::{
+    args::TransactionArg,
+    report::{
+        ReportBuffer,
+        event::{EndedTransaction, SendEvent},
+        stats::SendMode,
+    },
+    settings::MessagePattern,
+};
+use crate::input::{bodies::Input, lines::InputLine};
+
+/// A worker. All workers of a run share one value.
+pub(super) struct Worker {
+    pub(super) producer: Producer,
+    pub(super) pattern: MessagePattern,
+    pub(super) options: SendOptions,
+    /// How the transaction of each message ends. `None` if the messages are in no transaction.
+    pub(super) transaction: Option<TransactionArg>,
+    pub(super) budget: Duration,
+    pub(super) mode: SendMode,
+    /// Whether the messages are submitted, and so sent in ordered batches.
+    pub(super) submits: bool,
+    pub(super) input: Input,
+    pub(super) report: ReportBuffer,
+}
+
+impl Worker {
+    /// Sends the bodies of the input until its end.
+    ///
+    /// # Errors
+    ///
+    /// The input cannot be read any further.
+    pub(super) async fn run(self: Arc<Self>) -> io::Result<()> {
+        while let Some((seq, line)) = self.input.next().await.transpose()? {
+            match line {
+                InputLine::Whole(body) => self.send(seq, self.pattern.message(body)).await,
+                InputLine::Message(message) => self.send(seq, self.pattern.apply(*message)).await,
+                InputLine::TooLong { bytes } => {
+                    self.report.add(&SendEvent::too_long(seq, bytes, self.budget), 0);
+                }
+            }
+            if self.report.lists_all() {
+                self.report.wait_for_room().await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(&self, seq: u64, message: Message) {
+        let (bytes, report) = (message.body().len(), &self.report);
+        if let Some(end) = self.transaction {
+            let ended = self.send_in_transaction(message, end).await;
+            return report.add(&SendEvent::of_transaction(seq, &ended), bytes);
+        }
+        match self.mode {
+            SendMode::Acknowledged => {
+                self.report_send(seq, bytes, &self.producer.send_with(message, self.options.clone()).await);
+            }
+            SendMode::Oneway => match self.producer.send_oneway(message).await {
+                Ok(receipt) if !report.lists_all() => {
+                    report.add_success(bytes, receipt.stage_clock().elapsed());
+                }
+                ended => report.add(&SendEvent::oneway(seq, &ended), bytes),
+            },
+        }
+    }
+
+    pub(super) fn report_send(&self, seq: u64, bytes: usize, ended: &Result<SendReceipt, SendError>) {
+        match ended {
+            Ok(receipt) if !self.report.lists_all() => self.report.add_success(bytes, receipt.elapsed()),
+            ended => self.report.add(&SendEvent::new(seq, ended), bytes),
+        }
+    }
+
+    async fn send_in_transaction(
+        &self,
+        message: Message,
+        end: TransactionArg,
+    ) -> Result<EndedTransaction, SendError> {
+        let transaction = self.producer.begin_transaction(message, self.options.clone()).await?;
+        let receipt = transaction.receipt().clone();
+        let end = match end {
+            TransactionArg::Commit => transaction.commit().await,
+            TransactionArg::Rollback => transaction.rollback().await,
+        };
+        Ok(EndedTransaction { receipt, end })
+    }
+}

@@ -1,0 +1,93 @@
+//! The arguments of `rmq topic`.
+
+use std::num::NonZeroU16;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use crate::{
+    connect::args::{AdminArgs, ClientArgs},
+    output::plan::ConfirmArgs,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TopicCommand {
+    /// Creates a topic at the masters of all brokers, or of some
+    ///
+    /// Exit code: 0 created everywhere, 1 not created at some brokers, or it exists already, 2 invalid arguments.
+    Create(CreateTopicArgs),
+    /// Deletes a topic and its messages at all brokers, and then its route
+    ///
+    /// --timeout applies to the plan, and again to the change.
+    ///
+    /// Exit code: 0 deleted everywhere, 1 not deleted at some servers, or no --yes, 2 invalid arguments.
+    Delete(DeleteTopicArgs),
+    /// Prints the names of all topics, one per line
+    ///
+    /// The lists of all name servers are merged. One that cannot be asked gets a warning on standard error.
+    ///
+    /// Exit code: 0 printed, 1 no name server that knows a broker has responded, 2 invalid arguments.
+    List(ClientArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateTopicArgs {
+    /// The topic
+    #[arg(short, long, value_name = "NAME")]
+    pub(crate) topic: String,
+
+    /// Number of queues at each broker
+    #[arg(long, value_name = "N", default_value = "4")]
+    pub(crate) queues: NonZeroU16,
+
+    /// What clients may do with the topic
+    #[arg(long, value_enum, default_value_t = PermissionArg::ReadWrite)]
+    pub(crate) permission: PermissionArg,
+
+    /// The kind of messages that the topic is for. Apache's proxy refuses others [default: normal, or the type that it has]
+    #[arg(long, value_enum, value_name = "TYPE")]
+    pub(crate) message_type: Option<MessageTypeArg>,
+
+    /// Creates it only at these brokers, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
+    pub(crate) brokers: Vec<String>,
+
+    /// Creates it only at the brokers of this cluster
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster: Option<String>,
+
+    /// Also changes a topic that exists. Messages in queues that it no longer has cannot be read
+    #[arg(long)]
+    pub(crate) update: bool,
+
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteTopicArgs {
+    /// The topic
+    #[arg(long, short = 't', value_name = "NAME")]
+    pub(crate) topic: String,
+
+    #[command(flatten)]
+    pub(crate) confirm: ConfirmArgs,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum PermissionArg {
+    ReadWrite,
+    Read,
+    Write,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum MessageTypeArg {
+    Normal,
+    Fifo,
+    Delay,
+    Transaction,
+    Mixed,
+}

@@ -1,0 +1,76 @@
+//! The client of the commands that use a cluster.
+
+mod access;
+pub(crate) mod args;
+mod network;
+mod tls;
+
+use rocketmq_client::{Admin, BrokerSelection, BuildError, Client, ClientBuilder};
+use rocketmq_transport::ErrorChain;
+
+use self::{
+    args::{ClientArgs, ConnectArgs, NameServerArgs},
+    network::{address_map, connector},
+};
+use crate::error::CommandError;
+
+/// A client with these arguments. It has not connected yet.
+pub(crate) fn client(args: &ConnectArgs) -> Result<Client, CommandError> {
+    build(builder(args)?)
+}
+
+/// The [`Admin`] of such a client, with the timeout of the arguments.
+pub(crate) fn admin(args: &ClientArgs) -> Result<Admin, CommandError> {
+    Ok(client(&args.connect)?.admin().timeout(args.timeout()))
+}
+
+/// The brokers that `--cluster` and `--brokers` select.
+pub(crate) fn selection(cluster: Option<String>, brokers: Vec<String>) -> BrokerSelection {
+    match cluster {
+        Some(cluster) => BrokerSelection::Cluster(cluster),
+        None if brokers.is_empty() => BrokerSelection::All,
+        None => BrokerSelection::Named(brokers.into_iter().map(|name| name.trim().to_owned()).collect()),
+    }
+}
+
+/// The settings of a client with these arguments.
+pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError> {
+    let builder =
+        Client::builder().address_map(&address_map(&args.network)).connector(connector(&args.network)?);
+    let builder = match &args.name_servers {
+        NameServerArgs { namesrv_url: Some(url), .. } => builder.namesrv_url(url),
+        NameServerArgs { namesrv, .. } if namesrv.is_empty() => builder.namesrv_from_env(),
+        NameServerArgs { namesrv, .. } => {
+            builder.name_servers(namesrv.iter().flat_map(|peers| &peers.0).cloned())
+        }
+    };
+    let builder = match access::signer(&args.access)? {
+        Some(signer) => builder.signer(signer),
+        None => builder,
+    };
+    let builder = match &args.access.namespace {
+        Some(namespace) => builder.namespace(namespace),
+        None => builder,
+    };
+    let builder = match &args.access.namespace_v2 {
+        Some(namespace) => builder.namespace_v2(namespace),
+        None => builder,
+    };
+    Ok(match tls::config(&args.tls) {
+        Some(tls) => builder.tls(tls),
+        None => builder,
+    })
+}
+
+/// Builds a client. An error is one of the arguments.
+pub(crate) fn build(builder: ClientBuilder) -> Result<Client, CommandError> {
+    builder.build().map_err(invalid)
+}
+
+/// The error for settings that the library refuses.
+pub(crate) fn invalid(error: BuildError) -> CommandError {
+    match error {
+        BuildError::NoVariable(_) => CommandError::usage(format_args!("--namesrv is missing, and {error}")),
+        error => CommandError::usage(ErrorChain::new(&error)),
+    }
+}

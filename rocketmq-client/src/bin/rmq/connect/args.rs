@@ -1,0 +1,84 @@
+//! The arguments of all commands that use a cluster.
+
+use std::{str::FromStr, time::Duration};
+
+use clap::Args;
+use rocketmq_transport::{Peer, text::entries};
+
+use super::{access::AccessArgs, network::NetworkArgs, tls::TlsArgs};
+use crate::{input::values, output::OutputFormat};
+
+/// The arguments that the commands for clusters and groups share.
+#[derive(Debug, Args)]
+pub(crate) struct AdminArgs {
+    /// Format of the output: text has tables, json has one object per line
+    #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
+    pub(crate) output: OutputFormat,
+
+    #[command(flatten)]
+    pub(crate) client: ClientArgs,
+}
+
+/// The arguments of subcommands that ask a cluster.
+#[derive(Debug, Args)]
+pub(crate) struct ClientArgs {
+    /// Timeout for all requests together: milliseconds, or with a unit such as 3s
+    #[arg(long, value_name = "MS", default_value = "5000", value_parser = values::millis)]
+    timeout: Duration,
+
+    #[command(flatten, next_help_heading = "Connection")]
+    pub(crate) connect: ConnectArgs,
+}
+
+/// How a cluster is reached.
+#[derive(Debug, Args)]
+pub(crate) struct ConnectArgs {
+    #[command(flatten)]
+    pub(crate) name_servers: NameServerArgs,
+
+    #[command(flatten)]
+    pub(crate) access: AccessArgs,
+
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
+
+    #[command(flatten)]
+    pub(crate) network: NetworkArgs,
+}
+
+impl ClientArgs {
+    pub(crate) const fn timeout(&self) -> Duration {
+        self.timeout
+    }
+}
+
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+pub(crate) struct NameServerArgs {
+    /// Name servers: host:port, several separated by commas or semicolons; may be repeated [default: those in the
+    /// environment variable NAMESRV_ADDR]
+    #[arg(short, long, value_name = "ADDRESSES")]
+    pub(crate) namesrv: Vec<NamesrvPeers>,
+
+    /// URL of an HTTP server that returns the name servers
+    #[arg(long, value_name = "URL")]
+    pub(crate) namesrv_url: Option<String>,
+}
+
+/// The value of one `--namesrv`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NamesrvPeers(pub(crate) Vec<Peer>);
+
+impl FromStr for NamesrvPeers {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let peers: Vec<Peer> =
+            entries(text).map(str::parse).collect::<Result<_, _>>().map_err(|error| format!("{error}"))?;
+        if peers.is_empty() {
+            Err("it has no address; expected host:port".to_owned())
+        } else {
+            Ok(Self(peers))
+        }
+    }
+}

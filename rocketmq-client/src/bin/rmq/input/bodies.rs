@@ -1,0 +1,223 @@
+//! The bodies to be sent: one body repeated, or the lines of a file.
+
+use std::{
+    io,
+    path::PathBuf,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use clap::Args;
+use tokio::sync::{Mutex, mpsc};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    MAX_BODY_BYTES,
+    lines::{self, InputLine, LineFormat},
+    pacer::Pacer,
+    values,
+};
+use crate::{error::CommandError, output::stderr};
+
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+pub(crate) struct ContentArgs {
+    /// Sends bodies of this many bytes, such as 100 or 4k, at most 4 MiB [default: 1024]
+    #[arg(long, value_name = "BYTES", value_parser = body_size)]
+    pub(crate) size: Option<u32>,
+
+    /// Sends this text
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) body: Option<String>,
+
+    /// Sends each line of a file as one message; `-` is standard input
+    ///
+    /// Line ends (LF or CRLF), empty lines and a byte order mark are not sent, and UTF-16 with such a mark is sent as
+    /// UTF-8; see --raw. Other bytes need not be UTF-8. A line longer than 4 MiB counts as a failed message.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) file: Option<PathBuf>,
+}
+
+fn body_size(text: &str) -> Result<u32, &'static str> {
+    match values::bytes(text)? {
+        size @ 1..=MAX_BODY_BYTES => Ok(size as u32),
+        _ => Err("a body has from 1 byte to 4 MiB"),
+    }
+}
+
+/// The bodies for all workers, numbered by their position.
+#[derive(Debug)]
+pub(crate) struct Input {
+    source: InputSource,
+    /// The number of bodies taken. No other memory depends on its order, hence `Relaxed`.
+    taken: AtomicU64,
+    ended: CancellationToken,
+    pacer: Option<Mutex<Pacer>>,
+}
+
+#[derive(Debug)]
+enum InputSource {
+    Repeat { body: Bytes, count: u64 },
+    Lines(Mutex<mpsc::Receiver<io::Result<InputLine>>>),
+}
+
+/// The counts of an input that was ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InputEnd {
+    pub(crate) taken: u64,
+    /// The number of bodies that were not taken, if it is known.
+    pub(crate) left: Option<u64>,
+}
+
+impl Input {
+    /// The input that the arguments describe. A file that cannot be opened is an error here, before any send.
+    pub(crate) fn open(
+        content: ContentArgs,
+        format: LineFormat,
+        count: Option<u64>,
+    ) -> Result<Self, CommandError> {
+        if let Some(path) = content.file {
+            return Ok(Self::new(InputSource::Lines(Mutex::new(lines::read(&path, format)?))));
+        }
+        if content.body.is_none() && content.size.is_none() && is_stdin_redirected() {
+            stderr::print(&format!(
+                "warning: standard input is not read, and each body is {DEFAULT_SIZE} filler bytes; add `--file -` to send its lines"
+            ));
+        }
+        let body = match content.body {
+            Some(text) => Bytes::from(text),
+            None => pattern(content.size.unwrap_or(DEFAULT_SIZE)),
+        };
+        Ok(Self::new(InputSource::Repeat { body, count: count.unwrap_or(1) }))
+    }
+
+    fn new(source: InputSource) -> Self {
+        Self { source, taken: AtomicU64::new(0), ended: CancellationToken::new(), pacer: None }
+    }
+
+    /// Returns at most one body per `period`.
+    pub(crate) fn paced(self, period: Option<Duration>) -> Self {
+        Self { pacer: period.map(Pacer::new).map(Mutex::new), ..self }
+    }
+
+    /// The next body and its position, from 0; none at the end. An error is the last item.
+    ///
+    /// A body counts as taken only when it is returned. Cancelling drops a line that waits for the rate limit.
+    pub(crate) async fn next(&self) -> Option<io::Result<(u64, InputLine)>> {
+        match &self.source {
+            InputSource::Repeat { body, count } => {
+                // Held until the body is taken, so that no worker waits for a turn after the last body.
+                let mut turn;
+                if let Some(pacer) = &self.pacer {
+                    turn = pacer.lock().await;
+                    if self.taken.load(Relaxed) < *count {
+                        self.ended.run_until_cancelled(turn.wait()).await?;
+                    }
+                }
+                let next = |taken| (taken < *count).then(|| taken + 1);
+                let position = self.taken.fetch_update(Relaxed, Relaxed, next).ok()?;
+                Some(Ok((position, InputLine::Whole(body.clone()))))
+            }
+            InputSource::Lines(lines) => {
+                let next = async {
+                    let mut lines = lines.lock().await;
+                    let line = lines.recv().await?;
+                    if let (Ok(_), Some(pacer)) = (&line, &self.pacer) {
+                        pacer.lock().await.wait().await;
+                    }
+                    Some(line.map(|line| (self.taken.fetch_add(1, Relaxed), line)))
+                };
+                self.ended.run_until_cancelled(next).await.flatten()
+            }
+        }
+    }
+
+    /// Ends the input: [`next`](Self::next) returns no further body.
+    pub(crate) fn end(&self) -> InputEnd {
+        match &self.source {
+            InputSource::Repeat { count, .. } => {
+                self.ended.cancel();
+                let taken = self.taken.swap(*count, Relaxed);
+                InputEnd { taken, left: Some(count - taken) }
+            }
+            InputSource::Lines(lines) => {
+                // If the lock is held, a worker waits for a line or holds one. The cancellation releases the lock.
+                let complete = lines.try_lock().is_ok_and(|lines| lines.is_closed() && lines.is_empty());
+                self.ended.cancel();
+                InputEnd { taken: self.taken.load(Relaxed), left: complete.then_some(0) }
+            }
+        }
+    }
+
+    /// The number of bodies, if it is known.
+    pub(crate) const fn len(&self) -> Option<u64> {
+        match self.source {
+            InputSource::Repeat { count, .. } => Some(count),
+            InputSource::Lines(_) => None,
+        }
+    }
+}
+
+/// Whether standard input is a pipe or a file, unlike a terminal or `/dev/null`.
+#[cfg(unix)]
+fn is_stdin_redirected() -> bool {
+    use std::{
+        fs::File,
+        os::{fd::AsFd as _, unix::fs::FileTypeExt as _},
+    };
+    let metadata = io::stdin().as_fd().try_clone_to_owned().and_then(|stdin| File::from(stdin).metadata());
+    metadata.is_ok_and(|metadata| !metadata.file_type().is_char_device())
+}
+
+#[cfg(not(unix))]
+fn is_stdin_redirected() -> bool {
+    !io::IsTerminal::is_terminal(&io::stdin())
+}
+
+/// A body of `size` bytes: the alphabet, repeated.
+fn pattern(size: u32) -> Bytes {
+    (b'a'..=b'z').cycle().take(size as usize).collect()
+}
+
+/// A typical length of a body.
+const DEFAULT_SIZE: u32 = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_repeated_body_is_returned_as_often_as_requested() {
+        let input = Input::new(InputSource::Repeat { body: pattern(30), count: 2 });
+        for position in 0..2 {
+            let next = input.next().await.unwrap().unwrap();
+            assert!(
+                matches!(next, (at, InputLine::Whole(body)) if at == position && body.ends_with(b"zabcd"))
+            );
+        }
+        assert!(input.next().await.is_none());
+        assert!(input.next().await.is_none());
+        assert_eq!((input.end().taken, input.end().left), (2, Some(0)));
+    }
+
+    #[tokio::test]
+    async fn an_ended_input_has_the_number_of_bodies_taken_and_left() {
+        let input = Input::new(InputSource::Repeat { body: pattern(1), count: 5 });
+        input.next().await.unwrap().unwrap();
+        let InputEnd { taken, left } = input.end();
+        assert_eq!((taken, left), (1, Some(4)));
+        assert!(input.next().await.is_none());
+
+        let (sender, lines) = mpsc::channel(2);
+        for _ in 0..2 {
+            sender.send(Ok(InputLine::Whole(pattern(1)))).await.unwrap();
+        }
+        let input = Input::new(InputSource::Lines(Mutex::new(lines)));
+        assert_eq!(input.next().await.unwrap().unwrap().0, 0);
+        assert_eq!(input.end().left, None);
+        assert!(input.next().await.is_none(), "a line is left, but the input has ended");
+        drop(sender);
+        assert_eq!(input.end().left, None);
+    }
+}

@@ -1,0 +1,231 @@
+//! The lines of a file or of standard input, read in a thread, since a read can block.
+
+use std::{
+    error::Error,
+    fs::File,
+    io::{self, BufRead, BufReader},
+    path::Path,
+    sync::Arc,
+    thread,
+};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::{Bytes, BytesMut};
+use rocketmq_client::Message;
+use rocketmq_transport::{Excerpt, text};
+use tokio::sync::mpsc;
+
+use super::{MAX_BODY_BYTES, json};
+use crate::{error::CommandError, output::stderr};
+
+/// One line without its line feed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum InputLine {
+    Whole(Bytes),
+    Message(Box<Message>),
+    /// A line that is longer than any body can be. Only its length is kept.
+    TooLong {
+        bytes: u64,
+    },
+}
+
+/// How a line has a body.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum LineFormat {
+    /// Every byte but the line feed.
+    Raw,
+    Text,
+    /// Text, with a warning if it looks like something else.
+    Unspecified,
+    Base64,
+    Json {
+        topic: Arc<str>,
+    },
+}
+
+/// Starts to read the lines of the file at `path`; `-` is standard input. A file that cannot be opened is an error
+/// here.
+pub(crate) fn read(
+    path: &Path,
+    format: LineFormat,
+) -> Result<mpsc::Receiver<io::Result<InputLine>>, CommandError> {
+    let (sender, lines) = mpsc::channel(LINES_AHEAD);
+    let thread = thread::Builder::new().name("rmq-input".into());
+    let started = if path.as_os_str() == "-" {
+        thread.spawn(move || send_lines(io::stdin().lock(), &format, &sender))
+    } else {
+        let name = Excerpt::text(path.display());
+        let unreadable = |error| CommandError::usage(format_args!("{name} cannot be read: {error}"));
+        let file = File::open(path).map_err(unreadable)?;
+        if file.metadata().map_err(unreadable)?.is_dir() {
+            return Err(CommandError::usage(format_args!("{name} is a directory")));
+        }
+        let reader = BufReader::with_capacity(READ_BYTES, file);
+        thread.spawn(move || send_lines(reader, &format, &sender))
+    };
+    match started {
+        // The thread ends with its input or with the receiver. The exit of the process does not wait for it, since a
+        // read from a terminal cannot be interrupted.
+        Ok(_) => Ok(lines),
+        Err(error) => Err(CommandError::failed(format_args!("no thread to read the input: {error}"))),
+    }
+}
+
+fn send_lines(reader: impl BufRead, format: &LineFormat, lines: &mpsc::Sender<io::Result<InputLine>>) {
+    if let Err(error) = try_send_lines(reader, format, lines) {
+        drop(lines.blocking_send(Err(error)));
+    }
+}
+
+fn try_send_lines(
+    reader: impl BufRead,
+    format: &LineFormat,
+    lines: &mpsc::Sender<io::Result<InputLine>>,
+) -> io::Result<()> {
+    let mut reader = if *format == LineFormat::Raw { Box::new(reader) } else { text::reader(reader)? };
+    for number in 1_u64.. {
+        let failed =
+            |error: &dyn Error| io::Error::other(format!("line {number}: {}", Excerpt::message(error)));
+        let line = match read_line(&mut reader, format.longest()).map_err(|error| failed(&error))? {
+            Some(InputLine::Whole(line)) => {
+                if number == 1 && *format == LineFormat::Unspecified {
+                    warn_of_other_format(&line);
+                }
+                format.parse(line).map_err(|error| failed(&*error))?
+            }
+            None => break,
+            too_long => too_long,
+        };
+        if line.is_some_and(|line| lines.blocking_send(Ok(line)).is_err()) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn warn_of_other_format(first: &[u8]) {
+    let warning = match first.trim_ascii_end() {
+        line if line.starts_with(br#"{"msg_id":"#) => {
+            "looks like the JSON of `rmq consume`, which needs `--input json`"
+        }
+        [(1..), 0, (1..), 0, ..] | [0, (1..), 0, (1..), ..] => "looks like UTF-16 without a byte order mark",
+        line if line.contains(&b'\r') => "has carriage returns without line feeds, which end no line",
+        _ => return,
+    };
+    stderr::print(&format!("warning: the input {warning}; each line is sent as it is"));
+}
+
+impl LineFormat {
+    /// The length of a line that has the longest body.
+    const fn longest(&self) -> u64 {
+        let encoded = match self {
+            Self::Raw | Self::Text | Self::Unspecified => LONGEST,
+            Self::Base64 => LONGEST.div_ceil(3) * 4,
+            // The length of an escape.
+            Self::Json { .. } => LONGEST * 6,
+        };
+        encoded + LINE_OVERHEAD
+    }
+
+    /// What is sent for `line`, if anything.
+    fn parse(&self, line: Bytes) -> Result<Option<InputLine>, Box<dyn Error>> {
+        // Each of several concatenated files can have a mark.
+        let mut text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+        while let Some(rest) = text.strip_suffix(b"\r") {
+            text = rest;
+        }
+        let body = match self {
+            Self::Raw => line,
+            _ if text.is_empty() => return Ok(None),
+            Self::Text | Self::Unspecified => line.slice_ref(text),
+            _ if text.trim_ascii().is_empty() => return Ok(None),
+            Self::Base64 => {
+                let body = BASE64_STANDARD.decode(text.trim_ascii());
+                body.map_err(|error| format!("it is not in base64: {error}"))?.into()
+            }
+            Self::Json { topic } => {
+                return Ok(json::message(text, topic)?.map(Box::new).map(InputLine::Message));
+            }
+        };
+        let bytes = body.len() as u64;
+        Ok(Some(if bytes > LONGEST { InputLine::TooLong { bytes } } else { InputLine::Whole(body) }))
+    }
+}
+
+/// Reads up to a line feed or to the end; none at the end. Holds at most `longest` bytes.
+fn read_line(reader: &mut impl BufRead, longest: u64) -> io::Result<Option<InputLine>> {
+    let mut line = BytesMut::new();
+    let mut length = 0_u64;
+    loop {
+        let available = match reader.fill_buf() {
+            Ok(available) => available,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => return Err(error),
+        };
+        if available.is_empty() && length == 0 {
+            return Ok(None);
+        }
+        let end = available.iter().position(|byte| *byte == b'\n');
+        let part = &available[..end.unwrap_or(available.len())];
+        length += part.len() as u64;
+        if length <= longest {
+            line.extend_from_slice(part);
+        }
+        let ended = end.is_some() || available.is_empty();
+        let used = part.len() + usize::from(end.is_some());
+        reader.consume(used);
+        if ended {
+            return Ok(Some(if length <= longest {
+                InputLine::Whole(line.freeze())
+            } else {
+                InputLine::TooLong { bytes: length }
+            }));
+        }
+    }
+}
+
+const LONGEST: u64 = MAX_BODY_BYTES as u64;
+/// Room for the rest of a line: its end, and the properties in JSON.
+const LINE_OVERHEAD: u64 = 1 << 20;
+/// Lines that are read ahead of the sends.
+const LINES_AHEAD: usize = 8;
+const READ_BYTES: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(bytes: &[u8], capacity: usize) -> Vec<InputLine> {
+        let mut reader = BufReader::with_capacity(capacity, bytes);
+        std::iter::from_fn(|| read_line(&mut reader, LONGEST).unwrap()).collect()
+    }
+
+    fn whole(bytes: &'static [u8]) -> InputLine {
+        InputLine::Whole(Bytes::from_static(bytes))
+    }
+
+    #[test]
+    fn every_byte_but_the_line_feed_is_kept_for_any_size_of_the_reads() {
+        let bytes = b"a\r\n\n\xff\xfe\x00\nlast";
+        for capacity in 1..=bytes.len() + 1 {
+            assert_eq!(
+                lines(bytes, capacity),
+                [whole(b"a\r"), whole(b""), whole(b"\xff\xfe\x00"), whole(b"last")]
+            );
+        }
+        assert_eq!(lines(b"", 8), []);
+        assert_eq!(lines(b"\n", 8), [whole(b"")]);
+        assert_eq!(lines(b"a\n", 1), [whole(b"a")]);
+    }
+
+    #[test]
+    fn a_line_beyond_the_limit_is_counted_and_not_kept_and_the_next_one_is_read() {
+        let longest = LONGEST as usize;
+        let mut bytes = vec![b'x'; longest];
+        bytes.extend_from_slice(b"\nok\n");
+        assert_eq!(lines(&bytes, 64 << 10)[1], whole(b"ok"));
+        assert!(matches!(&lines(&bytes, 64 << 10)[0], InputLine::Whole(line) if line.len() == longest));
+        bytes.insert(0, b'x');
+        assert_eq!(lines(&bytes, 64 << 10), [InputLine::TooLong { bytes: LONGEST + 1 }, whole(b"ok")]);
+    }
+}

@@ -1,0 +1,25 @@
+//! Commands that delete, reset or resend show their plan, and carry it out only with `--yes`.
+
+use clap::Args;
+
+use super::stdout;
+use crate::error::CommandError;
+
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct ConfirmArgs {
+    /// Carries out the plan. Without it, the plan is printed, nothing is changed, and the exit code is 1
+    #[arg(long, short = 'y')]
+    pub(crate) yes: bool,
+}
+
+impl ConfirmArgs {
+    /// Prints `plan`, and fails unless it is to be carried out.
+    pub(crate) fn confirm(self, plan: &[u8]) -> Result<(), CommandError> {
+        stdout::print(plan)?;
+        if self.yes {
+            Ok(())
+        } else {
+            Err(CommandError::failed("nothing was changed; --yes carries out this plan"))
+        }
+    }
+}
