@@ -1,5 +1,7 @@
 //! Settings from text and from configuration files.
 
+#[cfg(feature = "serde")]
+mod forms;
 mod parse;
 #[cfg(feature = "serde")]
 pub(crate) mod sections;

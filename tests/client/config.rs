@@ -60,11 +60,12 @@ fn sizes_and_durations_have_units() {
         (json!("7"), Some(7)),
         (json!("2 kB"), Some(2_000)),
         (json!("16MiB"), Some(16 << 20)),
+        (json!("4M"), Some(4 << 20)),
         (Value::Null, None),
     ] {
         assert_eq!(read::<ProducerConfig>(json!({"max_message_size": size})).max_message_size, bytes);
     }
-    for size in [json!(-1), json!("1.5MiB"), json!("16M"), json!("99999999999999GiB"), json!("")] {
+    for size in [json!(-1), json!("1.5MiB"), json!("16X"), json!("99999999999999GiB"), json!("")] {
         rejects::<ProducerConfig>(json!({"max_message_size": size}), "expected a size");
     }
     for time in [json!(3), json!("3"), json!("-1s")] {
@@ -85,6 +86,27 @@ fn tables_keep_the_defaults_of_missing_keys_and_reject_unknown_ones() {
         json!({"tls": {"root_certificates": "a", "accept_any_certificate": true}}),
         "exclude",
     );
+}
+
+#[test]
+fn values_have_the_forms_that_people_write() {
+    let client: ClientConfig =
+        read(json!({"namesrv": ["a:1", "b:1"], "tls": true, "address_map": {"x:1": "y:1"}}));
+    assert_eq!(
+        (client.namesrv.as_deref(), client.address_map.as_deref()),
+        (Some("a:1;b:1"), Some("x:1=y:1"))
+    );
+    assert!(client.tls.is_some() && read::<ClientConfig>(json!({"tls": "false"})).tls.is_none());
+    let short: ProducerConfig = read(json!({"compression": "lz4", "auto_batch": true, "topics": "a"}));
+    let long: ProducerConfig =
+        read(json!({"compression": {"format": "lz4"}, "auto_batch": {}, "topics": ["a"]}));
+    assert_eq!(format!("{short:?}"), format!("{long:?}"));
+    let topics = |value| read::<GroupConsumerConfig>(json!({"subscribe": value})).subscribe;
+    assert_eq!(topics(json!(["a", "b"])), topics(json!({"a": "*", "b": "*"})));
+    assert_eq!(topics(json!("a")), topics(json!({"a": "*"})));
+    rejects::<ProducerConfig>(json!({"compression": "rar"}), "lz4");
+    rejects::<ProducerConfig>(json!({"auto_batch": "sometimes"}), "sometimes");
+    rejects::<ClientConfig>(json!({"namesrv": [1]}), "expected a string");
 }
 
 #[test]

@@ -26,12 +26,14 @@ use crate::{
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ClientConfig {
-    /// The name servers, such as `10.0.0.1:9876;10.0.0.2:9876`. See [`ClientBuilder::namesrv`].
+    /// The name servers, as a list or as `10.0.0.1:9876;10.0.0.2:9876`. See [`ClientBuilder::namesrv`].
+    #[serde(deserialize_with = "values::addresses")]
     pub namesrv: Option<String>,
     /// A URL that returns the name servers, used instead of `namesrv`; feature `http-discovery`. See [`ClientBuilder::namesrv_url`].
     #[cfg(feature = "http-discovery")]
     pub namesrv_url: Option<String>,
-    /// Where brokers are reached that announce another address. See [`ClientBuilder::address_map`].
+    /// Where brokers are reached that announce another address: a text, a list or a table. See [`ClientBuilder::address_map`].
+    #[serde(deserialize_with = "values::address_map")]
     pub address_map: Option<String>,
     /// The namespace of topics and groups. See [`ClientBuilder::namespace`].
     pub namespace: Option<String>,
@@ -43,8 +45,8 @@ pub struct ClientConfig {
     /// ACL: a table with `access_key`, `secret_key` and optionally `security_token`. See [`ClientBuilder::signer`].
     #[serde(deserialize_with = "values::credentials")]
     pub credentials: Option<AclSigner>,
-    /// A table, which may be empty: the PEM files `root_certificates` (default: the system's), `client_certificate` and
-    /// `client_key`; `server_name`; `accept_any_certificate`. See [`ClientBuilder::tls`].
+    /// `true`, or a table: the PEM files `root_certificates` (default: the system's), `client_certificate` and
+    /// `client_key`; `server_name`; `accept_any_certificate`. See [`ClientBuilder::tls`]. `false` leaves the builder as it is.
     #[cfg(feature = "tls")]
     #[serde(deserialize_with = "values::tls")]
     pub tls: Option<TlsConfig>,
@@ -86,6 +88,7 @@ impl ClientBuilder {
 #[non_exhaustive]
 pub struct ProducerConfig {
     /// Topics whose routes `start` looks up. See [`ProducerBuilder::topics`].
+    #[serde(deserialize_with = "values::names")]
     pub topics: Option<Vec<String>>,
     /// The timeout of a send, with all retries. See [`ProducerBuilder::timeout`].
     #[serde(deserialize_with = "values::duration")]
@@ -107,11 +110,12 @@ pub struct ProducerConfig {
     /// Backpressure: a table with `requests` and `bytes`, beyond which sends wait. See [`ProducerBuilder::max_in_flight`].
     #[serde(deserialize_with = "values::limit")]
     pub max_in_flight: Option<Limit>,
-    /// A table with `format` (`zlib` by default, `lz4`, or `zstd` with that feature) and `min_bytes` (`4KiB`). See
-    /// [`ProducerBuilder::compression`].
+    /// `true`, a format (`zlib` by default, `lz4`, or `zstd` with that feature), or a table with `format` and `min_bytes` (`4KiB`). See
+    /// [`ProducerBuilder::compression`]. `false` leaves the builder as it is.
     #[serde(deserialize_with = "values::compression")]
     pub compression: Option<Compression>,
-    /// A table with `max_delay` (`0s`), `max_bytes` (`128KiB`) and `max_messages` (256). See [`ProducerBuilder::auto_batch`].
+    /// `true`, or a table with `max_delay` (`0s`), `max_bytes` (`128KiB`) and `max_messages` (256). See [`ProducerBuilder::auto_batch`].
+    /// `false` leaves the builder as it is.
     #[serde(deserialize_with = "values::auto_batch")]
     pub auto_batch: Option<AutoBatch>,
     /// A table with `requests` (messages) and `bytes`, beyond which `submit` waits. See [`ProducerBuilder::max_submitted`].
@@ -273,7 +277,7 @@ impl PullConsumerBuilder {
 consumer_config!(
     /// The settings of a [`GroupConsumer`](crate::GroupConsumer) in a configuration file, for [`GroupConsumerBuilder::config`].
     GroupConsumerConfig for GroupConsumerBuilder {
-        /// A table of topics with their filters, such as `{"orders": "paid", "refunds": "*"}`.
+        /// A topic, a list of topics, or a table of topics with their filters, such as `{"orders": "paid", "refunds": "*"}`.
         /// See [`GroupConsumerBuilder::subscribe`].
         #[serde(deserialize_with = "values::subscriptions")]
         pub subscribe: BTreeMap<String, MessageFilter>,

@@ -6,12 +6,13 @@ use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
 #[cfg(feature = "tls")]
 use rocketmq_transport::TlsConfig;
-use rocketmq_transport::{AclSigner, Limit, ParseSettingError, RetirePolicy, TransportConfig};
+use rocketmq_transport::{AclSigner, Limit, ParseSettingError, RetirePolicy, TransportConfig, text};
 use serde::{
     Deserialize, Deserializer,
     de::{Error, Unexpected, Visitor},
 };
 
+use super::forms::{Forms, NoTable, Switch};
 use crate::{
     consumer::MessageFilter,
     message::compression::{Compression, CompressionFormat},
@@ -30,7 +31,29 @@ pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Dur
 }
 
 pub(super) fn durations<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<Duration>>, D::Error> {
-    Ok(Option::<Vec<_>>::deserialize(input)?.map(|times| times.into_iter().map(|Time(time)| time).collect()))
+    let times = Forms::<Time, NoTable>::read(input, "a duration, or a list of durations")?;
+    Ok(times.map(|times| times.into_list().into_iter().map(|Time(time)| time).collect()))
+}
+
+pub(super) fn names<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Vec<String>>, D::Error> {
+    Ok(Forms::<String, NoTable>::read(input, "a name, or a list of names")?.map(Forms::into_list))
+}
+
+/// A text with entries that are separated by semicolons, or a list of such texts.
+pub(super) fn addresses<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    let addresses = Forms::<String, NoTable>::read(input, "an address, or a list of addresses")?;
+    Ok(addresses.map(|addresses| addresses.into_list().join(";")))
+}
+
+/// The same, or a table from the announced addresses to the reachable ones.
+pub(super) fn address_map<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    let expected = "`announced=reachable`, a list of such entries, or a table";
+    let entries =
+        Forms::<String, BTreeMap<String, String>>::read(input, expected)?.map(|entries| match entries {
+            Forms::List(entries) => entries,
+            Forms::Table(table) => table.iter().map(|(from, to)| format!("{from}={to}")).collect(),
+        });
+    Ok(entries.map(|entries| entries.join(";")))
 }
 
 pub(super) fn size<'de, D: Deserializer<'de>>(input: D) -> Result<Option<usize>, D::Error> {
@@ -40,7 +63,12 @@ pub(super) fn size<'de, D: Deserializer<'de>>(input: D) -> Result<Option<usize>,
 pub(super) fn subscriptions<'de, D: Deserializer<'de>>(
     input: D,
 ) -> Result<BTreeMap<String, MessageFilter>, D::Error> {
-    let table = Option::<BTreeMap<String, String>>::deserialize(input)?.unwrap_or_default();
+    let expected = "a topic, a list of topics, or a table of topics with their filters";
+    let table = match Forms::<String, BTreeMap<String, String>>::read(input, expected)? {
+        Some(Forms::Table(table)) => table,
+        Some(Forms::List(topics)) => topics.into_iter().map(|topic| (topic, "*".to_owned())).collect(),
+        None => BTreeMap::new(),
+    };
     let subscription = |(topic, text): (String, String)| match text.parse() {
         // mqadmin compares the members of a group by the exact text.
         Ok(MessageFilter::Tags(_)) if !text.contains(':') => Ok((topic, MessageFilter::TagExpression(text))),
@@ -82,7 +110,7 @@ pub(super) fn credentials<'de, D: Deserializer<'de>>(input: D) -> Result<Option<
 #[cfg(feature = "tls")]
 pub(super) fn tls<'de, D: Deserializer<'de>>(input: D) -> Result<Option<TlsConfig>, D::Error> {
     #[derive(Default, Deserialize)]
-    #[serde(default, deny_unknown_fields, expecting = "a table of TLS settings, which may be empty")]
+    #[serde(default, deny_unknown_fields)]
     struct Table {
         root_certificates: Option<PathBuf>,
         client_certificate: Option<PathBuf>,
@@ -90,7 +118,8 @@ pub(super) fn tls<'de, D: Deserializer<'de>>(input: D) -> Result<Option<TlsConfi
         server_name: Option<String>,
         accept_any_certificate: bool,
     }
-    let Some(table) = Option::<Table>::deserialize(input)? else { return Ok(None) };
+    let switch = Switch::<Table>::read(input, "true, false, or a table of TLS settings")?;
+    let Some(table) = switch.into_table()? else { return Ok(None) };
     let mut tls = match (table.root_certificates, table.accept_any_certificate) {
         (None, false) => TlsConfig::new(),
         (None, true) => TlsConfig::new().accept_any_certificate(),
@@ -110,36 +139,59 @@ pub(super) fn tls<'de, D: Deserializer<'de>>(input: D) -> Result<Option<TlsConfi
     Ok(Some(tls))
 }
 
-/// Defines a function that reads a table into the fields of a type. Missing keys keep the type's defaults.
+/// Defines a table with the fields of a type, into which it converts. Missing keys keep the type's defaults.
 macro_rules! table {
-    ($function:ident -> $type:ty { $($field:ident: $value:ty $(= $read:literal)?,)+ }) => {
-        pub(super) fn $function<'de, D: Deserializer<'de>>(input: D) -> Result<Option<$type>, D::Error> {
-            #[derive(Default, Deserialize)]
-            #[serde(default, deny_unknown_fields, expecting = "a table of settings, which may be empty")]
-            struct Table {
-                $($(#[serde(deserialize_with = $read)])? $field: Option<$value>,)+
-            }
-            Ok(Option::<Table>::deserialize(input)?.map(|table| {
-                let mut settings = <$type>::default();
+    ($table:ident -> $type:ty { $($field:ident: $value:ty $(= $read:literal)?,)+ }) => {
+        #[derive(Default, Deserialize)]
+        #[serde(default, deny_unknown_fields, expecting = "a table of settings, which may be empty")]
+        struct $table {
+            $($(#[serde(deserialize_with = $read)])? $field: Option<$value>,)+
+        }
+
+        impl From<$table> for $type {
+            fn from(table: $table) -> Self {
+                let mut settings = Self::default();
                 $(settings.$field = table.$field.unwrap_or(settings.$field);)+
                 settings
-            }))
+            }
         }
     };
 }
 
-table!(compression -> Compression {
+pub(super) fn compression<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Compression>, D::Error> {
+    let table = match Switch::read(
+        input,
+        "true, false, a format such as \"lz4\", or a table with `format` and `min_bytes`",
+    )? {
+        Switch::Text(format, _) => {
+            Some(CompressionTable { format: Some(format.parse().map_err(Error::custom)?), min_bytes: None })
+        }
+        switch => switch.into_table()?,
+    };
+    Ok(table.map(Into::into))
+}
+
+pub(super) fn auto_batch<'de, D: Deserializer<'de>>(input: D) -> Result<Option<AutoBatch>, D::Error> {
+    let switch = Switch::<AutoBatchTable>::read(input, "true, false, or a table of the settings of batches")?;
+    Ok(switch.into_table()?.map(Into::into))
+}
+
+pub(super) fn transport<'de, D: Deserializer<'de>>(input: D) -> Result<Option<TransportConfig>, D::Error> {
+    Ok(Option::<TransportTable>::deserialize(input)?.map(Into::into))
+}
+
+table!(CompressionTable -> Compression {
     format: CompressionFormat = "text",
     min_bytes: usize = "size",
 });
 
-table!(auto_batch -> AutoBatch {
+table!(AutoBatchTable -> AutoBatch {
     max_delay: Duration = "duration",
     max_bytes: usize = "size",
     max_messages: usize,
 });
 
-table!(transport -> TransportConfig {
+table!(TransportTable -> TransportConfig {
     client_limit: Limit = "limit",
     peer_limit: Limit = "limit",
     data_limit: Limit = "limit",
@@ -214,24 +266,9 @@ impl Visitor<'_> for SizeVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Size, E> {
-        parse_size(text.trim()).map(Size).ok_or_else(|| E::custom(ParseSettingError::new(text, A_SIZE)))
+        text::size(text).map(Size).ok_or_else(|| E::custom(ParseSettingError::new(text, A_SIZE)))
     }
 }
 
-fn parse_size(text: &str) -> Option<u64> {
-    let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
-    let factor = match &*unit.trim_start().to_ascii_lowercase() {
-        "" | "b" => 1,
-        "kb" => 1_000,
-        "mb" => 1_000_000,
-        "gb" => 1_000_000_000,
-        "kib" => 1 << 10,
-        "mib" => 1 << 20,
-        "gib" => 1 << 30,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(factor)
-}
-
 const A_DURATION: &str = "a duration with a unit, such as \"250ms\", \"3s\" or \"1h 30m\"";
-const A_SIZE: &str = "a size such as 4096 or \"16MiB\": a whole number of B, kB, MB, GB, KiB, MiB or GiB";
+const A_SIZE: &str = "a size such as 4096 or \"16MiB\": a whole number of B, kB, MB, GB, KiB, MiB or GiB, or of k, M or G for the last three";

@@ -13,6 +13,23 @@ pub fn unquote(text: &str) -> &str {
     ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote)).map_or(text, trim)
 }
 
+/// A number of bytes. As in `dd`, `k` and `KiB` are 1,024, and `kB` is 1,000. `None` if it is no whole number, or too large.
+pub fn size(text: &str) -> Option<u64> {
+    let text = trim(text).to_ascii_lowercase();
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let factor = match unit {
+        "" | "b" => 1,
+        "k" | "ki" | "kib" => 1 << 10,
+        "m" | "mi" | "mib" => 1 << 20,
+        "g" | "gi" | "gib" => 1 << 30,
+        "kb" => 1_000,
+        "mb" => 1_000_000,
+        "gb" => 1_000_000_000,
+        _ => return None,
+    };
+    number.trim().parse::<u64>().ok()?.checked_mul(factor)
+}
+
 /// `text` without the line breaks and byte order marks around it. Blanks stay, since a password may have them.
 pub(crate) fn trim_line(text: &str) -> &str {
     text.trim_matches(['\r', '\n', BOM])

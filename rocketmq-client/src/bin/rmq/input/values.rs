@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rocketmq_transport::text::trim;
+use rocketmq_transport::text::{self, trim};
 
 /// A duration above 0. A bare number is in milliseconds.
 pub(crate) fn millis(text: &str) -> Result<Duration, &'static str> {
@@ -35,22 +35,10 @@ fn above_zero(duration: Duration) -> Result<Duration, &'static str> {
     if duration.is_zero() { Err("it must be more than 0") } else { Ok(duration) }
 }
 
-/// A number of bytes. As in `dd`, `k` and `KiB` are 1,024, and `kB` is 1,000.
+/// A number of bytes, as in configuration files.
 pub(crate) fn bytes(text: &str) -> Result<usize, &'static str> {
-    const EXPECTED: &str = "expected a whole number of bytes, or of k, M, G (as KiB, MiB, GiB), kB, MB or GB";
-    let text = trim(text).to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let factor = match unit {
-        "" | "b" => 1,
-        "k" | "ki" | "kib" => 1 << 10,
-        "m" | "mi" | "mib" => 1 << 20,
-        "g" | "gi" | "gib" => 1 << 30,
-        "kb" => 1_000,
-        "mb" => 1_000_000,
-        "gb" => 1_000_000_000,
-        _ => return Err(EXPECTED),
-    };
-    number.trim().parse::<usize>().map_err(|_| EXPECTED)?.checked_mul(factor).ok_or("it is too large")
+    let size = text::size(text).and_then(|size| size.try_into().ok());
+    size.ok_or("expected a whole number of bytes, or of k, M, G (as KiB, MiB, GiB), kB, MB or GB")
 }
 
 /// The time between two events at a rate such as `100/s` or `5/m`. A bare number is per second.
