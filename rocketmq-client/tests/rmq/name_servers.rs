@@ -6,7 +6,10 @@ use tokio::{
     net::TcpListener,
 };
 
-use crate::process::{ProcessOutput, command, rmq};
+use crate::{
+    fixtures::closed_port,
+    process::{ProcessOutput, command, rmq},
+};
 
 #[tokio::test]
 async fn the_environment_has_the_default_name_servers() {
@@ -37,4 +40,15 @@ async fn a_url_returns_the_name_servers() {
     };
     let (listed, ()) = tokio::join!(rmq(&line), serve);
     assert_eq!((listed.code, listed.out.as_str()), (Some(0), "TBW102\nt\n"), "{listed:?}");
+}
+
+#[tokio::test]
+async fn a_url_needs_no_path_and_a_valid_port() {
+    let (_socket, closed) = closed_port();
+    for (url, code, error) in
+        [(format!("{closed}?unit=a"), 1, "no name server"), ("127.0.0.1:99999".into(), 2, "port")]
+    {
+        let ended = rmq(&format!("topic list --namesrv-url http://{url} --timeout 1s")).await;
+        assert!(ended.code == Some(code) && ended.err.contains(error), "{ended:?}");
+    }
 }

@@ -21,8 +21,10 @@ impl ListUrl {
     }
 
     /// The path and the query.
-    pub(super) fn path(&self) -> &str {
-        self.uri.path_and_query().map_or("/", |path| path.as_str())
+    pub(super) fn path(&self) -> String {
+        self.uri
+            .query()
+            .map_or_else(|| self.uri.path().to_owned(), |query| format!("{}?{query}", self.uri.path()))
     }
 
     /// The value of the header `Host`.
@@ -52,10 +54,10 @@ impl FromStr for ListUrl {
         if authority.as_str().contains('@') {
             return Err(invalid("a user name is not supported"));
         }
-        let address = match authority.port() {
-            Some(_) => authority.to_string(),
-            None => format!("{}:80", authority.host()),
-        };
+        // `Authority::port` takes an invalid port for none.
+        let has_port =
+            authority.as_str() != authority.host() && authority.as_str() != format!("{}:", authority.host());
+        let address = if has_port { authority.to_string() } else { format!("{}:80", authority.host()) };
         let peer = address.parse().map_err(|error| BuildError::NameServerUrl(format!("{error}").into()))?;
         Ok(Self { peer, uri })
     }
@@ -71,10 +73,12 @@ mod tests {
             ("http://web", "web:80", "web", "/"),
             (" http://web:8080/rocketmq/nsaddr ", "web:8080", "web:8080", "/rocketmq/nsaddr"),
             ("HTTP://10.0.0.1/a-unit?nofix=1", "10.0.0.1:80", "10.0.0.1", "/a-unit?nofix=1"),
+            ("http://web?unit=a#part", "web:80", "web", "/?unit=a"),
+            ("http://[::1]", "[::1]:80", "[::1]", "/"),
             ("http://[::1]:8080", "[::1]:8080", "[::1]:8080", "/"),
         ] {
             let url: ListUrl = text.parse().unwrap();
-            assert_eq!((url.peer().as_str(), url.host(), url.path()), (peer, host, path), "{text}");
+            assert_eq!((url.peer().as_str(), url.host(), &*url.path()), (peer, host, path), "{text}");
         }
     }
 
@@ -90,6 +94,10 @@ mod tests {
             ("ftp://web/secret", "it does not begin with http://"),
             ("https://web/secret", "https is not supported"),
             ("http://user:secret@web/", "a user name is not supported"),
+            (
+                "http://web:99999/secret",
+                "\"web:99999\" is not host:port: the port is not between 1 and 65535",
+            ),
             ("http://web:0/secret", "\"web:0\" is not host:port: the port is not between 1 and 65535"),
         ] {
             let error = text.parse::<ListUrl>().unwrap_err().to_string();
