@@ -222,7 +222,7 @@ impl fmt::Display for TransportError {
         let report = &*self.0;
         write!(
             f,
-            "{} {}: request {} to {} ended in {} ({}) after {} ms of {}",
+            "{} {}: request {} to {} ended in {} ({}) after {} ms of {}{}",
             self.code_id(),
             report.kind,
             report.code,
@@ -231,6 +231,7 @@ impl fmt::Display for TransportError {
             report.certainty,
             self.elapsed().as_millis(),
             Budget(report.budget),
+            self.stage_clock().in_brackets(),
         )
     }
 }

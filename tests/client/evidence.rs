@@ -23,7 +23,15 @@ async fn a_response_to_another_request_is_reported() {
     let error = timed_out(Reply::Stored(188 * MS, 0)).await;
     let expected = "a a:1 AwaitingResponse Unknown RMQ-T01 (deadline expired, heard 12 ms before) 200 ms";
     assert_eq!(error.attempts()[0].to_string(), expected);
-    assert!(error.to_string().ends_with(expected), "{error}");
+    assert!(error.to_string().contains(expected), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_text_of_an_unknown_send_has_its_stages_and_the_id_of_its_message() {
+    let error = timed_out(Reply::Silence).await;
+    let (text, id) = (error.to_string(), error.message_id());
+    assert!(text.contains("after 200 ms of 200 ms (AwaitingResponse 200 ms)"), "{text}");
+    assert!(text.ends_with(&format!("; message id {id}")), "{text}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -108,7 +108,14 @@ pub(crate) async fn line(row: &Row) -> String {
     let mut of_sends = printed.lines().filter(|line| line.contains("rocketmq::request: send failed"));
     let line = of_sends.next().unwrap_or_else(|| panic!("{}: {printed}", row.name()));
     assert_eq!(of_sends.next(), None, "{}", row.name());
-    line.trim().to_owned()
+    // An id differs in each run.
+    let id = line.split(' ').find(|field| field.starts_with("message_id="));
+    id.map_or_else(
+        || line.to_owned(),
+        |id| line.replace(id, r#"message_id="0A0000012F1B18B4AAC2000003E80000""#),
+    )
+    .trim()
+    .to_owned()
 }
 
 pub(crate) struct Printed(pub(crate) Arc<Mutex<Vec<u8>>>);

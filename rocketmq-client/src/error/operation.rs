@@ -2,7 +2,9 @@
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
-use rocketmq_transport::{Certainty, Code, ErrorChain, Excerpt, Peer, Stage, TransportError};
+use rocketmq_transport::{
+    Certainty, Code, ErrorChain, Excerpt, Peer, Stage, TransportError, TransportErrorKind,
+};
 
 use crate::{
     address::{AddressTranslation, AnnouncedAddress},
@@ -14,7 +16,7 @@ use crate::{
 #[non_exhaustive]
 pub enum OperationError {
     /// The transport failed.
-    #[error("{} {}", .0.code_id(), .0.reason())]
+    #[error("{} {}{}", .0.code_id(), .0.reason(), times(.0))]
     Transport(TransportError),
     /// The peer responded with a status other than success. A name server without a route responds with code 17.
     #[error("answered {code}{}{}", if remark.is_empty() { "" } else { ": " }, Excerpt::text(remark))]
@@ -105,6 +107,14 @@ impl OperationError {
             Self::NoNameServerList { .. } | Self::LocalProxy { .. } => Stage::Route,
             Self::Unsupported(_) => Stage::Connect,
         }
+    }
+}
+
+/// Where the time went, if it has run out.
+fn times(error: &TransportError) -> String {
+    match error.kind() {
+        TransportErrorKind::DeadlineExpired => error.stage_clock().in_brackets().to_string(),
+        _ => String::new(),
     }
 }
 

@@ -64,6 +64,8 @@ pub(crate) struct ClientFields<'a> {
     pub(crate) topic: Option<&'a str>,
     pub(crate) queue_id: Option<u32>,
     pub(crate) attempt: Option<u32>,
+    /// Of a message that may be stored.
+    pub(crate) message_id: Option<&'a str>,
 }
 
 impl FailureLogger {
@@ -189,7 +191,7 @@ fn write_suppressed(Suppressed { count, sample, .. }: &Suppressed<Key, Box<dyn F
 fn write(failed: &dyn FailedOperation, in_flight: Option<u64>, folded: Option<u64>) {
     let mut line = failed.line();
     (line.in_flight, line.folded) = (in_flight, folded);
-    let ClientFields { broker, topic, queue_id, attempt } = failed.client_fields();
+    let ClientFields { broker, topic, queue_id, attempt, message_id } = failed.client_fields();
     let [broker, topic] = [broker, topic].map(|name| name.map(|name| Excerpt::name(name).into_cow()));
     let message = match folded {
         None => format!("{} failed: {failed}", failed.name()),
@@ -202,5 +204,6 @@ fn write(failed: &dyn FailedOperation, in_flight: Option<u64>, folded: Option<u6
         topic = topic.as_deref(),
         queue_id = queue_id,
         attempt = attempt,
+        message_id = message_id,
     );
 }

@@ -1,6 +1,6 @@
 //! Stages, the time spent in them, and what follows for the peer.
 
-use std::{fmt, time::Duration};
+use std::{fmt, mem, time::Duration};
 
 use tokio::time::Instant;
 
@@ -114,7 +114,9 @@ pub(crate) const fn certainty(stage: Stage, delivery: FrameDelivery) -> Certaint
 /// is not read after the encoding of an unsigned header under 16 KiB, which takes microseconds. This time counts in the next stage that is
 /// measured, which is [`Stage::BeforeWrite`] on an open connection. So does that of a header which is encoded again, with its signature or
 /// after a wait for admission.
-#[derive(Clone, Copy, Debug)]
+///
+/// `Display` lists the stages that took a millisecond or more, as in `Connect 12 ms, AwaitingResponse 2988 ms`. `Debug` has all that took time.
+#[derive(Clone, Copy)]
 pub struct StageClock {
     /// Nanoseconds by stage, the pause last.
     spent: [u64; PAUSE + 1],
@@ -207,6 +209,22 @@ impl StageClock {
         self.since
     }
 
+    /// The text for the end of an error's text: that of `Display` in brackets, after a blank. Empty if no stage took a millisecond.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_brackets(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| match self.named().any(|(_, spent)| spent.as_millis() > 0) {
+            true => write!(f, " ({})", *self),
+            false => Ok(()),
+        })
+    }
+
+    /// The stages and the pause that took time, by name.
+    fn named(&self) -> impl Iterator<Item = (&'static str, Duration)> {
+        let names = Stage::ALL.map(Stage::as_str).into_iter().chain(["Pause"]);
+        names.zip(self.spent.map(Duration::from_nanos)).filter(|(_, spent)| !spent.is_zero())
+    }
+
     fn slot(&self, slot: usize) -> Option<Duration> {
         (self.entered & (1 << slot) != 0).then(|| Duration::from_nanos(self.spent[slot]))
     }
@@ -221,6 +239,23 @@ impl StageClock {
         }
         self.current = slot;
         self.entered |= 1 << slot;
+    }
+}
+
+impl fmt::Display for StageClock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut separator = "";
+        for (name, spent) in self.named().filter(|(_, spent)| spent.as_millis() > 0) {
+            write!(f, "{}{name} {} ms", mem::replace(&mut separator, ", "), spent.as_millis())?;
+        }
+        if separator.is_empty() { f.write_str("under 1 ms in each stage") } else { Ok(()) }
+    }
+}
+
+impl fmt::Debug for StageClock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("StageClock");
+        self.named().fold(&mut fields, |fields, (name, spent)| fields.field(name, &spent)).finish()
     }
 }
 
@@ -262,6 +297,19 @@ mod tests {
         assert_eq!(clock.stage(), Some(Stage::Writing));
         clock.pause(now);
         assert_eq!(clock.stage(), None);
+    }
+
+    #[test]
+    fn the_texts_name_the_stages_that_took_time() {
+        let start = Instant::now();
+        let mut clock = StageClock::start(Stage::Route, start);
+        clock.enter(Stage::Admission, start);
+        clock.enter(Stage::Connect, start + Duration::from_micros(5));
+        assert_eq!([clock.to_string(), clock.in_brackets().to_string()], ["under 1 ms in each stage", ""]);
+        clock.pause(start + Duration::from_micros(12_005));
+        clock.stop(start + Duration::from_micros(32_005));
+        assert_eq!(clock.in_brackets().to_string(), " (Connect 12 ms, Pause 20 ms)");
+        assert_eq!(format!("{clock:?}"), "StageClock { Admission: 5µs, Connect: 12ms, Pause: 20ms }");
     }
 
     #[test]

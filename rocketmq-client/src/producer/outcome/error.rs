@@ -22,7 +22,7 @@ use crate::{
 /// [`certainty`](Self::certainty) covers all attempts: `Unknown` if a broker may have stored the message, else
 /// `Refused` if a broker or a local limit refused it, else `NotSent`.
 ///
-/// Its text includes the cause of each attempt, so it has no source. [`kind`](Self::kind) and
+/// Its text has the time in each stage, and the id of a message that may be stored. It includes the cause of each attempt, so it has no source. [`kind`](Self::kind) and
 /// [`attempts`](Self::attempts) return the causes as values.
 #[derive(Clone)]
 pub struct SendError(Arc<SendReport>);
@@ -208,9 +208,12 @@ impl fmt::Display for SendError {
             Duration::MAX => f.write_str("no limit")?,
             budget => write!(f, "{} ms", budget.as_millis())?,
         }
-        write!(f, "{}", self.route_failures())?;
-        write!(f, "{}", report.attempts)?;
-        self.announced().map_or(Ok(()), |announced| announced.fmt(f))
+        write!(f, "{}{}{}", report.clock.in_brackets(), self.route_failures(), report.attempts)?;
+        self.announced().map_or(Ok(()), |announced| announced.fmt(f))?;
+        if self.certainty() == Certainty::Unknown {
+            write!(f, "; message id {}", self.message_id())?;
+        }
+        Ok(())
     }
 }
 
@@ -219,6 +222,8 @@ impl fmt::Debug for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if f.alternate() {
             fmt::Debug::fmt(&self.0, f)
+        } else if self.certainty() == Certainty::Unknown {
+            write!(f, "SendError({self})")
         } else {
             write!(f, "SendError({self}; message id {})", self.message_id())
         }
@@ -265,6 +270,7 @@ impl FailedOperation for FailedSend {
             topic: Some(self.0.topic()),
             queue_id: last.map(|last| last.queue().id()),
             attempt: last.map(Attempt::number),
+            message_id: (self.0.certainty() == Certainty::Unknown).then(|| self.0.message_id()),
         }
     }
 }

@@ -119,6 +119,7 @@ impl FailedOperation for MissingReply {
             topic: Some(queue.topic()),
             queue_id: Some(queue.id()),
             attempt: self.0.attempts().last().map(Attempt::number),
+            message_id: Some(self.0.message_id()),
         }
     }
 }

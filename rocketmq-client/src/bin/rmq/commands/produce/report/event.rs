@@ -62,6 +62,9 @@ pub(crate) struct WrittenSend {
 
 #[derive(Debug, Serialize)]
 pub(crate) struct FailedSend {
+    /// Omitted if the line was not kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    msg_id: Option<String>,
     code_id: &'static str,
     #[serde(serialize_with = "text")]
     pub(crate) stage: Stage,
@@ -107,7 +110,7 @@ impl SendEvent {
     pub(crate) fn of_transaction(seq: u64, ended: &Result<EndedTransaction, SendError>) -> Self {
         match ended {
             Ok(EndedTransaction { receipt, end: Err(error) }) => {
-                let outcome = SendOutcome::Failed(FailedSend::undecided(error));
+                let outcome = SendOutcome::Failed(FailedSend::undecided(receipt, error));
                 Self::with(seq, outcome, receipt.attempts(), receipt.budget()).timed(receipt.stage_clock())
             }
             Ok(EndedTransaction { receipt, end: Ok(()) }) => Self::stored(seq, receipt),
@@ -135,6 +138,7 @@ impl SendEvent {
     /// same code, but such a line is not kept.
     pub(crate) fn too_long(seq: u64, bytes: u64, budget: Duration) -> Self {
         let failed = FailedSend {
+            msg_id: None,
             code_id: INVALID_MESSAGE,
             stage: Stage::Route,
             certainty: Certainty::Refused,
@@ -194,8 +198,9 @@ impl From<&OnewayReceipt> for WrittenSend {
 
 impl FailedSend {
     /// The failure of a transaction whose message is stored and not decided.
-    fn undecided(error: &TransportError) -> Self {
+    fn undecided(receipt: &SendReceipt, error: &TransportError) -> Self {
         Self {
+            msg_id: Some(receipt.message_id().to_owned()),
             code_id: error.code_id(),
             stage: error.stage(),
             certainty: error.certainty(),
@@ -210,6 +215,7 @@ impl FailedSend {
 impl From<&SendError> for FailedSend {
     fn from(error: &SendError) -> Self {
         Self {
+            msg_id: Some(error.message_id().to_owned()),
             code_id: error.code_id(),
             stage: error.stage(),
             certainty: error.certainty(),

@@ -1,14 +1,11 @@
 //! Writing the report, and the progress bar.
 
-use std::{
-    io::{self, IsTerminal as _, Stdout, Write as _},
-    time::Duration,
-};
+use std::io::{self, IsTerminal as _, Stdout, Write as _};
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 
 use super::{BufferedOutput, ReportBuffer, summary::RunEnd};
-use crate::output::{OutputFormat, json, log::StderrLog, stderr};
+use crate::output::{OutputFormat, json, log::StderrLog, progress, stderr};
 
 /// Writes the lines of a report.
 #[derive(Debug)]
@@ -21,15 +18,16 @@ pub(crate) struct Printer {
 }
 
 impl Printer {
-    /// `expected` is the number of messages, if it is known. The progress bar is shown only if standard error is a
-    /// terminal on which nothing else is written.
+    /// `expected` is the number of messages, if it is known.
     pub(crate) fn new(format: OutputFormat, expected: Option<u64>, log: StderrLog) -> Self {
-        let bar_is_alone = format == OutputFormat::Text || !io::stdout().is_terminal();
-        let progress = match log {
-            StderrLog::Off if bar_is_alone && io::stderr().is_terminal() => bar(expected),
-            StderrLog::Off | StderrLog::On => ProgressBar::hidden(),
-        };
-        Self { format, out: io::stdout(), progress, error: None }
+        // On a terminal, the lines of JSON would tear the bar.
+        let is_alone = format == OutputFormat::Text || !io::stdout().is_terminal();
+        Self {
+            format,
+            out: io::stdout(),
+            progress: if is_alone { progress::bar(expected, log) } else { ProgressBar::hidden() },
+            error: None,
+        }
     }
 
     /// Writes the buffered lines of `report`.
@@ -84,17 +82,3 @@ impl Printer {
         }
     }
 }
-
-fn bar(expected: Option<u64>) -> ProgressBar {
-    let template = match expected {
-        Some(_) => "{wide_bar} {human_pos}/{human_len} {per_sec} {eta}",
-        None => "{spinner} {human_pos} {per_sec} {elapsed}",
-    };
-    let style = ProgressStyle::with_template(template).expect("the template has only known keys");
-    let bar = ProgressBar::with_draw_target(expected, ProgressDrawTarget::stderr()).with_style(style);
-    bar.enable_steady_tick(REDRAW_INTERVAL);
-    bar
-}
-
-/// How often the progress bar is drawn while no send ends.
-const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
