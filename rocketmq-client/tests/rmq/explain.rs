@@ -3,10 +3,11 @@
 use std::{fs, io::Write as _, process::Stdio};
 
 use flate2::{Compression, write::GzEncoder};
+use rocketmq_client::{EmbeddedBroker, FaultSite};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::process::{ProcessOutput, RunningProcess, command, rmq, rmq_with_input};
+use crate::process::{EXPIRY_MS, ProcessOutput, RunningProcess, command, rmq, rmq_with_input};
 
 #[tokio::test]
 async fn one_line_gets_a_sentence_bars_an_outcome_a_cause_and_commands() {
@@ -236,6 +237,55 @@ async fn an_endless_line_and_ever_new_peers_take_bounded_memory() {
     {
         assert!(output.contains(part), "{part}: {output}");
     }
+}
+
+#[tokio::test]
+async fn exports_as_csv_and_as_indented_json_read_like_the_log() {
+    let broker = broker_with("code=310,answer=2:busy").await;
+    let log =
+        rmq(&format!("produce -n {} -t orders --attempts 1 --log-format json", broker.namesrv())).await.err;
+    let event = log.lines().find(|line| line.contains("send failed")).unwrap();
+    let value: Value = event.parse().unwrap();
+    for (line, export) in [
+        (LINE, format!("pod,message\r\nshop,\"{}\"\r\n", LINE.replace('"', "\"\""))),
+        (event, format!("shop,\"{}\"\n", event.replace('"', "\"\""))),
+        (event, format!("{value:#}\n")),
+        (event, format!("{:#}\n", json!([value]))),
+    ] {
+        let (expected, (groups, summary)) = (explain(line).await.0, explain(&export).await);
+        assert!(expected[0]["broker"].is_string() && expected[0]["stage"].is_string(), "{expected:?}");
+        assert_eq!((groups, &summary["unreadable_lines"]), (expected, &json!(0)), "{export}");
+    }
+}
+
+#[tokio::test]
+async fn lines_that_cannot_be_read_are_reported_first() {
+    let cut = &LINE[..LINE.find("RMQ-T01").unwrap()];
+    for log in [cut.to_owned(), format!("{LINE}\n{cut}")] {
+        let out = rmq_with_input("explain", log.as_bytes()).await.out;
+        assert!(out.starts_with("1 line cannot be read") && !out.contains("No failure"), "{out}");
+    }
+}
+
+#[tokio::test]
+async fn the_command_for_an_unknown_send_finds_its_message() {
+    let broker = broker_with("code=310,never").await;
+    let namesrv = broker.namesrv();
+    let run = rmq(&format!("-v produce -n {namesrv} -t orders --attempts 1 --timeout {EXPIRY_MS}")).await;
+    let line = |part| run.err.lines().chain(run.out.lines()).find(|line| line.contains(part)).expect(part);
+    for text in [line("send failed"), line("ended in AwaitingResponse")] {
+        assert!(explain(text).await.0[0]["stages_ms"]["AwaitingResponse"].as_u64() > Some(0), "{text}");
+        let report = rmq_with_input("explain", text.as_bytes()).await.out;
+        let (_, command) = report.lines().find_map(|line| line.split_once(" rmq message ")).expect(&report);
+        let found = rmq(&format!("message {command} --namesrv {namesrv}")).await;
+        assert_eq!(found.code, Some(0), "{report}\n{found:?}");
+    }
+}
+
+async fn broker_with(fault: &str) -> EmbeddedBroker {
+    let broker = EmbeddedBroker::builder().topic("orders", 1).start().await.expect("a free port");
+    broker.set_faults(FaultSite::EveryBroker, [fault.parse().expect("a fault")]).expect("a broker");
+    broker
 }
 
 /// The groups and the summary.

@@ -8,7 +8,7 @@
 //! | `explanation` | what a report says of a group |
 //! | `analysis`, `timeline` | the counts of a log, in bounded memory |
 //! | `diagnosis` | the cause of a failure |
-//! | `source`; `line`, `error_text`, `fields`, `time` | from bytes to lines; from a line to a failure |
+//! | `source`, `records`; `line`, `error_text`, `fields`, `time` | from bytes to lines and indented objects; from a line to a failure |
 //! | `failure`; `causes`, `codes` | the facts of a failure; the tables behind `docs/errors.md` |
 
 mod analysis;
@@ -21,6 +21,7 @@ mod failure;
 mod fields;
 mod html;
 mod line;
+mod records;
 mod source;
 mod text;
 mod time;
@@ -44,7 +45,7 @@ use self::{
     analysis::Analysis,
     codes::CodeText,
     explanation::{CodeExplanation, Explanation},
-    line::Line,
+    records::Records,
     source::{LogLines, STDIN},
 };
 use crate::{
@@ -174,11 +175,11 @@ async fn read_until_interrupted(
 
 fn read(input: &Path, analysis: &Mutex<Analysis>) -> io::Result<()> {
     let mut lines = LogLines::open(input)?;
-    let mut number = 0_u64;
-    while lines.advance()? {
-        number += 1;
-        let line = lines.text().map_or(Line::Unreadable, |text| line::parse(&text));
+    let mut records = Records::new(|number, line| {
         lock(analysis).add(line, || format!("line {number} of {}", source::name(input)));
+    });
+    while lines.advance()? {
+        records.add(lines.text().as_deref());
     }
     Ok(())
 }
@@ -187,6 +188,9 @@ fn print(analysis: &Analysis, output: OutputFormat) -> Result<(), CommandError> 
     match output {
         OutputFormat::Text => stdout::print(text::report(analysis).as_bytes()),
         OutputFormat::Json => {
+            text::unreadable(&analysis.summary())
+                .iter()
+                .for_each(|text| stderr::print(&format!("warning: {text}")));
             for group in analysis.largest_first() {
                 stdout::print(&json::line(&Explanation::new(group)))?;
             }

@@ -148,7 +148,9 @@ impl Group {
                 *sum.get_or_insert(0) += u128::from(ms) * u128::from(count);
             }
         }
-        let rank = |failure: &Failure| (failure.is_send, is_unknown(failure), failure.has_times());
+        let rank = |failure: &Failure| {
+            (failure.is_send, is_unknown(failure), failure.message_id.is_some(), failure.has_times())
+        };
         if rank(&failure) > rank(&self.example) {
             self.example = failure;
         }

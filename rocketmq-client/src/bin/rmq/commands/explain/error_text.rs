@@ -2,7 +2,7 @@
 
 use super::{
     codes::CodeText,
-    failure::{self, Failure, Origin},
+    failure::{self, Failure, Origin, TIMES},
 };
 
 /// Whether `line` may have an error text. It is quick, and also true of a line in JSON that has one.
@@ -22,6 +22,9 @@ pub(super) fn parse(line: &str) -> Option<(Failure, &str)> {
             broker: broker.map(failure::name),
             peer: peer_at_end(before).map(failure::name),
             topic: topic.map(|(_, rest)| failure::name(word(rest))),
+            times: text
+                .split_once("deadline expired")
+                .map_or_else(Default::default, |(_, rest)| times(rest).0),
             ..Failure::new(Origin::ErrorText, code, text)
         }
     });
@@ -46,7 +49,8 @@ fn find(line: &str) -> Option<(usize, &'static CodeText)> {
     coded.into_iter().chain(of_peers).chain(TEXTS.iter().filter_map(found)).min_by_key(|(at, _)| *at)
 }
 
-/// Reads a `SendError` or a `TransportError`: `KIND: SUBJECT to NAME ended in STAGE (CERTAINTY) after N ms of N ms…`.
+/// Reads a `SendError` or a `TransportError`: `KIND: SUBJECT to NAME ended in STAGE (CERTAINTY) after N ms of N ms (TIMES)…`. Released
+/// versions have no times.
 fn of_request(code: &'static CodeText, text: &str) -> Option<Failure> {
     let (head, rest) = text.split_once(" ended in ")?;
     let (kind, subject) = head.rsplit_once(": ")?;
@@ -56,14 +60,18 @@ fn of_request(code: &'static CodeText, text: &str) -> Option<Failure> {
     let (elapsed, rest) = rest.split_once(" ms of ")?;
     let (budget, details) =
         rest.strip_prefix("no limit").map(|rest| ("", rest)).or_else(|| rest.split_once(" ms"))?;
+    let (times, details) = times(details);
     let attempt = last_attempt(code, details);
     let mut failure = Failure {
         stage: Some(failure::stage(stage)?),
         certainty: Some(failure::certainty(certainty)?),
         elapsed_ms: elapsed.parse().ok(),
         budget_ms: budget.parse().ok(),
-        message_id: details.rsplit_once("; message id ").map(|(_, rest)| failure::name(word(rest))),
-        ..attempt.unwrap_or_else(|| Failure::new(Origin::ErrorText, code, &format!("{kind}{details}")))
+        times,
+        message_id: details.rsplit_once(MESSAGE_ID).map(|(_, rest)| failure::name(id(rest))),
+        ..attempt.unwrap_or_else(|| {
+            Failure::new(Origin::ErrorText, code, &format!("{kind}{}", without_id(details)))
+        })
     };
     // A remark of the peer can imitate the text of an error. In doubt the message may be stored.
     if rest.contains(" ended in ") {
@@ -76,6 +84,23 @@ fn of_request(code: &'static CodeText, text: &str) -> Option<Failure> {
         None => (failure.topic, failure.is_send) = (Some(failure::name(name)), true),
     }
     Some(failure)
+}
+
+/// Reads ` (STAGE N ms, STAGE N ms)` at the start of `text`. Returns the rest, too.
+fn times(text: &str) -> ([Option<u64>; TIMES.len()], &str) {
+    let read = || {
+        let ((list, rest), mut times) = (text.strip_prefix(" (")?.split_once(')')?, [None; TIMES.len()]);
+        for entry in list.split(", ") {
+            let (name, ms) = entry.strip_suffix(" ms")?.split_once(' ')?;
+            times[TIMES.iter().position(|(known, _)| *known == name)?] = Some(ms.parse().ok()?);
+        }
+        Some((times, rest))
+    };
+    read().unwrap_or((Default::default(), text))
+}
+
+fn without_id(details: &str) -> &str {
+    details.rsplit_once(MESSAGE_ID).map_or(details, |(before, _)| before)
 }
 
 /// Reads the last `BROKER PEER STAGE CERTAINTY CODE (REASON) N ms` with this code.
@@ -112,6 +137,12 @@ fn word(text: &str) -> &str {
     text.split([' ', ';', ')', '"']).next().unwrap_or(text)
 }
 
+/// The id at the start of `text`, which a program may continue with any punctuation.
+fn id(text: &str) -> &str {
+    text.split(|c: char| !c.is_ascii_alphanumeric()).next().unwrap_or(text)
+}
+
+const MESSAGE_ID: &str = "; message id ";
 /// Errors whose text lacks their code, and follows a broker or an address.
 const PEER_TEXTS: &[(&str, &str)] =
     &[("answered an unreadable", "RMQ-C09"), ("answered ", "RMQ-C08"), ("silent for ", "RMQ-T01")];

@@ -20,7 +20,7 @@ impl<'a> Fields<'a> {
             let (value, rest) = match after.strip_prefix('"') {
                 Some(quoted) => unquote(quoted)?,
                 None => {
-                    let (value, rest) = after.split_once([' ', '\t', ',', '}']).unwrap_or((after, ""));
+                    let (value, rest) = after.split_once([' ', '\t', ',', '}', '"']).unwrap_or((after, ""));
                     (value.into(), rest)
                 }
             };
@@ -89,8 +89,10 @@ impl<'a> Fields<'a> {
 
     /// Gives `failure` the names that it lacks.
     pub(super) fn add_names(&self, failure: &mut Failure) {
-        let Failure { broker, peer, topic, .. } = failure;
-        for (name, value) in [("broker", broker), ("peer", peer), ("topic", topic)] {
+        let Failure { broker, peer, topic, message_id, .. } = failure;
+        for (name, value) in
+            [("broker", broker), ("peer", peer), ("topic", topic), ("message_id", message_id)]
+        {
             if value.is_none() {
                 *value = self.get(name).map(failure::name);
             }

@@ -13,7 +13,9 @@ pub(super) fn write(analysis: &Analysis, out: impl Write) -> io::Result<()> {
     let timeline = analysis.timeline.as_ref().expect("an analysis for a page has a timeline");
     let mut out = BufWriter::new(out);
     out.write_all(include_bytes!("page.html"))?;
-    let summary = text::summary(&analysis.summary());
+    let summary =
+        text::unreadable(&analysis.summary()).into_iter().chain([text::summary(&analysis.summary())]);
+    let summary = Vec::from_iter(summary).join("\n");
     let stages = TIMES.map(|(name, _)| name);
     write_list(
         &mut out,

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::{Map, Value};
+use serde_json::{Deserializer, Map, Value};
 
 use super::{
     error_text,
@@ -35,9 +35,11 @@ fn parse_nested(line: &str, depth: usize) -> Line {
     // A line that was copied from a web page has no-break spaces.
     let line = if line.contains('\u{a0}') { line.replace('\u{a0}', " ").into() } else { line };
     let line = line.trim_matches(|c: char| c.is_whitespace() || c.is_control() || c == '\u{feff}');
+    let cell = without_doubled_quotes(line);
+    let line = cell.as_deref().unwrap_or(line);
     if let Some((prefix, json)) = line.find('{').map(|at| line.split_at(at))
         && !(error_text::is_possible(prefix) || prefix.contains(REQUEST_TARGET))
-        && let Ok(object) = serde_json::from_str(json)
+        && let Some(object) = object(json, cell.is_some())
     {
         return of_json(&object, depth)
             .with(|failure| failure.time = failure.time.or_else(|| time::find(prefix)));
@@ -45,9 +47,27 @@ fn parse_nested(line: &str, depth: usize) -> Line {
     of_text(line)
 }
 
+/// The text of a row of CSV, whose cells have each quote twice. `None` if `line` is none.
+fn without_doubled_quotes(line: &str) -> Option<String> {
+    let opens = |start: &str| {
+        line.match_indices(start)
+            .any(|(at, _)| line[at + start.len()..].starts_with(|c: char| c.is_alphanumeric() || c == '@'))
+    };
+    ["=\"\"", "{\"\"", " \"\""].into_iter().any(opens).then(|| line.replace("\"\"", "\""))
+}
+
+/// The object that `json` is. In a row of CSV, further cells may follow it.
+fn object(json: &str, is_row: bool) -> Option<Map<String, Value>> {
+    let mut objects = Deserializer::from_str(json).into_iter();
+    let object = objects.next()?.ok()?;
+    let rest = json[objects.byte_offset()..].trim_start();
+    (rest.is_empty() || is_row && rest.starts_with('"')).then_some(object)
+}
+
 fn of_text(line: &str) -> Line {
-    let level =
-        line.split([' ', '[', ']']).find(|word| ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"].contains(word));
+    let level = line
+        .split([' ', '[', ']', ',', '"'])
+        .find(|word| ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"].contains(word));
     let is_ours =
         ["rocketmq::", "rocketmq_client", "rocketmq_transport"].iter().any(|name| line.contains(name));
     if is_detail(level) && (is_ours || line.contains(" code_id")) {
@@ -144,6 +164,7 @@ fn of_values(object: &Map<String, Value>, depth: usize) -> Line {
                 let bytes: Vec<u8> = bytes.iter().filter_map(|byte| byte.as_u64()?.try_into().ok()).collect();
                 parse_nested(&String::from_utf8_lossy(&bytes), depth)
             }
+            Value::Array(items) if depth < MAX_DEPTH => of_items(items, depth),
             _ => Line::Other,
         };
         match line {
@@ -153,6 +174,17 @@ fn of_values(object: &Map<String, Value>, depth: usize) -> Line {
         }
     }
     found
+}
+
+/// The only failure among the objects of a list. A line with several is unreadable, since it counts once.
+fn of_items(items: &[Value], depth: usize) -> Line {
+    let lines = items.iter().filter_map(Value::as_object).map(|item| of_json(item, depth));
+    let mut lines = lines.filter(|line| matches!(line, Line::Failure(_) | Line::Unreadable));
+    match (lines.next(), lines.next()) {
+        (Some(only), None) => only,
+        (Some(_), Some(_)) => Line::Unreadable,
+        (None, _) => Line::Other,
+    }
 }
 
 impl Line {

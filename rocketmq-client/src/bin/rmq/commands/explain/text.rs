@@ -9,8 +9,9 @@ use crate::output::table::table;
 pub(super) fn report(analysis: &Analysis) -> String {
     let groups: Vec<_> =
         analysis.largest_first().into_iter().take(MAX_GROUPS).map(Explanation::new).collect();
-    let mut parts = Vec::new();
+    let mut parts = Vec::from_iter(unreadable(&analysis.summary()).map(|warning| warning + "\n"));
     match groups.len() {
+        0 if !parts.is_empty() => {}
         0 => parts.push(format!("{NO_FAILURE}\n")),
         1 => {}
         _ => {
@@ -24,6 +25,14 @@ pub(super) fn report(analysis: &Analysis) -> String {
     }
     parts.push(summary(&analysis.summary()) + "\n");
     parts.join("\n")
+}
+
+/// The warning that the report is incomplete, if it is.
+pub(super) fn unreadable(summary: &LogSummary) -> Option<String> {
+    let (lines, first) = (counted(summary.unreadable_lines, "line"), summary.first_unreadable.as_ref()?);
+    Some(format!(
+        "{lines} cannot be read, and may have failures that this report lacks. The first is {first}."
+    ))
 }
 
 pub(super) fn code(code: &CodeExplanation) -> String {
