@@ -5,7 +5,7 @@ mod replicas;
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_transport::{Code, Peer};
+use rocketmq_transport::{Code, Excerpt, Peer};
 
 pub(super) use self::file::OffsetFile;
 use self::replicas::{ReplicaCopies, create_group};
@@ -94,7 +94,7 @@ impl OffsetStore {
         queues: Vec<MessageQueue>,
     ) -> Vec<Result<Option<i64>, OffsetError>> {
         match &self.file {
-            Some(file) => queues.iter().map(|queue| Ok(file.offset(queue))).collect(),
+            Some(file) => queues.iter().map(|queue| Ok(self.read_file(file, queue))).collect(),
             None => offsets
                 .committed_or(otherwise, &self.group, queues)
                 .await
@@ -102,6 +102,26 @@ impl OffsetStore {
                 .map(|(_, offset)| offset)
                 .collect(),
         }
+    }
+
+    /// Warns if the offset may be missing because the file is from another cluster, or brokers have new names.
+    fn read_file(&self, file: &OffsetFile, queue: &MessageQueue) -> Option<i64> {
+        let (offset, topic) = (file.offset(queue), queue.topic());
+        let route = offset.is_none().then(|| self.client.routes.cached_whole(topic)).flatten();
+        let Some(route) = route else { return offset };
+        let mut brokers = file.brokers(topic);
+        brokers.retain(|broker| route.queue_datas.iter().all(|known| known.broker_name != *broker));
+        if !brokers.is_empty() && self.client.log.is_due(&format!("file {} {topic}", self.group)) {
+            tracing::warn!(
+                target: "rocketmq::offset_file",
+                group = %self.group,
+                file = ?file.path,
+                topic,
+                brokers = %Excerpt::text(Vec::from_iter(brokers).join(",")),
+                "the file has offsets for brokers that are not in the route, and none for a queue that is: messages may be repeated or skipped"
+            );
+        }
+        None
     }
 
     /// Stores `offsets`. Failures are logged.

@@ -191,6 +191,20 @@ async fn a_broadcasting_member_holds_its_file_and_loses_nothing_when_it_is_kille
 }
 
 #[tokio::test]
+async fn a_file_with_offsets_of_other_brokers_gets_a_warning() {
+    let (cluster, folder) = (Cluster::with_queues(1).await, TempFolder::new());
+    let path = folder.file("offsets.json");
+    let line = format!("--broadcast {path} --from earliest --count 1");
+    cluster.send("t", 0..1).await;
+    assert!(!cluster.consume(&line).await.err.contains("warning"));
+    let offsets = r#"[{"topic":"t","broker":"renamed","queue":0,"offset":1}]"#;
+    std::fs::write(&path, format!(r#"{{"version":1,"group":"g","offsets":{offsets}}}"#)).unwrap();
+    let ended = cluster.consume(&line).await;
+    assert!(ended.err.starts_with("warning: the file has offsets for brokers that are not in"), "{ended:?}");
+    assert!(ended.err.contains("renamed") && ended.out == "0\n", "{ended:?}");
+}
+
+#[tokio::test]
 async fn arguments_of_another_mode_are_refused() {
     let cluster = Cluster::with_queues(1).await;
     let in_mode = |mode, args| cluster.line(args).replace("--mode group", mode);

@@ -92,6 +92,7 @@ async fn the_help_lists_every_log_target() {
     let expected = [
         "rocketmq::request",
         "rocketmq::compatibility",
+        "rocketmq::offset_file",
         "rocketmq::span",
         "rocketmq_transport",
         "rocketmq_client",

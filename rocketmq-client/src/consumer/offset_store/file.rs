@@ -1,7 +1,7 @@
 //! The offsets of a broadcasting member. docs/groups.md describes the format.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     error::Error,
     fs::{self, File, TryLockError},
     io::{self, Read, Write},
@@ -84,6 +84,15 @@ impl OffsetFile {
 
     pub(super) fn offset(&self, queue: &MessageQueue) -> Option<i64> {
         locked(&self.offsets).get(queue).copied()
+    }
+
+    /// The brokers for which there is an offset in `topic`.
+    pub(super) fn brokers(&self, topic: &str) -> BTreeSet<String> {
+        locked(&self.offsets)
+            .keys()
+            .filter(|queue| queue.topic() == topic)
+            .map(|queue| queue.broker().to_owned())
+            .collect()
     }
 
     /// Returns when the offsets are on the disk. Calls that wait at the same time share one write.

@@ -40,7 +40,7 @@ pub(crate) fn start(verbose: u8, format: Option<LogFormat>) -> Result<StderrLog,
     };
     let directives = directives(verbose, &variable).or_else(|| format.map(|_| "warn".to_owned()));
     let Some(directives) = directives else {
-        print_warnings_about_versions();
+        print_warnings_without_an_error();
         return Ok(StderrLog::Off);
     };
     let filter = EnvFilter::builder().parse(directives).map_err(|error| {
@@ -59,10 +59,10 @@ pub(crate) fn start(verbose: u8, format: Option<LogFormat>) -> Result<StderrLog,
 }
 
 /// These warnings come from calls that succeed, so no report has them.
-fn print_warnings_about_versions() {
+fn print_warnings_without_an_error() {
     let log =
         tracing_subscriber::fmt().with_writer(io::stderr).log_internal_errors(false).event_format(Remark);
-    log.with_env_filter("rocketmq::compatibility=warn").init();
+    log.with_env_filter("rocketmq::compatibility=warn,rocketmq::offset_file=warn").init();
 }
 
 /// Formats an event like the program's own warnings.
@@ -106,6 +106,8 @@ Targets:
                       the broker may have (warn)
   rocketmq::compatibility
                       what an old broker does differently (warn); printed without a log, too
+  rocketmq::offset_file
+                      a file of --broadcast that does not fit the route (warn); likewise
   rocketmq::span      the spans of sends and other operations, and their attempts (debug)
   rocketmq_transport  connections: dialled, retired, closed (info), late responses
                       (debug), unsolicited responses (warn); the embedded broker's too
