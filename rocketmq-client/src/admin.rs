@@ -18,6 +18,7 @@ mod resend;
 mod reset;
 mod topic_broker;
 mod topic_options;
+mod topics;
 
 pub use self::{
     brokers::BrokerSelection,
@@ -29,8 +30,8 @@ pub use self::{
     group_description::{
         GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription, MemberReport,
     },
-    group_options::GroupOptions,
-    groups::GroupListing,
+    group_options::{GroupChange, GroupOptions},
+    groups::{GroupListing, GroupUpdate},
     handle::Admin,
     listing::Listing,
     outcome::BrokerOutcome,
@@ -40,5 +41,6 @@ pub use self::{
         CheckedReset, MemberReset, QueueReset, ResetCheckOptions, ResetPoint, ResetStatus, UncheckedReason,
     },
     topic_broker::TopicBroker,
-    topic_options::{TopicMessageType, TopicOptions, TopicPermission},
+    topic_options::{TopicChange, TopicMessageType, TopicOptions, TopicPermission, TopicSettings},
+    topics::TopicUpdate,
 };

@@ -97,10 +97,11 @@ pub use self::core::{
 pub use address::AddressMapError;
 pub use admin::{
     Admin, AdminError, BrokerDescription, BrokerOutcome, BrokerRuntimeInfo, BrokerSelection, CheckedReset,
-    DeadLetterFilter, FoundMessages, GroupAtBroker, GroupDescription, GroupListing, GroupOptions, GroupQueue,
-    GroupSubscription, Listing, MemberDescription, MemberReport, MemberReset, QueuePage, QueueRange,
-    QueueReset, ResendMode, ResentLetters, ResetCheckOptions, ResetPoint, ResetStatus, TopicBroker,
-    TopicDeletion, TopicMessageType, TopicOptions, TopicPermission, UncheckedReason,
+    DeadLetterFilter, FoundMessages, GroupAtBroker, GroupChange, GroupDescription, GroupListing,
+    GroupOptions, GroupQueue, GroupSubscription, GroupUpdate, Listing, MemberDescription, MemberReport,
+    MemberReset, QueuePage, QueueRange, QueueReset, ResendMode, ResentLetters, ResetCheckOptions, ResetPoint,
+    ResetStatus, TopicBroker, TopicChange, TopicDeletion, TopicMessageType, TopicOptions, TopicPermission,
+    TopicSettings, TopicUpdate, UncheckedReason,
 };
 pub use client::{Client, ClientBuilder};
 pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};

@@ -17,7 +17,8 @@ async fn a_topic_is_not_created_twice_because_a_response_is_missing() {
     let network = Network::default();
     network.always("ns:1", Reply::Cut);
     network.always("ns:2", Reply::Body(Duration::ZERO, BROKERS));
-    let a = network.always("a:1", Reply::Cut);
+    let a = network
+        .peer("a:1", |request, _| if request.code().0 == CREATE_TOPIC { Reply::Cut } else { Reply::Bare });
     let b = network.always("b:1", Reply::Bare);
     let client = Client::builder().namesrv("ns:1;ns:2").connector(Arc::new(network)).build().unwrap();
     let queues = NonZeroU16::new(8).unwrap();

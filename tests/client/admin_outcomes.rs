@@ -34,7 +34,7 @@ async fn a_silent_broker_and_a_silent_member_cost_one_timeout_and_hide_nothing_e
 async fn a_change_says_for_each_broker_whether_it_may_have_been_made() {
     let (network, _) = cluster();
     network.always("a:1", Reply::Bare);
-    let b = network.always("b:1", Reply::Cut);
+    let b = network.peer("b:1", |request, _| if request.code().0 == 201 { healthy(201) } else { Reply::Cut });
     let admin = network.client().admin();
     let created = sendable(admin.create_group("g", GroupOptions::default(), &All)).await;
     // The first client pauses before it dials `b` again.

@@ -5,7 +5,7 @@ use std::{sync::OnceLock, time::Duration};
 use rocketmq_client::{BrokerSelection, ResetCheckOptions, ResetPoint, ResetStatus, UncheckedReason};
 use tokio::time::Instant;
 
-use crate::network::{COMMIT, COMMITTED, Network, ONE_BROKER, ROUTE, Reply, Scripted};
+use crate::network::{COMMIT, COMMITTED, Network, ONE_QUEUE, ROUTE, Reply, Scripted};
 
 #[tokio::test(start_paused = true)]
 async fn the_check_ends_when_the_owner_has_followed_and_changes_nothing() {
@@ -83,7 +83,7 @@ fn cluster(
 ) -> (Network, Scripted) {
     let network = Network::default();
     network.peer("ns:1", |request, _| match request.code().0 {
-        ROUTE => body(ONE_BROKER),
+        ROUTE => body(ONE_QUEUE),
         _ => body(r#"{"brokerAddrTable":{"a":{"brokerAddrs":{0:"a:1"}}}}"#),
     });
     let reset = OnceLock::<Instant>::new();

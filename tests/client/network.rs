@@ -415,6 +415,10 @@ pub(crate) const THREE_BROKERS: &str = r#"{"brokerDatas":[
     {"brokerName":"b","perm":6,"writeQueueNums":1},
     {"brokerName":"c","perm":6,"writeQueueNums":1}]}"#;
 
+/// A route with one queue at broker a (`a:1`).
+pub(crate) const ONE_QUEUE: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"a:1"}}],
+    "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#;
+
 /// A route with two queues at broker a (`a:1`).
 pub(crate) const ONE_BROKER: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"a:1"}}],
     "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":2,"writeQueueNums":2}]}"#;

@@ -9,7 +9,7 @@ use rocketmq_client::{BrokerSelection, Client, DeadLetterFilter, ResetPoint, Tim
 use rocketmq_transport::{Command, HeaderEncoding, test_support::LogSink};
 
 use crate::{
-    network::{COMMIT, COMMITTED, Network, ONE_BROKER, PULL, Reply, Scripted, answer},
+    network::{COMMIT, COMMITTED, Network, ONE_QUEUE, PULL, Reply, Scripted, answer},
     pull_network::{builder, number, offsets, pull, queue, receive},
     records::record,
     versions::V4_9_0,
@@ -71,7 +71,7 @@ fn old_broker(
     let network = Network::default();
     network.peer("ns:1", |request, _| match request.code().0 {
         106 => body(r#"{"brokerAddrTable":{"a":{"cluster":"c","brokerName":"a","brokerAddrs":{0:"a:1"}}}}"#),
-        _ => body(ONE_BROKER),
+        _ => body(ONE_QUEUE),
     });
     let broker = network.peer("a:1", move |request, _| {
         script(request).unwrap_or_else(|| match request.code().0 {

@@ -88,6 +88,7 @@ impl DeadLetterFilter {
         let (mut offset, mut end) = (self.first_offset(broker, queue).await?, i64::MAX);
         while offset < end && !found.is_truncated {
             let page = broker.page(queue, offset).await?;
+            broker.renew();
             (offset, end) = (page.next_offset, end.min(page.offsets.end));
             for letter in page.messages {
                 if letter

@@ -1,21 +1,25 @@
 //! Deleting a topic, and reading what would be deleted.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use futures_util::future::join_all;
-use rocketmq_transport::{Code, RequestDeadline};
+use rocketmq_transport::{Code, Excerpt, RequestDeadline};
 
 use super::{
     error::AdminError,
     handle::Admin,
-    outcome::{BrokerCaller, BrokerOutcome},
+    outcome::{BrokerCaller, BrokerOutcome, Target},
 };
 use crate::{
+    compatibility::Feature,
     error::operation::PeerFailure,
     message::{queue::MessageQueue, validate},
-    protocol::admin::{
-        delete_topic::{DeleteRoute, DeleteTopic},
-        topic_stats::GetTopicStats,
+    protocol::{
+        admin::{
+            delete_topic::{DeleteRoute, DeleteTopic},
+            topic_stats::GetTopicStats,
+        },
+        operation::server_version,
     },
 };
 
@@ -56,7 +60,13 @@ impl Admin {
     ) -> Result<Vec<BrokerOutcome<Vec<QueueRange>>>, AdminError> {
         let deadline = RequestDeadline::after(self.timeout);
         let (targets, topic) = (self.targets_of_topic(topic, deadline).await?, &*self.qualify(topic));
-        Ok(self.fan_out(targets, deadline, |broker| async move { broker.queue_ranges(topic).await }).await)
+        Ok(self
+            .fan_out(
+                targets,
+                deadline,
+                |broker| async move { broker.queue_ranges(topic, broker.queues).await },
+            )
+            .await)
     }
 
     /// Deletes `topic` and its messages at all its masters, in all clusters. If all have confirmed that, it deletes the route at the name
@@ -73,15 +83,46 @@ impl Admin {
     ///
     /// If the future is dropped, some of the servers may delete the topic.
     pub async fn delete_topic(&self, topic: &str) -> Result<TopicDeletion, AdminError> {
+        self.delete_topic_of(topic, None).await
+    }
+
+    /// The same in one cluster. Other clusters keep the topic, its messages and its route.
+    ///
+    /// # Errors
+    ///
+    /// As for [`route`](Self::route); the cluster does not have the topic; or another cluster has it, and a name server is older than 4.9.4.
+    /// Nothing was deleted.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, some of the servers may delete the topic.
+    pub async fn delete_topic_in_cluster(
+        &self,
+        topic: &str,
+        cluster: &str,
+    ) -> Result<TopicDeletion, AdminError> {
+        self.delete_topic_of(topic, Some(cluster)).await
+    }
+
+    async fn delete_topic_of(&self, topic: &str, cluster: Option<&str>) -> Result<TopicDeletion, AdminError> {
         validate::topic(topic).map_err(AdminError::InvalidTopic)?;
         let deadline = RequestDeadline::after(self.timeout);
-        let (targets, topic) = (self.targets_of_topic(topic, deadline).await?, &*self.qualify(topic));
+        let route = self.route_until(topic, deadline).await?;
+        let (selected, others): (Vec<_>, Vec<_>) =
+            route.entries.iter().partition(|broker| cluster.is_none_or(|cluster| broker.cluster == cluster));
+        if let (Some(cluster), []) = (cluster, &selected[..]) {
+            return Err(AdminError::TopicNotFound(format!("{topic} in cluster {}", Excerpt::name(cluster))));
+        } else if !others.is_empty() {
+            self.require_cluster_deletion(&route.failures, deadline).await?;
+        }
+        let (targets, topic) = (selected.into_iter().map(Target::from).collect(), &*self.qualify(topic));
         let brokers = self.fan_out(targets, deadline, |broker| delete_at(broker, topic)).await;
         let mut name_server_failures = Vec::new();
         if brokers.iter().all(|outcome| outcome.result.is_ok()) {
             let servers = self.client.routes.name_servers().current();
+            let request = DeleteRoute { topic: topic.into(), cluster: cluster.map(Into::into) };
             let (peers, responses): (Vec<_>, Vec<_>) =
-                self.send_to_all(&servers, DeleteRoute { topic: topic.into() }, deadline).into_iter().unzip();
+                self.send_to_all(&servers, request, deadline).into_iter().unzip();
             for (response, peer) in join_all(responses).await.into_iter().zip(peers) {
                 name_server_failures
                     .extend(response.err().map(|error| PeerFailure::name_server(peer, error)));
@@ -89,26 +130,48 @@ impl Admin {
         }
         Ok(TopicDeletion { brokers, name_server_failures })
     }
+
+    /// Fails if a name server would delete the route in all clusters. Those that have just `failed` are not asked.
+    async fn require_cluster_deletion(
+        &self,
+        failed: &[PeerFailure],
+        deadline: RequestDeadline,
+    ) -> Result<(), AdminError> {
+        let servers = self.client.routes.name_servers().current();
+        for peer in servers.all().iter().filter(|peer| failed.iter().all(|failure| failure.peer() != *peer)) {
+            let failure =
+                |error| AdminError::NameServers(vec![PeerFailure::name_server(peer.clone(), error)]);
+            let version = server_version(&self.client.transport, peer, deadline.into()).await;
+            let version = version.map_err(|error| failure(error.into()))?;
+            version.require(Feature::CLUSTER_DELETION).map_err(|lack| failure(lack.into()))?;
+        }
+        Ok(())
+    }
 }
 
 async fn delete_at(broker: BrokerCaller, topic: &str) -> Result<(), AdminError> {
-    let Err(error) = broker.call(&DeleteTopic { topic: topic.into() }).await else { return Ok(()) };
+    let Err(error) = broker.call(&DeleteTopic { topic: topic.into(), cluster: None }).await else {
+        return Ok(());
+    };
     // A broker of version 5.5.0 without a timer wheel deletes the topic, and then reports an exception.
     let is_gone = error.has_status(Code::SYSTEM_ERROR)
-        && broker.queue_ranges(topic).await.is_ok_and(|queues| queues.is_empty());
+        && broker.queue_ranges(topic, 0).await.is_ok_and(|queues| queues.is_empty());
     if is_gone { Ok(()) } else { Err(error) }
 }
 
 impl BrokerCaller {
-    /// The queues of `topic`, whose name has the namespace. Empty if the broker does not have the topic.
-    pub(super) async fn queue_ranges(&self, topic: &str) -> Result<Vec<QueueRange>, AdminError> {
-        let queues = self.read("list of offsets", &GetTopicStats { topic }).await?.offset_table.0;
-        Ok(queues
-            .iter()
-            .map(|(queue, it)| QueueRange {
-                queue: self.admin.queue(queue),
-                offsets: it.min_offset..it.max_offset,
-            })
-            .collect())
+    /// The queues of `topic`, whose name has the namespace: those that the broker lists, and at least the first `queues`. Before 5.3, it lists
+    /// only those for sending.
+    pub(super) async fn queue_ranges(&self, topic: &str, queues: u32) -> Result<Vec<QueueRange>, AdminError> {
+        let listed = self.read("list of offsets", &GetTopicStats { topic }).await?.offset_table.0;
+        let mut ranges = BTreeMap::from_iter(
+            listed.iter().map(|(queue, it)| (queue.queue_id, it.min_offset..it.max_offset)),
+        );
+        let unlisted = Vec::from_iter((0..queues.cast_signed()).filter(|id| !ranges.contains_key(id)));
+        let read = self.try_all(unlisted.iter().map(|id| self.range(topic, *id)).collect()).await?;
+        ranges.extend(unlisted.into_iter().zip(read));
+        let queue =
+            |id: i32| MessageQueue::new(self.admin.strip(topic), Arc::clone(&self.name), id.cast_unsigned());
+        Ok(ranges.into_iter().map(|(id, offsets)| QueueRange { queue: queue(id), offsets }).collect())
     }
 }

@@ -68,7 +68,11 @@ impl Admin {
         }
         let targets = nodes
             .keys()
-            .map(|(name, _, address)| Target { name: name.as_str().into(), address: Some(address.clone()) })
+            .map(|(name, _, address)| Target {
+                name: name.as_str().into(),
+                address: Some(address.clone()),
+                queues: 0,
+            })
             .collect();
         let outcomes = self.fan_out(targets, deadline, status).await;
         let entries = nodes.into_iter().zip(outcomes).map(|(((name, id, address), cluster), outcome)| {

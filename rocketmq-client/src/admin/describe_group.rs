@@ -18,18 +18,23 @@ use super::{
     },
     group_options::GroupOptions,
     handle::Admin,
-    outcome::{BrokerCaller, try_all},
+    outcome::BrokerCaller,
+    topic_broker::TopicBroker,
 };
-use crate::protocol::{
-    admin::{
-        consumer_connections::{ConsumerConnections, GetConsumerConnections, MemberConnection},
-        group_config::GetAllGroups,
-        group_progress::{GetConsumeStats, GetTimeSpans, QueueStats},
-        running_info::{GetRunningInfo, RunningInfo},
+use crate::{
+    message::queue::MessageQueue,
+    protocol::{
+        admin::{
+            consumer_connections::{ConsumerConnections, GetConsumerConnections, MemberConnection},
+            group_config::GetAllGroups,
+            group_progress::{ConsumeStats, GetConsumeStats, GetTimeSpans, QueueStats},
+            running_info::{GetRunningInfo, RunningInfo},
+        },
+        heartbeat::SubscriptionData,
+        json::QueueName,
+        offsets::committed_offset::Uncommitted,
+        queue_map::QueueMap,
     },
-    heartbeat::SubscriptionData,
-    json::QueueName,
-    offsets::committed_offset::Uncommitted,
 };
 
 impl Admin {
@@ -47,7 +52,11 @@ impl Admin {
     ///
     /// Cancel safe.
     pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, AdminError> {
-        let reader = GroupReader { group: self.qualify_group(group)?, members: Mutex::default() };
+        let reader = GroupReader {
+            group: self.qualify_group(group)?,
+            members: Mutex::default(),
+            routes: Mutex::default(),
+        };
         let deadline = RequestDeadline::after(self.timeout);
         let targets = self.targets(&BrokerSelection::All, deadline).await?;
         let mut brokers = self.fan_out(targets, deadline, |broker| reader.read(broker)).await;
@@ -91,6 +100,7 @@ impl Admin {
             consume_type: property("PROP_CONSUME_TYPE").map(Into::into),
             is_ordered: property("PROP_CONSUMEORDERLY").and_then(|value| value.parse().ok()),
             queues: owned.map(|(queue, _)| self.queue(queue)).collect(),
+            awaited_queues: info.awaited_queues().map(|queue| self.queue(&queue)).collect(),
         }
     }
 }
@@ -100,7 +110,16 @@ struct GroupReader {
     /// With the namespace.
     group: String,
     /// By id. A member is asked through the first broker that lists it, so that a silent broker delays none.
-    members: Mutex<BTreeMap<String, Arc<OnceCell<MemberDescription>>>>,
+    members: ReadOnce<MemberDescription>,
+    /// By topic, with the namespace.
+    routes: ReadOnce<Result<Vec<TopicBroker>, AdminError>>,
+}
+
+/// Values that the first of the brokers reads for all.
+type ReadOnce<T> = Mutex<BTreeMap<String, Arc<OnceCell<T>>>>;
+
+fn cell<T>(cells: &ReadOnce<T>, key: &str) -> Arc<OnceCell<T>> {
+    Arc::clone(cells.lock().unwrap_or_else(PoisonError::into_inner).entry(key.to_owned()).or_default())
 }
 
 impl GroupReader {
@@ -111,8 +130,9 @@ impl GroupReader {
         // The request for the settings of one group would create it.
         let (groups, queues, _) =
             tokio::join!(broker.call(&GetAllGroups), self.queues(&broker, &connections), members);
+        let (options, (queues, delivered_per_second)) = (groups?.get(group).map(GroupOptions::of), queues?);
         Ok(GroupAtBroker {
-            options: groups?.get(group).map(GroupOptions::of),
+            options,
             member_ids: connections.member_ids(),
             subscriptions: connections
                 .subscription_table
@@ -121,15 +141,13 @@ impl GroupReader {
                 .collect(),
             message_model: Some(connections.message_model).filter(|model| !model.is_empty()),
             consume_type: Some(connections.consume_type).filter(|kind| !kind.is_empty()),
-            queues: queues?,
+            queues,
+            delivered_per_second,
         })
     }
 
     async fn ask(&self, broker: &BrokerCaller, member: &MemberConnection) {
         let id = &member.client_id;
-        let cell = Arc::clone(
-            self.members.lock().unwrap_or_else(PoisonError::into_inner).entry(id.clone()).or_default(),
-        );
         let describe = || async {
             let info =
                 broker.read("state of a member", &GetRunningInfo { group: &self.group, client_id: id }).await;
@@ -140,51 +158,100 @@ impl GroupReader {
                 report: info.map(|info| broker.admin.member_report(&info)),
             }
         };
-        cell.get_or_init(describe).await;
+        cell(&self.members, id).get_or_init(describe).await;
     }
 
+    /// The progress in each queue, and the messages per second.
     async fn queues(
         &self,
         broker: &BrokerCaller,
         connections: &ConsumerConnections,
-    ) -> Result<Vec<GroupQueue>, AdminError> {
+    ) -> Result<(Vec<GroupQueue>, f64), AdminError> {
         let group = &*self.group;
-        let stats = broker.consume_stats(group, None).await?;
-        let topics: BTreeSet<_> = stats.keys().map(|queue| &queue.topic).collect();
-        let mut queues =
-            try_all(stats.iter().map(|(queue, stats)| broker.progress(group, queue, *stats)).collect())
-                .await?;
-        for topic in &topics {
-            let name = broker.admin.strip(topic);
-            let mut behind: Vec<_> =
-                queues.iter_mut().filter(|it| it.queue.topic() == name && it.lag() > Some(0)).collect();
-            if !behind.is_empty() {
-                let ages = broker.read("list of times", &GetTimeSpans { group, topic }).await?.ages();
-                behind
-                    .iter_mut()
-                    .for_each(|it| it.lag_time = ages.get(&it.queue.id().cast_signed()).copied());
-            }
-        }
+        let ConsumeStats { offset_table: QueueMap(stats), consume_tps } =
+            broker.consume_stats(group, None).await?;
+        let mut topics: BTreeSet<_> = stats.keys().map(|queue| &queue.topic).collect();
+        let mut queues = broker
+            .try_all(stats.iter().map(|(queue, stats)| broker.progress(group, queue, *stats)).collect())
+            .await?;
         for topic in connections.subscription_table.keys() {
-            if !topics.contains(topic) {
-                let stats = broker.consume_stats(group, Some(topic)).await?;
+            if topics.insert(topic) {
+                let stats = broker.consume_stats(group, Some(topic)).await?.offset_table.0;
                 queues.extend(
                     stats.iter().map(|(queue, stats)| broker.group_queue(queue, None, stats.broker_offset)),
                 );
+                broker.renew();
             }
         }
+        let unlisted = broker
+            .try_all(topics.iter().map(|topic| self.unlisted(broker, topic, &queues)).collect())
+            .await?;
+        queues.extend(unlisted.into_iter().flatten());
+        for topic in topics {
+            let name = broker.admin.strip(topic);
+            let behind = queues.iter_mut().filter(|it| it.queue.topic() == name && it.lag() > Some(0));
+            broker.add_lag_times(group, topic, behind.collect()).await?;
+        }
         queues.sort_unstable_by(|one, other| one.queue.cmp(&other.queue));
-        Ok(queues)
+        Ok((queues, consume_tps))
+    }
+
+    /// The queues in the route of `topic` that are not among the `listed` ones. A broker lists only those for reading.
+    async fn unlisted(
+        &self,
+        broker: &BrokerCaller,
+        topic: &str,
+        listed: &[GroupQueue],
+    ) -> Result<Vec<GroupQueue>, AdminError> {
+        let (name, route) = (broker.admin.strip(topic), cell(&self.routes, topic));
+        let route =
+            route.get_or_init(|| broker.admin.route_if_any(&name, broker.deadline())).await.clone()?;
+        let queues = route.iter().find(|known| *known.name == *broker.name).map_or(0, TopicBroker::queues);
+        let listed =
+            BTreeSet::from_iter(listed.iter().filter(|it| it.queue.topic() == name).map(|it| it.queue.id()));
+        let read = |id: u32| async move {
+            let queue = QueueName {
+                broker_name: broker.name.to_string(),
+                queue_id: id.cast_signed(),
+                topic: topic.into(),
+            };
+            let committed = broker.committed(&self.group, topic, queue.queue_id).await?;
+            Ok(broker.group_queue(&queue, committed, broker.range(topic, queue.queue_id).await?.end))
+        };
+        broker.try_all((0..queues).filter(|id| !listed.contains(id)).map(read).collect()).await
     }
 }
 
 impl BrokerCaller {
-    async fn consume_stats(
+    async fn consume_stats(&self, group: &str, topic: Option<&str>) -> Result<ConsumeStats, AdminError> {
+        self.read("list of offsets", &GetConsumeStats { group, topic }).await
+    }
+
+    /// A broker has the times only of the queues for sending. In the others, the next message is read.
+    async fn add_lag_times(
         &self,
         group: &str,
-        topic: Option<&str>,
-    ) -> Result<BTreeMap<QueueName, QueueStats>, AdminError> {
-        Ok(self.read("list of offsets", &GetConsumeStats { group, topic }).await?.offset_table.0)
+        topic: &str,
+        behind: Vec<&mut GroupQueue>,
+    ) -> Result<(), AdminError> {
+        if behind.is_empty() {
+            return Ok(());
+        }
+        let ages = &self.read("list of times", &GetTimeSpans { group, topic }).await?.ages();
+        let reads = behind.into_iter().map(|it| async move {
+            it.lag_time = match ages.get(&it.queue.id().cast_signed()) {
+                Some(age) => Some(*age),
+                None => self.age_at(&it.queue, it.committed.unwrap_or(0)).await,
+            };
+            Ok(())
+        });
+        self.try_all(reads.collect()).await.map(drop)
+    }
+
+    /// `None` if the message cannot be read, for example because the user may not.
+    async fn age_at(&self, queue: &MessageQueue, offset: i64) -> Option<Duration> {
+        let page = self.page(queue, offset).await.ok()?;
+        Some(page.messages.first()?.as_ref().ok()?.stored_at().elapsed().unwrap_or_default())
     }
 
     async fn progress(

@@ -78,6 +78,15 @@ impl AdminError {
         if is_unknown { Self::TopicNotFound(topic.to_owned()) } else { Self::NameServers(failures) }
     }
 
+    /// `None` in place of what a broker has not told in its response.
+    pub(super) fn unless_answered<T>(self) -> Result<Option<T>, Self> {
+        use OperationError::{Answer, Unreadable};
+        match &self {
+            Self::Broker(failure) if matches!(failure.error(), Answer { .. } | Unreadable { .. }) => Ok(None),
+            _ => Err(self),
+        }
+    }
+
     /// Whether a broker has responded with `status`.
     pub(super) fn has_status(&self, status: Code) -> bool {
         matches!(self, Self::Broker(failure) if has_status(failure, status))

@@ -31,7 +31,7 @@ pub struct FoundMessages {
     pub messages: Vec<ReceivedMessage>,
     /// Records that cannot be read, and may be among those that were asked for. A body may have 32 MiB.
     pub unreadable: Vec<CorruptMessage>,
-    /// Whether the broker may have more. The result has reached the limit of its call, or 64 MiB of bodies.
+    /// Whether the broker may have more. The result has reached the limit of its call, 64 MiB of bodies, or what fits into one response.
     pub is_truncated: bool,
     bytes: usize,
 }
@@ -102,6 +102,10 @@ impl Admin {
 
     /// Returns the messages with `key`, the latest 64 of each broker of `topic`. An empty result proves as little as that of
     /// [`messages_by_id`](Self::messages_by_id).
+    ///
+    /// A response has to fit into [`max_frame_bytes`](rocketmq_transport::TransportConfig::max_frame_bytes), 16 MiB by default. So both calls
+    /// ask for a few messages, and then for as many more as fit if each had 4 MiB. The result is [truncated](FoundMessages::is_truncated)
+    /// from about 12 MiB on.
     ///
     /// # Errors
     ///
@@ -184,12 +188,38 @@ async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages,
     };
     let mut retry =
         BrokerRetry::new(&query.routes, &query.topic, &broker.name, broker.peer.clone(), query.deadline);
-    let found = query.find(&mut retry, |body| {
+    let (limit, frame) = (query.key_kind.max_records(), broker.admin.client.config.max_frame_bytes);
+    let fitting =
+        |bytes: usize| u8::try_from(frame.saturating_sub(bytes) / MAX_RECORD_BYTES).unwrap_or(u8::MAX);
+    let read = |body: Bytes, asked: u8| {
         let mut found = select(&broker, body.clone(), is_wanted);
-        found.is_truncated |= RecordSlices::new(body).count() >= query.key_kind.max_records().into();
-        Ok((found.len() > 0 || found.is_truncated).then_some(found))
-    });
-    Ok(found.await.map_err(|failure| AdminError::Broker(Box::new(failure)))?.unwrap_or_default())
+        found.is_truncated |= RecordSlices::new(body.clone()).count() >= asked.into();
+        Ok((found.len() > 0 || found.is_truncated).then_some((found, body.len())))
+    };
+    // A broker ignores the number in a query for a unique key.
+    let ask =
+        |asked| move |peer| async move { read(query.send(&peer, KeyKind::Unspecified, asked).await?, asked) };
+    let mut asked = fitting(0).clamp(1, limit);
+    let first = async {
+        match query.key_kind {
+            KeyKind::Unspecified => query.find(&mut retry, asked, |body| read(body, asked)).await,
+            KeyKind::Unique => match retry.run(ask(asked)).await? {
+                None => {
+                    query.find(&mut retry, limit, |body| read(body, limit)).await.inspect(|_| asked = limit)
+                }
+                found => Ok(found).inspect(|_| query.found.cancel()),
+            },
+        }
+    };
+    let first = first.await.map_err(|failure| AdminError::Broker(Box::new(failure)))?;
+    let (mut found, mut bytes) = first.unwrap_or_default();
+    while found.is_truncated && asked < limit && fitting(bytes) > 0 {
+        asked = asked.saturating_add(fitting(bytes)).min(limit);
+        // After a failure, the messages so far stand, as a truncated result.
+        let Ok(Some(more)) = retry.run(ask(asked)).await else { break };
+        (found, bytes) = more;
+    }
+    Ok(found)
 }
 
 fn select(broker: &BrokerCaller, body: Bytes, is_wanted: impl Fn(&ReceivedMessage) -> bool) -> FoundMessages {
@@ -200,3 +230,6 @@ fn select(broker: &BrokerCaller, body: Bytes, is_wanted: impl Fn(&ReceivedMessag
     found.messages.dedup_by_key(|message| (message.log_offset(), message.queue_offset()));
     found
 }
+
+/// The longest record that a broker stores by default: 4 MiB of body (`maxMessageSize`), and its properties.
+const MAX_RECORD_BYTES: usize = (4 << 20) + (64 << 10);

@@ -9,7 +9,8 @@ use crate::message::queue::MessageQueue;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct GroupDescription {
-    /// The members that at least one broker knows, ordered by id.
+    /// The members that at least one broker knows, ordered by id. Brokers do not know consumers behind a proxy, nor those that send no
+    /// heartbeats. [`GroupAtBroker::delivered_per_second`] shows whether such consumers receive messages.
     pub members: Vec<MemberDescription>,
     /// What each broker has of the group, ordered by name.
     pub brokers: Vec<BrokerOutcome<GroupAtBroker>>,
@@ -38,6 +39,8 @@ pub struct GroupAtBroker {
     pub subscriptions: Vec<GroupSubscription>,
     /// The queues of the topics for which the group has offsets or subscriptions, including retry topics, ordered by topic and id.
     pub queues: Vec<GroupQueue>,
+    /// The messages per second that the broker has delivered to the group, over the last minute. It is updated every 10 s.
+    pub delivered_per_second: f64,
 }
 
 impl GroupAtBroker {
@@ -58,8 +61,8 @@ pub struct GroupQueue {
     pub committed: Option<i64>,
     /// The offset that the next message will have.
     pub latest: i64,
-    /// The age of the oldest stored message that is not committed, by the clock of the broker. Zero without a lag. `None` without a
-    /// committed offset, or if the broker has no time for the queue.
+    /// The age of the oldest stored message that is not committed, by the clock of the broker, or by the local one if the queue is
+    /// only for reading. Zero without a lag. `None` without a committed offset, or if the broker has no time for the queue.
     pub lag_time: Option<Duration>,
     /// The ids of the members that report the queue as theirs. Members that use POP own no queues.
     pub owners: Vec<String>,
@@ -101,6 +104,8 @@ pub struct MemberReport {
     pub is_ordered: Option<bool>,
     /// The queues that it owns.
     pub queues: Vec<MessageQueue>,
+    /// The queues of its share whose lock it has not got yet. Only a [`GroupConsumer`](crate::GroupConsumer) reports them.
+    pub awaited_queues: Vec<MessageQueue>,
 }
 
 /// A topic with its filter.

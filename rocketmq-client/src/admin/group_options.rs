@@ -34,15 +34,50 @@ impl GroupOptions {
             max_retries: group.retry_max_times.try_into().unwrap_or(0),
         }
     }
+}
 
-    pub(super) fn for_group(self, group_name: String) -> SubscriptionGroup {
+/// The settings that [`Admin::update_group`](crate::Admin::update_group) changes. Each has the meaning that it has in [`GroupOptions`]. Those
+/// that are `None`, as all are by default, stay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupChange {
+    /// Whether the group may receive messages.
+    pub is_enabled: Option<bool>,
+    /// Whether its members may use broadcasting.
+    pub allows_broadcast: Option<bool>,
+    /// Whether a proxy delivers to its gRPC consumers in order.
+    pub is_ordered: Option<bool>,
+    /// The number of queues of the retry topic.
+    pub retry_queues: Option<u32>,
+    /// How often a message is retried for consumers that have no limit of their own.
+    pub max_retries: Option<u32>,
+}
+
+impl From<GroupOptions> for GroupChange {
+    fn from(options: GroupOptions) -> Self {
+        Self {
+            is_enabled: Some(options.is_enabled),
+            allows_broadcast: Some(options.allows_broadcast),
+            is_ordered: Some(options.is_ordered),
+            retry_queues: Some(options.retry_queues),
+            max_retries: Some(options.max_retries),
+        }
+    }
+}
+
+impl GroupChange {
+    /// The body of the request that makes this change to `group`.
+    pub(super) fn apply(self, mut group: SubscriptionGroup) -> SubscriptionGroup {
+        let number = |new: Option<u32>, old| new.map_or(old, |new| new.try_into().unwrap_or(i32::MAX));
+        // In a request, attributes are changes. Without any, the broker keeps its own.
+        group.others.remove("attributes");
         SubscriptionGroup {
-            group_name,
-            consume_enable: self.is_enabled,
-            consume_broadcast_enable: self.allows_broadcast,
-            consume_message_orderly: self.is_ordered,
-            retry_queue_nums: self.retry_queues.try_into().unwrap_or(i32::MAX),
-            retry_max_times: self.max_retries.try_into().unwrap_or(i32::MAX),
+            consume_enable: self.is_enabled.unwrap_or(group.consume_enable),
+            consume_broadcast_enable: self.allows_broadcast.unwrap_or(group.consume_broadcast_enable),
+            consume_message_orderly: self.is_ordered.unwrap_or(group.consume_message_orderly),
+            retry_queue_nums: number(self.retry_queues, group.retry_queue_nums),
+            retry_max_times: number(self.max_retries, group.retry_max_times),
+            ..group
         }
     }
 }

@@ -1,14 +1,15 @@
-//! Listing, creating and deleting consumer groups.
+//! Listing, creating, changing and deleting consumer groups.
 
 use rocketmq_transport::{Excerpt, RequestDeadline};
 
 use super::{
     brokers::BrokerSelection,
     error::AdminError,
-    group_options::GroupOptions,
+    group_options::{GroupChange, GroupOptions},
     handle::Admin,
-    outcome::{BrokerCaller, BrokerOutcome, try_all},
+    outcome::{BrokerCaller, BrokerOutcome},
     topic_broker::TopicBroker,
+    topics::new_topic,
 };
 use crate::{
     compatibility::Feature,
@@ -16,11 +17,9 @@ use crate::{
     protocol::{
         admin::{
             consumer_connections::GetConsumerConnections,
-            create_topic::CreateTopic,
-            group_config::{CreateGroup, DeleteGroup, GetAllGroups},
+            group_config::{CreateGroup, DeleteGroup, GetAllGroups, SubscriptionGroup},
         },
         json::JsonBody as _,
-        route::{DEFAULT_TOPIC, TopicRoute},
     },
 };
 
@@ -45,6 +44,16 @@ impl GroupListing {
     }
 }
 
+/// What [`Admin::update_group`] has done at one broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupUpdate {
+    /// The earlier settings. `None` if the group was created.
+    pub before: Option<GroupOptions>,
+    /// The settings now.
+    pub after: GroupOptions,
+}
+
 impl Admin {
     /// Returns the consumer groups of each master of `brokers`, in alphabetical order. With a namespace, those of the client's namespace.
     /// It takes one request per group and broker, eight at a time.
@@ -64,8 +73,8 @@ impl Admin {
         Ok(self.fan_out(self.targets(brokers, deadline).await?, deadline, list).await)
     }
 
-    /// Creates `group` at the masters of `brokers`. If it exists, it keeps its offsets, and its settings are replaced: those that
-    /// `options` lacks, such as a retry policy, return to the broker's defaults.
+    /// Creates `group` at the masters of `brokers`. If it exists, it gets all settings of `options`. It keeps its offsets, and
+    /// other settings such as a retry policy, unless the user may not read them. [`update_group`](Self::update_group) changes single settings.
     ///
     /// An existing retry topic with fewer queues than [`GroupOptions::retry_queues`] is enlarged first, because brokers would store retries
     /// in queues that nobody reads. That needs the permission to create topics. A broker that refuses it keeps the old settings.
@@ -83,17 +92,49 @@ impl Admin {
         options: GroupOptions,
         brokers: &BrokerSelection,
     ) -> Result<Vec<BrokerOutcome<()>>, AdminError> {
-        let body = &options.for_group(self.qualify_group(group)?).to_json();
-        let deadline = RequestDeadline::after(self.timeout);
-        let targets = self.targets(brokers, deadline).await?;
-        let retry_topic = &self.retry_topic(group, deadline).await?;
+        let (name, deadline) = (&self.qualify_group(group)?, RequestDeadline::after(self.timeout));
+        let (targets, retry_topic) =
+            tokio::try_join!(self.targets(brokers, deadline), self.retry_topic(group, deadline))?;
+        let write = &GroupWrite { name, change: options.into(), retry_topic };
         let create = |broker: BrokerCaller| async move {
-            if let Some(topic) = retry_topic.iter().find(|topic| *topic.name == *broker.name) {
-                enlarge_retry_topic(&broker, group, topic, options.retry_queues).await?;
-            }
-            broker.call_with_body(&CreateGroup, body.clone()).await
+            let before = write.read(&broker).await.or_else(AdminError::unless_answered)?;
+            write.apply(&broker, before).await.map(drop)
         };
         Ok(self.fan_out(targets, deadline, create).await)
+    }
+
+    /// Changes the settings of `group` that `change` has, and keeps all others. Returns the earlier and the new ones of each broker.
+    ///
+    /// [`BrokerSelection::All`] stands for the brokers that have the group, and those that cannot be asked. A broker that is selected by its
+    /// name or cluster gets the group if it lacks it. The retry topic is enlarged as by [`create_group`](Self::create_group). A change by
+    /// someone else between this call's read and its write is lost.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError::GroupNotFound`] if no broker has the group, or as for [`create_group`](Self::create_group). Nothing was changed.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, some of the brokers may make the change.
+    pub async fn update_group(
+        &self,
+        group: &str,
+        change: GroupChange,
+        brokers: &BrokerSelection,
+    ) -> Result<Vec<BrokerOutcome<GroupUpdate>>, AdminError> {
+        let (name, deadline) = (&self.qualify_group(group)?, RequestDeadline::after(self.timeout));
+        let (targets, retry_topic) =
+            tokio::try_join!(self.targets(brokers, deadline), self.retry_topic(group, deadline))?;
+        let write = &GroupWrite { name, change, retry_topic };
+        let update = |broker: BrokerCaller| async move {
+            match write.read(&broker).await? {
+                None if *brokers == BrokerSelection::All => Err(AdminError::GroupNotFound(group.to_owned())),
+                before => write.apply(&broker, before).await,
+            }
+        };
+        let mut outcomes = self.fan_out(targets, deadline, update).await;
+        outcomes.retain(|outcome| !matches!(outcome.result, Err(AdminError::GroupNotFound(_))));
+        if outcomes.is_empty() { Err(AdminError::GroupNotFound(group.to_owned())) } else { Ok(outcomes) }
     }
 
     /// Deletes the settings and the offsets of `group` at the masters of `brokers`. It also succeeds at those that do not have the group.
@@ -132,37 +173,53 @@ impl Admin {
         group: &str,
         deadline: RequestDeadline,
     ) -> Result<Vec<TopicBroker>, AdminError> {
-        match self.route_until(&format!("{RETRY_PREFIX}{group}"), deadline).await {
-            Err(AdminError::TopicNotFound(_) | AdminError::InvalidTopic(_)) => Ok(Vec::new()),
-            route => Ok(route?.into_entries()),
-        }
+        self.route_if_any(&format!("{RETRY_PREFIX}{group}"), deadline).await
     }
 }
 
-/// Never removes queues, which may have messages.
-async fn enlarge_retry_topic(
-    broker: &BrokerCaller,
-    group: &str,
-    topic: &TopicBroker,
-    queues: u32,
-) -> Result<(), AdminError> {
-    if topic.read_queues >= queues {
-        return Ok(());
+/// A change of the settings of a group. A broker replaces all of them, so it reads them first.
+struct GroupWrite<'a> {
+    /// With the namespace.
+    name: &'a str,
+    change: GroupChange,
+    retry_topic: Vec<TopicBroker>,
+}
+
+impl GroupWrite<'_> {
+    /// The request for the settings of one group would create it.
+    async fn read(&self, broker: &BrokerCaller) -> Result<Option<SubscriptionGroup>, AdminError> {
+        Ok(broker.call(&GetAllGroups).await?.remove(self.name))
     }
-    let queues = i32::try_from(queues.max(topic.write_queues)).unwrap_or(i32::MAX);
-    let name = format!("{RETRY_PREFIX}{group}");
-    let request = CreateTopic {
-        topic: broker.admin.qualify(&name),
-        default_topic: DEFAULT_TOPIC.into(),
-        read_queue_nums: queues,
-        write_queue_nums: queues,
-        // As brokers create it. The permissions in the route also reflect those of the broker.
-        perm: TopicRoute::PERM_READ | TopicRoute::PERM_WRITE,
-        sys_flag: 0,
-        order: false,
-        attributes: None,
-    };
-    broker.call(&request).await
+
+    async fn apply(
+        &self,
+        broker: &BrokerCaller,
+        current: Option<SubscriptionGroup>,
+    ) -> Result<GroupUpdate, AdminError> {
+        let before = current.as_ref().map(GroupOptions::of);
+        let settings = self
+            .change
+            .apply(SubscriptionGroup { group_name: self.name.into(), ..current.unwrap_or_default() });
+        if let Some(queues) = self.change.retry_queues {
+            self.enlarge_retry_topic(broker, queues).await?;
+        }
+        broker.call_with_body(&CreateGroup, settings.to_json()).await?;
+        Ok(GroupUpdate { before, after: GroupOptions::of(&settings) })
+    }
+
+    /// Never removes queues, which may have messages.
+    async fn enlarge_retry_topic(&self, broker: &BrokerCaller, queues: u32) -> Result<(), AdminError> {
+        let known = self.retry_topic.iter().find(|topic| *topic.name == *broker.name);
+        let Some(known) = known.filter(|topic| topic.read_queues < queues) else { return Ok(()) };
+        let (topic, queues) = (
+            format!("{RETRY_PREFIX}{}", self.name),
+            queues.max(known.write_queues).try_into().unwrap_or(i32::MAX),
+        );
+        let config = broker.topic_config(&topic).await.or_else(AdminError::unless_answered)?;
+        let mut config = config.unwrap_or_else(|| new_topic(&topic, queues));
+        (config.read_queue_nums, config.write_queue_nums) = (queues, queues);
+        broker.write_topic(&config, None).await
+    }
 }
 
 async fn list(broker: BrokerCaller) -> Result<Vec<GroupListing>, AdminError> {
@@ -175,7 +232,7 @@ async fn list(broker: BrokerCaller) -> Result<Vec<GroupListing>, AdminError> {
             Ok(GroupListing { name: name.into_owned(), options: GroupOptions::of(settings), member_ids })
         });
     }
-    let mut groups = try_all(reads).await?;
+    let mut groups = broker.try_all(reads).await?;
     groups.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     Ok(groups)
 }

@@ -1,17 +1,15 @@
-//! The handle, its calls about topics, and the requests to name servers that all calls share.
+//! The handle, its lists of topics and routes, and the requests to name servers that all calls share.
 
 use std::{borrow::Cow, cmp::Reverse, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Admission, CallOptions, Peer, RequestDeadline};
-use tokio::{task::JoinSet, time::Instant};
+use tokio::time::Instant;
 
 use super::{
-    brokers::BrokerSelection,
     error::{AdminError, has_status},
     listing::Listing,
     topic_broker::TopicBroker,
-    topic_options::TopicOptions,
 };
 use crate::{
     cluster::name_server_list::NameServerPeers,
@@ -21,18 +19,17 @@ use crate::{
     protocol::{
         admin::{
             cluster_info::{ClusterInfo, ListBrokers},
-            create_topic::CreateTopic,
             topic_list::ListTopics,
         },
         code,
         json::QueueName,
         operation::{self, Operation},
-        route::{DEFAULT_TOPIC, RouteRequest},
+        route::RouteRequest,
     },
-    runtime::{tasks::joined, time::until},
+    runtime::time::until,
 };
 
-/// Inspects brokers and manages topics and consumer groups, each call under one deadline. A handle is cheap to clone.
+/// Inspects brokers, manages topics and consumer groups, and finds messages. A handle is cheap to clone.
 ///
 /// Name servers are asked at the same time, and their responses are merged, because one that has restarted may lack brokers. After the
 /// first response that is not empty, the others get a second. Those that fail are logged. Requests are not repeated.
@@ -65,6 +62,9 @@ impl Admin {
     }
 
     /// Sets the time limit of a call. Default 5 s. [`Duration::MAX`] means no limit.
+    ///
+    /// Where a call makes a request for each queue, group, page or dead letter, the limit begins anew after each of them. So a call can
+    /// take longer at a broker that keeps responding.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -175,61 +175,16 @@ impl Admin {
         Ok(Listing { entries, failures, response_time })
     }
 
-    /// Creates `topic` at the masters of `brokers`. `options` is a number of queues, or [`TopicOptions`]. Returns the names of the brokers.
-    /// Clients find the topic once the brokers have told the name servers, usually within a second.
-    ///
-    /// If the topic exists, its settings are replaced. Messages in queues that it no longer has cannot be read. A name server can miss
-    /// such a change if the broker changes another topic at the same moment, so check [`route`](Self::route) afterwards.
-    ///
-    /// # Errors
-    ///
-    /// [`AdminError::Incomplete`] if some brokers have not confirmed the topic; [`PeerFailure::certainty`] says whether one may have
-    /// created it all the same. Other errors mean that no broker was asked.
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, some of the brokers may create the topic.
-    pub async fn create_topic(
+    /// The brokers of `topic`. Empty if it does not exist.
+    pub(super) async fn route_if_any(
         &self,
         topic: &str,
-        options: impl Into<TopicOptions>,
-        brokers: &BrokerSelection,
-    ) -> Result<Vec<Arc<str>>, AdminError> {
-        let TopicOptions { queues, permission, message_type } = options.into();
-        validate::topic(topic).map_err(AdminError::InvalidTopic)?;
-        let deadline = RequestDeadline::after(self.timeout);
-        let info = self.cluster(deadline).await?;
-        let addresses = self.client.routes.addresses();
-        let masters = brokers.masters(&info, addresses)?;
-        let queues = i32::from(queues.get());
-        let request = Arc::new(CreateTopic {
-            topic: self.qualify(topic),
-            default_topic: DEFAULT_TOPIC.into(),
-            read_queue_nums: queues,
-            write_queue_nums: queues,
-            perm: permission.bits(),
-            sys_flag: 0,
-            order: false,
-            attributes: message_type.map(|message_type| message_type.attribute().into()),
-        });
-        let mut requests = JoinSet::new();
-        for master in masters {
-            let response = self.send(&master.peer, &request, deadline);
-            requests.spawn(async move { (response.await, master) });
+        deadline: RequestDeadline,
+    ) -> Result<Vec<TopicBroker>, AdminError> {
+        match self.route_until(topic, deadline).await {
+            Err(AdminError::TopicNotFound(_) | AdminError::InvalidTopic(_)) => Ok(Vec::new()),
+            route => Ok(route?.into_entries()),
         }
-        let (mut created, mut failures) = (Vec::new(), Vec::new());
-        while let Some(ended) = requests.join_next().await {
-            match joined(ended) {
-                Some((Ok(()), master)) => created.push(master.name),
-                Some((Err(error), master)) => {
-                    let failure = PeerFailure::broker_named(&master.name, master.peer, error);
-                    failures.push(failure.with_addresses(addresses));
-                }
-                None => {}
-            }
-        }
-        created.sort_unstable();
-        if failures.is_empty() { Ok(created) } else { Err(AdminError::Incomplete { created, failures }) }
     }
 
     /// The name servers. A list from a URL is fetched, and the last one is used if that fails.
@@ -316,7 +271,7 @@ impl Admin {
     }
 
     /// Sends `operation` to `peer` when the future is polled.
-    pub(super) fn send<O: Operation + Send + Sync + 'static>(
+    fn send<O: Operation + Send + Sync + 'static>(
         &self,
         peer: &Peer,
         operation: &Arc<O>,

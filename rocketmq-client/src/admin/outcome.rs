@@ -1,6 +1,9 @@
 //! Calls to several brokers, with an outcome for each.
 
-use std::sync::Arc;
+use std::{
+    ops::Range,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
@@ -13,7 +16,7 @@ use crate::{
     error::operation::{OperationError, PeerFailure},
     protocol::{
         json::Parsed,
-        offsets::offset::OffsetResult,
+        offsets::offset::{MaxOffset, MinOffset, OffsetResult},
         operation::{self, Operation},
     },
 };
@@ -36,11 +39,13 @@ pub(super) struct Target {
     pub(super) name: Arc<str>,
     /// As announced. `None` if no master is running.
     pub(super) address: Option<String>,
+    /// The number of its queues in the route, if the call is about a topic.
+    pub(super) queues: u32,
 }
 
 impl From<&TopicBroker> for Target {
     fn from(broker: &TopicBroker) -> Self {
-        Self { name: broker.name.as_str().into(), address: broker.master.clone() }
+        Self { name: broker.name.as_str().into(), address: broker.master.clone(), queues: broker.queues() }
     }
 }
 
@@ -63,6 +68,7 @@ impl Admin {
             .map(|(name, broker)| Target {
                 name: name.as_str().into(),
                 address: broker.master().map(Into::into),
+                queues: 0,
             })
             .collect())
     }
@@ -83,11 +89,10 @@ impl Admin {
         deadline: RequestDeadline,
         work: impl Fn(BrokerCaller) -> F,
     ) -> Vec<BrokerOutcome<T>> {
-        let outcome = |Target { name, address }| {
+        let outcome = |Target { name, address, queues }| {
             let peer = address.and_then(|address| self.client.routes.addresses().reachable(&address));
-            let work = peer.map(|peer| {
-                work(BrokerCaller { admin: self.clone(), name: Arc::clone(&name), peer, deadline })
-            });
+            let work = peer
+                .map(|peer| work(BrokerCaller { queues, ..BrokerCaller::new(self, &name, peer, deadline) }));
             async move {
                 let result = match work {
                     Some(work) => work.await,
@@ -106,10 +111,34 @@ pub(super) struct BrokerCaller {
     pub(super) admin: Admin,
     pub(super) name: Arc<str>,
     pub(super) peer: Peer,
-    pub(super) deadline: RequestDeadline,
+    /// As in [`Target`].
+    pub(super) queues: u32,
+    deadline: Mutex<RequestDeadline>,
 }
 
 impl BrokerCaller {
+    pub(super) fn new(admin: &Admin, name: &Arc<str>, peer: Peer, deadline: RequestDeadline) -> Self {
+        Self { admin: admin.clone(), name: Arc::clone(name), peer, queues: 0, deadline: Mutex::new(deadline) }
+    }
+
+    pub(super) fn deadline(&self) -> RequestDeadline {
+        *self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Gives the next requests the whole timeout, after a step of work that grows with the data.
+    pub(super) fn renew(&self) {
+        *self.deadline.lock().unwrap_or_else(PoisonError::into_inner) =
+            RequestDeadline::after(self.admin.timeout);
+    }
+
+    /// Runs `reads`, [`MAX_READS`] at a time, until one fails. The results are in their order.
+    pub(super) async fn try_all<T>(
+        &self,
+        reads: Vec<impl Future<Output = Result<T, AdminError>>>,
+    ) -> Result<Vec<T>, AdminError> {
+        stream::iter(reads).buffered(MAX_READS).inspect_ok(|_| self.renew()).try_collect().await
+    }
+
     pub(super) async fn call<O: Operation>(&self, operation: &O) -> Result<O::Response, AdminError> {
         self.call_with_body(operation, Bytes::new()).await
     }
@@ -155,8 +184,16 @@ impl BrokerCaller {
         self.queue(topic, queue_id).first_from(time_ms).await.map_err(|error| self.failure(error))
     }
 
+    /// The offsets of the messages that a queue stores.
+    pub(super) async fn range(&self, topic: &str, queue_id: i32) -> Result<Range<i64>, AdminError> {
+        let queue = self.queue(topic, queue_id);
+        let (start, end): (MinOffset<'_>, MaxOffset<'_>) = (queue.header(), queue.header());
+        let (start, end) = tokio::try_join!(self.offset(&start), self.offset(&end))?;
+        Ok(start.unwrap_or(0).max(0)..end.unwrap_or(0).max(0))
+    }
+
     pub(super) fn options(&self) -> CallOptions {
-        let mut options = CallOptions::from(self.deadline);
+        let mut options = CallOptions::from(self.deadline());
         options.admission = Admission::Wait;
         options
     }
@@ -185,13 +222,6 @@ impl BrokerCaller {
         let failure = PeerFailure::broker_named(&self.name, self.peer.clone(), error);
         AdminError::Broker(Box::new(failure.with_addresses(self.admin.client.routes.addresses())))
     }
-}
-
-/// Runs `reads` of one broker, [`MAX_READS`] at a time, until one fails. The results are in their order.
-pub(super) async fn try_all<T>(
-    reads: Vec<impl Future<Output = Result<T, AdminError>>>,
-) -> Result<Vec<T>, AdminError> {
-    stream::iter(reads).buffered(MAX_READS).try_collect().await
 }
 
 /// Half of the threads with which a broker serves such requests by default.

@@ -66,7 +66,7 @@ impl Admin {
         }
         let peer =
             routes.master(&topic, &name).ok_or_else(|| AdminError::NoMaster(format!("broker {name}")))?;
-        let broker = BrokerCaller { admin: self.clone(), name, peer, deadline };
+        let broker = BrokerCaller::new(self, &name, peer, deadline);
         broker.page(queue, offset).await.inspect_err(|_| routes.request_refresh(&topic))
     }
 }

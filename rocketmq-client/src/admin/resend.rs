@@ -60,6 +60,9 @@ impl Admin {
     /// attempts goes on, so one that has used them up becomes a dead letter again at its next failure. The dead letters stay, and each
     /// call makes another copy. No request is repeated.
     ///
+    /// The letters of a broker are resent one at a time, so that they keep their order. The timeout applies to each. After one that has
+    /// timed out, the others of that broker fail as [`NotSent`](rocketmq_transport::Certainty::NotSent).
+    ///
     /// # Errors
     ///
     /// As for [`dead_letters`](Self::dead_letters); nothing was resent. Nor has a broker whose outcome is an error resent anything.
@@ -96,15 +99,37 @@ impl Admin {
         letters: &[ReceivedMessage],
         mode: ResendMode,
     ) -> Result<Vec<BrokerOutcome<ResentLetters>>, AdminError> {
+        self.resend_dead_letters_with_progress(group, letters, mode, |_, _| ()).await
+    }
+
+    /// As [`resend_dead_letters`](Self::resend_dead_letters), and calls `progress` with the result of each letter as soon as it is known.
+    /// It is not called for the letters of a broker whose outcome is an error.
+    ///
+    /// # Errors
+    ///
+    /// As for [`resend_dead_letters`](Self::resend_dead_letters).
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, one letter of each broker may be resent that `progress` was not called for.
+    pub async fn resend_dead_letters_with_progress(
+        &self,
+        group: &str,
+        letters: &[ReceivedMessage],
+        mode: ResendMode,
+        progress: impl Fn(&ReceivedMessage, &Result<(), AdminError>) + Sync,
+    ) -> Result<Vec<BrokerOutcome<ResentLetters>>, AdminError> {
         let (qualified, deadline) = (self.qualify_group(group)?, RequestDeadline::after(self.timeout));
         let route = self.targets_of_topic(&format!("{DEAD_LETTER_PREFIX}{group}"), deadline).await?;
         let brokers = BTreeSet::from_iter(letters.iter().map(|letter| letter.queue().broker()));
         let target = |name: &str| {
             let known = route.iter().find(|known| *known.name == *name);
-            known.cloned().unwrap_or_else(|| Target { name: name.into(), address: None })
+            known.cloned().unwrap_or_else(|| Target { name: name.into(), address: None, queues: 0 })
         };
         let targets = brokers.into_iter().map(target).collect();
-        Ok(self.fan_out(targets, deadline, |broker| resend(broker, &qualified, letters, mode)).await)
+        Ok(self
+            .fan_out(targets, deadline, |broker| resend(broker, &qualified, letters, mode, &progress))
+            .await)
     }
 }
 
@@ -114,6 +139,7 @@ async fn resend(
     group: &str,
     letters: &[ReceivedMessage],
     mode: ResendMode,
+    progress: impl Fn(&ReceivedMessage, &Result<(), AdminError>),
 ) -> Result<ResentLetters, AdminError> {
     let own = Vec::from_iter(letters.iter().filter(|letter| *letter.queue().broker() == *broker.name));
     let requests = Vec::from_iter(own.iter().map(|letter| request(letter, group, mode)));
@@ -121,6 +147,7 @@ async fn resend(
     let mut safeties = BTreeMap::new();
     for group in groups {
         safeties.insert(group, safety(&broker, group).await?);
+        broker.renew();
     }
     let has_checked_retry_queues = safeties.values().all(|safety| *safety != SendBackSafety::Unknown);
     let mut resent = ResentLetters { letters: Vec::new(), has_checked_retry_queues };
@@ -134,6 +161,11 @@ async fn resend(
             Entry::Occupied(record) => Result::clone(record.get()),
             Entry::Vacant(record) => record.insert(broker.call(request).await).clone(),
         };
+        progress(letter, &result);
+        if !matches!(&result, Err(AdminError::Broker(failure)) if matches!(failure.error(), OperationError::Transport(_)))
+        {
+            broker.renew();
+        }
         resent.letters.push((letter.clone(), result));
     }
     Ok(resent)
@@ -167,7 +199,7 @@ async fn safety(broker: &BrokerCaller, group: &str) -> Result<SendBackSafety, Ad
         Err(OperationError::Answer { .. }) => return Ok(SendBackSafety::Unknown),
         queues => queues.map_err(|error| broker.failure(error))?,
     };
-    let topic = broker.admin.retry_topic(group, broker.deadline).await?;
+    let topic = broker.admin.retry_topic(group, broker.deadline()).await?;
     let topic = topic.iter().find(|topic| *topic.name == *broker.name);
     Ok(queues.safety(topic.map(|topic| i32::try_from(topic.read_queues).unwrap_or(i32::MAX))))
 }

@@ -10,6 +10,8 @@ use crate::protocol::route::{BrokerData, TopicRoute};
 pub struct TopicBroker {
     /// The name, which the replicas share.
     pub name: String,
+    /// The name of its cluster.
+    pub cluster: String,
     /// The address of the master. `None` if no master is running.
     pub master: Option<String>,
     /// The addresses of the replicas.
@@ -25,22 +27,30 @@ pub struct TopicBroker {
 }
 
 impl TopicBroker {
+    /// The number of queues that are for reading, for sending, or for both.
+    pub(super) fn queues(&self) -> u32 {
+        self.read_queues.max(self.write_queues)
+    }
+
     /// The brokers of a route, ordered by name.
     pub(super) fn all_of(route: TopicRoute) -> Vec<Self> {
         let mut addresses: BTreeMap<_, _> = route
             .broker_datas
             .into_iter()
-            .map(|BrokerData { broker_name, broker_addrs, .. }| (broker_name, broker_addrs))
+            .map(|BrokerData { broker_name, broker_addrs, cluster, .. }| {
+                (broker_name, (broker_addrs, cluster))
+            })
             .collect();
         let mut brokers: Vec<_> = route
             .queue_datas
             .into_iter()
             .map(|queues| {
-                let mut addresses = addresses.remove(&queues.broker_name).unwrap_or_default();
+                let (mut addresses, cluster) = addresses.remove(&queues.broker_name).unwrap_or_default();
                 let master = addresses.remove(&BrokerData::MASTER).flatten();
                 let count = |count| u32::try_from(count).unwrap_or(0);
                 Self {
                     name: queues.broker_name,
+                    cluster,
                     master,
                     replicas: addresses.into_values().flatten().collect(),
                     is_readable: queues.perm & TopicRoute::PERM_READ != 0,

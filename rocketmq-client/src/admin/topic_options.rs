@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU16;
 
-use crate::protocol::route::TopicRoute;
+use crate::protocol::{admin::topic_config::TopicConfigBody, route::TopicRoute};
 
 /// The settings of a new topic. A number of queues can be used instead, if the topic is to be read and written.
 ///
@@ -30,6 +30,63 @@ pub struct TopicOptions {
 impl From<NonZeroU16> for TopicOptions {
     fn from(queues: NonZeroU16) -> Self {
         Self { queues, permission: TopicPermission::default(), message_type: None }
+    }
+}
+
+/// The settings that [`Admin::update_topic`](crate::Admin::update_topic) changes. Those that are `None`, as all are by default, stay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicChange {
+    /// The number of queues at each broker, for reading and for sending.
+    pub queues: Option<NonZeroU16>,
+    /// What clients may do.
+    pub permission: Option<TopicPermission>,
+    /// The kind of messages that the topic is for.
+    pub message_type: Option<TopicMessageType>,
+}
+
+impl From<TopicOptions> for TopicChange {
+    fn from(TopicOptions { queues, permission, message_type }: TopicOptions) -> Self {
+        Self { queues: Some(queues), permission: Some(permission), message_type }
+    }
+}
+
+/// The settings that one broker has for a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicSettings {
+    /// The number of queues for reading.
+    pub read_queues: u32,
+    /// The number of queues for sending.
+    pub write_queues: u32,
+    /// What clients may do. `None` if they may neither send nor read.
+    pub permission: Option<TopicPermission>,
+    /// The kind of messages that the topic is for, if one is set that this client knows.
+    pub message_type: Option<TopicMessageType>,
+}
+
+impl TopicSettings {
+    pub(super) fn of(config: &TopicConfigBody) -> Self {
+        use {
+            TopicMessageType as Type,
+            TopicPermission::{Read, ReadWrite, Write},
+        };
+        let types = [Type::Normal, Type::Fifo, Type::Delay, Type::Transaction, Type::Mixed];
+        let attribute = config.attributes.get("message.type").map(|name| format!("+message.type={name}"));
+        Self {
+            read_queues: config.read_queue_nums.try_into().unwrap_or(0),
+            write_queues: config.write_queue_nums.try_into().unwrap_or(0),
+            permission: [ReadWrite, Read, Write].into_iter().find(|it| config.perm & it.bits() == it.bits()),
+            message_type: types.into_iter().find(|it| attribute.as_deref() == Some(it.attribute())),
+        }
+    }
+
+    /// The number of queues that consumers can read.
+    pub(super) const fn readable_queues(self) -> u32 {
+        match self.permission {
+            Some(TopicPermission::ReadWrite | TopicPermission::Read) => self.read_queues,
+            Some(TopicPermission::Write) | None => 0,
+        }
     }
 }
 

@@ -39,11 +39,15 @@ impl KeyQuery {
     pub(crate) async fn find<T>(
         &self,
         retry: &mut BrokerRetry<'_>,
+        max_records: u8,
         select: impl Fn(Bytes) -> Result<Option<T>, OperationError>,
     ) -> Result<Option<T>, PeerFailure> {
         let (mut key_kind, mut pauses, mut final_at, select) = (self.key_kind, RETRY_PAUSES, None, &select);
         loop {
-            match retry.run(|peer| async move { select(self.send(&peer, key_kind).await?) }).await {
+            match retry
+                .run(|peer| async move { select(self.send(&peer, key_kind, max_records).await?) })
+                .await
+            {
                 Ok(None) => {
                     let now = Instant::now();
                     let final_at = *final_at.get_or_insert(now + INDEX_DELAY);
@@ -62,14 +66,19 @@ impl KeyQuery {
     }
 
     /// Sends one request. It gets a share of the remaining time, so that another one can follow if the connection is dead.
-    async fn send(&self, peer: &Peer, key_kind: KeyKind) -> Result<Bytes, OperationError> {
+    pub(crate) async fn send(
+        &self,
+        peer: &Peer,
+        key_kind: KeyKind,
+        max_records: u8,
+    ) -> Result<Bytes, OperationError> {
         let now = Instant::now();
         let share = (self.deadline.remaining(now) / 2).clamp(MIN_SHARE, MAX_SHARE);
         let options = call_options(self.deadline.capped_at(now + share));
         let query = QueryMessage {
             topic: self.routes.namespace().qualify(&self.topic),
             key: Cow::Borrowed(&self.key),
-            max: self.key_kind.max_records().into(),
+            max: max_records.into(),
             // The whole store: the clocks of the broker and the client may differ.
             begin: 0,
             end: i64::MAX,

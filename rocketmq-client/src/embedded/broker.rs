@@ -29,15 +29,15 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 ///
 /// | subject | requests | served by |
 /// |---|---|---|
-/// | routes | of a topic (105), all brokers (106), all topics (206) | the name server |
+/// | routes | of a topic (105), all brokers (106), all topics (206), to delete one (216) | the name server |
 /// | sending | one message or a batch (10, 310, 320), recall of a delayed one (370) | each broker |
 /// | requests | reply (324, 325); the broker passes it on to the requester (326) | each broker |
 /// | transactions | end (37); the broker asks about undecided ones (39) | each broker |
 /// | reading | pull (11, 361), check of a filter (46), by key (12), by the broker's id (33) | each broker, from its own messages |
 /// | receiving | POP (200050), ack (200051, 200151), invisible time (200053), send back (36) | each broker, from its own messages |
-/// | offsets | by time (29), last (30), first (31), time of the first (32), committed (14), to commit (15) | each broker |
-/// | topics | create (17), settings (351), offsets of all queues (202) | each broker |
-/// | groups | settings (200), of which only `consumeEnable` has an effect; list (201), members (203), offsets (208), lag in time (303) | each broker |
+/// | offsets | by time (29), last (30), first (31), time of the first (32), committed (14), to commit (15), to reset (222) | each broker |
+/// | topics | create (17), delete (215), settings (351), offsets of all queues (202) | each broker |
+/// | groups | settings (200), of which only `consumeEnable` has an effect; delete (207), list (201), members (203), offsets (208), lag in time (303) | each broker |
 /// | status | the version, which is `embedded` (28) | each broker |
 /// | clients | heartbeat (34), unregister (35), those of a consumer group (38), lock queues (41, 42) | each broker |
 ///
@@ -49,6 +49,9 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// A member of a consumer group is a connection with a heartbeat. Members are notified (40) when one joins or leaves and when the topics of the
 /// group change, unless they broadcast. The first heartbeat creates `%RETRY%<group>`, where a message that is sent back (36) arrives after the
 /// [delay of its level](crate::EmbeddedBrokerBuilder::delay_levels). A queue lock lasts 60 s from its last renewal, or until its broker stops.
+///
+/// A reset of offsets is told to the next pull or POP of each queue, also to a held one, and commits are ignored until then. Requests of operators
+/// are not passed on to members, so their owners and resets cannot be checked.
 ///
 /// A message that a group has received by POP and not acked in its invisible time is copied to the topic `%RETRY%<group>_<topic>`, from
 /// which the group receives it again, any number of times. Consumers send dead letters back (36), and the broker copies them to

@@ -48,6 +48,8 @@ impl ServerHandler {
             code::GET_ROUTEINFO_BY_TOPIC => routes::topic_route(&self.state, nodes, request),
             code::GET_BROKER_CLUSTER_INFO => Ok(routes::cluster_info(nodes, &self.state.stopped)),
             code::GET_ALL_TOPIC_LIST_FROM_NAMESERVER => Ok(routes::topic_list(&self.state)),
+            // Routes follow from the topics that the brokers have.
+            code::DELETE_TOPIC_IN_NAMESRV => Ok(response::success((), "")),
             _ => Err(unsupported(request)),
         }
     }
@@ -86,6 +88,9 @@ impl ServerHandler {
             code::GET_EARLIEST_MSG_STORETIME => offsets::earliest_store_time(broker, request),
             code::QUERY_CONSUMER_OFFSET => offsets::committed_offset(broker, request),
             code::UPDATE_CONSUMER_OFFSET => offsets::commit_offset(broker, request),
+            code::INVOKE_BROKER_TO_RESET_OFFSET => offsets::reset_offsets(broker, request),
+            code::DELETE_TOPIC_IN_BROKER => topics::delete_topic(broker, request),
+            code::DELETE_SUBSCRIPTIONGROUP => groups::delete_group(broker, request),
             code::UPDATE_AND_CREATE_TOPIC => topics::create_topic(broker, request),
             code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::update_group(broker, request),
             code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => Ok(groups::all_groups(broker)),

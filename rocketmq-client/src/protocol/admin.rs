@@ -12,6 +12,7 @@ pub(crate) mod group_progress;
 pub(crate) mod query;
 pub(crate) mod running_info;
 pub(crate) mod runtime_info;
+pub(crate) mod topic_config;
 pub(crate) mod topic_list;
 pub(crate) mod topic_stats;
 pub(crate) mod view_message;

@@ -16,6 +16,10 @@ pub(crate) const QUERY_CONSUMER_OFFSET: Code = Code(14);
 pub(crate) const UPDATE_CONSUMER_OFFSET: Code = Code(15);
 /// Creates a topic or changes its settings.
 pub(crate) const UPDATE_AND_CREATE_TOPIC: Code = Code(17);
+/// Returns the settings of all topics.
+pub(crate) const GET_ALL_TOPIC_CONFIG: Code = Code(21);
+/// Returns the settings of one topic (since 5.0).
+pub(crate) const GET_TOPIC_CONFIG: Code = Code(351);
 /// The settings of a broker.
 #[cfg(feature = "cli")]
 pub(crate) const GET_BROKER_CONFIG: Code = Code(26);
@@ -136,6 +140,9 @@ pub(crate) const SUBSCRIPTION_GROUP_NOT_EXIST: Code = Code(26);
 pub(crate) const INVALID_PARAMETER: Code = Code(29);
 /// The consumer group has no members.
 pub(crate) const CONSUMER_NOT_ONLINE: Code = Code(206);
+/// A member has not responded to a request that the broker has passed on.
+#[cfg(feature = "cli")]
+pub(crate) const CONSUME_MSG_TIMEOUT: Code = Code(207);
 /// The queue does not have the message that is acked.
 pub(crate) const NO_MESSAGE: Code = Code(208);
 /// The broker holds too many requests for messages already.

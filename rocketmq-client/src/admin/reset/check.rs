@@ -2,7 +2,7 @@
 //!
 //! The check only reads. A pull would use up a pending reset, and a commit could set back a member that has followed.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use rocketmq_transport::RequestDeadline;
@@ -152,9 +152,10 @@ impl Check<'_> {
 
     /// The broker with a new deadline, so that a silent member does not use up the time of later requests.
     fn caller(&self) -> BrokerCaller {
-        let BrokerCaller { admin, name, peer, .. } = &self.broker;
-        let deadline = RequestDeadline::after(admin.timeout);
-        BrokerCaller { admin: admin.clone(), name: Arc::clone(name), peer: peer.clone(), deadline }
+        let BrokerCaller { admin, name, peer, queues, .. } = &self.broker;
+        let mut caller = BrokerCaller::new(admin, name, peer.clone(), RequestDeadline::after(admin.timeout));
+        caller.queues = *queues;
+        caller
     }
 }
 

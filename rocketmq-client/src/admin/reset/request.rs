@@ -11,7 +11,7 @@ use crate::{
         delete_topic::QueueRange,
         error::AdminError,
         handle::Admin,
-        outcome::{BrokerCaller, BrokerOutcome, Target, try_all},
+        outcome::{BrokerCaller, BrokerOutcome, Target},
     },
     compatibility::Feature,
     message::queue::MessageQueue,
@@ -179,7 +179,7 @@ impl Reset {
     ) -> Result<Vec<QueueReset>, AdminError> {
         let read =
             |reset: &QueueReset| broker.committed(&self.group, &self.topic, reset.queue.id().cast_signed());
-        let committed = try_all(queues.iter().map(read).collect()).await?;
+        let committed = broker.try_all(queues.iter().map(read).collect()).await?;
         let is_unmoved = |QueueReset { from, to, .. }: &QueueReset, committed: Option<i64>| {
             if *from > Some(*to) { committed >= *from } else { committed < Some(*to) }
         };
@@ -193,12 +193,12 @@ impl Reset {
 
     async fn plan(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
         let (groups, ranges) =
-            tokio::try_join!(broker.call(&GetAllGroups), broker.queue_ranges(&self.topic))?;
+            tokio::try_join!(broker.call(&GetAllGroups), broker.queue_ranges(&self.topic, broker.queues))?;
         if !groups.contains_key(&self.group) {
             let (group, broker) = (broker.admin.strip(&self.group), Excerpt::name(&broker.name));
             return Err(AdminError::GroupNotFound(format!("{group} at broker {broker}")));
         }
-        try_all(ranges.into_iter().map(|range| self.plan_queue(broker, range)).collect()).await
+        broker.try_all(ranges.into_iter().map(|range| self.plan_queue(broker, range)).collect()).await
     }
 
     async fn plan_queue(
@@ -229,6 +229,7 @@ impl Reset {
             {
                 return Err(after_a_change(error));
             }
+            broker.renew();
         }
         Ok(())
     }

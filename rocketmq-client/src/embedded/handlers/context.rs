@@ -48,6 +48,14 @@ impl BrokerContext<'_> {
         acked.max(self.state.committed_offsets.get(group, queue))
     }
 
+    /// Removes the offsets and deliveries of each group and topic that `matches` accepts.
+    pub(super) fn forget(self, matches: impl Fn(&str, &str) -> bool) {
+        let of_queue = |queue: &GroupQueue| queue.broker == self.index && matches(&queue.group, &queue.topic);
+        self.state.deliveries.remove(of_queue);
+        self.state.ordered_deliveries.remove(of_queue);
+        self.state.committed_offsets.remove(self.index, &matches);
+    }
+
     /// The settings of a topic at this broker; refused if the broker does not have it.
     pub(super) fn topic_config(self, topic: &str) -> Result<TopicConfig, RequestRefusal> {
         self.state.store.config(self.index, topic).ok_or_else(|| {

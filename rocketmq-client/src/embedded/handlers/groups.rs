@@ -31,6 +31,16 @@ pub(super) fn update_group(broker: BrokerContext<'_>, request: &Command) -> Resu
     Ok(success((), ""))
 }
 
+/// Deletes the settings of a group at this broker, and its offsets if the request says so.
+pub(super) fn delete_group(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
+    let group: String = request.require("groupName")?;
+    broker.state.group_settings.remove(broker.index, &group);
+    if request.field("cleanOffset").is_some_and(|value| value == "true") {
+        broker.forget(|known, _| known == group);
+    }
+    Ok(success((), ""))
+}
+
 /// The groups that have settings, members or offsets.
 pub(super) fn all_groups(broker: BrokerContext<'_>) -> Response {
     let mut groups = broker.state.group_settings.all(broker.index);
@@ -93,7 +103,7 @@ pub(super) fn consume_stats(
             QueueStats { broker_offset: broker.state.store.queue_len(queue), consumer_offset },
         )
     });
-    Ok(success((), ConsumeStats { offset_table: stats.collect() }.to_json()))
+    Ok(success((), ConsumeStats { offset_table: stats.collect(), consume_tps: 0.0 }.to_json()))
 }
 
 /// For each queue of a topic, the age of the next message of a group.

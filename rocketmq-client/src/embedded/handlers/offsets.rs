@@ -4,13 +4,18 @@ use rocketmq_transport::{Command, Response};
 
 use super::{context::BrokerContext, response::success};
 use crate::{
-    embedded::{refusal::RequestRefusal, state::topic::QueueKey},
+    embedded::{
+        refusal::RequestRefusal,
+        state::{deliveries::GroupQueue, topic::QueueKey},
+    },
     protocol::{
         code,
+        json::JsonBody as _,
         offsets::{
             commit_offset::CommitOffset,
             committed_offset::{CommittedOffset, Uncommitted},
             offset::{MaxOffset, MinOffset, OffsetResponse, SearchOffset},
+            reset_offset::ResetBody,
         },
         operation::DecodeHeader,
         served::topics::EarliestTime,
@@ -23,7 +28,7 @@ pub(super) fn max_offset(broker: BrokerContext<'_>, request: &Command) -> Result
     Ok(offset(broker.state.store.queue_len(broker.queue(&header.topic, header.queue_id))))
 }
 
-/// The offset of the first message of a queue. It is always 0, since no message is ever removed.
+/// The offset of the first message of a queue. It is always 0, since no message expires.
 pub(super) fn min_offset(request: &Command) -> Result<Response, RequestRefusal> {
     MinOffset::decode(request)?;
     Ok(offset(0))
@@ -82,22 +87,50 @@ pub(super) fn commit_offset(
     request: &Command,
 ) -> Result<Response, RequestRefusal> {
     let header = CommitOffset::decode(request)?;
-    commit(broker, &header.group, broker.queue(&header.topic, header.queue_id), header.offset)?;
-    Ok(success((), ""))
+    let is_stored =
+        commit(broker, &header.group, broker.queue(&header.topic, header.queue_id), header.offset)?;
+    Ok(Response {
+        remark: (!is_stored).then(|| "Offset has been previously reset".into()),
+        ..success((), "")
+    })
 }
 
-/// Commits `offset` if the queue exists. Pulls can commit too.
+/// Moves a group in all readable queues of a topic. The next pull or POP of each queue is told, as by brokers since 5.2.
+pub(super) fn reset_offsets(
+    broker: BrokerContext<'_>,
+    request: &Command,
+) -> Result<Response, RequestRefusal> {
+    let (group, topic): (String, String) = (request.require("group")?, request.require("topic")?);
+    let (timestamp_ms, state): (i64, _) = (request.require("timestamp")?, broker.state);
+    let mut offsets = Vec::new();
+    for queue in (0..broker.topic_config(&topic)?.read_queues).map(|id| broker.queue(&topic, id)) {
+        let offset = match timestamp_ms {
+            ..0 => state.store.queue_len(queue),
+            _ => state.store.offset_at(queue, timestamp_ms),
+        };
+        state.committed_offsets.reset(&group, queue, offset)?;
+        offsets.push((broker.queue_name(queue), offset));
+    }
+    let is_reset =
+        |queue: &GroupQueue| queue.broker == broker.index && queue.group == group && queue.topic == topic;
+    state.deliveries.remove(is_reset);
+    state.ordered_deliveries.remove(is_reset);
+    state.store.wake(&topic);
+    Ok(success((), ResetBody::of(offsets.into_iter().collect()).to_json()))
+}
+
+/// Commits `offset` if the queue exists. Pulls can commit too. Returns false if a reset waits for its pull, and the commit is ignored.
 pub(super) fn commit(
     broker: BrokerContext<'_>,
     group: &str,
     queue: QueueKey<'_>,
     offset: i64,
-) -> Result<(), RequestRefusal> {
+) -> Result<bool, RequestRefusal> {
     let config = broker.topic_config(queue.topic)?;
     if !(0..config.queues()).contains(&queue.queue_id) {
         return Err(RequestRefusal::invalid_parameter(format!("the topic has no queue {}", queue.queue_id)));
     }
-    broker.state.committed_offsets.set(group, queue, offset)
+    broker.state.committed_offsets.commit(group, queue, offset)
 }
 
 fn offset(offset: i64) -> Response {

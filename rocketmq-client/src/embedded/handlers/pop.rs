@@ -127,6 +127,8 @@ impl<'a> GroupPop<'a> {
             if room == 0 || body.len() >= MAX_BYTES {
                 break;
             }
+            // The committed offset is that of a reset already.
+            self.broker.state.committed_offsets.take_reset(&queue.group, queue.key());
             let (start_offset, scan) = match self.request.order {
                 true => self.deliver_in_order(queue, delivery, room, &mut response.order_counts)?,
                 false => self.deliver(queue, delivery, room)?,

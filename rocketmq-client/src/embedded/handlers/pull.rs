@@ -19,7 +19,7 @@ use crate::{
     protocol::{
         consume::{
             check_filter::CheckFilter,
-            pull::{PullRequest, PullResponse},
+            pull::{OFFSET_RESET, PullRequest, PullResponse},
         },
         java_hash::java_hash,
         json::JsonBody,
@@ -39,6 +39,7 @@ pub(super) async fn pull_message(
     broker.readable_topic(&header.group, queue, "pulling")?;
     let pull = QueuePull {
         broker,
+        group: &header.group,
         queue,
         max_messages: usize::try_from(header.max_messages).unwrap_or(0).clamp(1, MAX_MESSAGES),
         filter: filter(broker, &header)?,
@@ -105,6 +106,7 @@ fn filter(broker: BrokerContext<'_>, header: &PullRequest<'_>) -> Result<Filter,
 /// The part of a pull that is the same for each read of the queue.
 struct QueuePull<'a> {
     broker: BrokerContext<'a>,
+    group: &'a str,
     queue: QueueKey<'a>,
     max_messages: usize,
     filter: Filter,
@@ -122,6 +124,11 @@ struct PullResult {
 
 impl QueuePull<'_> {
     fn read(&self, offset: i64) -> PullResult {
+        if let Some(next_offset) = self.broker.state.committed_offsets.take_reset(self.group, self.queue) {
+            let end_offset = self.broker.state.store.queue_len(self.queue);
+            let scan = Scan { messages: Vec::new(), next_offset, end_offset };
+            return PullResult { code: code::PULL_OFFSET_MOVED, status: OFFSET_RESET, next_offset, scan };
+        }
         let matches = |content: &_| self.filter.matches(content);
         let scan = self.broker.state.store.scan(self.queue, offset, self.max_messages, matches);
         let next = scan.next_offset;
@@ -148,7 +155,7 @@ impl QueuePull<'_> {
             arrival.as_mut().enable();
             let result = self.read(offset);
             match result.code {
-                code::PULL_NOT_FOUND => {}
+                code::PULL_NOT_FOUND if self.broker.topic_config(self.queue.topic).is_ok() => {}
                 code::PULL_RETRY_IMMEDIATELY if result.next_offset == result.scan.end_offset => {
                     offset = result.next_offset;
                     unmatched = Some(result);

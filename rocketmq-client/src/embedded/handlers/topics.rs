@@ -11,11 +11,11 @@ use crate::{
     protocol::{
         admin::{
             create_topic::CreateTopic,
+            topic_config::TopicConfigBody,
             topic_stats::{QueueOffsets, TopicStats},
         },
         json::JsonBody,
         operation::DecodeHeader,
-        served::topics::TopicSettings,
     },
 };
 
@@ -32,17 +32,26 @@ pub(super) fn create_topic(broker: BrokerContext<'_>, request: &Command) -> Resu
     Ok(success((), ""))
 }
 
+/// Deletes a topic at this broker, with its messages and the progress of groups in it.
+pub(super) fn delete_topic(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
+    let topic: String = request.require("topic")?;
+    TopicName::new(&topic)?;
+    broker.state.store.delete_topic(broker.index, &topic);
+    broker.forget(|_, known| known == topic);
+    Ok(success((), ""))
+}
+
 /// The settings of a topic.
 pub(super) fn topic_config(broker: BrokerContext<'_>, request: &Command) -> Result<Response, RequestRefusal> {
     let topic_name: String = request.require("topic")?;
     let config = broker.topic_config(&topic_name)?;
-    let settings = TopicSettings {
+    let settings = TopicConfigBody {
         topic_name,
         read_queue_nums: config.read_queues,
         write_queue_nums: config.write_queues,
         perm: config.perm,
         topic_sys_flag: config.sys_flag,
-        order: false,
+        ..TopicConfigBody::default()
     };
     Ok(success((), settings.to_json()))
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    mem,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -12,17 +13,60 @@ use crate::embedded::{refusal::RequestRefusal, state::topic::QueueKey};
 pub(crate) struct CommittedOffsets(Mutex<OffsetTable>);
 
 /// By group and topic, then by the number of the queue.
-type OffsetTable = BTreeMap<GroupTopic, BTreeMap<i32, i64>>;
+type OffsetTable = BTreeMap<GroupTopic, BTreeMap<i32, Committed>>;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Committed {
+    offset: i64,
+    /// Whether it is that of a reset which no pull or POP has been told of.
+    is_reset: bool,
+}
 
 /// The index of a broker, a group and a topic.
 type GroupTopic = (usize, String, String);
 
 impl CommittedOffsets {
     pub(crate) fn get(&self, group: &str, queue: QueueKey<'_>) -> Option<i64> {
-        self.lock().get(&group_topic(group, queue))?.get(&queue.queue_id).copied()
+        Some(self.lock().get(&group_topic(group, queue))?.get(&queue.queue_id)?.offset)
     }
 
+    /// Sets the offset for the broker itself, which follows POP.
     pub(crate) fn set(&self, group: &str, queue: QueueKey<'_>, offset: i64) -> Result<(), RequestRefusal> {
+        self.commit(group, queue, offset).map(drop)
+    }
+
+    /// Returns false if a reset is pending, which stays.
+    pub(crate) fn commit(
+        &self,
+        group: &str,
+        queue: QueueKey<'_>,
+        offset: i64,
+    ) -> Result<bool, RequestRefusal> {
+        self.change(group, queue, |committed| {
+            if !committed.is_reset {
+                committed.offset = offset;
+            }
+            !committed.is_reset
+        })
+    }
+
+    pub(crate) fn reset(&self, group: &str, queue: QueueKey<'_>, offset: i64) -> Result<(), RequestRefusal> {
+        self.change(group, queue, |committed| *committed = Committed { offset, is_reset: true })
+    }
+
+    /// Ends a pending reset, and returns its offset.
+    pub(crate) fn take_reset(&self, group: &str, queue: QueueKey<'_>) -> Option<i64> {
+        let mut table = self.lock();
+        let committed = table.get_mut(&group_topic(group, queue))?.get_mut(&queue.queue_id)?;
+        mem::take(&mut committed.is_reset).then_some(committed.offset)
+    }
+
+    fn change<T>(
+        &self,
+        group: &str,
+        queue: QueueKey<'_>,
+        change: impl FnOnce(&mut Committed) -> T,
+    ) -> Result<T, RequestRefusal> {
         let mut table = self.lock();
         let key = group_topic(group, queue);
         if table.len() >= MAX_GROUP_TOPICS && !table.contains_key(&key) {
@@ -30,8 +74,12 @@ impl CommittedOffsets {
                 "{MAX_GROUP_TOPICS} pairs of group and topic have offsets, which is the limit"
             )));
         }
-        table.entry(key).or_default().insert(queue.queue_id, offset);
-        Ok(())
+        Ok(change(table.entry(key).or_default().entry(queue.queue_id).or_default()))
+    }
+
+    /// Removes the offsets at `broker` of each group and topic that `matches` accepts.
+    pub(crate) fn remove(&self, broker: usize, matches: impl Fn(&str, &str) -> bool) {
+        self.lock().retain(|(at, group, topic), _| !(*at == broker && matches(group, topic)));
     }
 
     /// The pairs of group and topic that have offsets at `broker`.

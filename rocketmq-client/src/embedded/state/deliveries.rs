@@ -131,6 +131,13 @@ impl Deliveries {
         position.unacked.keys().next().copied().or(position.next_offset)
     }
 
+    /// Forgets the positions and the deliveries in the queues that `matches` accepts.
+    pub(crate) fn remove(&self, matches: impl Fn(&GroupQueue) -> bool) {
+        let mut table = self.lock();
+        table.queues.retain(|queue, _| !matches(queue));
+        table.expiries.retain(|(_, queue, _)| !matches(queue));
+    }
+
     /// The group and the topic of each queue that is read at `broker`.
     pub(crate) fn group_topics(&self, broker: usize) -> Vec<(String, String)> {
         self.lock()

@@ -34,6 +34,10 @@ impl GroupSettings {
         Ok(())
     }
 
+    pub(crate) fn remove(&self, broker: usize, group: &str) {
+        self.lock().entry(broker).or_default().remove(group);
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, ByName>> {
         // Each change is one call on a map.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

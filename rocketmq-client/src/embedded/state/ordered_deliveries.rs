@@ -122,6 +122,13 @@ impl OrderedDeliveries {
         self.changed.notify_waiters();
     }
 
+    /// Frees the queues that `matches` accepts. Acks of their batches have no effect any more.
+    pub(crate) fn remove(&self, matches: impl Fn(&GroupQueue) -> bool) {
+        for (_, batch) in self.lock().iter_mut().filter(|(queue, _)| matches(queue)) {
+            *batch = Batch { attempt_id: String::new(), pop_time: 0, messages: BTreeMap::new() };
+        }
+    }
+
     /// Completes after the next ack or change of a time.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()

@@ -23,7 +23,7 @@ use crate::embedded::{
     state::topic::{QueueKey, TopicConfig, TopicName},
 };
 
-/// The topics and messages of all brokers. Nothing is ever removed: a full store refuses further messages.
+/// The topics and messages of all brokers. No message expires: a full store refuses further messages.
 #[derive(Debug)]
 pub(crate) struct Store {
     limits: StoreLimits,
@@ -92,6 +92,26 @@ impl Store {
         let config = config.validate()?;
         self.lock().topic(topic, self.limits)?.configs.insert(broker, config);
         Ok(())
+    }
+
+    /// Removes `topic` and its messages at `broker`.
+    pub(crate) fn delete_topic(&self, broker: usize, topic: &str) {
+        let mut contents = self.lock();
+        let Some(stored) = contents.topics.get_mut(topic) else { return };
+        let (waiting, removed) = (stored.all_arrivals(), stored.remove(broker));
+        if stored.configs.is_empty() {
+            contents.topics.remove(topic);
+        }
+        contents.messages -= removed.len();
+        contents.bytes -= removed.iter().map(|message| message.content.retained_bytes()).sum::<u64>();
+        drop(contents);
+        waiting.iter().for_each(|arrivals| arrivals.notify_waiters());
+    }
+
+    /// Has the held requests of `topic` read again.
+    pub(crate) fn wake(&self, topic: &str) {
+        let waiting = self.lock().topics.get(topic).map(StoredTopic::all_arrivals);
+        waiting.iter().flatten().for_each(|arrivals| arrivals.notify_waiters());
     }
 
     /// Stores a message, and creates its topic if the broker does not have it yet.

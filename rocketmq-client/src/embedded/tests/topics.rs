@@ -1,7 +1,9 @@
 //! Topics: creation, settings, statistics.
 
 use super::*;
-use crate::protocol::{admin::create_topic::CreateTopic, json::JsonBody, served::topics::TopicSettings};
+use crate::protocol::{
+    admin::create_topic::CreateTopic, admin::topic_config::TopicConfigBody, json::JsonBody,
+};
 
 /// The header of a request about a topic.
 struct TopicHeader(&'static str);
@@ -53,7 +55,7 @@ async fn a_broker_returns_the_settings_and_the_queue_offsets_of_its_topics() {
     let (broker, _, mut client) = one_broker(EmbeddedBroker::builder().topic("t", 2)).await;
     client.send(&SendRequest { queue_id: 1, ..message("t") }, "one").await;
     let settings = client.call(code::GET_TOPIC_CONFIG, &TopicHeader("t"), "").await;
-    let settings: TopicSettings = serde_json::from_slice(settings.body()).unwrap();
+    let settings: TopicConfigBody = serde_json::from_slice(settings.body()).unwrap();
     assert_eq!((&*settings.topic_name, settings.write_queue_nums, settings.perm), ("t", 2, 6));
     let stats = client.call(code::GET_TOPIC_STATS_INFO, &TopicHeader("t"), "").await;
     let time = broker.stored("t")[0].store_timestamp_ms;

@@ -28,7 +28,11 @@ impl BrokerQuery {
     pub(super) async fn run(self) -> (BrokerAddress, Result<Option<StoredCopy>, OperationError>) {
         let Self { query, broker: BrokerAddress { name, peer } } = &self;
         let mut retry = BrokerRetry::new(&query.routes, &query.topic, name, peer.clone(), query.deadline);
-        let outcome = query.find(&mut retry, |body| self.select(StoredRecord::decode_all(body))).await;
+        let outcome = query
+            .find(&mut retry, query.key_kind.max_records(), |body| {
+                self.select(StoredRecord::decode_all(body))
+            })
+            .await;
         let outcome = outcome.map_err(|failure| failure.error().clone());
         (BrokerAddress { name: name.clone(), peer: retry.peer().clone() }, outcome)
     }

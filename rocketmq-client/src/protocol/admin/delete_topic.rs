@@ -8,6 +8,8 @@ use crate::protocol::{code, operation::Operation};
 #[derive(Debug)]
 pub(crate) struct DeleteRequest<const CODE: i32> {
     pub(crate) topic: String,
+    /// Limits the deletion of a route to the brokers of this cluster. Name servers before 4.9.4 ignore it.
+    pub(crate) cluster: Option<String>,
 }
 
 /// Deletes the settings and the queues at a broker.
@@ -18,6 +20,7 @@ pub(crate) type DeleteRoute = DeleteRequest<{ code::DELETE_TOPIC_IN_NAMESRV.0 }>
 impl<const CODE: i32> Header for DeleteRequest<CODE> {
     fn write(&self, fields: &mut Fields<'_>) {
         fields.str("topic", &self.topic);
+        fields.opt_str("clusterName", self.cluster.as_deref());
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use crate::{
     compatibility::Feature,
@@ -22,6 +23,9 @@ pub(crate) struct SubscriptionGroup {
     pub(crate) retry_max_times: i32,
     /// Without retry queues, a broker confirms the messages that are sent back, and discards them.
     pub(crate) retry_queue_nums: i32,
+    /// The settings that this client does not use, such as the retry policy. A change has to send them back.
+    #[serde(flatten)]
+    pub(crate) others: Map<String, Value>,
 }
 
 /// The defaults of brokers.
@@ -34,6 +38,7 @@ impl Default for SubscriptionGroup {
             consume_message_orderly: false,
             retry_max_times: 16,
             retry_queue_nums: 1,
+            others: Map::new(),
         }
     }
 }

@@ -42,6 +42,9 @@ impl Operation for GetConsumeStats<'_> {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ConsumeStats {
     pub(crate) offset_table: QueueMap<QueueStats>,
+    /// The messages per second that the broker has delivered to the group, over the last minute.
+    #[serde(default)]
+    pub(crate) consume_tps: f64,
 }
 
 impl JsonBody for ConsumeStats {

@@ -51,6 +51,15 @@ pub(crate) struct RunningInfo {
 }
 
 impl RunningInfo {
+    /// The queues in the share of the member whose lock it has not got yet. Only members of this crate report them.
+    pub(crate) fn awaited_queues(&self) -> impl Iterator<Item = QueueName> {
+        self.properties.keys().filter_map(|key| {
+            let (topic, place) = key.strip_prefix(AWAITED)?.split_once('@')?;
+            let (broker, id) = place.rsplit_once(':')?;
+            Some(QueueName { broker_name: broker.into(), queue_id: id.parse().ok()?, topic: topic.into() })
+        })
+    }
+
     /// Whether the member reports the resets that it follows.
     pub(crate) fn reports_resets(&self) -> bool {
         self.properties.get(REPORTS_RESETS).is_some_and(|value| value == "true")
@@ -68,6 +77,13 @@ impl RunningInfo {
 pub(crate) fn reset_key(queue: &QueueName) -> String {
     format!("reset:{}@{}:{}", queue.topic, queue.broker_name, queue.queue_id)
 }
+
+/// The property that a member of this crate has while it waits for the lock of `queue`. Other versions rely on the format.
+pub(crate) fn awaited_key(queue: &QueueName) -> String {
+    format!("{AWAITED}{}@{}:{}", queue.topic, queue.broker_name, queue.queue_id)
+}
+
+const AWAITED: &str = "awaitsLock:";
 
 /// The property that is `true` at a member that sets those of [`reset_key`].
 pub(crate) const REPORTS_RESETS: &str = "reportsResets";

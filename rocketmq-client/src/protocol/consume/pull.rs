@@ -199,6 +199,6 @@ impl Header for PullResponse {
 }
 
 /// The remark of a response after a reset of the group's offset (`GetMessageStatus`).
-const OFFSET_RESET: &str = "OFFSET_RESET";
+pub(crate) const OFFSET_RESET: &str = "OFFSET_RESET";
 /// The group of Apache's tools, which every broker has (`MixAll.TOOLS_CONSUMER_GROUP`).
 pub(crate) const TOOLS_GROUP: &str = "TOOLS_CONSUMER";

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Fields, Header, Language};
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +16,7 @@ use crate::{
         code,
         json::{JsonBody, QueueName},
         operation::Operation,
-        queue_map::QueueMap,
+        queue_map::{QueueMap, to_json_with_object_keys},
     },
 };
 
@@ -137,13 +138,25 @@ fn offset_table(body: &str) -> Option<Vec<QueueOffset>> {
     })
 }
 
+/// `ResetOffsetBody`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct ResetBody {
+pub(crate) struct ResetBody {
     offset_table: OffsetTable,
 }
 
-impl JsonBody for ResetBody {}
+impl ResetBody {
+    #[cfg(feature = "embedded-broker")]
+    pub(crate) const fn of(offsets: QueueMap<i64>) -> Self {
+        Self { offset_table: OffsetTable::Map(offsets) }
+    }
+}
+
+impl JsonBody for ResetBody {
+    fn to_json(&self) -> Bytes {
+        to_json_with_object_keys(self)
+    }
+}
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]

@@ -8,8 +8,6 @@ pub(crate) use crate::protocol::code::*;
 pub(crate) const SEND_BATCH_MESSAGE: Code = Code(320);
 /// Returns the time at which the first message of a queue was stored.
 pub(crate) const GET_EARLIEST_MSG_STORETIME: Code = Code(32);
-/// Returns the settings of a topic.
-pub(crate) const GET_TOPIC_CONFIG: Code = Code(351);
 /// The same as `PULL_MESSAGE`, sent by Java's newer pull consumers.
 pub(crate) const LITE_PULL_MESSAGE: Code = Code(361);
 

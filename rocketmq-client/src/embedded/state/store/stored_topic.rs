@@ -72,6 +72,23 @@ impl StoredTopic {
         (position, [queue.arrivals.clone(), self.arrivals.clone()])
     }
 
+    /// Removes the settings and the queues at `broker`. Returns their messages.
+    pub(super) fn remove(&mut self, broker: usize) -> Vec<RetainedMessage> {
+        self.configs.remove(&broker);
+        self.queues.retain(|(at, _), _| *at != broker);
+        let removed = self.messages.extract_if(.., |message| message.position.broker == broker).collect();
+        self.queues.values_mut().for_each(|queue| queue.indexes.clear());
+        for (index, RetainedMessage { position, .. }) in self.messages.iter().enumerate() {
+            self.queues.entry((position.broker, position.queue_id)).or_default().indexes.push(index);
+        }
+        removed
+    }
+
+    /// What the held requests of all queues wait for.
+    pub(super) fn all_arrivals(&self) -> Vec<Arc<Notify>> {
+        self.queues.values().flat_map(|queue| &queue.arrivals).chain(&self.arrivals).cloned().collect()
+    }
+
     /// The indexes of the messages of a queue, by queue offset.
     pub(super) fn indexes(&self, queue: QueueKey<'_>) -> &[usize] {
         let queue = map_key(queue).and_then(|key| self.queues.get(&key));

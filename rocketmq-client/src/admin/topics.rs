@@ -1,0 +1,214 @@
+//! Creating a topic, and changing its settings.
+//!
+//! A broker replaces all settings of a topic with those of the request. So each change reads them first, and sends back those that stay.
+
+use std::{num::NonZeroU16, sync::Arc};
+
+use rocketmq_transport::{Excerpt, RequestDeadline};
+
+use super::{
+    brokers::BrokerSelection,
+    error::AdminError,
+    handle::Admin,
+    outcome::{BrokerCaller, BrokerOutcome},
+    topic_options::{TopicChange, TopicMessageType, TopicOptions, TopicPermission, TopicSettings},
+};
+use crate::{
+    message::validate,
+    protocol::{
+        admin::{
+            create_topic::CreateTopic,
+            topic_config::{GetAllTopicConfigs, GetTopicConfig, TopicConfigBody},
+        },
+        route::{DEFAULT_TOPIC, DEFAULT_TOPIC_QUEUES},
+    },
+};
+
+/// What [`Admin::update_topic`] has done at one broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicUpdate {
+    /// The earlier settings. `None` if the topic was created.
+    pub before: Option<TopicSettings>,
+    /// The settings now.
+    pub after: TopicSettings,
+    /// The number of stored messages that could be read before, and cannot now. The broker keeps them, so the earlier settings bring them
+    /// back. `None` if queues were closed for reading, and their messages could not be counted.
+    pub unreadable: Option<u64>,
+}
+
+impl Admin {
+    /// Creates `topic` at the masters of `brokers`. `options` is a number of queues, or [`TopicOptions`]. Returns the names of the brokers.
+    /// Clients find the topic once the brokers have told the name servers, usually within a second.
+    ///
+    /// If the topic exists, it gets the number of queues and the permission of `options`. A warning is logged if messages can no longer be
+    /// read then. [`update_topic`](Self::update_topic) changes single settings.
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError::Incomplete`] if some brokers have not confirmed the topic; [`PeerFailure::certainty`](crate::PeerFailure::certainty)
+    /// says whether one may have created it all the same. Other errors mean that no broker was asked.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, some of the brokers may create the topic.
+    pub async fn create_topic(
+        &self,
+        topic: &str,
+        options: impl Into<TopicOptions>,
+        brokers: &BrokerSelection,
+    ) -> Result<Vec<Arc<str>>, AdminError> {
+        let change = TopicChange::from(options.into());
+        validate::topic(topic).map_err(AdminError::InvalidTopic)?;
+        let (deadline, name) = (RequestDeadline::after(self.timeout), &*self.qualify(topic));
+        let create = |broker: BrokerCaller| async move {
+            // A user may have the right to create a topic, and none to read its settings.
+            let before = broker.topic_config(name).await.or_else(AdminError::unless_answered)?;
+            broker.change_topic(name, before, change).await
+        };
+        let (mut created, mut failures) = (Vec::new(), Vec::new());
+        for outcome in self.fan_out(self.targets(brokers, deadline).await?, deadline, create).await {
+            match outcome.result {
+                Ok(_) => created.push(outcome.broker),
+                Err(AdminError::Broker(failure)) => failures.push(*failure),
+                Err(AdminError::NoMaster(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if failures.is_empty() { Ok(created) } else { Err(AdminError::Incomplete { created, failures }) }
+    }
+
+    /// Changes the settings of `topic` that `change` has, and keeps all others. Returns the earlier and the new ones of each broker.
+    ///
+    /// [`BrokerSelection::All`] stands for the brokers that have the topic. A broker that is selected by its name or cluster gets the topic
+    /// if it lacks it, with 4 queues for reading and writing unless `change` says otherwise.
+    ///
+    /// A change by someone else between this call's read and its write is lost. A name server can miss a change if the broker changes
+    /// another topic at the same moment, so check [`route`](Self::route) afterwards.
+    ///
+    /// # Errors
+    ///
+    /// As for [`route`](Self::route), or a selected broker has no master. No broker was asked.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, some of the brokers may make the change.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// use rocketmq_client::{Admin, AdminError, BrokerSelection, TopicChange, TopicPermission};
+    ///
+    /// # async fn doc(admin: Admin) -> Result<(), AdminError> {
+    /// let mut change = TopicChange::default();
+    /// change.permission = Some(TopicPermission::Read);
+    /// for outcome in admin.update_topic("orders", change, &BrokerSelection::All).await? {
+    ///     println!("{} had {:?}", outcome.broker, outcome.result?.before);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn update_topic(
+        &self,
+        topic: &str,
+        change: TopicChange,
+        brokers: &BrokerSelection,
+    ) -> Result<Vec<BrokerOutcome<TopicUpdate>>, AdminError> {
+        validate::topic(topic).map_err(AdminError::InvalidTopic)?;
+        let (deadline, name) = (RequestDeadline::after(self.timeout), &*self.qualify(topic));
+        let targets = match brokers {
+            BrokerSelection::All => self.targets_of_topic(topic, deadline).await?,
+            selected => self.targets(selected, deadline).await?,
+        };
+        let update = |broker: BrokerCaller| async move {
+            match broker.topic_config(name).await? {
+                None if *brokers == BrokerSelection::All => Err(AdminError::TopicNotFound(format!(
+                    "{topic} at broker {}",
+                    Excerpt::name(&broker.name)
+                ))),
+                before => broker.change_topic(name, before, change).await,
+            }
+        };
+        Ok(self.fan_out(targets, deadline, update).await)
+    }
+}
+
+/// The names of topics have the namespace.
+impl BrokerCaller {
+    /// `None` if the broker does not have the topic.
+    pub(super) async fn topic_config(&self, topic: &str) -> Result<Option<TopicConfigBody>, AdminError> {
+        match self.read("settings", &GetTopicConfig { topic }).await {
+            Err(AdminError::Broker(failure)) if failure.error().is_unsupported() => {
+                Ok(self.read("settings", &GetAllTopicConfigs).await?.topic_config_table.remove(topic))
+            }
+            config => config,
+        }
+    }
+
+    /// Replaces all settings of a topic but its attributes, of which only `message_type` is changed.
+    pub(super) async fn write_topic(
+        &self,
+        config: &TopicConfigBody,
+        message_type: Option<TopicMessageType>,
+    ) -> Result<(), AdminError> {
+        let request = CreateTopic {
+            topic: config.topic_name.as_str().into(),
+            default_topic: DEFAULT_TOPIC.into(),
+            read_queue_nums: config.read_queue_nums,
+            write_queue_nums: config.write_queue_nums,
+            perm: config.perm,
+            sys_flag: config.topic_sys_flag,
+            order: config.order,
+            attributes: message_type.map(|message_type| message_type.attribute().into()),
+        };
+        self.call(&request).await
+    }
+
+    async fn change_topic(
+        &self,
+        topic: &str,
+        current: Option<TopicConfigBody>,
+        TopicChange { queues, permission, message_type }: TopicChange,
+    ) -> Result<TopicUpdate, AdminError> {
+        let before = current.as_ref().map(TopicSettings::of);
+        let mut config = current.unwrap_or_else(|| new_topic(topic, DEFAULT_TOPIC_QUEUES.cast_signed()));
+        if let Some(queues) = queues.map(NonZeroU16::get) {
+            (config.read_queue_nums, config.write_queue_nums) = (queues.into(), queues.into());
+        }
+        if let Some(permission) = permission {
+            config.perm = config.perm & !TopicPermission::ReadWrite.bits() | permission.bits();
+        }
+        let mut after = TopicSettings::of(&config);
+        after.message_type = message_type.or(after.message_type);
+        // Before the change, because a broker lists only the queues that the topic has.
+        let unreadable =
+            self.count_closed(topic, before.map_or(0, TopicSettings::readable_queues), after).await;
+        self.write_topic(&config, message_type).await?;
+        if unreadable != Some(0) {
+            tracing::warn!(broker = %Excerpt::name(&self.name), topic, messages = unreadable, "queues were closed for reading");
+        }
+        Ok(TopicUpdate { before, after, unreadable })
+    }
+
+    /// The messages in the first `readable` queues that cannot be read with the settings `after`.
+    async fn count_closed(&self, topic: &str, readable: u32, after: TopicSettings) -> Option<u64> {
+        let closed = after.readable_queues()..readable;
+        if closed.is_empty() {
+            return Some(0);
+        }
+        let ranges = self.queue_ranges(topic, readable).await.ok()?;
+        let closed = ranges.iter().filter(|range| closed.contains(&range.queue.id()));
+        Some(closed.map(|range| range.offsets.end.abs_diff(range.offsets.start)).fold(0, u64::saturating_add))
+    }
+}
+
+/// The settings of a topic that can be read and written.
+pub(super) fn new_topic(topic: &str, queues: i32) -> TopicConfigBody {
+    TopicConfigBody {
+        topic_name: topic.to_owned(),
+        read_queue_nums: queues,
+        write_queue_nums: queues,
+        perm: TopicPermission::ReadWrite.bits(),
+        ..TopicConfigBody::default()
+    }
+}
