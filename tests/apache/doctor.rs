@@ -1,15 +1,16 @@
 //! `rmq doctor` at Apache's servers.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, process::Stdio, time::Duration};
 
 use rocketmq_client::{
     AllocationStrategy, GroupConsumer, GroupConsumerBuilder, Message, MessageFilter, MessageQueue,
     QueuePosition,
 };
 use rocketmq_tests::apache::Cluster;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::{
     process::Command,
+    sync::Notify,
     time::{Instant, sleep},
 };
 
@@ -27,6 +28,12 @@ async fn version_five_is_healthy_and_its_broken_groups_are_found() {
     let report = Doctor::at(cluster.namesrv()).finds("--pop", &[]).await;
     assert_eq!(step(&report, "pop")["status"], "ok");
     tokio::join!(members(cluster), owners(cluster), offsets(cluster), pop_group(cluster));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_restart_are_frozen_or_wait_for_a_lock_are_told_apart() {
+    let all = async |cluster| tokio::join!(restarting(cluster), frozen(cluster), locked(cluster));
+    tokio::join!(all(cluster_for_consumers()), all(cluster_of_version_four()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,6 +185,67 @@ async fn offsets(cluster: &Cluster) {
     doctor.comes_to_find(name, &["group-disabled", "no-members"]).await;
 }
 
+async fn restarting(cluster: &Cluster) {
+    let (name, doctor) = ("doctor-restarting", Doctor::at(cluster.namesrv()));
+    cluster.create_topic(name, 1).expect("a running broker");
+    send(cluster, name).await;
+    let began = Notify::new();
+    let crash = async {
+        loop {
+            let member = joined(member(cluster, name, "a")).await;
+            let _held = next(&member).await;
+            sleep(Duration::from_millis(500)).await;
+            member.shutdown(Duration::from_millis(200)).await;
+            began.notify_one();
+        }
+    };
+    let check = async {
+        began.notified().await;
+        doctor.run(&format!("-g {name} --watch 4s --stuck-after 1ms")).await
+    };
+    let report = tokio::select! { report = check => report, never = crash => never };
+    let offsets = steps(&report).find(|step| step["finding"] == "stuck-offsets").map(Value::to_string);
+    assert!(offsets.is_some_and(|it| it.contains("restarted") && it.contains("at offset 0")), "{report}");
+}
+
+async fn frozen(cluster: &Cluster) {
+    let (name, doctor) = ("doctor-frozen", Doctor::at(cluster.namesrv()));
+    cluster.create_topic(name, 1).expect("a running broker");
+    let line = format!("consume -n {} -t {name} -g {name} --mode group --from earliest", cluster.namesrv());
+    let mut command = Command::from(rmq::command());
+    let member = command
+        .args(line.split(' '))
+        .stdout(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("the program starts");
+    send(cluster, name).await;
+    let (offsets, began) = (client(cluster).offsets(), Instant::now());
+    let committed =
+        async || offsets.committed(name, [MessageQueue::new(name, "broker-a", 0)]).await.into_complete();
+    while !committed().await.is_ok_and(|found| found[0].1 == Some(1)) {
+        assert!(began.elapsed() < PATIENCE, "the member commits nothing");
+        sleep(Duration::from_millis(200)).await;
+    }
+    let id = member.id().expect("it runs").to_string();
+    assert!(Command::new("kill").args(["-STOP", &id]).status().await.expect("`kill` is installed").success());
+    send(cluster, name).await;
+    let report = doctor.comes_to_find(&format!("{name} --stuck-after 1ms"), &["silent-members"]).await;
+    let remedy = step(&report, "offsets")["remedy"].to_string();
+    assert!(!remedy.contains("reset") && !remedy.contains("handler"), "{report}");
+}
+
+async fn locked(cluster: &Cluster) {
+    let (name, doctor) = ("doctor-locked", Doctor::at(cluster.namesrv()));
+    cluster.create_topic(name, 1).expect("a running broker");
+    let queue = json!({"topic": name, "brokerName": "broker-a", "queueId": 0});
+    let lock = json!({"consumerGroup": name, "clientId": "dead", "mqSet": [queue]});
+    cluster.request(0, LOCK_BATCH_MQ, &[], &lock.to_string()).expect("a running broker");
+    let member = joined(member(cluster, name, "a").ordered()).await;
+    let report = doctor.comes_to_find(name, &["locked-queues"]).await;
+    assert!(step(&report, "owners")["detail"].to_string().contains(member.member_id()), "{report}");
+}
+
 async fn pop_group(cluster: &Cluster) {
     let name = "doctor-pop";
     cluster.create_topic(name, 2).expect("a running broker");
@@ -275,6 +343,7 @@ fn step<'a>(report: &'a Value, name: &str) -> &'a Value {
 // Names from Apache's `RequestCode`.
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
 const GET_BROKER_RUNTIME_INFO: i32 = 28;
+const LOCK_BATCH_MQ: i32 = 41;
 const GET_ALL_CONSUMER_OFFSET: i32 = 43;
 const UPDATE_AND_CREATE_SUBSCRIPTIONGROUP: i32 = 200;
 const GET_ALL_SUBSCRIPTIONGROUP_CONFIG: i32 = 201;

@@ -1,15 +1,22 @@
 //! The members, owners and offsets of a consumer group.
 //!
-//! A group that rebalances or catches up looks broken for a moment. So a symptom is a finding only if a second look has it too.
+//! A group that rebalances or catches up looks broken for a moment. So a symptom is a finding only if a second look has it too. Members may
+//! restart in between, so a symptom is recognised by its queue or setting, and never by their ids.
+
+mod problem;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use rocketmq_transport::{Code, RequestDeadline};
+use rocketmq_transport::{Code, RequestDeadline, TransportErrorKind};
 use tokio::time::sleep;
 
+use self::problem::{
+    DISABLED, DISAGREE, LOCKED, NO_MEMBERS, NOT_SUBSCRIBED, Problem, RESTARTING, RETRY_QUEUES, SHARED,
+    SILENT, STUCK, UNOWNED, UNOWNED_IN_ORDER,
+};
 use super::{
     access,
     broker::AnnouncedServer,
@@ -18,10 +25,12 @@ use super::{
 };
 use crate::{
     address::identity::{hands_over, takes_a_share},
-    admin::{Admin, AdminError, GroupAtBroker, GroupDescription, GroupQueue, MemberReport},
+    admin::{
+        Admin, AdminError, GroupAtBroker, GroupDescription, GroupQueue, MemberDescription, MemberReport,
+    },
     error::operation::OperationError,
     message::queue::{MessageQueue, RETRY_PREFIX},
-    protocol::heartbeat::filter_meaning,
+    protocol::{code, heartbeat::filter_meaning},
 };
 
 pub(super) async fn check(probe: &Probe, name: &str, servers: &[AnnouncedServer]) -> Vec<Check> {
@@ -42,21 +51,38 @@ pub(super) async fn check(probe: &Probe, name: &str, servers: &[AnnouncedServer]
     list.checks
 }
 
-/// The last description, and the symptoms that have lasted.
-async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Symptoms), AdminError> {
+/// The last description, and the findings for the symptoms that have lasted.
+async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Findings), AdminError> {
     let options = &probe.options;
-    let admin = Admin::new(Arc::clone(&probe.client)).timeout(options.timeout);
-    let group = admin.describe_group(name).await?;
-    let first =
-        &Look { group: &group, options }.symptoms() | &retry_queues(&admin, name, &group, options).await;
-    if first.is_empty() {
-        return Ok((group, first));
+    let admin = &Admin::new(Arc::clone(&probe.client)).timeout(options.timeout);
+    let look = async || {
+        let group = admin.describe_group(name).await?;
+        let mut symptoms = Look { group: &group, options }.symptoms();
+        symptoms.extend(retry_queues(admin, name, &group, options).await);
+        Ok::<_, AdminError>((group, symptoms))
+    };
+    let ids = |group: &GroupDescription| Vec::from_iter(group.members.iter().map(|member| member.id.clone()));
+    let (mut group, mut lasting) = look().await?;
+    let mut has_changed = false;
+    // A member that has just started gets the time of another look.
+    for is_needed in [true, false] {
+        if lasting.is_empty() || !(is_needed || has_changed) {
+            break;
+        }
+        sleep(options.watch).await;
+        let (later, mut symptoms) = look().await?;
+        has_changed |= ids(&later) != ids(&group);
+        symptoms.retain(|symptom, _| lasting.contains_key(symptom));
+        (group, lasting) = (later, symptoms);
     }
-    sleep(options.watch).await;
-    let group = admin.describe_group(name).await?;
-    let second =
-        &Look { group: &group, options }.symptoms() | &retry_queues(&admin, name, &group, options).await;
-    Ok((group, &first & &second))
+    let look = Look { group: &group, options };
+    let findings = lasting.iter().filter_map(|(symptom, case)| match symptom {
+        Symptom::Waiting(queue, _) => look.why_waiting(queue, case, has_changed, &lasting),
+        Symptom::Unowned(queue) => Some(look.why_unowned(queue)),
+        Symptom::Other(problem, _) => Some((*problem, case.clone())),
+    });
+    let findings = findings.collect();
+    Ok((group, findings))
 }
 
 /// The brokers that discard the messages that are sent back, or store them in queues that the retry topic lacks.
@@ -82,10 +108,10 @@ async fn retry_queues(
             Some(_) | None => None,
         }
     };
-    look.brokers().filter_map(case).map(|case| (RETRY_QUEUES, case)).collect()
+    look.brokers().filter_map(case).map(|case| symptom(RETRY_QUEUES, case)).collect()
 }
 
-fn report(list: &mut Checklist, look: &Look<'_>, symptoms: &Symptoms) {
+fn report(list: &mut Checklist, look: &Look<'_>, findings: &Findings) {
     let group = look.group;
     group
         .brokers
@@ -100,17 +126,10 @@ fn report(list: &mut Checklist, look: &Look<'_>, symptoms: &Symptoms) {
         "group",
         format_args!("members: {}, queues: {}, lag: {lag}", group.members.len(), look.queues().count()),
     );
-    let add_findings = |list: &mut Checklist, step| {
-        let of_step: Vec<_> = symptoms.iter().filter(|(problem, _)| problem.step == step).collect();
-        for cases in of_step.chunk_by(|one, next| one.0 == next.0) {
-            let Problem { name, summary, remedy, .. } = cases[0].0;
-            let cases = listed(cases.iter().map(|(_, case)| case));
-            list.finding(step, name, format_args!("{summary}: {cases}"), remedy);
-        }
-    };
-    add_findings(list, "members");
+    add_findings(list, findings, "members");
     if group.members.is_empty() {
-        return list.note("members", "none is connected");
+        add_findings(list, findings, "offsets");
+        return list.note("members", "none is connected to a broker; those behind a proxy cannot be seen");
     }
     if look.reports().count() < group.members.len() {
         let silent = group.members.iter().filter(|member| member.report.is_err()).map(|member| &member.id);
@@ -121,15 +140,32 @@ fn report(list: &mut Checklist, look: &Look<'_>, symptoms: &Symptoms) {
         return list
             .skipped("offsets", "in a broadcast, each member reads all queues and keeps its own offsets");
     }
-    add_findings(list, "owners");
+    add_findings(list, findings, "owners");
     let unknown = &look.topics() - &look.divided_topics();
     if unknown.iter().any(|topic| !topic.starts_with(RETRY_PREFIX)) {
         let reason = "unknown with POP, static topics, or members that do not report";
         list.skipped("owners", format_args!("{reason}: {}", listed(unknown)));
     }
     list.otherwise_ok("owners", "no queue stays without an owner, or with several");
-    add_findings(list, "offsets");
-    list.otherwise_ok("offsets", "none is stuck");
+    add_findings(list, findings, "offsets");
+    let has_cause = |(problem, _): &(Problem, String)| problem.step == "owners" && *problem != SHARED;
+    list.otherwise_ok(
+        "offsets",
+        if findings.iter().any(has_cause) {
+            "none is stuck in a queue with an owner"
+        } else {
+            "none is stuck"
+        },
+    );
+}
+
+fn add_findings(list: &mut Checklist, findings: &Findings, step: &'static str) {
+    let of_step: Vec<_> = findings.iter().filter(|(problem, _)| problem.step == step).collect();
+    for cases in of_step.chunk_by(|one, next| one.0 == next.0) {
+        let Problem { name, summary, remedy, .. } = cases[0].0;
+        let cases = listed(cases.iter().map(|(_, case)| case));
+        list.finding(step, name, format_args!("{summary}: {cases}"), remedy);
+    }
 }
 
 fn unreadable(list: &mut Checklist, error: &AdminError) {
@@ -148,8 +184,26 @@ fn unreadable(list: &mut Checklist, error: &AdminError) {
     }
 }
 
-/// Problems with their cases. The text of a case changes when the group makes progress.
-type Symptoms = BTreeSet<(Problem, String)>;
+/// Problems with their cases.
+type Findings = BTreeSet<(Problem, String)>;
+
+/// What seems wrong at one moment, with the text of each case.
+type Symptoms = BTreeMap<Symptom, String>;
+
+/// It is another one once the group has made progress.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Symptom {
+    /// Messages wait at this offset.
+    Waiting(MessageQueue, i64),
+    /// No member reports the queue as its own.
+    Unowned(MessageQueue),
+    /// A problem with its subject.
+    Other(Problem, String),
+}
+
+fn symptom(problem: Problem, case: String) -> (Symptom, String) {
+    (Symptom::Other(problem, case.clone()), case)
+}
 
 /// The group at one moment.
 struct Look<'a> {
@@ -159,19 +213,17 @@ struct Look<'a> {
 
 impl Look<'_> {
     fn symptoms(&self) -> Symptoms {
-        let mut found: Symptoms = self.disagreements().map(|case| (DISAGREE, case)).collect();
+        let mut found: Symptoms = self.disagreements().collect();
         let subscribed = self.subscribed();
         if let Some(topic) = &self.options.topic
             && !subscribed.is_empty()
             && !subscribed.contains(topic.as_str())
         {
-            found.insert((NOT_SUBSCRIBED, listed(&subscribed)));
+            found.extend([symptom(NOT_SUBSCRIBED, listed(&subscribed))]);
         }
-        for (name, broker) in self.brokers() {
-            if broker.options.as_ref().is_some_and(|options| !options.is_enabled) {
-                found.insert((DISABLED, name.to_owned()));
-            }
-        }
+        let disabled =
+            self.brokers().filter(|(_, broker)| broker.options.is_some_and(|options| !options.is_enabled));
+        found.extend(disabled.map(|(name, _)| symptom(DISABLED, name.to_owned())));
         if self.is_broadcast() {
             return found;
         }
@@ -181,23 +233,66 @@ impl Look<'_> {
             let is_behind = progress.lag() > Some(0);
             // Members look for a new retry topic only now and then.
             let needs_owner = is_behind || !queue.topic().starts_with(RETRY_PREFIX);
+            let is_divided = divided.contains(queue.topic()) || self.waiting_for(queue).is_some();
             if owners.len() > 1 {
-                found.insert((SHARED, format!("{queue} ({})", listed(owners))));
-            } else if owners.is_empty() && needs_owner && divided.contains(queue.topic()) {
-                found.insert((UNOWNED, queue.to_string()));
+                found.insert(
+                    Symptom::Other(SHARED, queue.to_string()),
+                    format!("{queue} ({})", listed(owners)),
+                );
+            } else if owners.is_empty() && needs_owner && is_divided {
+                found.insert(Symptom::Unowned(queue.clone()), queue.to_string());
             }
-            let Some(offset) = committed.filter(|_| is_behind) else { continue };
-            if self.group.members.is_empty() {
-                found.insert((NO_MEMBERS, format!("{queue} at offset {offset}")));
-            } else if lag_time.is_none_or(|age| age >= self.options.stuck_after) {
-                let owner = owners.first().map(|owner| format!(" ({owner})")).unwrap_or_default();
-                found.insert((STUCK, format!("{queue} at offset {offset}{owner}")));
+            let is_old =
+                self.group.members.is_empty() || lag_time.is_none_or(|age| age >= self.options.stuck_after);
+            if let Some(offset) = committed.filter(|_| is_behind && is_old) {
+                found.insert(Symptom::Waiting(queue.clone(), offset), format!("{queue} at offset {offset}"));
             }
         }
         found
     }
 
-    fn disagreements(&self) -> impl Iterator<Item = String> {
+    /// The finding for a queue whose offset has not moved, while the members have changed or not. `None` if another one covers it.
+    fn why_waiting(
+        &self,
+        queue: &MessageQueue,
+        case: &str,
+        has_changed: bool,
+        lasting: &Symptoms,
+    ) -> Option<(Problem, String)> {
+        let owner = self
+            .queues()
+            .find(|progress| progress.queue == *queue)
+            .and_then(|progress| progress.owners.first());
+        let silent = Vec::from_iter(
+            self.group.members.iter().filter(|member| is_silent(member)).map(|member| &member.id),
+        );
+        let problem = match owner {
+            _ if has_changed => RESTARTING,
+            _ if self.group.members.is_empty() => NO_MEMBERS,
+            None if !silent.is_empty() => return Some((SILENT, format!("{case} ({})", listed(silent)))),
+            None if lasting.contains_key(&Symptom::Unowned(queue.clone())) => return None,
+            _ => STUCK,
+        };
+        Some((problem, owner.map_or_else(|| case.to_owned(), |owner| format!("{case} ({owner})"))))
+    }
+
+    fn why_unowned(&self, queue: &MessageQueue) -> (Problem, String) {
+        // Members of other clients do not say what they wait for.
+        let may_wait =
+            |(id, report): (&str, &MemberReport)| report.is_ordered == Some(true) && !hands_over(id);
+        match self.waiting_for(queue) {
+            Some(id) => (LOCKED, format!("{queue} ({id})")),
+            None if self.reports().any(may_wait) => (UNOWNED_IN_ORDER, queue.to_string()),
+            None => (UNOWNED, queue.to_string()),
+        }
+    }
+
+    /// A member that waits for the lock of `queue`.
+    fn waiting_for(&self, queue: &MessageQueue) -> Option<&str> {
+        self.reports().find(|(_, report)| report.awaited_queues.contains(queue)).map(|(id, _)| id)
+    }
+
+    fn disagreements(&self) -> impl Iterator<Item = (Symptom, String)> {
         let aspects: [fn(&MemberReport) -> Option<String>; 4] = [
             |report| Some(subscriptions(report)),
             |report| report.message_model.clone(),
@@ -212,7 +307,9 @@ impl Look<'_> {
             if members.len() == 1 {
                 members.clear();
             }
-            members.into_iter().map(|(value, ids)| format!("{value} ({})", listed(ids)))
+            members.into_iter().map(|(value, ids)| {
+                (Symptom::Other(DISAGREE, value.clone()), format!("{value} ({})", listed(ids)))
+            })
         })
     }
 
@@ -270,6 +367,15 @@ impl Look<'_> {
     }
 }
 
+/// Whether the member has not responded in time. Some kinds of consumer respond that they report nothing.
+fn is_silent(member: &MemberDescription) -> bool {
+    let Err(AdminError::Broker(failure)) = &member.report else { return false };
+    match failure.error() {
+        OperationError::Transport(error) => matches!(error.kind(), TransportErrorKind::DeadlineExpired),
+        error => matches!(error, OperationError::Answer { code: code::CONSUME_MSG_TIMEOUT, .. }),
+    }
+}
+
 /// The same text for subscriptions that mean the same.
 fn subscriptions(report: &MemberReport) -> String {
     let own = report.subscriptions.iter().filter(|it| !it.topic.starts_with(RETRY_PREFIX));
@@ -279,64 +385,3 @@ fn subscriptions(report: &MemberReport) -> String {
     });
     texts.collect::<Vec<_>>().join(" and ")
 }
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Problem {
-    step: &'static str,
-    name: &'static str,
-    summary: &'static str,
-    remedy: &'static str,
-}
-
-const DISAGREE: Problem = Problem {
-    step: "members",
-    name: "members-disagree",
-    summary: "messages may be skipped or wait, because the members differ",
-    remedy: "Give all members the same topics, filters and mode, or give each application its own group.",
-};
-const NOT_SUBSCRIBED: Problem = Problem {
-    step: "members",
-    name: "not-subscribed",
-    summary: "the members subscribe only to other topics",
-    remedy: "Check the topic, the group and the namespace in the settings of the consumers.",
-};
-const DISABLED: Problem = Problem {
-    step: "members",
-    name: "group-disabled",
-    summary: "the group gets no messages from these brokers",
-    remedy: "Enable it again (consumeEnable) with `rmq group create --update`.",
-};
-const RETRY_QUEUES: Problem = Problem {
-    step: "members",
-    name: "retry-queues",
-    summary: "messages that Java's consumers send back to these brokers may never come again",
-    remedy: "Run `rmq group create --update --retry-queues N` with the group's other settings. N is its retryQueueNums, or 1 in place of 0. \
-             That enlarges the retry topic, and the retries that wait in its new queues are delivered.",
-};
-const NO_MEMBERS: Problem = Problem {
-    step: "members",
-    name: "no-members",
-    summary: "messages wait, and nobody consumes them",
-    remedy: "Start the consumers. If they run, check their group, namespace and name servers.",
-};
-const UNOWNED: Problem = Problem {
-    step: "owners",
-    name: "unowned-queues",
-    summary: "no member reads these queues",
-    remedy: DIVIDE,
-};
-const SHARED: Problem = Problem {
-    step: "owners",
-    name: "shared-queues",
-    summary: "several members read these queues",
-    remedy: DIVIDE,
-};
-const STUCK: Problem = Problem {
-    step: "offsets",
-    name: "stuck-offsets",
-    summary: "messages wait, and these offsets do not move",
-    remedy: "Look for a handler that hangs, fails again and again, or does not ack. `rmq message get` prints the message at the \
-             offset, and `rmq group reset` skips it.",
-};
-const DIVIDE: &str = "All members need the same topics, the same allocation strategy, and client ids of their own. \
-                      `rmq group describe` lists them.";

@@ -13,7 +13,7 @@ use crate::{
         group::member::Member,
         long_poll::millis,
     },
-    protocol::admin::running_info::{MemberOffsets, QueueProgress, RunningInfo, reset_key},
+    protocol::admin::running_info::{MemberOffsets, QueueProgress, RunningInfo, awaited_key, reset_key},
 };
 
 /// The offsets of the member's queues of `topic`, which has its namespace.
@@ -61,7 +61,11 @@ pub(super) fn running_info(member: &Member) -> RunningInfo {
             format!("{},{}", reset.offset, reset.at.elapsed().as_millis()),
         ))
     });
-    let properties = properties.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(resets);
+    let mut awaited = member.state().share.clone();
+    member.fetcher.window.read(|buffer| awaited.retain(|queue| buffer.find(queue).is_none()));
+    let awaited = awaited.iter().map(|queue| (awaited_key(&member.queue_name(queue)), true.to_string()));
+    let properties =
+        properties.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(resets).chain(awaited);
     let queues = of_queues(member, |queue| Some((member.queue_name(&queue.name), progress(member, queue))));
     let rates = member
         .fetcher
