@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    process::Output,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -218,12 +219,16 @@ fn describe(cluster: &Cluster) -> Value {
 }
 
 /// Returns the JSON lines of a command that exits with `code`.
-fn run(cluster: &Cluster, line: &str, code: i32) -> Vec<Value> {
-    let line =
-        format!("{line} --namesrv {} --output json --timeout {}", cluster.namesrv(), BUDGET.as_millis());
-    let ended = rmq::command().args(line.split(' ')).output().expect("rmq is built");
+pub(crate) fn run(cluster: &Cluster, line: &str, code: i32) -> Vec<Value> {
+    let ended = output(cluster, &format!("{line} --output json"));
     assert_eq!(ended.status.code(), Some(code), "{line}: {ended:?}");
     String::from_utf8_lossy(&ended.stdout).lines().map(|line| line.parse().expect("JSON")).collect()
+}
+
+/// Runs a command at `cluster`, with the words of `line` as arguments.
+pub(crate) fn output(cluster: &Cluster, line: &str) -> Output {
+    let line = format!("{line} --namesrv {} --timeout {}", cluster.namesrv(), BUDGET.as_millis());
+    rmq::command().args(line.split(' ')).output().expect("rmq is built")
 }
 
 async fn send(cluster: &Cluster, queue: u32) {

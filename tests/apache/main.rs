@@ -4,6 +4,7 @@ mod access;
 mod acks;
 mod admin;
 mod admin_commands;
+mod admin_scope;
 mod allocations;
 mod any_consumer;
 mod applications;

@@ -106,6 +106,47 @@ async fn a_reset_names_the_members_that_it_cannot_check() {
     assert_eq!((&outcome["outcome"], &outcome["members"]), (&json!("done"), &json!([unchecked])));
 }
 
+#[tokio::test]
+async fn an_update_keeps_the_settings_and_the_brokers_that_it_is_not_told() {
+    let broker = EmbeddedBroker::builder().brokers(2).start().await.unwrap();
+    run(&broker, "group create -g g --max-retries 3 --no-broadcast --brokers broker-1", 0).await;
+    let line = "g updated at broker-1: broadcast false, enabled true -> false, max_retries 3, ordered false, retry_queues 1\n";
+    assert_eq!(run(&broker, "group create -g g --update --disabled", 0).await.out, line);
+    let out = run(&broker, "group create -g g --update --enabled --output json", 0).await.out;
+    let update: Value = out.parse().unwrap();
+    assert_eq!([&update["before"]["enabled"], &update["after"]["enabled"]], [false, true]);
+    assert_eq!(update["after"]["max_retries"], 3);
+}
+
+#[tokio::test]
+async fn resets_and_deletions_can_be_rehearsed_at_the_embedded_broker() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    run(&broker, "produce -t t --count 3", 0).await;
+    for (mode, group) in [("pop", "popping"), ("group", "pulling")] {
+        let consume =
+            format!("consume -t t -g {group} --mode {mode} --from earliest --count 3 --idle-timeout 30");
+        assert_eq!(run(&broker, &consume, 0).await.out.lines().count(), 3);
+        run(&broker, &format!("group reset -g {group} -t t --to earliest --yes"), 0).await;
+        assert_eq!(run(&broker, &consume, 0).await.out.lines().count(), 3);
+    }
+    let described = run(&broker, "group describe -g pulling", 0).await.out;
+    let deleted = run(&broker, "group delete -g pulling --cluster DefaultCluster --yes", 0).await.out;
+    for out in [described, deleted] {
+        assert!(
+            out.contains("those behind a proxy, and consumers without heartbeats, cannot be seen"),
+            "{out}"
+        );
+    }
+    assert!(run(&broker, "group describe -g pulling", 1).await.err.contains("not found"));
+    assert!(
+        run(&broker, "topic delete -t t --cluster other --yes", 1).await.err.contains("t in cluster other")
+    );
+    assert!(run(&broker, "topic delete -t t --yes", 0).await.out.contains("\nDefaultCluster  broker-0 "));
+    assert!(run(&broker, "route -t t", 1).await.err.contains("not found"));
+    run(&broker, "topic create -t t", 0).await;
+    assert_eq!(broker.stored_count("t"), 0);
+}
+
 fn client(broker: &EmbeddedBroker) -> Client {
     Client::builder().namesrv(&broker.namesrv().to_string()).build().expect("the settings are valid")
 }

@@ -7,7 +7,7 @@ use rocketmq_client::{
 };
 use serde_json::Value;
 
-use crate::process::{EXPIRY_MS, PATIENCE, ProcessOutput, rmq};
+use crate::process::{EXPIRY_MS, PATIENCE, ProcessOutput, rmq, rmq_at_terminal};
 
 /// Two brokers, each with one queue of the topic `t`.
 struct Brokers {
@@ -180,9 +180,40 @@ async fn a_resend_without_a_response_is_unknown_and_is_not_repeated() {
     brokers.fail(0, "code=36,never");
     let resend = format!("dlq resend -g g --mode group --yes --timeout {EXPIRY_MS}");
     let outcomes = brokers.column("outcome", &resend, 1, "2 of 3").await;
-    assert_eq!(outcomes[3..], ["unknown", "failed", "done"]);
+    assert_eq!(outcomes[3..], ["done", "unknown", "failed"]);
     brokers.embedded.wait_for_stored("%RETRY%g", 2, PATIENCE).await.unwrap();
     assert_eq!(brokers.embedded.stored_count("%RETRY%g"), 2);
+}
+
+#[tokio::test]
+async fn a_resend_takes_as_long_as_a_distant_broker_needs_and_shows_its_progress() {
+    let brokers = Brokers::start().await;
+    brokers.dead_letters(&[0; 800]).await;
+    brokers.fail(0, "code=36,delay=10");
+    let line = format!("dlq resend -g g --mode group --yes --limit 800 --timeout {EXPIRY_MS}");
+    let screen = rmq_at_terminal(&format!("{line} --namesrv {}", brokers.embedded.namesrv())).await;
+    assert_eq!(brokers.embedded.wait_for_stored("%RETRY%g", 800, PATIENCE).await.unwrap().len(), 800);
+    assert!(screen.contains("/800"), "{screen}");
+}
+
+#[tokio::test]
+async fn matches_that_exceed_a_frame_are_truncated() {
+    let brokers = Brokers::start().await;
+    for _ in 0..20 {
+        brokers.send(0, Message::new("t", vec![b'a'; 1 << 20]).with_keys(["k"])).await;
+    }
+    let found = brokers.column("msg_id", "message get -t t --key k", 0, "may have more").await;
+    assert!((11..16).contains(&found.len()), "{}", found.len());
+}
+
+#[tokio::test]
+async fn a_body_controls_no_terminal_and_is_unchanged_in_a_pipe() {
+    let brokers = Brokers::start().await;
+    brokers.send(0, Message::new("t", "\x1b]0;title\x07\u{9b}2J\r\té")).await;
+    let line = "consume -t t --from earliest --count 1";
+    assert_eq!(brokers.run(&format!("{line} -g pipe"), 0, "").await.out, "\x1b]0;title\x07\u{9b}2J\r\té\n");
+    let screen = rmq_at_terminal(&format!("{line} -g screen --namesrv {}", brokers.embedded.namesrv())).await;
+    assert!(screen.contains("\\u{1b}]0;title\\u{7}\\u{9b}2J\\r\té"), "{screen:?}");
 }
 
 #[tokio::test]

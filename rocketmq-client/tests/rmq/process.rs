@@ -87,6 +87,17 @@ pub(crate) async fn rmq_with_input(line: &str, input: &[u8]) -> ProcessOutput {
     output.expect("the program ends").into()
 }
 
+/// Runs the program at a pseudo-terminal, and returns all that it has written. It must succeed.
+pub(crate) async fn rmq_at_terminal(line: &str) -> String {
+    let mut script = Command::new("script");
+    script.args(["--quiet", "--return", "--command", &format!("\"$RMQ\" {line}"), "/dev/null"]);
+    script.env_clear().envs([("RMQ", env!("CARGO_BIN_EXE_rmq")), ("TERM", "xterm")]).kill_on_drop(true);
+    let ended =
+        ProcessOutput::from(script.stdin(Stdio::null()).output().await.expect("`script` is installed"));
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    ended.out
+}
+
 /// The program while it runs.
 pub(crate) struct RunningProcess {
     child: Child,

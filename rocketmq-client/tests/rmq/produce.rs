@@ -225,3 +225,9 @@ async fn requests_are_signed_with_the_secret_key_of_a_file_or_the_environment_wh
     let wrong = command(line.split(' ')).env("RMQ_SECRET_KEY", "wrong").output().await.unwrap();
     assert_eq!(wrong.status.code(), Some(1));
 }
+
+#[tokio::test]
+async fn large_messages_wait_for_admission() {
+    let ended = rmq("produce --embedded --size 4M --count 100").await;
+    assert!(ended.code == Some(0) && ended.out.contains("100 of 100"), "{ended:?}");
+}

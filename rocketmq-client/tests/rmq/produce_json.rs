@@ -30,7 +30,7 @@ async fn consumed_messages_are_copied_with_new_ids() {
 async fn an_invalid_line_ends_the_run_with_its_number() {
     for (line, reason) in [
         ("apples", "not one message in JSON"),
-        (r#"{"body":5}"#, "expected a string at column 9"),
+        (r#"{"body":5}"#, "`body`: invalid type: integer `5`, expected a string"),
         (r#"{"text":"a"}"#, "either `body` or `body_base64`"),
         (r#"{"body":"a","body_base64":"YQ=="}"#, "either `body` or `body_base64`"),
         (r#"{"body_base64":"?"}"#, "not in base64"),
@@ -41,4 +41,22 @@ async fn an_invalid_line_ends_the_run_with_its_number() {
         assert!(ended.code == Some(1) && ended.out.contains("1 of 1"), "{ended:?}");
         assert!(ended.err.contains("line 3: ") && ended.err.contains(reason), "{ended:?}");
     }
+}
+
+#[tokio::test]
+async fn members_written_by_hand_work_and_each_unknown_one_gets_one_warning() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    let input = br#"{"body":"late","delay":"90s"}
+        {"body":"x","sharding_key":"k","Tag":"t","colour":1}
+        {"body":"y","Key":"a","colour":2}"#;
+    let ended =
+        rmq_with_input(&format!("produce -n {} -t t --file - --input json", broker.namesrv()), input).await;
+    assert_eq!(
+        (ended.code, &*ended.err),
+        (Some(0), "warning: the member \"colour\" of the input is ignored\n")
+    );
+    let mut stored = broker.stored("t");
+    stored.sort_by_key(|message| message.body.clone());
+    let [x, y] = &stored[..] else { panic!("{stored:?}") };
+    assert_eq!((x.tag.as_deref(), &*x.properties["__SHARDINGKEY"], &*y.keys.concat()), (Some("t"), "k", "a"));
 }

@@ -237,7 +237,9 @@ async fn canned_cluster(failing: &[i32]) -> [Server; 2] {
     let broker = canned(513, bodies).await;
     let entry = json!({"cluster": "c", "brokerName": "a", "brokerAddrs": {"0": broker.local_addr()}});
     let cluster = json!({"brokerAddrTable": {"a": entry}, "clusterAddrTable": {"c": ["a"]}});
-    [canned(513, [(106, cluster.to_string())]).await, broker]
+    let queues = json!({"brokerName": "a", "perm": 6, "readQueueNums": 1, "writeQueueNums": 1});
+    let route = json!({"brokerDatas": [entry], "queueDatas": [queues]});
+    [canned(513, [(105, route.to_string()), (106, cluster.to_string())]).await, broker]
 }
 
 /// The header with which a Java consumer sends a message to its retry topic.

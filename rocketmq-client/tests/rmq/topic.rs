@@ -127,3 +127,27 @@ async fn only_known_message_types_are_accepted() {
     assert!(refused.err.contains("normal, fifo, delay, transaction, mixed"), "{refused:?}");
     assert_eq!(rmq(&format!("{line} fifo")).await.out, "t created at broker-0\n");
 }
+
+#[tokio::test]
+async fn an_update_keeps_what_it_is_not_told_and_warns_of_closed_queues() {
+    let broker = EmbeddedBroker::builder().brokers(2).start().await.unwrap();
+    let run = async |line: &str| {
+        let ended = rmq(&format!("{line} --namesrv {}", broker.namesrv())).await;
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+        ended
+    };
+    run("topic create -t t --queues 16 --brokers broker-1").await;
+    run("produce -t t --count 160").await;
+    let updated = run("topic create -t t --update --permission read").await;
+    let line = "t updated at broker-1: message_type -, permission read-write -> read, read_queues 16, write_queues 16\n";
+    assert_eq!((&*updated.out, &*updated.err), (line, ""));
+    assert_eq!(run("message read -t t --count 200 --output json").await.out.lines().count(), 160);
+
+    let shrunk = run("topic create -t t --update --queues 4").await;
+    assert!(shrunk.out.contains("permission read, read_queues 16 -> 4"), "{shrunk:?}");
+    assert!(shrunk.err.starts_with("warning: 120 messages in closed queues at broker-1"), "{shrunk:?}");
+    let closed = run("topic create -t t --update --permission write").await;
+    assert!(closed.err.starts_with("warning: 40 messages"), "{closed:?}");
+    assert!(run("topic create -t t --update").await.out.starts_with("t unchanged at broker-1: "));
+    assert!(run("topic create -t new --update").await.out.starts_with("new created at broker-0\n"));
+}

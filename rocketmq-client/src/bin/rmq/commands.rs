@@ -184,7 +184,7 @@ impl Subcommand {
             Self::Explain(args) => explain::run(args).await,
             Self::Id(args) => id::run(&args),
             Self::Message(command) => message::run(command).await,
-            Self::Dlq(command) => message::dlq::run(command).await,
+            Self::Dlq(command) => message::dlq::run(command, log).await,
             Self::Offsets(args) => offsets::run(args).await,
             Self::Produce(args) => produce::run(*args, log).await,
             Self::Recall(args) => recall::run(args).await,

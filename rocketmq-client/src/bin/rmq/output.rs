@@ -5,6 +5,7 @@ pub(crate) mod log;
 pub(crate) mod message;
 pub(crate) mod outcomes;
 pub(crate) mod plan;
+pub(crate) mod progress;
 pub(crate) mod stderr;
 pub(crate) mod stdout;
 pub(crate) mod table;

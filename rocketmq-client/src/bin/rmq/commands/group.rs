@@ -9,9 +9,11 @@ use std::{
     process::ExitCode,
 };
 
-use rocketmq_client::{AdminError, BrokerSelection, GroupOptions, GroupQueue};
+use rocketmq_client::{
+    Admin, AdminError, BrokerOutcome, BrokerSelection, GroupAtBroker, GroupChange, GroupOptions, GroupQueue,
+};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::args::{ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs};
 use crate::{
@@ -19,8 +21,8 @@ use crate::{
     error::CommandError,
     output::{
         OutputFormat, json,
-        outcomes::{print_changes, require_all, require_plan, successes},
-        stdout,
+        outcomes::{print_changes, print_updates, require_all, require_plan, successes},
+        stderr, stdout,
         table::{cell, list_cell, table},
     },
 };
@@ -64,8 +66,20 @@ async fn list(args: ListGroupsArgs) -> Result<(), CommandError> {
 
 async fn create(args: CreateGroupArgs) -> Result<(), CommandError> {
     let GroupArgs { name, admin: common } = &args.group;
-    let (admin, brokers) = (admin(&common.client)?, selection(args.cluster, args.brokers));
-    if !args.update {
+    let admin = admin(&common.client)?;
+    let (change, brokers) = (change(&args), selection(args.cluster.clone(), args.brokers.clone()));
+    if args.update {
+        match admin.update_group(name, change, &brokers).await {
+            Err(AdminError::GroupNotFound(_)) => {}
+            outcomes => {
+                let outcomes = outcomes?;
+                print_updates(&outcomes, name, common.output, |it| {
+                    (it.before.map(settings), settings(it.after))
+                })?;
+                return require_all(&outcomes);
+            }
+        }
+    } else {
         let existing = admin.groups(&brokers).await?;
         require_plan(&existing)?;
         if successes(&existing).flat_map(|(_, groups)| groups).any(|group| group.name == *name) {
@@ -76,18 +90,51 @@ async fn create(args: CreateGroupArgs) -> Result<(), CommandError> {
     options.is_enabled = !args.disabled;
     options.allows_broadcast = !args.no_broadcast;
     options.is_ordered = args.ordered;
-    options.retry_queues = args.retry_queues;
-    options.max_retries = args.max_retries;
+    options.retry_queues = args.retry_queues.unwrap_or(options.retry_queues);
+    options.max_retries = args.max_retries.unwrap_or(options.max_retries);
     let outcomes = admin.create_group(name, options, &brokers).await?;
     print_changes(&outcomes, &format!("{name} created"), common.output)?;
     require_all(&outcomes)
+}
+
+fn change(args: &CreateGroupArgs) -> GroupChange {
+    let switch = |on: bool, off: bool| (on || off).then_some(on);
+    let mut change = GroupChange::default();
+    change.is_enabled = switch(args.enabled, args.disabled);
+    change.allows_broadcast = switch(args.broadcast, args.no_broadcast);
+    change.is_ordered = switch(args.ordered, args.unordered);
+    (change.retry_queues, change.max_retries) = (args.retry_queues, args.max_retries);
+    change
+}
+
+fn settings(options: GroupOptions) -> Value {
+    json!({
+        "enabled": options.is_enabled,
+        "broadcast": options.allows_broadcast,
+        "ordered": options.is_ordered,
+        "retry_queues": options.retry_queues,
+        "max_retries": options.max_retries,
+    })
+}
+
+/// Warns if brokers that list no member deliver messages to the group.
+fn warn_of_unseen_members(brokers: &[BrokerOutcome<GroupAtBroker>]) {
+    let is_read =
+        |(_, group): &(&str, &GroupAtBroker)| group.member_ids.is_empty() && group.delivered_per_second > 0.0;
+    let names = Vec::from_iter(successes(brokers).filter(is_read).map(|(broker, _)| broker));
+    if !names.is_empty() {
+        stderr::print(&format!(
+            "warning: the group has received messages from {} in the last minute; consumers that cannot be seen may still run",
+            list_cell(names)
+        ));
+    }
 }
 
 async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
     let GroupArgs { name, admin: common } = &args.group;
     let admin = admin(&common.client)?;
     let mut found = admin.describe_group(name).await?.brokers;
-    if let BrokerSelection::Named(names) = selection(None, args.brokers) {
+    if let Some(names) = names_of(&admin, selection(args.cluster, args.brokers)).await? {
         if let Some(unknown) = names.iter().find(|name| found.iter().all(|it| &*it.broker != name.as_str())) {
             return Err(AdminError::NoMaster(format!("broker {unknown}")).into());
         }
@@ -108,17 +155,18 @@ async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
         brokers.push(broker.to_owned());
         rows.push(vec![cell(broker), cell(lag), list_cell(&topics)]);
         lines.extend(json::line(
-            &json!({ "plan": "delete", "group": name, "broker": broker, "topics": topics, "lag": lag }),
+            &json!({ "plan": "delete", "group": name, "broker": broker, "topics": topics, "lag": lag, "delivered_per_second": group.delivered_per_second }),
         ));
     }
     if brokers.is_empty() {
         return Err(AdminError::GroupNotFound(format!("{name} at the selected brokers")).into());
     }
+    warn_of_unseen_members(&found);
     args.confirm.confirm(&match common.output {
         OutputFormat::Text => {
             let table = table(&["BROKER", "LAG", "TOPICS"], rows.into_iter());
             format!(
-                "plan: delete group {name} and its offsets; its retry topics and dead letters stay\n{table}"
+                "plan: delete group {name} and its offsets; its retry topics and dead letters stay\n{NO_MEMBERS}\n{table}"
             )
             .into()
         }
@@ -128,3 +176,23 @@ async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
     print_changes(&outcomes, &format!("{name} deleted"), common.output)?;
     require_all(&outcomes)
 }
+
+/// The names of the selected brokers. `None` for all.
+async fn names_of(admin: &Admin, brokers: BrokerSelection) -> Result<Option<Vec<String>>, CommandError> {
+    let cluster = match brokers {
+        BrokerSelection::Cluster(cluster) => cluster,
+        BrokerSelection::Named(names) => return Ok(Some(names)),
+        _ => return Ok(None),
+    };
+    let all = admin.describe_cluster().await?.entries;
+    let names =
+        Vec::from_iter(all.into_iter().filter(|broker| broker.cluster == cluster).map(|broker| broker.name));
+    if names.is_empty() {
+        Err(AdminError::NoMaster(format!("cluster {cluster}")).into())
+    } else {
+        Ok(Some(names))
+    }
+}
+
+const NO_MEMBERS: &str =
+    "no members found at the brokers; those behind a proxy, and consumers without heartbeats, cannot be seen";

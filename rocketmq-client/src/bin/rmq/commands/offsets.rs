@@ -58,6 +58,7 @@ pub(crate) async fn run(args: OffsetsArgs) -> Result<ExitCode, CommandError> {
     match route {
         Ok(route) => {
             stderr::warn_if_partial(&route);
+            route.entries.iter().for_each(stderr::warn_of_unread_queues);
             report.warn_about_missing(&route.entries);
         }
         Err(error) => stderr::print(&format!("warning: the list may be incomplete: {error}")),

@@ -11,6 +11,7 @@ use std::{io, process::ExitCode, sync::Arc, time::Duration};
 use rocketmq_client::{EmbeddedBroker, UnconfirmedCommits};
 use rocketmq_transport::ErrorChain;
 use tokio::{
+    sync::Semaphore,
     task::{JoinError, JoinSet},
     time::{Instant, MissedTickBehavior, interval},
 };
@@ -62,6 +63,7 @@ pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, C
         submits: settings.submits,
         report: ReportBuffer::new(args.output, settings.mode),
         input,
+        room: Semaphore::new(worker::MAX_IN_FLIGHT_BYTES),
     };
     let printer = Printer::new(args.output, worker.input.len(), log);
     let is_one_queue = args.sharding_key.is_some() || args.queue.is_some();

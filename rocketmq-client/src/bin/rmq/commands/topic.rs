@@ -2,11 +2,14 @@
 
 pub(super) mod args;
 
-use std::process::ExitCode;
+use std::{num::NonZeroU16, process::ExitCode};
 
-use rocketmq_client::{AdminError, TopicMessageType, TopicOptions, TopicPermission};
+use rocketmq_client::{
+    AdminError, BrokerOutcome, TopicChange, TopicMessageType, TopicOptions, TopicPermission, TopicSettings,
+    TopicUpdate,
+};
 use rocketmq_transport::Excerpt;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::args::{CreateTopicArgs, DeleteTopicArgs, MessageTypeArg, PermissionArg, TopicCommand};
@@ -15,9 +18,9 @@ use crate::{
     error::CommandError,
     output::{
         OutputFormat, json,
-        outcomes::{print_changes, require_all, require_none, require_plan, successes},
+        outcomes::{print_changes, print_updates, require_all, require_none, require_plan, successes},
         stderr, stdout,
-        table::{cell, table},
+        table::{cell, optional_cell, table},
     },
 };
 
@@ -32,32 +35,23 @@ pub(crate) async fn run(command: TopicCommand) -> Result<ExitCode, CommandError>
 
 /// Creates a topic and prints the brokers that have it now.
 async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
-    let brokers = selection(args.cluster, args.brokers);
-    let (began, timeout) = (Instant::now(), args.client.timeout());
-    let mut admin = admin(&args.client)?;
-    if !args.update {
-        match admin.route(&args.topic).await {
-            Err(AdminError::TopicNotFound(_)) => {}
-            Err(error) => return Err(error.into()),
-            Ok(_) => {
-                return Err(CommandError::failed("the topic exists already; --update changes its settings"));
-            }
-        }
-        admin = admin.timeout(timeout.saturating_sub(began.elapsed()));
-    }
-    let mut options = TopicOptions::from(args.queues);
-    options.permission = match args.permission {
-        PermissionArg::ReadWrite => TopicPermission::ReadWrite,
-        PermissionArg::Read => TopicPermission::Read,
-        PermissionArg::Write => TopicPermission::Write,
+    let (change, brokers) = (change(&args), selection(args.cluster, args.brokers));
+    let (began, admin) = (Instant::now(), admin(&args.client)?);
+    let existing = match args.update {
+        true => admin.update_topic(&args.topic, change, &brokers).await.map(Some),
+        false => admin.route(&args.topic).await.map(|_| None),
     };
-    options.message_type = args.message_type.map(|message_type| match message_type {
-        MessageTypeArg::Normal => TopicMessageType::Normal,
-        MessageTypeArg::Fifo => TopicMessageType::Fifo,
-        MessageTypeArg::Delay => TopicMessageType::Delay,
-        MessageTypeArg::Transaction => TopicMessageType::Transaction,
-        MessageTypeArg::Mixed => TopicMessageType::Mixed,
-    });
+    match existing {
+        Ok(Some(outcomes)) => return report_update(&args.topic, &outcomes),
+        Ok(None) => {
+            return Err(CommandError::failed("the topic exists already; --update changes its settings"));
+        }
+        Err(AdminError::TopicNotFound(_)) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let admin = admin.timeout(args.client.timeout().saturating_sub(began.elapsed()));
+    let mut options = TopicOptions::from(change.queues.unwrap_or(DEFAULT_QUEUES));
+    (options.permission, options.message_type) = (change.permission.unwrap_or_default(), change.message_type);
     let created = admin.create_topic(&args.topic, options, &brokers).await;
     let names = match &created {
         Ok(names) | Err(AdminError::Incomplete { created: names, .. }) => &names[..],
@@ -70,25 +64,87 @@ async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
+fn change(args: &CreateTopicArgs) -> TopicChange {
+    let mut change = TopicChange::default();
+    change.queues = args.queues;
+    change.permission = args.permission.map(|permission| match permission {
+        PermissionArg::ReadWrite => TopicPermission::ReadWrite,
+        PermissionArg::Read => TopicPermission::Read,
+        PermissionArg::Write => TopicPermission::Write,
+    });
+    change.message_type = args.message_type.map(|message_type| match message_type {
+        MessageTypeArg::Normal => TopicMessageType::Normal,
+        MessageTypeArg::Fifo => TopicMessageType::Fifo,
+        MessageTypeArg::Delay => TopicMessageType::Delay,
+        MessageTypeArg::Transaction => TopicMessageType::Transaction,
+        MessageTypeArg::Mixed => TopicMessageType::Mixed,
+    });
+    change
+}
+
+fn report_update(topic: &str, outcomes: &[BrokerOutcome<TopicUpdate>]) -> Result<(), CommandError> {
+    print_updates(outcomes, topic, OutputFormat::Text, |update| {
+        (update.before.map(settings), settings(update.after))
+    })?;
+    for (broker, update) in successes(outcomes).filter(|(_, update)| update.unreadable != Some(0)) {
+        let messages = update.unreadable.map_or_else(|| "the".to_owned(), |count| count.to_string());
+        stderr::print(&format!(
+            "warning: {messages} messages in closed queues at {} cannot be read; the earlier settings bring them back",
+            Excerpt::name(broker)
+        ));
+    }
+    require_all(outcomes)
+}
+
+/// With the names of the arguments.
+fn settings(settings: TopicSettings) -> Value {
+    let permission = match settings.permission {
+        Some(TopicPermission::ReadWrite) => "read-write",
+        Some(TopicPermission::Read) => "read",
+        Some(TopicPermission::Write) => "write",
+        _ => "none",
+    };
+    json!({
+        "read_queues": settings.read_queues,
+        "write_queues": settings.write_queues,
+        "permission": permission,
+        "message_type": settings.message_type.map(|message_type| format!("{message_type:?}").to_ascii_lowercase()),
+    })
+}
+
 async fn delete(args: DeleteTopicArgs) -> Result<(), CommandError> {
     let (admin, topic) = (admin(&args.admin.client)?, &args.topic);
-    let found = admin.describe_topic(topic).await?;
+    let (route, mut found) = tokio::try_join!(admin.route(topic), admin.describe_topic(topic))?;
+    let cluster_of =
+        |broker: &str| route.iter().find(|known| known.name == broker).map(|known| &known.cluster);
+    if let Some(cluster) = &args.cluster {
+        found.retain(|outcome| cluster_of(&outcome.broker) == Some(cluster));
+        if found.is_empty() {
+            return Err(AdminError::TopicNotFound(format!("{topic} in cluster {}", cell(cluster))).into());
+        }
+    }
     require_plan(&found)?;
     let (mut rows, mut lines) = (Vec::new(), Vec::new());
     for (broker, queues) in successes(&found) {
         let counts = queues.iter().map(|it| it.offsets.end.saturating_sub(it.offsets.start));
-        let (queues, messages) = (queues.len(), counts.fold(0, i64::saturating_add));
-        rows.push(vec![cell(broker), cell(queues), cell(messages)]);
-        lines.extend(json::line(&json!({ "plan": "delete", "topic": topic, "broker": broker, "queues": queues, "messages": messages })));
+        let (cluster, queues, messages) =
+            (cluster_of(broker), queues.len(), counts.fold(0, i64::saturating_add));
+        rows.push(vec![optional_cell(cluster), cell(broker), cell(queues), cell(messages)]);
+        lines.extend(json::line(&json!({
+            "plan": "delete", "topic": topic, "cluster": cluster, "broker": broker, "queues": queues, "messages": messages,
+        })));
     }
     args.confirm.confirm(&match args.admin.output {
         OutputFormat::Text => {
-            let table = table(&["BROKER", "QUEUES", "MESSAGES"], rows.into_iter());
+            let table = table(&["CLUSTER", "BROKER", "QUEUES", "MESSAGES"], rows.into_iter());
             format!("plan: delete topic {topic} and its messages\n{table}").into()
         }
         OutputFormat::Json => lines,
     })?;
-    let deletion = admin.delete_topic(topic).await?;
+    let deletion = match &args.cluster {
+        Some(cluster) => admin.delete_topic_in_cluster(topic, cluster).await?,
+        None => admin.delete_topic(topic).await?,
+    };
     print_changes(&deletion.brokers, &format!("{topic} deleted"), args.admin.output)?;
     require_all(&deletion.brokers)?;
     require_none(
@@ -106,3 +162,6 @@ async fn list(args: ClientArgs) -> Result<(), CommandError> {
     let lines: String = topics.entries.iter().map(|topic| format!("{}\n", Excerpt::name(topic))).collect();
     stdout::print(lines.as_bytes())
 }
+
+/// Of a topic that `--update` creates.
+const DEFAULT_QUEUES: NonZeroU16 = NonZeroU16::new(4).expect("it is not zero");

@@ -1,67 +1,144 @@
-//! A message from a JSON line of `rmq consume`.
+//! A message from a line of JSON: one that `rmq consume` has written, or one that is written by hand.
 
-use std::{collections::BTreeMap, error::Error, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    sync::Arc,
+};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use rocketmq_client::{Message, MessageError};
-use serde::Deserialize;
+use rocketmq_client::{Delay, Message, MessageError};
+use rocketmq_transport::Excerpt;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
 
-/// Other members say where and when the original was stored, and are ignored.
-#[derive(Deserialize)]
-#[serde(expecting = "an object with `body` or `body_base64`")]
-struct MessageObject {
-    body: Option<String>,
-    body_base64: Option<String>,
-    flag: Option<i32>,
-    properties: Option<BTreeMap<String, String>>,
-    #[serde(alias = "tags")]
-    tag: Option<String>,
-    #[serde(alias = "key")]
-    keys: Option<Keys>,
-    /// Marks a line of `--report-acks`.
-    acked: Option<bool>,
+use super::values;
+use crate::output::stderr;
+
+/// Warns once about each name that has no effect, and about [`MAX_WARNINGS`] at most.
+#[derive(Default)]
+pub(super) struct IgnoredMembers(BTreeSet<String>);
+
+impl IgnoredMembers {
+    fn add(&mut self, kind: &str, name: &str) {
+        let text = format!("warning: the {kind} {:?} of the input is ignored", Excerpt::name(name));
+        if self.0.len() < MAX_WARNINGS && self.0.insert(text.clone()) {
+            stderr::print(&text);
+            if self.0.len() == MAX_WARNINGS {
+                stderr::print("warning: further members that are ignored are not named");
+            }
+        }
+    }
+}
+
+/// The members of a line that have not been read yet.
+struct Members(Map<String, Value>);
+
+impl Members {
+    /// Reads the member with one of `names`, in any case and with or without `_` and `-`. Null counts as missing.
+    fn take<T: DeserializeOwned>(&mut self, names: &[&str]) -> Result<Option<T>, String> {
+        let plain = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
+        let is_named = |key: &&String| names.iter().any(|name| plain(name) == plain(key));
+        let keys = Vec::from_iter(self.0.keys().filter(is_named).cloned());
+        let mut values = keys.iter().filter_map(|key| self.0.remove(key)).filter(|value| !value.is_null());
+        match (values.next(), values.next()) {
+            (Some(_), Some(_)) => Err(format!("it has `{}` twice", names[0])),
+            (value, _) => {
+                value.map(T::deserialize).transpose().map_err(|error| format!("`{}`: {error}", names[0]))
+            }
+        }
+    }
+
+    /// `None` if the line reports an ack.
+    fn body(&mut self) -> Result<Option<Vec<u8>>, String> {
+        match (self.take::<String>(&["body"])?, self.take::<String>(&["body_base64"])?) {
+            (Some(text), None) => Ok(Some(text.into_bytes())),
+            (None, Some(text)) => BASE64_STANDARD
+                .decode(text)
+                .map(Some)
+                .map_err(|error| format!("`body_base64` is not in base64: {error}")),
+            (None, None) if self.take::<bool>(&["acked"])?.is_some() => Ok(None),
+            _ => Err("it needs either `body` or `body_base64`".into()),
+        }
+    }
+
+    /// As the arguments `--delay` and `--delay-level`.
+    fn delay(&mut self) -> Result<Option<Delay>, String> {
+        match (self.take::<Value>(&["delay"])?, self.take::<u8>(&["delay_level"])?) {
+            (None, None) => Ok(None),
+            (Some(time), None) => {
+                let time =
+                    values::seconds_or_zero(&time.as_str().map_or_else(|| time.to_string(), Into::into));
+                time.map(|time| Some(Delay::After(time))).map_err(|error| format!("`delay`: {error}"))
+            }
+            (None, Some(level @ 1..=18)) => Ok(Some(Delay::Level(level))),
+            (None, Some(_)) => Err("`delay_level` is not between 1 and 18".into()),
+            (Some(_), Some(_)) => Err("`delay` and `delay_level` exclude each other".into()),
+        }
+    }
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "`keys` is neither a string nor a list of strings")]
+#[serde(untagged, expecting = "it is neither a string nor a list of strings")]
 enum Keys {
     Joined(String),
     List(Vec<String>),
 }
 
 /// The message in `line`, for `topic`. None if the line reports an ack.
-pub(super) fn message(line: &[u8], topic: &Arc<str>) -> Result<Option<Message>, Box<dyn Error>> {
-    let object: MessageObject = serde_json::from_slice(line).map_err(|error| {
+pub(super) fn message(
+    line: &[u8],
+    topic: &Arc<str>,
+    ignored: &mut IgnoredMembers,
+) -> Result<Option<Message>, Box<dyn Error>> {
+    let mut members = Members(serde_json::from_slice(line).map_err(|error| {
         let error = error.to_string().replace(" at line 1 column ", " at column ");
         format!("it is not one message in JSON: {error}")
-    })?;
-    let body = match (object.body, object.body_base64) {
-        (Some(text), None) => text.into_bytes(),
-        (None, Some(text)) => BASE64_STANDARD
-            .decode(text)
-            .map_err(|error| format!("`body_base64` is not in base64: {error}"))?,
-        (None, None) if object.acked.is_some() => return Ok(None),
-        _ => return Err("it needs either `body` or `body_base64`".into()),
-    };
-    let mut properties = object.properties.unwrap_or_default();
-    let message = Message::new(Arc::clone(topic), body).with_flag(object.flag.unwrap_or(0));
-    let mut message = match object.keys.or(properties.remove("KEYS").map(Keys::Joined)) {
+    })?);
+    let Some(body) = members.body()? else { return Ok(None) };
+    let mut properties: BTreeMap<String, String> = members.take(&["properties"])?.unwrap_or_default();
+    let message = Message::new(Arc::clone(topic), body).with_flag(members.take(&["flag"])?.unwrap_or(0));
+    let mut message = match members.take(&["keys", "key"])?.or(properties.remove("KEYS").map(Keys::Joined)) {
         Some(Keys::Joined(keys)) => message.with_keys(keys.split(' ').filter(|key| !key.is_empty())),
         Some(Keys::List(keys)) => message.with_keys(keys),
         None => message,
     };
-    if let Some(tag) = object.tag.or(properties.remove("TAGS")) {
+    if let Some(tag) = members.take(&["tag", "tags"])?.or(properties.remove("TAGS")) {
         message = message.with_tag(tag);
     }
-    if let Some(key) = properties.remove("__SHARDINGKEY") {
+    if let Some(key) = members.take(&["sharding_key"])?.or(properties.remove("__SHARDINGKEY")) {
         message = message.with_sharding_key(key)?;
     }
+    if let Some(delay) = members.delay()? {
+        message = message.with_delay(delay);
+    }
+    // The rest of a copy belongs to its original: the place, id, delay, transaction and deliveries.
+    let is_copy = members.0.contains_key("msg_id");
     for (name, value) in properties {
-        match message.set_property(name, value) {
-            // They belong to the original: its id, delay, transaction and deliveries.
+        match message.set_property(&name, value) {
+            Err(MessageError::PropertyReserved { .. }) if !is_copy => ignored.add("reserved property", &name),
             Ok(()) | Err(MessageError::PropertyReserved { .. }) => {}
             Err(error) => return Err(error.into()),
         }
     }
+    for name in members.0.keys().filter(|name| !(is_copy && OF_THE_ORIGINAL.contains(&name.as_str()))) {
+        ignored.add("member", name);
+    }
     Ok(Some(message))
 }
+
+/// The members with which `rmq consume` and `rmq message` say where and when a message was stored.
+const OF_THE_ORIGINAL: [&str; 11] = [
+    "attempt",
+    "born_host",
+    "born_ms",
+    "broker",
+    "msg_id",
+    "offset_msg_id",
+    "queue_id",
+    "queue_offset",
+    "queue_topic",
+    "stored_ms",
+    "topic",
+];
+const MAX_WARNINGS: usize = 20;

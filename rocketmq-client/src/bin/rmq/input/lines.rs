@@ -15,7 +15,10 @@ use rocketmq_client::Message;
 use rocketmq_transport::{Excerpt, text};
 use tokio::sync::mpsc;
 
-use super::{MAX_BODY_BYTES, json};
+use super::{
+    MAX_BODY_BYTES,
+    json::{self, IgnoredMembers},
+};
 use crate::{error::CommandError, output::stderr};
 
 /// One line without its line feed.
@@ -83,6 +86,7 @@ fn try_send_lines(
     lines: &mpsc::Sender<io::Result<InputLine>>,
 ) -> io::Result<()> {
     let mut reader = if *format == LineFormat::Raw { Box::new(reader) } else { text::reader(reader)? };
+    let mut ignored = IgnoredMembers::default();
     for number in 1_u64.. {
         let failed =
             |error: &dyn Error| io::Error::other(format!("line {number}: {}", Excerpt::message(error)));
@@ -91,7 +95,7 @@ fn try_send_lines(
                 if number == 1 && *format == LineFormat::Unspecified {
                     warn_of_other_format(&line);
                 }
-                format.parse(line).map_err(|error| failed(&*error))?
+                format.parse(line, &mut ignored).map_err(|error| failed(&*error))?
             }
             None => break,
             too_long => too_long,
@@ -128,7 +132,7 @@ impl LineFormat {
     }
 
     /// What is sent for `line`, if anything.
-    fn parse(&self, line: Bytes) -> Result<Option<InputLine>, Box<dyn Error>> {
+    fn parse(&self, line: Bytes, ignored: &mut IgnoredMembers) -> Result<Option<InputLine>, Box<dyn Error>> {
         // Each of several concatenated files can have a mark.
         let mut text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
         while let Some(rest) = text.strip_suffix(b"\r") {
@@ -144,7 +148,7 @@ impl LineFormat {
                 body.map_err(|error| format!("it is not in base64: {error}"))?.into()
             }
             Self::Json { topic } => {
-                return Ok(json::message(text, topic)?.map(Box::new).map(InputLine::Message));
+                return Ok(json::message(text, topic, ignored)?.map(Box::new).map(InputLine::Message));
             }
         };
         let bytes = body.len() as u64;

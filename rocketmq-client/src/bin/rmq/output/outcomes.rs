@@ -1,8 +1,11 @@
 //! Reporting the outcomes of a call to several brokers.
 
+use std::slice;
+
 use rocketmq_client::{AdminError, BrokerOutcome};
 use rocketmq_transport::{Certainty, Excerpt};
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::{OutputFormat, json, stdout};
 use crate::error::CommandError;
@@ -50,6 +53,47 @@ pub(crate) fn print_changes<T>(
         }
     };
     stdout::print(&outcomes.iter().flat_map(line).collect::<Vec<_>>())
+}
+
+/// Prints a line per broker about an update of `name`, with the settings that `settings` has from before and after it.
+pub(crate) fn print_updates<T>(
+    outcomes: &[BrokerOutcome<T>],
+    name: &str,
+    output: OutputFormat,
+    settings: impl Fn(&T) -> (Option<Value>, Value),
+) -> Result<(), CommandError> {
+    for outcome in outcomes {
+        let Ok((before, after)) = outcome.result.as_ref().map(&settings) else {
+            print_changes(slice::from_ref(outcome), name, output)?;
+            continue;
+        };
+        stdout::print(&match output {
+            OutputFormat::Text => update_line(name, &outcome.broker, before.as_ref(), &after).into_bytes(),
+            OutputFormat::Json => {
+                let mut change = json!(Change::new(outcome));
+                (change["before"], change["after"]) = (before.into(), after);
+                json::line(&change)
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Such as `orders updated at broker-a: permission read-write -> read, read_queues 16`.
+fn update_line(name: &str, broker: &str, before: Option<&Value>, after: &Value) -> String {
+    let text =
+        |value: &Value| if value.is_null() { "-".to_owned() } else { value.to_string().replace('"', "") };
+    let setting = |(name, new): (&String, &Value)| match before.map(|before| &before[name]) {
+        Some(old) if old != new => format!("{name} {} -> {}", text(old), text(new)),
+        _ => format!("{name} {}", text(new)),
+    };
+    let done = match before {
+        None => "created",
+        Some(before) if before == after => "unchanged",
+        Some(_) => "updated",
+    };
+    let settings = Vec::from_iter(after.as_object().into_iter().flatten().map(setting));
+    format!("{name} {done} at {}: {}\n", Excerpt::name(broker), settings.join(", "))
 }
 
 /// The JSON object about a change at one broker.

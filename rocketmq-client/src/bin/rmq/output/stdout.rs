@@ -1,6 +1,9 @@
 //! Results on standard output.
 
-use std::io::{self, Write as _};
+use std::{
+    io::{self, IsTerminal as _, Write as _},
+    sync::LazyLock,
+};
 
 use crate::error::CommandError;
 
@@ -14,9 +17,26 @@ pub(crate) fn print(text: &[u8]) -> Result<(), CommandError> {
     }
 }
 
-/// Writes `bytes` and waits until they are accepted.
+/// Writes `bytes` and waits until they are accepted. A pipe or a file gets them unchanged, and a terminal gets none that control it.
 pub(crate) fn write(bytes: &[u8]) -> io::Result<()> {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
     let mut out = io::stdout().lock();
-    out.write_all(bytes)?;
+    if *IS_TERMINAL { out.write_all(printable(bytes).as_bytes()) } else { out.write_all(bytes) }?;
     out.flush()
+}
+
+/// Escapes invalid UTF-8, control characters but line feeds and tabs, and the characters that reverse the direction of text.
+fn printable(bytes: &[u8]) -> String {
+    let is_safe = |c: char| {
+        matches!(c, '\n' | '\t')
+            || !(c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'))
+    };
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            if is_safe(c) { text.push(c) } else { text.extend(c.escape_debug()) }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
 }

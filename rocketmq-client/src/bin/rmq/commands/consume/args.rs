@@ -85,7 +85,7 @@ pub(crate) struct ConsumeArgs {
     pub(crate) body: BodyFormat,
 
     /// Format of the output: text has the body of each message and a line feed, json has one object per message and
-    /// line, with its properties, queue, offset, attempt and times
+    /// line, with its properties, queue, offset, attempt and times. On a terminal, control characters are escaped
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     pub(crate) output: OutputFormat,
 

@@ -20,7 +20,7 @@ pub(crate) enum GroupCommand {
     Create(CreateGroupArgs),
     /// Deletes the settings and the offsets of a consumer group that has no members
     ///
-    /// Its retry topics and dead letters stay. --timeout applies to the plan, and again to the change.
+    /// Members behind a proxy cannot be seen, so they do not prevent it. Its retry topics and dead letters stay. --timeout applies to the plan, and again to the change.
     ///
     /// Exit code: 0 deleted everywhere, 1 not deleted at some brokers, or no --yes, 2 invalid arguments.
     Delete(ChangeGroupArgs),
@@ -31,6 +31,8 @@ pub(crate) enum GroupCommand {
     /// Exit code: 0 printed, 1 no such group, or a broker has failed, 2 invalid arguments.
     Describe(GroupArgs),
     /// Prints the consumer groups, with their brokers and the number of their members
+    ///
+    /// Members behind a proxy cannot be seen.
     ///
     /// Exit code: 0 printed, 1 a broker has failed, 2 invalid arguments.
     List(ListGroupsArgs),
@@ -67,25 +69,40 @@ pub(crate) struct ListGroupsArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateGroupArgs {
-    /// How often a message is retried for consumers without a limit of their own
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = value_parser!(u32).range(..=i64::from(i32::MAX)))]
-    pub(crate) max_retries: u32,
+    /// How often a message is retried for consumers without a limit of their own; the default does not apply to --update
+    #[arg(long, value_name = "N", default_value = "16", default_value_if("update", "true", None))]
+    #[arg(value_parser = value_parser!(u32).range(..=i64::from(i32::MAX)))]
+    pub(crate) max_retries: Option<u32>,
 
-    /// Number of queues of the retry topic, from 1 to 1024. An existing topic is enlarged, and never reduced
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=1024))]
-    pub(crate) retry_queues: u32,
+    /// Number of queues of the retry topic, from 1 to 1024. An existing topic is enlarged, and never reduced. The default does not apply
+    /// to --update
+    #[arg(long, value_name = "N", default_value = "1", default_value_if("update", "true", None))]
+    #[arg(value_parser = value_parser!(u32).range(1..=1024))]
+    pub(crate) retry_queues: Option<u32>,
 
     /// Has proxies deliver to gRPC consumers in order. Brokers before 5.0 ignore it
     #[arg(long)]
     pub(crate) ordered: bool,
 
+    /// Undoes --ordered
+    #[arg(long, conflicts_with = "ordered")]
+    pub(crate) unordered: bool,
+
     /// Forbids broadcasting
     #[arg(long)]
     pub(crate) no_broadcast: bool,
 
+    /// Undoes --no-broadcast
+    #[arg(long, conflicts_with = "no_broadcast")]
+    pub(crate) broadcast: bool,
+
     /// Forbids the group to receive messages
     #[arg(long)]
     pub(crate) disabled: bool,
+
+    /// Undoes --disabled
+    #[arg(long, conflicts_with = "disabled")]
+    pub(crate) enabled: bool,
 
     /// Creates it only at these brokers, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
@@ -95,7 +112,8 @@ pub(crate) struct CreateGroupArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
 
-    /// Also changes a group that exists. Settings that are not given return to their defaults
+    /// Also changes a group that exists: only the settings that are given, and without --brokers or --cluster only at the brokers
+    /// that have it. Prints the old and new values
     #[arg(long)]
     pub(crate) update: bool,
 
@@ -106,8 +124,12 @@ pub(crate) struct CreateGroupArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ChangeGroupArgs {
     /// Changes it only at these brokers, separated by commas
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
     pub(crate) brokers: Vec<String>,
+
+    /// Changes it only at the brokers of this cluster
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster: Option<String>,
 
     #[command(flatten)]
     pub(crate) confirm: ConfirmArgs,

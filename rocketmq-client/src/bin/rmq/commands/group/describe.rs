@@ -8,7 +8,7 @@ use rocketmq_client::{
 };
 use serde_json::{Value, json};
 
-use super::args::GroupArgs;
+use super::{NO_MEMBERS, args::GroupArgs, settings, warn_of_unseen_members};
 use crate::{
     connect::admin,
     error::CommandError,
@@ -41,6 +41,7 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), CommandError> {
             ));
         }
     }
+    warn_of_unseen_members(&group.brokers);
     require_all(&group.brokers)
 }
 
@@ -60,7 +61,7 @@ fn brokers_text(group: &GroupDescription) -> String {
 
 fn members_text(group: &GroupDescription) -> String {
     if group.members.is_empty() {
-        return "no members found\n".into();
+        return format!("{NO_MEMBERS}\n");
     }
     let rows = group.members.iter().map(|member| {
         let report = member.report.as_ref().ok();
@@ -116,13 +117,8 @@ fn age(age: Duration) -> String {
 fn broker_json(outcome: &BrokerOutcome<GroupAtBroker>) -> Value {
     let mut object = match &outcome.result {
         Ok(group) => json!({
-            "settings": group.options.map(|options| json!({
-                "enabled": options.is_enabled,
-                "broadcast": options.allows_broadcast,
-                "ordered": options.is_ordered,
-                "retry_queues": options.retry_queues,
-                "max_retries": options.max_retries,
-            })),
+            "settings": group.options.map(settings),
+            "delivered_per_second": group.delivered_per_second,
             "members": group.member_ids,
             "message_model": group.message_model,
             "consume_type": group.consume_type,

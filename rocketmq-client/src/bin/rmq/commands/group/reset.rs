@@ -10,7 +10,10 @@ use rocketmq_client::{
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::args::{ChangeGroupArgs, ResetGroupArgs};
+use super::{
+    NO_MEMBERS,
+    args::{ChangeGroupArgs, ResetGroupArgs},
+};
 use crate::{
     connect::{admin, selection},
     error::CommandError,
@@ -24,9 +27,10 @@ use crate::{
 };
 
 pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
-    let ResetGroupArgs { topic, to, wait, change: ChangeGroupArgs { brokers, confirm, group } } = args;
+    let ResetGroupArgs { topic, to, wait, change: ChangeGroupArgs { brokers, cluster, confirm, group } } =
+        args;
     let (admin, output, group) = (admin(&group.admin.client)?, group.admin.output, group.name);
-    let brokers = selection(None, brokers);
+    let brokers = selection(cluster, brokers);
     let to = match to {
         OffsetPoint::Earliest => ResetPoint::Earliest,
         OffsetPoint::Latest => ResetPoint::Latest,
@@ -85,7 +89,9 @@ fn print_text(
     let members =
         successes(outcomes).flat_map(|(broker, reset)| reset.members.iter().map(move |it| (broker, it)));
     let rows: Vec<_> = members.map(|(broker, member)| member_row(broker, member)).collect();
-    if rows.is_empty() {
+    if rows.is_empty() && done().next().is_some() {
+        return stdout::print(format!("{NO_MEMBERS}\n").as_bytes());
+    } else if rows.is_empty() {
         return Ok(());
     }
     stdout::print(table(&["BROKER", "MEMBER", "QUEUES", "FOLLOWED"], rows.into_iter()).as_bytes())

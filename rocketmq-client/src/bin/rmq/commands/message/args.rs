@@ -40,7 +40,7 @@ pub(crate) struct GetMessageArgs {
     #[arg(long, group = "by", value_parser = word)]
     pub(crate) id: Option<String>,
 
-    /// A key. Each broker returns its latest 64 messages with it
+    /// A key. Each broker returns its latest 64 messages with it, or about 12 MiB of them
     #[arg(long, group = "by", value_parser = word)]
     pub(crate) key: Option<String>,
 
@@ -121,7 +121,7 @@ pub(crate) enum DlqCommand {
     ///
     /// They arrive after about a second. The count of attempts goes on, so a message that has used them up gets one more. Brokers keep
     /// the dead letters, so a second run delivers them again; --from and --id select new ones. Nothing is resent unless all that are
-    /// selected can be read. --timeout applies once to reading and once to resending.
+    /// selected can be read. --timeout applies to each request.
     ///
     /// Exit code: 0 all resent, 1 some not resent, or no --yes, 2 invalid arguments.
     Resend(ResendArgs),

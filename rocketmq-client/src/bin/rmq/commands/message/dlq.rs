@@ -3,11 +3,10 @@
 use std::{
     collections::{BTreeSet, HashSet},
     process::ExitCode,
+    sync::{Mutex, PoisonError},
 };
 
-use rocketmq_client::{
-    Admin, AdminError, BrokerOutcome, DeadLetterFilter, ReceivedMessage, ResendMode, ResentLetters,
-};
+use rocketmq_client::{Admin, AdminError, BrokerOutcome, DeadLetterFilter, ReceivedMessage, ResendMode};
 use rocketmq_transport::{Certainty, Excerpt};
 use serde::Serialize;
 
@@ -21,13 +20,14 @@ use crate::{
     error::CommandError,
     output::{
         OutputFormat, json,
+        log::StderrLog,
         outcomes::{Failure, require_none, successes},
-        stderr, stdout,
+        progress, stderr, stdout,
         table::table,
     },
 };
 
-pub(crate) async fn run(command: DlqCommand) -> Result<ExitCode, CommandError> {
+pub(crate) async fn run(command: DlqCommand, log: StderrLog) -> Result<ExitCode, CommandError> {
     let (DlqCommand::List(args) | DlqCommand::Resend(ResendArgs { letters: args, .. })) = &command;
     let admin = admin(&args.client)?;
     let Selection { letters, truncations, failures } = select(&admin, args).await?;
@@ -48,7 +48,7 @@ pub(crate) async fn run(command: DlqCommand) -> Result<ExitCode, CommandError> {
                     obstacles.join("; ")
                 )));
             }
-            resend(&admin, letters, args).await?;
+            resend(&admin, letters, args, log).await?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -90,7 +90,7 @@ async fn select(admin: &Admin, args: &DeadLetterArgs) -> Result<Selection, Comma
     let truncations = successes(&outcomes).filter(|(_, found)| found.is_truncated).map(|(broker, found)| {
         let (broker, count) = (Excerpt::name(broker), found.messages.len());
         format!(
-            "{broker} has more dead letters than {count}: raise --limit, or select with --from and --until"
+            "{broker} has more dead letters than {count}: raise --limit unless they have 64 MiB, or select with --from and --until"
         )
     });
     Ok(Selection { letters, truncations: truncations.collect(), failures })
@@ -118,6 +118,7 @@ async fn resend(
     admin: &Admin,
     mut letters: Vec<ReceivedMessage>,
     args: &ResendArgs,
+    log: StderrLog,
 ) -> Result<(), CommandError> {
     // A message that has failed again after a resend is there twice. Applications may reuse an id, so it does not decide alone.
     let mut seen = HashSet::new();
@@ -129,18 +130,36 @@ async fn resend(
         ResendModeArg::Group => ResendMode::Group,
         ResendModeArg::Pop => ResendMode::Pop,
     };
-    let outcomes = admin.resend_dead_letters(&args.letters.group, &letters, mode).await?;
-    let reports = Vec::from_iter(outcomes.iter().flat_map(|outcome| LetterReport::all_of(outcome, &letters)));
-    stdout::print(&Vec::from_iter(
-        reports.iter().flat_map(|report| report.line(args.letters.format.output)),
-    ))?;
+    let (bar, printed) = (progress::bar(Some(letters.len() as u64), log), Mutex::new(Ok(())));
+    // At once, so that an interrupted run has named the letters that are done.
+    let report = |letter: &ReceivedMessage, result: &Result<(), AdminError>| {
+        let line = LetterReport::ended(letter, result).line(args.letters.format.output);
+        if let Err(error) = bar.suspend(|| stdout::print(&line)) {
+            *printed.lock().unwrap_or_else(PoisonError::into_inner) = Err(error);
+        }
+        bar.inc(1);
+    };
+    let outcomes = admin.resend_dead_letters_with_progress(&args.letters.group, &letters, mode, report).await;
+    bar.finish_and_clear();
+    let outcomes = outcomes?;
+    printed.into_inner().unwrap_or_else(PoisonError::into_inner)?;
+    for BrokerOutcome { broker, result, .. } in &outcomes {
+        let Err(error) = result else { continue };
+        for letter in letters.iter().filter(|letter| *letter.queue().broker() == **broker) {
+            stdout::print(
+                &LetterReport::new(letter, "failed", Some(error)).line(args.letters.format.output),
+            )?;
+        }
+    }
     for (broker, _) in successes(&outcomes).filter(|(_, resent)| !resent.has_checked_retry_queues) {
         let broker = Excerpt::name(broker);
         stderr::print(&format!(
             "warning: {broker} does not show the settings of the group; no copy arrives with retryQueueNums=0, or more than the retry topic has"
         ));
     }
-    match reports.iter().filter(|report| report.error.is_some()).count() {
+    let done =
+        successes(&outcomes).flat_map(|(_, resent)| &resent.letters).filter(|(_, result)| result.is_ok());
+    match letters.len() - done.count() {
         0 => Ok(()),
         failed => Err(CommandError::failed(format_args!(
             "{failed} of {} were not confirmed; --id selects them for another run",
@@ -199,20 +218,13 @@ impl<'a> LetterReport<'a> {
         Self { msg_id, topic, broker, outcome, failure: error.map(Failure::from), error }
     }
 
-    /// The reports of those of `letters` that are at the broker of `outcome`.
-    fn all_of(outcome: &'a BrokerOutcome<ResentLetters>, letters: &'a [ReceivedMessage]) -> Vec<Self> {
-        match &outcome.result {
-            Ok(resent) => Vec::from_iter(resent.letters.iter().map(|(letter, result)| match result {
-                Ok(()) => Self::new(letter, "done", None),
-                Err(error) if error.certainty() == Certainty::Unknown => {
-                    Self::new(letter, "unknown", Some(error))
-                }
-                Err(error) => Self::new(letter, "failed", Some(error)),
-            })),
-            Err(error) => {
-                let own = letters.iter().filter(|letter| *letter.queue().broker() == *outcome.broker);
-                own.map(|letter| Self::new(letter, "failed", Some(error))).collect()
+    fn ended(letter: &'a ReceivedMessage, result: &'a Result<(), AdminError>) -> Self {
+        match result {
+            Ok(()) => Self::new(letter, "done", None),
+            Err(error) if error.certainty() == Certainty::Unknown => {
+                Self::new(letter, "unknown", Some(error))
             }
+            Err(error) => Self::new(letter, "failed", Some(error)),
         }
     }
 

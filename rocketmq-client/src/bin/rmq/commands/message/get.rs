@@ -36,7 +36,7 @@ pub(super) async fn run(args: &GetMessageArgs) -> Result<(), CommandError> {
         if found.is_truncated {
             let broker = Excerpt::name(broker);
             stderr::print(&format!(
-                "warning: {broker} may have more; `rmq message read` with --key or --id finds all"
+                "warning: the result is truncated: {broker} may have more; `rmq message read` with --key or --id finds all"
             ));
         }
     }

@@ -49,6 +49,7 @@ impl Reader<'_> {
         let is_selected = |name: &str| broker.as_ref().is_none_or(|broker| broker == name);
         let route = self.admin.route_listing(topic).await?;
         stderr::warn_if_partial(&route);
+        route.entries.iter().filter(|known| is_selected(&known.name)).for_each(stderr::warn_of_unread_queues);
         let mut queues = self.offsets.queues(topic).await.map_err(CommandError::failed)?;
         for known in route.entries.iter().filter(|known| known.read_queues > 0 && is_selected(&known.name)) {
             if queues.iter().all(|queue| queue.broker() != known.name) {

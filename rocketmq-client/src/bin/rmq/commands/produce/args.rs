@@ -39,7 +39,8 @@ pub(crate) struct ProduceArgs {
     /// Format of the lines of the file: bodies, or the objects of `rmq consume --output json` [default: text]
     ///
     /// A message from an object has its body, tag, keys, sharding key, flag and the application's properties, unless
-    /// options replace them. It gets a new id and no delay. The run ends at a line that is no such object.
+    /// options replace them. It gets a new id. An object may also have tag, keys, sharding_key, delay and delay_level; other
+    /// members get a warning. The run ends at a line that is no such object.
     #[arg(long, value_enum, value_name = "FORMAT", requires = "file")]
     #[arg(conflicts_with_all = ["base64", "raw", "body", "size", "count"])]
     pub(crate) input: Option<OutputFormat>,
@@ -100,7 +101,7 @@ pub(crate) struct ProduceArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct SendingArgs {
-    /// Maximum number of sends in flight. Only 1 keeps the order of the input, and is the default with --sharding-key, --queue
+    /// Maximum number of sends in flight; their bodies have at most 32 MiB. Only 1 keeps the order of the input, and is the default with --sharding-key, --queue
     /// or --input json. With --sharding-key, that one send is a batch
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     #[arg(default_value_ifs = ["sharding_key", "queue"].map(|id| (id, clap::builder::ArgPredicate::IsPresent, "1")))]

@@ -3,6 +3,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use rocketmq_client::{Message, Producer, SendError, SendOptions, SendReceipt};
+use tokio::sync::Semaphore;
 
 use super::{
     args::TransactionArg,
@@ -28,6 +29,8 @@ pub(super) struct Worker {
     pub(super) submits: bool,
     pub(super) input: Input,
     pub(super) report: ReportBuffer,
+    /// Has [`MAX_IN_FLIGHT_BYTES`] permits.
+    pub(super) room: Semaphore,
 }
 
 impl Worker {
@@ -54,6 +57,8 @@ impl Worker {
 
     async fn send(&self, seq: u64, message: Message) {
         let (bytes, report) = (message.body().len(), &self.report);
+        // Before the send, so that the wait is no part of its timeout.
+        let _room = self.room.acquire_many(bytes.min(MAX_IN_FLIGHT_BYTES) as u32).await;
         if let Some(end) = self.transaction {
             let ended = self.send_in_transaction(message, end).await;
             return report.add(&SendEvent::of_transaction(seq, &ended), bytes);
@@ -92,3 +97,6 @@ impl Worker {
         Ok(EndedTransaction { receipt, end })
     }
 }
+
+/// The bodies of the sends in flight: a quarter of what the transport admits for a broker. More would only wait for the socket.
+pub(super) const MAX_IN_FLIGHT_BYTES: usize = 32 << 20;

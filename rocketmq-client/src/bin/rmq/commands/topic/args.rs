@@ -15,7 +15,7 @@ pub(crate) enum TopicCommand {
     ///
     /// Exit code: 0 created everywhere, 1 not created at some brokers, or it exists already, 2 invalid arguments.
     Create(CreateTopicArgs),
-    /// Deletes a topic and its messages at all brokers, and then its route
+    /// Deletes a topic and its messages at all brokers or those of one cluster, and then its route
     ///
     /// --timeout applies to the plan, and again to the change.
     ///
@@ -35,13 +35,13 @@ pub(crate) struct CreateTopicArgs {
     #[arg(short, long, value_name = "NAME")]
     pub(crate) topic: String,
 
-    /// Number of queues at each broker
-    #[arg(long, value_name = "N", default_value = "4")]
-    pub(crate) queues: NonZeroU16,
+    /// Number of queues at each broker; the default does not apply to --update
+    #[arg(long, value_name = "N", default_value = "4", default_value_if("update", "true", None))]
+    pub(crate) queues: Option<NonZeroU16>,
 
-    /// What clients may do with the topic
-    #[arg(long, value_enum, default_value_t = PermissionArg::ReadWrite)]
-    pub(crate) permission: PermissionArg,
+    /// What clients may do with the topic; the default does not apply to --update
+    #[arg(long, value_enum, default_value = "read-write", default_value_if("update", "true", None))]
+    pub(crate) permission: Option<PermissionArg>,
 
     /// The kind of messages that the topic is for. Apache's proxy refuses others [default: normal, or the type that it has]
     #[arg(long, value_enum, value_name = "TYPE")]
@@ -55,7 +55,8 @@ pub(crate) struct CreateTopicArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
 
-    /// Also changes a topic that exists. Messages in queues that it no longer has cannot be read
+    /// Also changes a topic that exists: only the settings that are given, and without --brokers or --cluster only at the brokers
+    /// that have it. Prints the old and new values, and warns of messages that can no longer be read
     #[arg(long)]
     pub(crate) update: bool,
 
@@ -68,6 +69,10 @@ pub(crate) struct DeleteTopicArgs {
     /// The topic
     #[arg(long, short = 't', value_name = "NAME")]
     pub(crate) topic: String,
+
+    /// Deletes it only in this cluster [default: in all]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster: Option<String>,
 
     #[command(flatten)]
     pub(crate) confirm: ConfirmArgs,
