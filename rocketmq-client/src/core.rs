@@ -1,18 +1,12 @@
 //! What all producers and consumers of a client share.
 
-pub(crate) mod broker_health;
-mod broker_requests;
-pub(crate) mod group_members;
-mod heartbeat;
-pub(crate) mod members;
+pub(crate) mod health;
+pub(crate) mod inbound;
 mod namespace_fields;
-mod registration;
-mod replies;
+pub(crate) mod registration;
 mod settings;
 mod shutdown;
-pub(crate) mod subscriptions;
-pub(crate) mod trace_topic;
-pub(crate) mod transaction_checks;
+pub(crate) mod trace;
 
 use std::{collections::BTreeSet, net::IpAddr, slice, sync::Arc, time::Duration};
 
@@ -22,17 +16,20 @@ use tokio_util::sync::DropGuard;
 
 pub use self::shutdown::ShutdownReport;
 use self::{
-    broker_health::HealthMonitor,
-    broker_requests::BrokerRequests,
-    group_members::GroupMembers,
-    heartbeat::send_heartbeats,
-    members::{ClientMember, ClientMembers},
-    registration::{ClientGroup, Registration, ReplyConnections},
-    replies::PendingReplies,
+    health::{HealthMonitor, send_heartbeats},
+    inbound::{
+        BrokerRequests,
+        replies::PendingReplies,
+        transaction_checks::{CheckFunction, Decisions, TransactionChecker, TransactionCheckers},
+    },
+    registration::{
+        ClientGroup, Registration, ReplyConnections,
+        group_members::GroupMembers,
+        members::{ClientMember, ClientMembers},
+        subscriptions::Subscription,
+    },
     shutdown::{ClientConsumers, drain, stop},
-    subscriptions::Subscription,
-    trace_topic::MessageTrace,
-    transaction_checks::{CheckFunction, Decisions, TransactionChecker, TransactionCheckers},
+    trace::MessageTrace,
 };
 pub(crate) use self::{
     registration::control,

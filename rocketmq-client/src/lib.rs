@@ -92,7 +92,7 @@ pub use rocketmq_transport as transport;
 
 pub use self::core::{
     ShutdownReport,
-    transaction_checks::{TransactionState, UnconfirmedCommits},
+    inbound::transaction_checks::{TransactionState, UnconfirmedCommits},
 };
 pub use address::AddressMapError;
 pub use admin::{

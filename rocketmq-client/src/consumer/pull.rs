@@ -33,7 +33,7 @@ use super::{
     status::{ConsumerState, ConsumerStatus},
 };
 use crate::{
-    core::{DrainedConsumer, ShutdownReport, subscriptions::Sharing},
+    core::{DrainedConsumer, ShutdownReport, registration::subscriptions::Sharing},
     error::build::BuildError,
     message::{queue::MessageQueue, received::ReceivedMessage},
     offsets::OffsetResults,

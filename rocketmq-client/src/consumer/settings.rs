@@ -18,7 +18,7 @@ use super::{
 use crate::{
     core::{
         ClientCore,
-        subscriptions::{Sharing, Subscription},
+        registration::subscriptions::{Sharing, Subscription},
     },
     error::build::{BuildError, DEFAULT_CONSUMER_GROUP},
     message::{

@@ -1,7 +1,10 @@
 //! Registering the groups of a client with the brokers.
 
+pub(crate) mod group_members;
+pub(crate) mod members;
 mod other_members;
 mod reply_connections;
+pub(crate) mod subscriptions;
 
 use std::{
     borrow::Cow,
@@ -17,8 +20,8 @@ use rocketmq_transport::{
 };
 use tokio::task::JoinSet;
 
+use self::{members::ClientMembers, subscriptions::Subscriptions};
 pub(crate) use self::{other_members::OtherMembers, reply_connections::ReplyConnections};
-use super::{members::ClientMembers, subscriptions::Subscriptions};
 use crate::{
     cluster::routes::Routes,
     error::operation::OperationError,

@@ -9,7 +9,7 @@ use rocketmq_transport::{Connector, FailureLog, HeaderEncoding, Peer, Signer, Tr
 use rocketmq_transport::{TlsConfig, TlsConnector};
 use tokio::runtime::Handle;
 
-use super::{broker_requests::BrokerRequests, namespace_fields::NamespaceFields};
+use super::{inbound::BrokerRequests, namespace_fields::NamespaceFields};
 #[cfg(feature = "http-discovery")]
 use crate::cluster::name_server_list::{FetchedList, ListUrl};
 use crate::{

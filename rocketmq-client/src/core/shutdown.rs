@@ -10,7 +10,7 @@ use rocketmq_transport::{CloseReport, RequestDeadline};
 use tokio::{sync::OnceCell, task::JoinSet};
 use tokio_util::task::TaskTracker;
 
-use super::members::ClientMember;
+use super::registration::members::ClientMember;
 use crate::runtime::time::until;
 
 /// The result of a shutdown.

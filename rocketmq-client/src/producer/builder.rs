@@ -20,7 +20,7 @@ use crate::{
     address::AddressTranslation,
     core::{
         ClientCore, ClientSettings, Shutdown,
-        transaction_checks::{CheckFunction, TransactionState},
+        inbound::transaction_checks::{CheckFunction, TransactionState},
     },
     error::build::{BuildError, DEFAULT_GROUP, MAX_GROUP},
     message::{

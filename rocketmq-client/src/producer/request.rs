@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     cluster::routes::PublishRoute,
-    core::broker_health::Health,
+    core::health::Health,
     message::{Message, properties, received::ReceivedMessage},
     protocol::produce::push_reply::reply_topic,
     runtime::time::until,

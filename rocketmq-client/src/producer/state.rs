@@ -11,7 +11,10 @@ use std::{sync::Arc, time::Duration};
 use self::{batcher::Batcher, compressor::Compressor, permits::SendPermits};
 use super::policy::retry::{Duplicates, RetryPauses, WhenUnreachable};
 use crate::{
-    core::{ClientCore, Shutdown, members::ClientMember, transaction_checks::TransactionChecker},
+    core::{
+        ClientCore, Shutdown, inbound::transaction_checks::TransactionChecker,
+        registration::members::ClientMember,
+    },
     message::{Message, UniqueKeys},
     observe::ProducerMetrics,
 };

@@ -13,7 +13,7 @@ use super::{
     state::ProducerState,
 };
 use crate::{
-    core::{trace_topic::TransactionTrace, transaction_checks::UnconfirmedCommits},
+    core::{inbound::transaction_checks::UnconfirmedCommits, trace::TransactionTrace},
     message::{Message, OffsetMessageId},
     protocol::produce::end_transaction::EndTransaction,
     runtime::time::until,

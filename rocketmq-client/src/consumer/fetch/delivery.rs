@@ -23,7 +23,7 @@ use crate::{
         handler::error::{FailureAction, HandlerError},
         retry::{Destination, FailedMessage},
     },
-    core::trace_topic::TracedProcessing,
+    core::trace::TracedProcessing,
     message::received::ReceivedMessage,
 };
 

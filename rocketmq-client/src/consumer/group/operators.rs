@@ -12,7 +12,7 @@ use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Resp
 use self::running_info::{offsets, running_info};
 use super::member::Member;
 use crate::{
-    core::group_members::GroupMember,
+    core::registration::group_members::GroupMember,
     offsets::Offsets,
     protocol::{code, json::JsonBody, offsets::reset_offset::ResetOffsets},
 };

@@ -9,7 +9,7 @@ use crate::{
     consumer::settings::{BeforeProcess, ConsumerSettings},
     core::{
         ClientCore,
-        trace_topic::{MessageTrace, TracedProcessing},
+        trace::{MessageTrace, TracedProcessing},
     },
     message::received::ReceivedMessage,
     observe::{ConsumerObserver, ConsumerOperation, ErrorType},

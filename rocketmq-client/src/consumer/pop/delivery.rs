@@ -29,7 +29,7 @@ use crate::{
         held::{HeldMessage, HeldMessages},
         retry::RetryPolicy,
     },
-    core::trace_topic::{MessageTrace, TracedProcessing},
+    core::trace::{MessageTrace, TracedProcessing},
     message::received::ReceivedMessage,
     observe::{ConsumerOperation, DetachedOperation},
 };

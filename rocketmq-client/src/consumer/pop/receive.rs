@@ -25,7 +25,7 @@ use crate::{
         source::{Batch, DeliverySource, Receiver},
         window::Buffered,
     },
-    core::{ClientCore, subscriptions::Subscription},
+    core::{ClientCore, registration::subscriptions::Subscription},
     observe::ConsumerObserver,
     offsets::Offsets,
     runtime::tasks::RestartableTask,

@@ -12,7 +12,9 @@ use super::{
     source::{DeliveryOrder, Source},
     start::BrokerStarts,
 };
-use crate::{consumer::route_watcher::RouteWatcher, core::subscriptions::Subscription, offsets::Offsets};
+use crate::{
+    consumer::route_watcher::RouteWatcher, core::registration::subscriptions::Subscription, offsets::Offsets,
+};
 
 /// Receives messages from all brokers of the topic until `stop`, and follows `resets` meanwhile.
 pub(super) async fn receive_from_all(

@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use crate::{
     address::identity::random_id,
     compatibility::Feature,
-    core::subscriptions::Sharing,
+    core::registration::subscriptions::Sharing,
     protocol::{consume::pop::PopRequest, route::TopicRoute},
 };
 

@@ -18,7 +18,7 @@ use crate::{
         },
         route_watcher::RouteWatcher,
     },
-    core::subscriptions::Subscription,
+    core::registration::subscriptions::Subscription,
     message::queue::MessageQueue,
     offsets::{Offsets, readable_queues},
     runtime::tasks::joined,

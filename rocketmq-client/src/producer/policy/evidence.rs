@@ -6,7 +6,7 @@ use rocketmq_transport::Code;
 
 use crate::{
     cluster::routes::PublishBroker,
-    core::broker_health::{Evidence, HealthMonitor},
+    core::health::{Evidence, HealthMonitor},
     producer::outcome::error_kind::{AttemptFailure, SendErrorKind},
     protocol::{code, status::StatusClass},
 };

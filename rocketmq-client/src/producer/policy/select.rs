@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     cluster::routes::{PublishBroker, PublishRoute},
-    core::broker_health::{Health, RouteHealth},
+    core::health::{Health, RouteHealth},
     message::queue::MessageQueue,
 };
 

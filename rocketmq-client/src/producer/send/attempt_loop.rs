@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     cluster::routes::{PublishBroker, PublishRoute},
-    core::broker_health::{Evidence, Health, SLOW},
+    core::health::{Evidence, Health, SLOW},
     message::Message,
     observe::span,
     producer::{

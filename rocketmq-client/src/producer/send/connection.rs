@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::state::SendState;
 use crate::{
-    core::broker_health::Health,
+    core::health::Health,
     producer::{
         outcome::{attempts::Attempt, error_kind::SendErrorKind},
         policy::{retry::Duplicates, select::Pick},

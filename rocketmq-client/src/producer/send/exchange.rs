@@ -8,7 +8,7 @@ use rocketmq_transport::{
 
 use crate::{
     compatibility::UnsupportedFeature,
-    core::trace_topic::MessageTrace,
+    core::trace::MessageTrace,
     message::Message,
     producer::outcome::error_kind::{self, AttemptFailure, SendErrorKind},
     protocol::produce::send::{ExtraFields, SendResponse, SendStatus},

@@ -7,7 +7,7 @@ use tracing::{Instrument, Span};
 
 use super::state::SendState;
 use crate::{
-    core::trace_topic::{MessageTrace, SendTrace},
+    core::trace::{MessageTrace, SendTrace},
     message::Message,
     observe::span,
     producer::{

@@ -57,7 +57,7 @@ impl PendingReplies {
     }
 
     /// Passes the reply that `broker` has sent with `request` on to the request that waits for it.
-    pub(super) fn receive(&self, broker: &Peer, request: &Command) {
+    pub(in crate::core) fn receive(&self, broker: &Peer, request: &Command) {
         let pushed = match PushReply::decode(request) {
             Ok(pushed) => pushed,
             Err(error) => {

@@ -1,12 +1,13 @@
 //! The requests that brokers send to a client.
 
+pub(crate) mod replies;
+pub(crate) mod transaction_checks;
+
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Response};
 
-use super::{
-    group_members::GroupMembers, registration::OtherMembers, replies::PendingReplies,
-    subscriptions::Subscriptions, transaction_checks::TransactionCheckers,
-};
+use self::{replies::PendingReplies, transaction_checks::TransactionCheckers};
+use super::registration::{OtherMembers, group_members::GroupMembers, subscriptions::Subscriptions};
 use crate::{
     message::namespace::Namespace,
     protocol::{

@@ -19,11 +19,11 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use self::ended::EndedTransactions;
 pub use self::ended::UnconfirmedCommits;
-use super::{
-    members::ClientMember,
-    trace_topic::{MessageTrace, TransactionTrace},
-};
 use crate::{
+    core::{
+        registration::members::ClientMember,
+        trace::{MessageTrace, TransactionTrace},
+    },
     error::operation::OperationError,
     message::{
         namespace::Namespace,

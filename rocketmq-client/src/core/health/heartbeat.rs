@@ -8,17 +8,15 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval_at},
 };
 
-use super::{
-    broker_health::{HealthMonitor, ping_proxies},
-    registration::{Confirmation, Registration},
-};
+use super::{monitor::HealthMonitor, ping::ping_proxies};
+use crate::core::registration::{Confirmation, Registration};
 
 /// Registers the groups of a client with each broker that appears in a route, and with all brokers every [`INTERVAL`],
 /// and at once when a producer or a consumer joins the client. Never ends.
 ///
 /// A broker that does not respond is probed, so that a producer notices a hanging broker even if it is idle or sends
 /// one-way messages. So are all brokers behind a proxy, which answers heartbeats itself.
-pub(super) async fn send_heartbeats(
+pub(crate) async fn send_heartbeats(
     registration: Registration,
     brokers: HealthMonitor,
     min_silence: Duration,

@@ -38,7 +38,7 @@ impl GroupMembers {
     }
 
     /// Adds the subscription of another kind of consumer to `others`.
-    pub(super) fn add_other(
+    pub(in crate::core) fn add_other(
         &self,
         subscription: Subscription,
         others: &Subscriptions,
@@ -52,7 +52,11 @@ impl GroupMembers {
     }
 
     /// The member of the group that `request` names.
-    pub(super) fn addressee(&self, request: &Command, namespace: &Namespace) -> Option<Arc<dyn GroupMember>> {
+    pub(in crate::core) fn addressee(
+        &self,
+        request: &Command,
+        namespace: &Namespace,
+    ) -> Option<Arc<dyn GroupMember>> {
         let named: String = request.require("consumerGroup").or_else(|_| request.require("group")).ok()?;
         self.active().iter().find(|(group, _)| namespace.qualify(group) == named)?.1.upgrade()
     }
