@@ -1,4 +1,4 @@
-//! The client: connections and knowledge that several producers share.
+//! The client: the connections and routes that producers and consumers share.
 
 use std::{fmt, num::NonZeroUsize, sync::Arc, time::Duration};
 
@@ -17,15 +17,13 @@ use crate::{
     producer::ProducerBuilder,
 };
 
-/// A client of one cluster. Its producers share connections, routes, heartbeats and the knowledge about the health of
-/// brokers.
+/// A client of one cluster. It makes producers, consumers, and the handles for offsets and administration.
 ///
-/// A process needs a client only if it has several producers for the same name servers:
-/// [`Producer::builder`](crate::Producer::builder) creates a client for one producer. A client has one connection to
-/// each broker, and one registration there, with the groups of all its producers.
+/// They share one connection to each broker, the routes and the heartbeats, so a process usually has one client. A program that only sends
+/// can use [`Producer::builder`](crate::Producer::builder), which creates one for its producer.
 ///
-/// A handle is cheap to clone. Producers keep their client alive; the drop of the last handle of the client and its
-/// producers ends all connections and tasks. A client can be used from several runtimes, as a
+/// A handle is cheap to clone. Producers and consumers keep their client alive; the drop of the last of all these
+/// handles ends all connections and tasks. A client can be used from several runtimes, as a
 /// [`Producer`](crate::Producer) can.
 ///
 /// # Examples
@@ -62,7 +60,8 @@ impl Client {
         ProducerBuilder::of_client(group.into(), Arc::clone(&self.0))
     }
 
-    /// Returns the settings of a consumer of `group`, which receives the messages of `topic` and uses this client.
+    /// Returns the settings of a POP consumer of `group`, which receives the messages of `topic` and uses this client. It needs brokers of version
+    /// 5.0 or later, and no proxy. If in doubt, use [`group_consumer`](Self::group_consumer).
     ///
     /// A group names all consumers that share the messages. It has 1 to 255 characters: ASCII letters, digits, `%`, `|`, `_` and `-`.
     pub fn consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> ConsumerBuilder {
@@ -94,7 +93,7 @@ impl Client {
         Offsets::new(Arc::clone(&self.0))
     }
 
-    /// Returns a handle for listing and creating topics.
+    /// Returns a handle for managing topics and groups, inspecting brokers, and finding messages.
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(Arc::clone(&self.0))
@@ -120,7 +119,7 @@ impl Client {
         self.0.shut_down(bound).await
     }
 
-    /// The resources in use, by the requests of all producers and the bodies kept for retries.
+    /// The resources in use, by all requests and the bodies kept for retries.
     #[must_use]
     pub fn usage(&self) -> Usage {
         self.0.transport.usage()
@@ -301,7 +300,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Records in `topic` what becomes of each message: that a broker has stored it, that [`Consumer::run`](crate::Consumer::run) has
+    /// Records in `topic` what becomes of each message: that a broker has stored it, that a consumer has
     /// processed it, and the end of its transaction. Default: none. Java has `enableMsgTrace` for that.
     ///
     /// The usual topic is `RMQ_SYS_TRACE_TOPIC`. Brokers create it if their setting `traceTopicEnable` is true. `mqadmin queryMsgTraceById`
@@ -311,6 +310,21 @@ impl ClientBuilder {
     /// fails because of them. Records that cannot be sent, or are more than 2,048, are dropped, and a log line has their number.
     pub fn trace_topic(mut self, topic: impl Into<Arc<str>>) -> Self {
         self.0.trace_topic = Some(topic.into());
+        self
+    }
+
+    /// Carries the context of OpenTelemetry traces from each send to the handler of its message. Default: off.
+    ///
+    /// Sends add the context to the properties of their messages, with the global propagator, or as W3C Trace Context if none is set. A handler
+    /// of `run` continues the trace of its message. One of `run_batches` continues that of its first message, and has a link to each.
+    /// After `receive`, use [`ReceivedMessage::span`](crate::ReceivedMessage::span). The spans `send` and `process` have the level `INFO`.
+    ///
+    /// The application's subscriber needs the layer of `tracing-opentelemetry` 0.34, for `opentelemetry` 0.33. Other versions do not see the
+    /// context.
+    #[cfg(feature = "opentelemetry")]
+    #[doc(alias("tracing", "traceparent", "propagation"))]
+    pub const fn opentelemetry(mut self) -> Self {
+        self.0.propagation = crate::observe::Propagation::ON;
         self
     }
 

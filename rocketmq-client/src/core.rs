@@ -44,7 +44,7 @@ use crate::{
     },
     error::build::BuildError,
     message::UniqueKeys,
-    observe::log::FailureLogger,
+    observe::{Propagation, log::FailureLogger},
     runtime::{
         tasks::{BackgroundTasks, RestartableTask},
         time::until,
@@ -61,6 +61,7 @@ pub(crate) struct ClientCore {
     pub(crate) log: FailureLogger,
     pub(crate) reads: ReadLimits,
     pub(crate) trace: Option<Arc<MessageTrace>>,
+    pub(crate) propagation: Propagation,
     /// The address of this machine.
     pub(crate) address: IpAddr,
     members: ClientMembers,
@@ -86,7 +87,7 @@ impl ClientCore {
         let (name_servers, config) = (settings.checked_name_servers()?, settings.transport.clone());
         let (addresses, namespace) = (settings.checked_addresses()?, settings.checked_namespace()?);
         let reads = ReadLimits::new(settings.max_reads_per_broker);
-        let trace_topic = settings.checked_trace_topic()?;
+        let (trace_topic, propagation) = (settings.checked_trace_topic()?, settings.propagation);
         let requests = BrokerRequests { namespace: namespace.clone(), ..BrokerRequests::default() };
         let BrokerRequests {
             transaction_checkers, replies, subscriptions, other_members, group_members, ..
@@ -119,6 +120,7 @@ impl ClientCore {
             log,
             reads,
             trace,
+            propagation,
             address,
             members,
             consumers: ClientConsumers::default(),

@@ -6,13 +6,21 @@ pub(crate) mod log;
 mod metrics;
 #[cfg(not(feature = "metrics"))]
 mod no_metrics;
+#[cfg(not(feature = "opentelemetry"))]
+mod no_propagation;
 mod operation;
+#[cfg(feature = "opentelemetry")]
+mod propagation;
 pub(crate) mod span;
 
 #[cfg(feature = "metrics")]
 pub(crate) use self::metrics::{GroupMetrics, ProducerMetrics};
 #[cfg(not(feature = "metrics"))]
 pub(crate) use self::no_metrics::{GroupMetrics, ProducerMetrics};
+#[cfg(not(feature = "opentelemetry"))]
+pub(crate) use self::no_propagation::Propagation;
+#[cfg(feature = "opentelemetry")]
+pub(crate) use self::propagation::Propagation;
 pub(crate) use self::{
     consumer_observer::{ConsumerObserver, DetachedOperation},
     operation::{ConsumerOperation, ErrorType},

@@ -3,6 +3,7 @@
 mod client;
 mod document;
 mod group;
+mod propagation;
 mod recorder;
 mod span_recorder;
 mod spans;

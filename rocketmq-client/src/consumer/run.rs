@@ -111,7 +111,8 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         }
         messages.iter().for_each(|delivery| supervisor.context(delivery).operations.consumed());
         let counted = self.counters.begin_processing(messages.len());
-        let processed = catch_unwind(AssertUnwindSafe(|| process(messages)));
+        let sender = supervisor.context(messages.first()?).propagation.extract(messages);
+        let processed = catch_unwind(AssertUnwindSafe(|| sender.in_scope(|| process(messages))));
         // A panic of the function counts as one of its future.
         let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
         let handled = handle(Arc::clone(supervisor), deliveries, processed, counted, self.tasks.next_start());

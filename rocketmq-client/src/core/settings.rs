@@ -17,6 +17,7 @@ use crate::{
     cluster::name_server_list::{self, NameServerList, NameServerPeers},
     error::build::BuildError,
     message::{namespace::Namespace, validate},
+    observe::Propagation,
 };
 
 /// The settings of a client: name servers and connections.
@@ -36,6 +37,7 @@ pub(crate) struct ClientSettings {
     #[cfg(feature = "tls")]
     pub(crate) tls: Option<TlsConfig>,
     pub(crate) trace_topic: Option<Arc<str>>,
+    pub(crate) propagation: Propagation,
     pub(crate) runtime: Option<Handle>,
     pub(crate) max_reads_per_broker: NonZeroUsize,
 }
@@ -62,6 +64,7 @@ impl Default for ClientSettings {
             #[cfg(feature = "tls")]
             tls: None,
             trace_topic: None,
+            propagation: Propagation::default(),
             runtime: None,
             max_reads_per_broker: const { NonZeroUsize::new(8).expect("not zero") },
         }

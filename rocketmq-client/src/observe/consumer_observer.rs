@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, thread};
 
-use tracing::Span;
+use tracing::{Level, Span};
 
 #[cfg(feature = "metrics")]
 use super::metrics::{ConsumerMetrics, Stopwatch};
@@ -57,6 +57,13 @@ impl ConsumerObserver {
         message: Option<&ReceivedMessage>,
     ) -> ObservedOperation<'_> {
         let span = span::consumer(operation, &self.0.topic, &self.0.group, message);
+        ObservedOperation { observer: self, operation, span, stopwatch: self.0.metrics.start(operation) }
+    }
+
+    /// Begins the call of a handler with a span at the level `INFO`, which the usual filters keep in a trace.
+    pub(crate) fn begin_traced(&self, message: Option<&ReceivedMessage>) -> ObservedOperation<'_> {
+        let operation = ConsumerOperation::Process;
+        let span = span::process(Level::INFO, &self.0.topic, Some(&self.0.group), message);
         ObservedOperation { observer: self, operation, span, stopwatch: self.0.metrics.start(operation) }
     }
 

@@ -1,6 +1,6 @@
 //! The spans of operations, with the attributes of OpenTelemetry. `tracing-opentelemetry` reads the fields `otel.*`.
 
-use tracing::{Span, field::Empty};
+use tracing::{Level, Span, field::Empty};
 
 use super::operation::ConsumerOperation;
 use crate::message::received::ReceivedMessage;
@@ -11,14 +11,21 @@ pub(crate) const TARGET: &str = "rocketmq::span";
 /// Whether anybody listens to spans.
 #[inline]
 pub(crate) fn is_enabled() -> bool {
-    tracing::span_enabled!(target: TARGET, tracing::Level::DEBUG)
+    tracing::span_enabled!(target: TARGET, Level::DEBUG)
 }
 
-/// Creates a span. Its name is the type of the operation, since it has to be a constant.
+/// Creates a span, at the level `DEBUG` unless `at` is `INFO`. Its name is the type of the operation, since it has to be a constant.
 macro_rules! span {
-    ($type:literal, $kind:literal, $operation:expr, $topic:expr, $($fields:tt)*) => {
-        tracing::debug_span!(
+    (at $level:expr, $($rest:tt)*) => {
+        if $level == Level::INFO { span!(INFO, $($rest)*) } else { span!(DEBUG, $($rest)*) }
+    };
+    ($type:literal, $($rest:tt)*) => {
+        span!(DEBUG, $type, $($rest)*)
+    };
+    ($level:ident, $type:literal, $kind:literal, $operation:expr, $topic:expr, $($fields:tt)*) => {
+        tracing::span!(
             target: TARGET,
+            Level::$level,
             $type,
             otel.name = %format_args!("{} {}", $operation, $topic),
             otel.kind = $kind,
@@ -35,8 +42,9 @@ macro_rules! span {
 }
 
 /// The span of a send with `messages`, whose bodies have `bytes`.
-pub(crate) fn send(topic: &str, messages: usize, bytes: usize) -> Span {
+pub(crate) fn send(level: Level, topic: &str, messages: usize, bytes: usize) -> Span {
     span!(
+        at level,
         "send",
         "producer",
         "send",
@@ -46,6 +54,19 @@ pub(crate) fn send(topic: &str, messages: usize, bytes: usize) -> Span {
         server.address = Empty,
         server.port = Empty,
     )
+}
+
+/// The span in which the application processes `message`, or a batch that begins with it.
+pub(super) fn process(
+    level: Level,
+    topic: &str,
+    group: Option<&str>,
+    message: Option<&ReceivedMessage>,
+) -> Span {
+    let span =
+        span!(at level, "process", "consumer", "process", topic, messaging.consumer.group.name = group);
+    message.into_iter().for_each(|message| add_message(&span, message));
+    span
 }
 
 /// The span of an operation of a consumer, with the `message` that it is for.
@@ -60,9 +81,7 @@ pub(super) fn consumer(
         ConsumerOperation::Receive => {
             span!("receive", "client", name, topic, messaging.consumer.group.name = group)
         }
-        ConsumerOperation::Process => {
-            span!("process", "consumer", name, topic, messaging.consumer.group.name = group)
-        }
+        ConsumerOperation::Process => return process(Level::DEBUG, topic, Some(group), message),
         ConsumerOperation::Ack | ConsumerOperation::RetryAfter | ConsumerOperation::Extend => {
             span!("settle", "client", name, topic, messaging.consumer.group.name = group)
         }

@@ -37,7 +37,7 @@ use crate::{
 ///
 /// A producer of its own client has all settings below. Those of the connections belong to the client: `namesrv`,
 /// `name_servers`, `address_map`, `translate_addresses`, `namespace`, `namespace_v2`, `header_encoding`, `signer`, `transport`,
-/// `connector`, `tls`, `trace_topic` and `runtime`. On a producer of an existing client they make [`build`](Self::build) fail with
+/// `connector`, `tls`, `namesrv_url`, `trace_topic`, `opentelemetry` and `runtime`. On a producer of an existing client they make [`build`](Self::build) fail with
 /// [`BuildError::ClientSetting`].
 #[derive(Clone)]
 #[must_use]
@@ -300,30 +300,32 @@ impl ProducerBuilder {
         self.set_client("trace_topic", |client| client.trace_topic = Some(topic))
     }
 
+    /// Adds the context of a trace to each message, as [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry) does.
+    #[cfg(feature = "opentelemetry")]
+    pub fn opentelemetry(self) -> Self {
+        self.set_client("opentelemetry", |client| client.propagation = crate::observe::Propagation::ON)
+    }
+
     /// Sets the runtime for connections and background tasks, as
     /// [`ClientBuilder::runtime`](crate::ClientBuilder::runtime) does.
     pub fn runtime(self, runtime: Handle) -> Self {
         self.set_client("runtime", |client| client.runtime = Some(runtime))
     }
 
-    /// Sets a function that changes each message before it is sent, for example to add the context of a distributed trace as a property.
+    /// Sets a function that changes each message before it is sent, for example to add a property.
     /// Default: none. Java has `SendMessageHook` for that.
     ///
     /// It is called once for each message, whatever the number of attempts, in the span of the send if somebody listens to spans, else in
     /// that of the caller. It should not block. A panic is that of the send.
     ///
-    /// [`ReceivedMessage::property`](crate::ReceivedMessage::property) returns the property to the consumer, and
-    /// [`ConsumerBuilder::before_process`](crate::ConsumerBuilder::before_process) continues the trace there.
-    ///
     /// # Examples
     ///
     /// ```
-    /// # fn current_trace() -> String { "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".into() }
     /// use rocketmq_client::Producer;
     ///
     /// let builder = Producer::builder("shop").before_send(|message| {
     ///     // The name and the value are valid.
-    ///     let _ = message.set_property("traceparent", current_trace());
+    ///     let _ = message.set_property("origin", "shop-7");
     /// });
     /// ```
     pub fn before_send(mut self, change: impl Fn(&mut Message) + Send + Sync + 'static) -> Self {

@@ -1,6 +1,6 @@
 //! What is around the handlers of one topic: their time limit, spans, traces and log.
 
-use std::{ops::Deref, sync::Arc, time::Duration};
+use std::{future::poll_fn, ops::Deref, pin::pin, sync::Arc, time::Duration};
 
 use tracing::Instrument;
 
@@ -12,12 +12,13 @@ use crate::{
         trace::{MessageTrace, TracedProcessing},
     },
     message::received::ReceivedMessage,
-    observe::{ConsumerObserver, ConsumerOperation, ErrorType},
+    observe::{ConsumerObserver, ConsumerOperation, ErrorType, Propagation},
 };
 
 pub(crate) struct HandlerContext {
     pub(crate) operations: ConsumerObserver,
     pub(crate) log: Arc<MessageLog>,
+    pub(crate) propagation: Propagation,
     pub(super) timeout: Duration,
     before_process: Option<BeforeProcess>,
     trace: Option<Arc<MessageTrace>>,
@@ -30,6 +31,7 @@ impl HandlerContext {
         Self {
             operations: ConsumerObserver::new(topic, group),
             log: MessageLog::new(Arc::clone(group), Arc::clone(topic), client.tasks.clone()),
+            propagation: client.propagation,
             timeout: settings.process_timeout,
             before_process: settings.before_process.clone(),
             trace: client.trace.clone(),
@@ -43,8 +45,15 @@ impl HandlerContext {
         messages: &[impl Deref<Target = ReceivedMessage>],
         process: impl Future<Output = Result<(), E>>,
     ) -> Result<(), E> {
-        let processing =
-            self.operations.begin(ConsumerOperation::Process, messages.first().map(Deref::deref));
+        let (first, sender) = (messages.first().map(Deref::deref), self.propagation.extract(messages));
+        let processing = match self.propagation.is_on() {
+            true => self.operations.begin_traced(first),
+            false => self.operations.begin(ConsumerOperation::Process, first),
+        };
+        sender.adopt(&processing.span);
+        if messages.len() > 1 {
+            self.propagation.link(&processing.span, messages);
+        }
         if let Some(complete) = &self.before_process {
             messages.iter().for_each(|message| complete(message, &processing.span));
         }
@@ -52,7 +61,8 @@ impl HandlerContext {
             |message: &_| TracedProcessing::begin(self.trace.as_ref(), &self.group, Deref::deref(message));
         let traced =
             if self.trace.is_some() { messages.iter().filter_map(trace).collect() } else { Vec::new() };
-        let result = process.instrument(processing.span.clone()).await;
+        let mut process = pin!(process.instrument(processing.span.clone()));
+        let result = poll_fn(|cx| sender.in_scope(|| process.as_mut().poll(cx))).await;
         traced.iter().for_each(|traced| traced.end(result.is_ok()));
         processing.end(&result.as_ref().map_err(|_| ProcessFailed));
         result

@@ -100,7 +100,8 @@ async fn send_batches(
     limits: BatchLimits,
     options: SendOptions,
 ) -> Result<Vec<SentBatch>, SendError> {
-    let requests = match split(messages, limits, producer.settings.max_message_size) {
+    let added_bytes = producer.client.propagation.added_bytes();
+    let requests = match split(messages, limits, producer.settings.max_message_size, added_bytes) {
         Ok(requests) => requests,
         Err(error) => return Err(SendState::refuse_batch(producer, messages, options, error)),
     };
@@ -112,11 +113,12 @@ async fn send_batches(
     Ok(sent)
 }
 
-/// The messages of each request.
+/// The messages of each request, with room for `added_bytes` in each message.
 fn split(
     messages: &[Message],
     limits: BatchLimits,
     max_message_size: usize,
+    added_bytes: usize,
 ) -> Result<Vec<Range<usize>>, MessageError> {
     let Some(first) = messages.first() else { return Ok(Vec::new()) };
     let max_bytes = limits.max_bytes.min(max_message_size);
@@ -128,6 +130,7 @@ fn split(
             let reason = "with its properties, it is larger than max_message_size";
             return Err(MessageError::Batch { index, reason });
         }
+        let size = size + added_bytes;
         if index > start && (bytes + size > max_bytes || index - start >= limits.max_messages) {
             requests.push(start..index);
             (start, bytes) = (index, 0);
@@ -146,7 +149,7 @@ pub(crate) async fn send_batch(
 ) -> Result<BatchReceipt, SendError> {
     let observed = ObservedSend::begin(producer, messages);
     let mut messages = Cow::Borrowed(messages);
-    if producer.before_send.is_some() {
+    if producer.changes_messages() {
         observed.prepare(messages.to_mut());
     }
     let sending = deliver_batch(producer, &messages, options);
@@ -199,13 +202,17 @@ mod tests {
             (&[1, 5_000, 1, 1], limits(two, 9), &[0..1, 1..2, 2..4]),
             (&[], BatchLimits::default(), &[]),
         ] {
-            assert_eq!(split(&messages(lengths), limits, 9_000).unwrap(), expected, "{lengths:?} {limits:?}");
+            assert_eq!(
+                split(&messages(lengths), limits, 9_000, 0).unwrap(),
+                expected,
+                "{lengths:?} {limits:?}"
+            );
         }
     }
 
     #[test]
     fn a_message_that_fits_no_request_is_named() {
-        let split = |messages: &[Message]| split(messages, BatchLimits::default(), 1_000).unwrap_err();
+        let split = |messages: &[Message]| split(messages, BatchLimits::default(), 1_000, 0).unwrap_err();
         assert!(
             split(&messages(&[1, 1_001])).to_string().contains("message 1 of the batch: the body has 1001")
         );

@@ -3,7 +3,7 @@
 use std::{slice, sync::Arc};
 
 use rocketmq_transport::Excerpt;
-use tracing::{Instrument, Span};
+use tracing::{Instrument, Level, Span};
 
 use super::state::SendState;
 use crate::{
@@ -24,7 +24,12 @@ impl ProducerState {
     /// Whether a send needs more than its metrics.
     #[inline]
     pub(crate) fn is_observed(&self) -> bool {
-        self.before_send.is_some() || self.client.trace.is_some() || span::is_enabled()
+        self.changes_messages() || self.client.trace.is_some() || span::is_enabled()
+    }
+
+    #[inline]
+    pub(crate) fn changes_messages(&self) -> bool {
+        self.before_send.is_some() || self.client.propagation.is_on()
     }
 
     /// Measures a send of `messages` that has ended.
@@ -57,10 +62,11 @@ pub(crate) struct ObservedSend<'p> {
 
 impl<'p> ObservedSend<'p> {
     pub(crate) fn begin(producer: &'p ProducerState, messages: &[Message]) -> Self {
+        let level = if producer.client.propagation.is_on() { Level::INFO } else { Level::DEBUG };
         let span = match messages {
-            [first, ..] if span::is_enabled() => {
+            [first, ..] if level == Level::INFO || span::is_enabled() => {
                 let bytes = messages.iter().map(|message| message.body().len()).sum();
-                span::send(&Excerpt::name(first.topic()).into_cow(), messages.len(), bytes)
+                span::send(level, &Excerpt::name(first.topic()).into_cow(), messages.len(), bytes)
             }
             _ => Span::none(),
         };
@@ -93,10 +99,12 @@ impl<'p> ObservedSend<'p> {
         result
     }
 
-    /// Calls the function that the application has set.
+    /// Adds the context of the trace, and calls the function that the application has set.
     pub(crate) fn prepare(&self, messages: &mut [Message]) {
+        let _entered = self.producer.changes_messages().then(|| self.span.enter());
+        self.producer.client.propagation.inject(messages);
         if let Some(change) = &self.producer.before_send {
-            self.span.in_scope(|| messages.iter_mut().for_each(|message| change(message)));
+            messages.iter_mut().for_each(|message| change(message));
         }
     }
 

@@ -1,0 +1,37 @@
+//! Stands in for `propagation` without the feature `opentelemetry`.
+
+use tracing::Span;
+
+use crate::message::Message;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Propagation {}
+
+impl Propagation {
+    pub(crate) const fn is_on(self) -> bool {
+        false
+    }
+
+    pub(crate) const fn inject(self, _: &mut [Message]) {}
+
+    pub(crate) const fn added_bytes(self) -> usize {
+        0
+    }
+
+    pub(crate) const fn extract<M>(self, _: &[M]) -> SenderContext {
+        SenderContext
+    }
+
+    pub(crate) const fn link<M>(self, _: &Span, _: &[M]) {}
+}
+
+pub(crate) struct SenderContext;
+
+impl SenderContext {
+    pub(crate) const fn adopt(&self, _: &Span) {}
+
+    #[inline]
+    pub(crate) fn in_scope<T>(&self, function: impl FnOnce() -> T) -> T {
+        function()
+    }
+}
