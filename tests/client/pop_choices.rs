@@ -1,11 +1,12 @@
 //! The application chooses what becomes of a message that has failed.
 
-use std::{future::ready, io, iter, num::NonZeroUsize, time::Duration};
+use std::{fmt::Display, future::ready, io, iter, num::NonZeroUsize, time::Duration};
 
-use anyhow::Context;
-use rocketmq_client::{BuildError, ConsumerBuilder, HandlerError};
+use anyhow::{Context, anyhow};
+use rocketmq_client::{BuildError, ConsumerBuilder, FailureAction, HandlerError};
 use rocketmq_transport::{Certainty, test_support::LogSink};
 use tokio::time::{sleep, timeout};
+use tower::BoxError;
 
 use crate::{
     consumer_network::{Cluster, confirm, once, receive},
@@ -75,6 +76,40 @@ async fn a_handler_makes_a_dead_letter_in_the_first_attempt() {
     let cluster = one_message();
     fail(cluster.builder(), || invoice().map_err(HandlerError::dead_letter)).await;
     assert_dead_letter(&cluster);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_choice_is_found_anywhere_in_the_chain_of_an_error() {
+    async fn gives_up<E: Display + Send + 'static>(error: impl Fn() -> E) {
+        let cluster = one_message();
+        let consumer = cluster.builder().build().expect("valid settings");
+        timeout(SECOND, consumer.run(NonZeroUsize::MIN, |_| ready(Err(error()))))
+            .await
+            .expect_err("it is not closed");
+        assert_dead_letter(&cluster);
+    }
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("cannot bill")]
+    struct Own(#[source] BoxError);
+
+    let choice = || HandlerError::dead_letter("poison");
+    gives_up(|| anyhow!(choice())).await;
+    gives_up(|| anyhow!(choice()).context("cannot bill")).await;
+    gives_up(|| BoxError::from(anyhow!(choice()).context("cannot bill"))).await;
+    gives_up(|| HandlerError::from(anyhow!(choice()).context("cannot bill"))).await;
+    gives_up(|| io::Error::other(anyhow!(choice()))).await;
+    gives_up(|| choice().into_boxed()).await;
+    gives_up(|| anyhow!(Own(choice().into_boxed()))).await;
+    gives_up(|| HandlerError::from(Own(choice().into_boxed()))).await;
+}
+
+#[test]
+fn the_outermost_choice_counts_and_an_earlier_error_does_not() {
+    let inner = || HandlerError::dead_letter("poison");
+    let later = HandlerError::from(anyhow!(HandlerError::retry_after(SECOND, inner().into_boxed())));
+    assert_eq!((later.action(), &*later.to_string()), (FailureAction::RetryAfter(SECOND), "poison"));
+    assert_eq!(HandlerError::from(inner().to_string()).action(), FailureAction::Retry);
 }
 
 #[tokio::test(start_paused = true)]

@@ -78,7 +78,7 @@ pub(crate) fn describe_error<E: fmt::Display + 'static>(error: &E) -> String {
     }
 }
 
-fn as_error(error: &dyn Any) -> Option<&dyn Error> {
+pub(super) fn as_error(error: &dyn Any) -> Option<&dyn Error> {
     if let Some(error) = error.downcast_ref::<HandlerError>() {
         Some(error.cause())
     } else if let Some(boxed) = error.downcast_ref::<Box<dyn Error + Send + Sync>>() {

@@ -11,8 +11,8 @@ use tokio_util::task::TaskTracker;
 
 use super::{
     context::HandlerContext,
-    error::{FailureAction, HandlerError},
-    message_log::describe_error,
+    error::{FailureAction, HandlerError, choice_in, choice_in_chain},
+    message_log::{as_error, describe_error},
     report::{Counters, InProgress},
     tasks::Start,
 };
@@ -71,7 +71,10 @@ pub(crate) enum HandlerFailure {
 
 impl HandlerFailure {
     fn new<E: fmt::Display + 'static>(error: E) -> Self {
-        let action = (&error as &dyn Any).downcast_ref().map_or(FailureAction::Retry, HandlerError::action);
+        let action = match (&error as &dyn Any).downcast_ref::<HandlerError>() {
+            Some(error) => error.action(),
+            None => as_error(&error).map_or_else(|| choice_in(&error), choice_in_chain),
+        };
         Self::Error(describe_error(&error), action)
     }
 

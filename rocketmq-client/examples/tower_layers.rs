@@ -1,0 +1,41 @@
+//! A handler behind the rate limit and the timeout of `tower`. Its choice of a dead letter passes both layers.
+
+use std::{error::Error, num::NonZeroUsize, time::Duration};
+
+use rocketmq_client::{Client, EmbeddedBroker, HandlerError, Message, MessageFilter, ReceivedMessage};
+use tower::{ServiceBuilder, ServiceExt};
+
+async fn bill(order: ReceivedMessage) -> Result<(), HandlerError> {
+    let cents: u64 = str::from_utf8(order.body())?.parse().map_err(HandlerError::dead_letter)?;
+    println!("billed {cents} cents");
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let broker = EmbeddedBroker::start().await?;
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    let producer = client.producer("shop").build()?;
+    for body in ["120", "no number"] {
+        producer.send(Message::new("orders", body)).await?;
+    }
+
+    // The buffer lets all handlers share one rate limit. An error of a layer, such as a timeout, is a retry.
+    let service = ServiceBuilder::new()
+        .buffer(16)
+        .rate_limit(100, Duration::from_secs(1))
+        .timeout(Duration::from_secs(5))
+        .map_err(HandlerError::into_boxed)
+        .service_fn(bill);
+    let consumer = client.group_consumer("billing").subscribe("orders", MessageFilter::All).build()?;
+    let work = consumer.run(NonZeroUsize::try_from(16)?, |order| service.clone().oneshot(order));
+
+    let (report, dead) = tokio::join!(work, async {
+        let dead = broker.wait_for_stored("%DLQ%billing", 1, Duration::from_secs(30)).await;
+        client.shutdown(Duration::from_secs(3)).await;
+        dead
+    });
+    report?;
+    println!("gave up {:?} in its first attempt", dead?[0].body);
+    Ok(())
+}
