@@ -1,4 +1,7 @@
-//! Framing: encodes and decodes commands, within limits.
+//! Requests, responses, and their frames.
+//!
+//! A [`Request`] has a [`Code`], a [`Header`] and a body. What arrives from a peer is a [`Command`]. A transport encodes and decodes frames by
+//! itself; [`decode_frame`] is for programs that read them elsewhere.
 
 mod binary;
 pub(crate) mod command;
@@ -19,6 +22,7 @@ mod slice_writer;
 mod word;
 
 pub use self::{
+    command::{Code, FieldError, Fields, Header, HeaderEncoding, Language, Opaque, Request, Response},
     decode::decode_frame,
     error::{EncodeError, FirstBytes, FrameError, JsonError},
     field::Field,

@@ -1,4 +1,7 @@
-//! The settings of a transport.
+//! The settings of a transport, and the options of one call.
+//!
+//! [`TransportConfig`] has the limits and timeouts, and [`CallOptions`] the deadline and class of a call. A [`Signer`] such as [`AclSigner`]
+//! authenticates requests. A [`PeerRequestHandler`] serves those that peers send.
 
 pub(crate) mod options;
 pub(crate) mod parse;
@@ -7,11 +10,17 @@ pub(crate) mod signer;
 #[doc(hidden)]
 pub mod text;
 
+pub use self::{
+    options::{CallOptions, IntoCallOptions},
+    parse::ParseSettingError,
+    peer_requests::{Handling, PeerRequestHandler},
+    signer::{AclError, AclSigner, SignError, Signature, Signer, Signing},
+};
+
 use std::{str::FromStr, time::Duration};
 
 use crate::{
     codec::{FrameLimits, command::HeaderEncoding},
-    config::parse::ParseSettingError,
     core::budget::{Limit, Limits},
 };
 

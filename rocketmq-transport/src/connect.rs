@@ -1,4 +1,7 @@
-//! Opens the stream to a peer: name resolution, dials to its addresses, and socket options.
+//! Opening the stream to a [`Peer`].
+//!
+//! A transport dials with a [`Connector`], by default a [`TcpConnector`]. Those for TLS and SOCKS5 wrap another one, and yours can return any
+//! [`Stream`].
 
 mod addresses;
 mod connector;
@@ -13,6 +16,11 @@ mod tcp;
 #[cfg(feature = "tls")]
 mod tls;
 pub(crate) mod until;
+
+pub use crate::io::{
+    peer::{Peer, PeerError},
+    stream::{Stream, WriteReport},
+};
 
 #[cfg(feature = "socks5")]
 pub use self::socks5::{

@@ -1,4 +1,7 @@
-//! The error of a failed request.
+//! Why a request has failed.
+//!
+//! A [`TransportError`] says what happened ([`TransportErrorKind`]), where ([`Stage`]), where the time went ([`StageClock`]), and whether the peer
+//! may have acted ([`Certainty`]). If the response can still arrive, a [`LateAnswer`] waits for it.
 
 pub(crate) mod excerpt;
 pub(crate) mod late;
@@ -8,14 +11,18 @@ use std::{error::Error, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use self::{excerpt::ErrorChain, late::LateAnswer};
+pub use self::{
+    excerpt::{ErrorChain, Excerpt},
+    late::LateAnswer,
+    tls::{TlsError, TlsErrorKind},
+};
+pub use crate::core::{
+    failure::{CloseCause, RetireReason, TransportErrorKind},
+    stage::{Certainty, Stage, StageClock},
+};
 use crate::{
     codec::command::{Code, Opaque},
-    core::{
-        failure::TransportErrorKind,
-        generation::PendingRequestOwner,
-        stage::{Certainty, FrameDelivery, Stage, StageClock},
-    },
+    core::{generation::PendingRequestOwner, stage::FrameDelivery},
     io::peer::Peer,
 };
 

@@ -9,12 +9,11 @@
 //! ```no_run
 //! # async fn doc() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::time::Duration;
-//! use bytes::Bytes;
 //! use rocketmq_transport::{Certainty, Code, Peer, Request, RequestDeadline, Transport, TransportConfig};
 //!
 //! let transport = Transport::new(TransportConfig::default())?;
 //! let broker: Peer = "127.0.0.1:10911".parse()?;
-//! let request = Request { code: Code(28), header: &(), body: Bytes::new() };
+//! let request = Request::new(Code(202), &[("topic", "orders")]);
 //! let deadline = RequestDeadline::after(Duration::from_millis(500));
 //! match transport.call(&broker, request, deadline).await {
 //!     Ok(completed) => println!("{} bytes", completed.response.body().len()),
@@ -24,6 +23,8 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! The items of all modules can also be imported from the root of the crate. The package has examples that need no cluster.
 //!
 //! # Features
 //!
@@ -42,76 +43,47 @@
 //! field values and secrets are never logged.
 
 mod channel;
-mod codec;
-mod config;
-mod connect;
+pub mod codec;
+pub mod config;
+pub mod connect;
 mod connection;
 mod core;
 mod deprecated;
-mod error;
+pub mod error;
 #[cfg(feature = "fault-script")]
 pub mod fault;
 mod io;
-mod observe;
+pub mod observe;
 mod runtime;
-mod server;
+pub mod server;
 #[cfg(feature = "test-support")]
 pub mod test_support;
 mod transport;
 
-#[cfg(feature = "socks5")]
-pub use self::connect::{
-    Destinations, Socks5ConfigError, Socks5Connector, Socks5Error, Socks5ErrorKind, Socks5Proxy,
-};
-#[cfg(feature = "tls")]
-pub use self::connect::{TlsConfig, TlsConfigError, TlsConnector};
-pub use self::core::{
-    budget::{Class, Dimension, Level, Limit, Permit, Refusal, Used},
-    deadline::RequestDeadline,
-    failure::{CloseCause, RetireReason, TransportErrorKind},
-    generation::PendingRequestOwner,
-    pending::Counters,
-    stage::{Certainty, Stage, StageClock},
-};
-pub use codec::{
-    Command, EncodeError, EncodeOptions, Field, FirstBytes, FrameError, FrameLimits, JsonError,
-    command::{Code, FieldError, Fields, Header, HeaderEncoding, Language, Opaque, Request, Response},
-    decode_frame, normalize_json,
-};
-#[doc(hidden)]
-pub use config::text;
-pub use config::{
-    ConfigError, FailureLog, RetirePolicy, TransportConfig,
-    options::{Admission, CallOptions, IntoCallOptions},
-    parse::ParseSettingError,
-    peer_requests::{Handling, PeerRequestHandler},
-    signer::{AclError, AclSigner, SignError, Signature, Signer, Signing},
-};
-pub use connect::{
-    ConnectError, Connecting, Connector, DialFailure, DialOptions, DialProgress, Dialer, KeepAlive, Resolver,
-    Resolving, TcpConnector,
-};
-pub use deprecated::*;
-pub use error::{
-    TransportError,
-    excerpt::{ErrorChain, Excerpt},
-    late::LateAnswer,
-    tls::{TlsError, TlsErrorKind},
-};
-pub use io::{
-    peer::{Peer, PeerError},
-    stream::{Stream, WriteReport},
-};
-pub use observe::{
-    FailureLine, LogDecision, LogThrottle, Suppressed,
-    in_flight::{InFlight, InFlightRequest},
-    usage::{PeerUsage, Usage},
-};
-pub use runtime::{
-    jitter::with_jitter,
-    panic::{Panicked, UserCode},
-};
-pub use server::{ClientHandle, Handler, ResponseEncoding, Server, ServerConfig, serve};
-pub use transport::{
-    Completed, Transport, TransportBuilder, Written, call::RequestFuture, close::CloseReport,
+/// Admission: limits of the requests and bytes in flight.
+///
+/// A request counts at three [levels](Level), each with a [`Limit`]: its [`Class`] at its peer, the peer, and the whole transport. If one is
+/// reached, the call fails with a [`Refusal`] or waits, as [`Admission`] says. Nothing has been sent then.
+pub mod admission {
+    pub use crate::{
+        config::options::Admission,
+        core::budget::{Class, Dimension, Level, Limit, Permit, Refusal, Used},
+    };
+}
+
+pub use self::{
+    admission::*,
+    codec::*,
+    config::*,
+    connect::*,
+    core::deadline::RequestDeadline,
+    deprecated::*,
+    error::*,
+    observe::*,
+    runtime::{
+        jitter::with_jitter,
+        panic::{Panicked, UserCode},
+    },
+    server::*,
+    transport::{Completed, Transport, TransportBuilder, Written, call::RequestFuture, close::CloseReport},
 };

@@ -1,4 +1,7 @@
-//! What operators see of requests: log lines, the rate limit of similar ones, and metrics.
+//! What operators see of requests.
+//!
+//! [`Usage`] has the resources in use at each peer, and [`InFlight`] lists single requests. [`FailureLine`] and [`LogThrottle`] let a layer above
+//! the transport log its failures in the same form.
 
 pub(crate) mod in_flight;
 mod log;
@@ -9,6 +12,12 @@ mod no_metrics;
 mod throttle;
 mod unsolicited;
 pub(crate) mod usage;
+
+pub use self::{
+    in_flight::{InFlight, InFlightRequest},
+    usage::{PeerUsage, Usage},
+};
+pub use crate::core::{generation::PendingRequestOwner, pending::Counters};
 
 #[cfg(feature = "metrics")]
 pub(crate) use self::metrics::{MeasuredRequest, Metrics};

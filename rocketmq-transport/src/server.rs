@@ -1,4 +1,6 @@
-//! The listening side: accepts connections, passes requests to a handler, and writes its responses.
+//! The listening side, for mock brokers and tests.
+//!
+//! A [`Server`] accepts connections, passes each request to a [`Handler`], and writes its response.
 
 mod acceptor;
 mod client_handle;

@@ -70,13 +70,19 @@ pub enum HeaderEncoding {
 pub struct Request<'a> {
     /// The operation.
     pub code: Code,
-    /// The typed fields; `&()` for none.
+    /// The fields: a list such as `&[("topic", "orders")]`, a type of your own, or `&()` for none.
     pub header: &'a dyn Header,
     /// The body; the protocol does not distinguish an empty body from none.
     pub body: Bytes,
 }
 
-impl Request<'_> {
+impl<'a> Request<'a> {
+    /// A request without a body.
+    #[must_use]
+    pub const fn new(code: Code, header: &'a dyn Header) -> Self {
+        Self { code, header, body: Bytes::new() }
+    }
+
     /// The fields of the header in the order in which brokers sign them: by name, compared in UTF-16 units. A name that
     /// the header writes twice is returned once, with its last value, as brokers read it.
     ///

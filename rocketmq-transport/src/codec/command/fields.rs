@@ -36,6 +36,20 @@ impl Header for () {
     fn write(&self, _: &mut Fields<'_>) {}
 }
 
+/// Names and values, such as `[("topic", "orders"), ("queueId", "3")]`. Numbers are texts in a frame, too.
+impl<K: AsRef<str> + Send + Sync, V: AsRef<str> + Send + Sync, const N: usize> Header for [(K, V); N] {
+    fn write(&self, fields: &mut Fields<'_>) {
+        self.iter().for_each(|(name, value)| fields.str(name.as_ref(), value.as_ref()));
+    }
+}
+
+/// Names and values.
+impl<K: AsRef<str> + Send + Sync, V: AsRef<str> + Send + Sync> Header for Vec<(K, V)> {
+    fn write(&self, fields: &mut Fields<'_>) {
+        self.iter().for_each(|(name, value)| fields.str(name.as_ref(), value.as_ref()));
+    }
+}
+
 /// Receives the fields that a [`Header`] writes.
 pub struct Fields<'a>(&'a mut dyn FieldSink);
 

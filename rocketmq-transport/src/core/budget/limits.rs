@@ -31,7 +31,7 @@ impl Used {
 /// The class of a request. Each class has its own limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Class {
-    /// Heartbeats, unregistering, ends of transactions: written before data.
+    /// Heartbeats, probes and route lookups: written before data.
     Control,
     /// Everything else.
     #[default]
