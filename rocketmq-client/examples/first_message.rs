@@ -2,7 +2,7 @@
 
 use std::{error::Error, time::Duration};
 
-use rocketmq_client::{Client, EmbeddedBroker, Message, StartPosition};
+use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter, QueuePosition};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -16,11 +16,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("{} is stored in {}", receipt.message_id(), receipt.queue());
 
     // A new group begins with the first message that is still stored.
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).build()?;
+    let consumer = client
+        .group_consumer("billing")
+        .subscribe("orders", MessageFilter::All)
+        .start(QueuePosition::Earliest)
+        .build()?;
     let order = consumer.receive().await?;
     println!("received {:?}", String::from_utf8_lossy(order.body()));
-    // Without the ack, the message would be delivered again after a minute.
-    order.ack().await?;
+    // Without the ack, the message would be delivered again.
+    order.ack();
 
     client.shutdown(Duration::from_secs(3)).await;
     broker.close().await;

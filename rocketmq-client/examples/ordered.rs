@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, error::Error, time::Duration};
 
-use rocketmq_client::{Client, EmbeddedBroker, Message, StartPosition};
+use rocketmq_client::{Client, EmbeddedBroker, Message, MessageFilter, QueuePosition};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -19,13 +19,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 
     // All consumers of the group need `ordered`. A message is delivered when the one before it in its queue was acked.
-    let consumer = client.consumer("history", "events").start(StartPosition::Earliest).ordered().build()?;
+    let consumer = client
+        .group_consumer("history")
+        .subscribe("events", MessageFilter::All)
+        .start(QueuePosition::Earliest)
+        .ordered()
+        .build()?;
     let mut history: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for _ in 0..9 {
         let event = consumer.receive().await?;
         let customer = event.tag().unwrap_or_default().to_owned();
         history.entry(customer).or_default().push(String::from_utf8(event.body().to_vec())?);
-        event.ack().await?;
+        event.ack();
     }
     for (customer, events) in history {
         println!("{customer}: {}", events.join(", "));

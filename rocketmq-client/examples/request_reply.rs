@@ -3,12 +3,17 @@
 use std::{error::Error, time::Duration};
 
 use rocketmq_client::{
-    Client, EmbeddedBroker, Message, RequestError, SendOptions, StartPosition, transport::RequestDeadline,
+    Client, EmbeddedBroker, Message, MessageFilter, QueuePosition, RequestError, SendOptions,
+    transport::RequestDeadline,
 };
 
 /// Replies to each request with the price of a fruit. It would run in another process.
 async fn reply_to_all(client: Client) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let consumer = client.consumer("prices", "price-requests").start(StartPosition::Earliest).build()?;
+    let consumer = client
+        .group_consumer("prices")
+        .subscribe("price-requests", MessageFilter::All)
+        .start(QueuePosition::Earliest)
+        .build()?;
     let producer = client.producer("prices").build()?;
     loop {
         let request = consumer.receive().await?;
@@ -17,7 +22,7 @@ async fn reply_to_all(client: Client) -> Result<(), Box<dyn Error + Send + Sync>
             // This one is never answered.
             _ => println!("no price for {}", String::from_utf8_lossy(request.body())),
         }
-        request.ack().await?;
+        request.ack();
     }
 }
 

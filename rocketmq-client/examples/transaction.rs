@@ -8,7 +8,8 @@ use std::{
 };
 
 use rocketmq_client::{
-    Client, EmbeddedBroker, Message, ReceivedMessage, SendOptions, StartPosition, TransactionState,
+    Client, EmbeddedBroker, Message, MessageFilter, QueuePosition, ReceivedMessage, SendOptions,
+    TransactionState,
 };
 
 /// The orders that are stored. All processes of the producer group need the same database.
@@ -50,12 +51,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
 
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).build()?;
+    let consumer = client
+        .group_consumer("billing")
+        .subscribe("orders", MessageFilter::All)
+        .start(QueuePosition::Earliest)
+        .build()?;
     for expected in ["order-1", "order-3"] {
         let order = consumer.receive().await?;
         println!("received {}", String::from_utf8_lossy(order.body()));
         assert_eq!(order.body(), expected);
-        order.ack().await?;
+        order.ack();
     }
     client.shutdown(Duration::from_secs(3)).await;
     Ok(())

@@ -1,4 +1,7 @@
-//! Managing brokers, topics and consumer groups.
+//! Managing topics and consumer groups, inspecting brokers, and finding messages.
+//!
+//! [`Client::admin`](crate::Client::admin) returns the handle, [`Admin`]. The other types are its arguments and results. A call to several
+//! brokers returns a [`BrokerOutcome`] for each, so one that fails hides nothing of the others.
 
 mod brokers;
 mod dead_letters;

@@ -1,4 +1,6 @@
-//! Reaching the servers: name servers, routes, and repeated requests to a broker.
+//! The way to the brokers of a topic, and why there is none.
+//!
+//! A client asks the name servers for the route of each topic, and keeps it. A [`RouteError`] is the cause of an operation that had no usable route.
 
 pub(crate) mod key_query;
 pub(crate) mod message_copy;
@@ -9,3 +11,5 @@ pub(crate) mod read_limits;
 pub(crate) mod retry;
 pub(crate) mod retry_queues;
 pub(crate) mod routes;
+
+pub use self::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};

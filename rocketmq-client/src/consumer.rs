@@ -1,4 +1,13 @@
-//! Receiving messages: one folder for each kind of consumer, and beside them what they share.
+//! Receiving messages.
+//!
+//! | consumer | the members of a group |
+//! |---|---|
+//! | [`GroupConsumer`] | divide the queues, also with Java's push consumers. If in doubt, take this one. |
+//! | [`Consumer`], also named [`PopConsumer`] | share each queue, message by message. It needs brokers of version 5.0 or later, and no proxy. |
+//! | [`PullConsumer`] | do not share work: the application chooses queues and offsets. |
+//!
+//! [`MessageConsumer`] has what they have in common. `run` calls a handler for each message, whose [`HandlerError`] chooses between a retry and a
+//! dead letter. `receive` returns a delivery, which the application settles itself. Delivery is at-least-once.
 
 mod api;
 mod depth;
@@ -23,6 +32,8 @@ mod source;
 mod start;
 mod status;
 mod window;
+
+pub use crate::protocol::consume::pop::StartPosition;
 
 pub use self::{
     api::{MessageConsumer, MessageDelivery},

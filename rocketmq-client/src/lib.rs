@@ -1,51 +1,41 @@
 //! An Apache RocketMQ client whose every failure says where it stopped, where the time went, and whether the broker may
 //! have the message.
 //!
-//! A [`Producer`] sends each [`Message`] under one budget, for the route lookup, all attempts and the pauses between
-//! them. A send returns a [`SendReceipt`] or a [`SendError`], which has
-//!
-//! - the stage that the send reached: [`SendError::stage`];
-//! - the time spent in each stage: [`SendError::stage_clock`];
-//! - whether a broker may have stored the message: [`SendError::certainty`];
-//! - the attempts, each with its broker and its outcome: [`SendError::attempts`].
-//!
-//! # Examples
+//! A [`Client`] holds the connections to one cluster, and makes producers and consumers:
 //!
 //! ```no_run
-//! use std::time::Duration;
-//! use rocketmq_client::{Duplicates, Message, Producer, transport::Certainty};
+//! use std::{error::Error, num::NonZeroUsize};
+//! use rocketmq_client::{Client, HandlerError, Message, MessageFilter, ReceivedMessage};
 //!
-//! # async fn doc() -> Result<(), Box<dyn std::error::Error>> {
-//! let producer = Producer::builder("orders")
-//!     .namesrv("10.0.0.1:9876;10.0.0.2:9876")
-//!     .timeout(Duration::from_secs(2))
-//!     .duplicates(Duplicates::Forbid)
-//!     .build()?;
-//! let message = Message::new("orders", "two apples").with_tag("fruit").with_keys(["order-17"]);
-//! match producer.send(message).await {
-//!     Ok(receipt) => println!("{} is at {}", receipt.message_id(), receipt.queue()),
-//!     Err(error) if error.certainty() == Certainty::Unknown => println!("perhaps stored: {error}"),
-//!     Err(error) => println!("not stored: {error}"),
+//! /// `Ok` acks the message. After an error it is delivered again, and in the end becomes a dead letter.
+//! async fn bill(order: ReceivedMessage) -> Result<(), HandlerError> {
+//!     println!("{}", str::from_utf8(order.body())?);
+//!     Ok(())
 //! }
-//! producer.shutdown(Duration::from_secs(3)).await;
-//! # Ok(())
-//! # }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn Error>> {
+//!     let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+//!
+//!     let producer = client.producer("shop").build()?;
+//!     producer.send(Message::new("orders", "two apples")).await?;
+//!
+//!     let consumer = client.group_consumer("billing").subscribe("orders", MessageFilter::All).build()?;
+//!     consumer.run(NonZeroUsize::try_from(16)?, bill).await?;
+//!     Ok(())
+//! }
 //! ```
 //!
-//! If the outcome of a send is unknown, it can be determined later: [`SendError::late_outcome`] waits for late
-//! responses, and [`Producer::resolve_unknown`] queries the brokers.
+//! | to | begin with | in |
+//! |---|---|---|
+//! | send | [`Producer`] | [`producer`] |
+//! | receive | [`GroupConsumer`] | [`consumer`] |
+//! | build or read a message | [`Message`], [`ReceivedMessage`] | [`message`] |
+//! | read or commit offsets | [`Offsets`] | [`offsets`] |
+//! | manage topics and groups, find messages | [`Admin`] | [`admin`] |
+//! | understand a failure | [`SendError`] | [`error`] |
 //!
-//! Several producers for the same name servers can share a [`Client`], with one connection to each broker.
-//!
-//! # Receiving
-//!
-//! | consumer | the members of a group |
-//! |---|---|
-//! | [`GroupConsumer`] | divide the queues, also with Java's push consumers. If in doubt, take this one. |
-//! | [`Consumer`], also named [`PopConsumer`] | share each queue, message by message. It needs brokers of version 5.0 or later. |
-//! | [`PullConsumer`] | do not share work: the application chooses queues and offsets. |
-//!
-//! [`MessageConsumer`] has what they have in common: handlers, batches, streams, pauses and the shutdown.
+//! The items of all modules can also be imported from the root of the crate.
 //!
 //! # Features
 //!
@@ -56,9 +46,10 @@
 //! | `zstd` | sending bodies that are compressed with Zstandard: [`CompressionFormat`]`::Zstd` | no |
 //! | `http-discovery` | the name servers from an HTTP server: [`ClientBuilder::namesrv_url`] | no |
 //! | `metrics` | metrics of producers, consumers and requests, through the facade `metrics` | no |
-//! | `serde` | settings from configuration files: `ClientConfig`, `ProducerConfig`, `ConsumerConfig`, `PullConsumerConfig`, `GroupConsumerConfig` | no |
+//! | `opentelemetry` | traces that continue from a send to its handler: [`ClientBuilder`]`::opentelemetry` | no |
+//! | `serde` | settings from configuration files: [`config`] | no |
 //! | `embedded-broker` | a name server and a broker in memory, for demos and for tests of applications | no |
-//! | `cli` | the command line `rmq`; includes all other features but `metrics` and `serde` | no |
+//! | `cli` | the command line `rmq`; includes all other features but `metrics`, `opentelemetry` and `serde` | no |
 //!
 //! # Logs
 //!
@@ -67,12 +58,12 @@
 //! after a second, and then less and less often, up to every 32 s, while failures go on. Bodies, properties, keys and secrets are never part of logs, errors and `Debug` texts.
 
 mod address;
-mod admin;
+pub mod admin;
 mod client;
-mod cluster;
+pub mod cluster;
 mod compatibility;
-mod config;
-mod consumer;
+pub mod config;
+pub mod consumer;
 mod core;
 mod deprecated;
 #[cfg(feature = "cli")]
@@ -80,65 +71,41 @@ mod deprecated;
 pub mod doctor;
 #[cfg(feature = "embedded-broker")]
 mod embedded;
-mod error;
-mod message;
+pub mod error;
+pub mod message;
 mod observe;
-mod offsets;
-mod producer;
+pub mod offsets;
+pub mod producer;
 mod protocol;
 mod runtime;
 
+/// A name server and brokers in memory, for tests of an application (feature `embedded-broker`).
+///
+/// [`EmbeddedBroker`] speaks the protocol of the real servers on loopback ports. Each of its servers can be stopped, frozen or given
+/// faults. A handler alone needs no broker: [`ReceivedMessage::builder`] makes its argument.
+#[cfg(feature = "embedded-broker")]
+pub mod testing {
+    pub use crate::embedded::{
+        AutoCreateTopics, EmbeddedBroker, EmbeddedBrokerBuilder, EmbeddedBrokerError, FaultSite, KnownClient,
+        StoredMessage, TopicError,
+    };
+}
+
 pub use rocketmq_transport as transport;
 
-pub use self::core::{
-    ShutdownReport,
-    inbound::transaction_checks::{TransactionState, UnconfirmedCommits},
-};
-pub use address::AddressMapError;
-pub use admin::{
-    Admin, AdminError, BrokerDescription, BrokerOutcome, BrokerRuntimeInfo, BrokerSelection, CheckedReset,
-    DeadLetterFilter, FoundMessages, GroupAtBroker, GroupChange, GroupDescription, GroupListing,
-    GroupOptions, GroupQueue, GroupSubscription, GroupUpdate, Listing, MemberDescription, MemberReport,
-    MemberReset, QueuePage, QueueRange, QueueReset, ResendMode, ResentLetters, ResetCheckOptions, ResetPoint,
-    ResetStatus, TopicBroker, TopicChange, TopicDeletion, TopicMessageType, TopicOptions, TopicPermission,
-    TopicSettings, TopicUpdate, UncheckedReason,
-};
-pub use client::{Client, ClientBuilder};
-pub use cluster::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};
-pub use compatibility::UnsupportedFeature;
 #[cfg(feature = "serde")]
-pub use config::sections::{
-    ClientConfig, ConsumerConfig, GroupConsumerConfig, ProducerConfig, PullConsumerConfig,
-};
-pub use consumer::{
-    Allocation, AllocationStrategy, BrokerStatus, Consumer, ConsumerBuilder, ConsumerReport,
-    ConsumerShutdownReport, ConsumerState, ConsumerStatus, Delivery, FailureAction, GroupConsumer,
-    GroupConsumerBuilder, GroupDelivery, GroupShutdownReport, HandlerError, InvalidOffset, MessageConsumer,
-    MessageDelivery, MessageFilter, PopConsumer, PopConsumerBuilder, PullConsumer, PullConsumerBuilder,
-    PullShutdownReport, PulledMessage, QueuePosition, ReceiveError, SettleError, UnackedMessage,
-};
-pub use deprecated::*;
+pub use self::config::*;
 #[cfg(feature = "embedded-broker")]
-pub use embedded::{
-    AutoCreateTopics, EmbeddedBroker, EmbeddedBrokerBuilder, EmbeddedBrokerError, FaultSite, KnownClient,
-    StoredMessage, TopicError,
+pub use self::testing::*;
+pub use self::{
+    admin::*,
+    client::{Client, ClientBuilder},
+    cluster::*,
+    consumer::*,
+    core::ShutdownReport,
+    deprecated::*,
+    error::*,
+    message::*,
+    offsets::*,
+    producer::*,
 };
-pub use error::{
-    build::BuildError,
-    operation::{OperationError, PeerFailure},
-};
-pub use message::{
-    Delay, Message, MessageError, MessageId, MessageIdError, OffsetMessageId,
-    compression::{Compression, CompressionFormat},
-    queue::MessageQueue,
-    received::{CorruptMessage, CorruptMessageKind, ReceivedMessage, ReceivedMessageBuilder},
-};
-pub use offsets::{OffsetError, OffsetResults, OffsetStage, Offsets, OffsetsError, TimeBoundary};
-pub use producer::{
-    Attempt, AttemptPlan, AutoBatch, BatchLimits, BatchReceipt, Duplicates, LateOutcome, MessageLocation,
-    MissingReply, OnewayReceipt, PausedKey, PendingSend, Producer, ProducerBuilder, RecallError,
-    ReplyOptions, RequestError, Resolution, ResolveError, ResolveErrorKind, SendError, SendErrorKind,
-    SendOptions, SendReceipt, SentBatch, StartError, StoredCopy, Transaction, UnknownMessage,
-    WhenUnreachable,
-};
-pub use protocol::{consume::pop::StartPosition, produce::send::SendStatus};

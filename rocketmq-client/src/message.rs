@@ -1,4 +1,6 @@
-//! Messages: as they are sent, stored and received.
+//! Messages, their ids, and the queues that store them.
+//!
+//! Producers send a [`Message`]. Consumers return a [`ReceivedMessage`], which also says where and when it was stored.
 
 mod calendar;
 pub(crate) mod compression;
@@ -17,18 +19,20 @@ use std::{fmt, sync::Arc, time::Duration};
 use bytes::Bytes;
 use rocketmq_transport::Excerpt;
 
-use self::received::{ReceivedMessage, ReceivedMessageBuilder};
 pub(crate) use self::unique_key::{PlainProperties, UniqueKey, UniqueKeys};
 pub use self::{
+    compression::{Compression, CompressionFormat},
     delay::Delay,
     id::{MessageId, MessageIdError, OffsetMessageId},
+    queue::MessageQueue,
+    received::{CorruptMessage, CorruptMessageKind, ReceivedMessage, ReceivedMessageBuilder},
     validate::MessageError,
 };
 
 /// A message: topic, body, tag, keys, flag and properties. Clones share the topic and the body.
 ///
-/// A producer checks the message before it sends anything. Only [`with_property`](Self::with_property) checks its
-/// arguments at once. `Debug` shows neither the body nor any property.
+/// A producer checks the message before it sends anything. Only properties and the sharding key are checked
+/// at once. `Debug` shows neither the body nor any property.
 ///
 /// # Examples
 ///
@@ -66,6 +70,13 @@ impl Message {
             keys: Vec::new(),
             properties: Vec::new(),
         }
+    }
+
+    /// Sets another topic, as for a received message that is forwarded.
+    #[must_use]
+    pub fn with_topic(mut self, topic: impl Into<Arc<str>>) -> Self {
+        self.topic = topic.into();
+        self
     }
 
     /// Sets the tag, by which consumers filter. It must not be blank.
@@ -309,6 +320,43 @@ impl Message {
         let keys = if self.keys.is_empty() { 0 } else { entry(properties::KEYS, keys) };
         let own: usize = self.properties.iter().map(|(name, value)| entry(name, value.len())).sum();
         entry(properties::UNIQ_KEY, UniqueKey::LENGTH) + tag + keys + own
+    }
+}
+
+/// A new message with the topic, body, tag, keys, sharding key, flag and application's properties of a received one.
+///
+/// It gets a new id when it is sent. What brokers and clients have added, such as a delay or the number of attempts, is left out, and so are
+/// blank properties, which a producer does not send.
+///
+/// # Examples
+///
+/// ```
+/// use rocketmq_client::{Message, ReceivedMessage};
+///
+/// # let order = ReceivedMessage::builder(Message::new("orders", "two apples").with_tag("fruit")).build();
+/// let copy = Message::from(&order).with_topic("archive");
+/// assert_eq!((copy.topic(), copy.tag()), ("archive", Some("fruit")));
+/// ```
+impl From<&ReceivedMessage> for Message {
+    fn from(received: &ReceivedMessage) -> Self {
+        let is_copied = |(name, value): &(&str, &str)| match *name {
+            properties::SHARDING_KEY => validate::property_text(name, value).is_ok(),
+            _ => validate::property(name, value).is_ok(),
+        };
+        let mut message = Self::new(received.topic(), received.body().clone()).with_keys(received.keys());
+        message.flag = received.flag();
+        message.tag = received.tag().filter(|tag| !tag.trim().is_empty()).map(Into::into);
+        for (name, value) in received.properties().filter(is_copied) {
+            message.put_property(name.into(), value.into());
+        }
+        message
+    }
+}
+
+/// As for a reference.
+impl From<ReceivedMessage> for Message {
+    fn from(received: ReceivedMessage) -> Self {
+        Self::from(&received)
     }
 }
 

@@ -1,4 +1,6 @@
 //! Reading and committing the offsets of many queues.
+//!
+//! [`Client::offsets`](crate::Client::offsets) returns the handle, [`Offsets`]. Its [`OffsetResults`] have an offset or an error for each queue.
 
 mod brokers;
 mod error;

@@ -1,4 +1,27 @@
-//! The producer: sends messages, each under one budget.
+//! Sending messages.
+//!
+//! A [`Producer`] sends each message under one timeout, for the route lookup, all attempts and the pauses between them. A send returns a
+//! [`SendReceipt`], or a [`SendError`] with its [stage](SendError::stage), the [time in each stage](SendError::stage_clock), and
+//! [whether a broker may have the message](SendError::certainty).
+//!
+//! ```no_run
+//! use rocketmq_client::{Message, Producer, transport::Certainty};
+//!
+//! # async fn doc(producer: Producer) {
+//! match producer.send(Message::new("orders", "two apples").with_tag("fruit")).await {
+//!     Ok(receipt) => println!("{} is at {}", receipt.message_id(), receipt.queue()),
+//!     Err(error) if error.certainty() == Certainty::Unknown => println!("perhaps stored: {error}"),
+//!     Err(error) => println!("not stored: {error}"),
+//! }
+//! # }
+//! ```
+//!
+//! | for | use |
+//! |---|---|
+//! | many messages, without a wait for each | [`Producer::submit`], [`AutoBatch`], [`Producer::send_batches`] |
+//! | a message that depends on a database | [`Producer::begin_transaction`] |
+//! | a reply from a consumer | [`Producer::request`] |
+//! | an unknown outcome | [`SendError::late_outcome`], [`Producer::resolve_unknown`] |
 
 mod batch;
 mod builder;
@@ -13,6 +36,11 @@ mod send;
 mod state;
 mod submit;
 mod transaction;
+
+pub use crate::{
+    core::inbound::transaction_checks::{TransactionState, UnconfirmedCommits},
+    protocol::produce::send::SendStatus,
+};
 
 use std::{sync::Arc, time::Duration};
 

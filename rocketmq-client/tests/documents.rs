@@ -21,7 +21,8 @@ fn commands(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn every_rmq_command_in_the_documents_is_valid() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the folder above this package");
-    let folders = [root.to_owned(), root.join("docs")].map(|folder| fs::read_dir(folder).expect("a folder"));
+    let folders = [root.to_owned(), root.join("docs"), root.join("docs/maintainers")]
+        .map(|folder| fs::read_dir(folder).expect("a folder"));
     let files = folders.into_iter().flatten().map(|entry| entry.expect("a file").path());
     let mut found = 0;
     for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "md")) {

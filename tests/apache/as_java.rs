@@ -1,4 +1,4 @@
-//! Our requests have the fields and values that Apache's client sends in the same situation, or `docs/protocol.md` says why not.
+//! Our requests have the fields and values that Apache's client sends in the same situation, or `docs/maintainers/protocol.md` says why not.
 
 mod fields;
 mod recorder;
@@ -22,8 +22,9 @@ type Program = (&'static str, &'static [Situation]);
 
 const COMMON: Program = ("Requests", &[Admin, Produce, Pull, Sql, Reply, Member, Orderly]);
 const OF_FIVE: Program = ("RequestsOfFive", &[Timer, Pop, Checks]);
-/// Java's clients do not send these. Ours go to version 4 only, for the settings of a group and to tell offset 0 from none.
-const FOR_VERSION_FOUR: [i32; 2] = [201, 303];
+/// Java's clients do not send these. Ours read the settings of a topic before a change. At version 4 they also read those of a group, and tell
+/// offset 0 from none.
+const ONLY_OURS: [i32; 4] = [21, 351, 201, 303];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_difference_from_the_requests_of_version_five_is_documented() {
@@ -40,7 +41,7 @@ async fn compare(cluster: &Cluster, version: &'static str, programs: &[Program])
         cluster.create_topic(name, 1).and_then(|()| cluster.create_group(name)).expect("a running broker");
     }
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let document = fs::read_to_string(folder.join("../docs/protocol.md")).expect("the document");
+    let document = fs::read_to_string(folder.join("../docs/maintainers/protocol.md")).expect("the document");
     let mut faults = Vec::new();
     for &(program, situations) in programs {
         let of_java =
@@ -62,7 +63,7 @@ async fn compare(cluster: &Cluster, version: &'static str, programs: &[Program])
             faults.extend(unexplained(&document, situation, &ours, &java));
         }
     }
-    assert!(faults.is_empty(), "docs/protocol.md does not explain:\n{}", faults.join("\n"));
+    assert!(faults.is_empty(), "docs/maintainers/protocol.md does not explain:\n{}", faults.join("\n"));
 }
 
 /// The fields that only one client sends, or in which ours has a value that Java's has not, unless `document` lists them.
@@ -70,7 +71,7 @@ fn unexplained(document: &str, situation: Situation, ours: &Recorder, java: &Rec
     let [ours, java] = [ours, java].map(|recorder| by_request(&recorder.requests(|_| true)));
     let is_compared =
         |code| COMMON.1.iter().chain(OF_FIVE.1).any(|situation| situation.codes().contains(code));
-    let unknown = ours.keys().filter(|(code, _)| !is_compared(code) && !FOR_VERSION_FOUR.contains(code));
+    let unknown = ours.keys().filter(|(code, _)| !is_compared(code) && !ONLY_OURS.contains(code));
     let mut faults: Vec<_> =
         unknown.map(|(code, _)| format!("{situation:?} {code}: no situation compares it")).collect();
     let unsent = situation.codes().iter().filter(|code| !ours.keys().any(|(sent, _)| sent == *code));

@@ -1,4 +1,4 @@
-//! The runs of consumer groups whose counts are in `docs/certainty.md`.
+//! The runs of consumer groups whose counts are in `docs/maintainers/proofs.md`.
 
 use std::{
     thread,

@@ -27,6 +27,7 @@ mod failed_messages;
 mod failing;
 #[cfg(feature = "slow")]
 mod failover;
+mod forwarding;
 mod group_deployments;
 mod group_operators;
 mod group_run;

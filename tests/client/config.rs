@@ -2,6 +2,7 @@
 
 use std::{
     fmt::Debug,
+    sync::LazyLock,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -51,6 +52,18 @@ fn a_mistaken_filter_is_not_taken_for_a_tag() {
     for text in ["", "all", "a,b", "a|b", "a > 5", "a ||", "a || *", "sql:", "tags:"] {
         assert!(text.parse::<MessageFilter>().is_err(), "{text}");
     }
+}
+
+/// Generic parameters would take `"*"` and a `String` as they are, but these calls of released programs would no longer compile.
+#[tokio::test]
+async fn arguments_are_inferred_and_coerced() -> Result<(), Box<dyn std::error::Error>> {
+    static NAMESRV: LazyLock<String> = LazyLock::new(|| "ns:1".to_owned());
+    let client = Client::builder().namesrv(&NAMESRV).namesrv(NAMESRV.clone().as_ref()).build()?;
+    let member = || client.group_consumer("g").subscribe("a", Default::default());
+    member().subscribe("b", "paid".parse()?).subscribe("c", "*".into()).build()?;
+    let error = member().subscribe("b", "paid, shipped".into()).build().unwrap_err();
+    assert!(error.to_string().contains("`paid || shipped`"), "{error}");
+    Ok(())
 }
 
 #[test]

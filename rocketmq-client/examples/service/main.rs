@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use rocketmq_client::{Client, ClientConfig, Consumer, ConsumerConfig, ProducerConfig};
+use rocketmq_client::{Client, ClientConfig, GroupConsumer, GroupConsumerConfig, ProducerConfig};
 use serde::Deserialize;
 
 use self::billing::Billing;
@@ -30,7 +30,7 @@ struct Config {
     prices: HashMap<String, u32>,
     client: ClientConfig,
     producer: ProducerConfig,
-    consumer: ConsumerConfig,
+    consumer: GroupConsumerConfig,
 }
 
 #[tokio::main]
@@ -44,7 +44,7 @@ async fn main() -> Result<()> {
 
     let client = Client::builder().config(&config.client).build()?;
     let producer = client.producer("billing").config(&config.producer).build()?;
-    let consumer = client.consumer("billing", "orders").config(&config.consumer).build()?;
+    let consumer = client.group_consumer("billing").config(&config.consumer).build()?;
     let billing = Arc::new(Billing::new(config.prices, producer));
 
     // Dropping this future would stop the handlers, so it lives until the shutdown has ended.
@@ -56,7 +56,7 @@ async fn main() -> Result<()> {
     };
 
     let unready = set_ready(&config.ready_file, false);
-    // Handlers finish, and can still send. Buffered orders go back to the brokers.
+    // Handlers finish, and can still send. The offsets are committed, and other members take over the queues.
     let report = client.shutdown(GRACE_PERIOD).await;
     tracing::info!(invoices = billing.invoices(), "stopped");
     ended.and(unready)?;
@@ -70,7 +70,7 @@ fn read_config(path: &str) -> Result<Config> {
 }
 
 /// Keeps `file` in existence while the consumer has started and can ask at least one broker.
-async fn report_readiness(consumer: &Consumer, file: &Path) -> Result<Infallible> {
+async fn report_readiness(consumer: &GroupConsumer, file: &Path) -> Result<Infallible> {
     while let Err(error) = consumer.start().await {
         if error.is_permanent() {
             return Err(error).context("cannot receive orders");

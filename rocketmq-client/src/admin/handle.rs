@@ -32,7 +32,7 @@ use crate::{
 /// Inspects brokers, manages topics and consumer groups, and finds messages. A handle is cheap to clone.
 ///
 /// Name servers are asked at the same time, and their responses are merged, because one that has restarted may lack brokers. After the
-/// first response that is not empty, the others get a second. Those that fail are logged. Requests are not repeated.
+/// first response that is not empty, the others get a second. Those that fail are logged. Only queries for messages are repeated.
 ///
 /// # Examples
 ///

@@ -105,6 +105,13 @@ impl FromStr for MessageFilter {
     }
 }
 
+/// Takes the same texts as [`from_str`](Self::from_str), as in `subscribe("orders", "*".into())`. With any other, `build` of the consumer fails.
+impl From<&str> for MessageFilter {
+    fn from(text: &str) -> Self {
+        text.parse().unwrap_or(Self::Tags(Vec::new()))
+    }
+}
+
 fn tags(list: &str) -> impl Iterator<Item = &str> {
     list.split("||").map(str::trim)
 }

@@ -16,7 +16,7 @@ use crate::{
 
 /// Why a consumer cannot receive messages. Its text includes the causes, so it has no source.
 ///
-/// [`Consumer::receive`](crate::Consumer::receive) and [`PullConsumer::receive`](crate::PullConsumer::receive) only return errors that are
+/// [`receive`](crate::MessageConsumer::receive) and [`run`](crate::MessageConsumer::run) only return errors that are
 /// [permanent](Self::is_permanent). The others are in the log and the [status](crate::ConsumerStatus), and `start` returns them if they last. The
 /// consumer continues in both cases: a later call can succeed. The refusal of a broker is only returned if all brokers of the consumer refuse.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-/// Selects the messages of a topic that a [`Consumer`](crate::Consumer) receives. The broker applies it.
+/// Selects the messages of a topic that a consumer receives. The broker applies it.
+///
+/// A text converts to one: `"*".into()`, `"paid || shipped".into()`, `"sql: amount > 5".parse()?`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageFilter {
@@ -13,7 +15,7 @@ pub enum MessageFilter {
     Tags(Vec<String>),
     /// Messages whose properties match an expression of SQL92, such as `colour = 'red' AND weight BETWEEN 5 AND 10`. Properties are texts,
     /// which are compared with numbers as numbers. An expression that brokers cannot read makes
-    /// [`Consumer::receive`](crate::Consumer::receive) fail.
+    /// [`receive`](crate::MessageConsumer::receive) fail.
     Sql(String),
     /// Tags as Java's `subscribe` takes them: `TagA||TagB`. Brokers get this exact text, by which `mqadmin consumerStatus` compares the members
     /// of a group. For `*`, use [`All`](Self::All).

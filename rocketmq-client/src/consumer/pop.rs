@@ -78,7 +78,7 @@ use crate::{
 ///
 /// The consumers of a group share the messages of the topic: each message is delivered to one of them, and again after its invisible time
 /// unless it was acked. If it fails in attempt 16 ([`ConsumerBuilder::max_attempts`]) it is moved to the topic `%DLQ%<group>`. Needs brokers of
-/// version 5.0 or later.
+/// version 5.0 or later, and does not work behind the proxy. If in doubt, take a [`GroupConsumer`](crate::GroupConsumer).
 ///
 /// Messages are requested before the application receives them, up to [`ConsumerBuilder::max_buffered`]. Acks and all other requests of the
 /// client complete whatever the application does with the messages that it has.

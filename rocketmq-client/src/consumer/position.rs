@@ -7,7 +7,7 @@ use crate::{
     offsets::{OffsetError, OffsetResults, Offsets, TimeBoundary},
 };
 
-/// A position in a queue, at which a [`PullConsumer`](crate::PullConsumer) continues.
+/// A position in a queue, at which a [`GroupConsumer`](crate::GroupConsumer) or a [`PullConsumer`](crate::PullConsumer) begins or continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum QueuePosition {

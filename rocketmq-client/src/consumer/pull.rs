@@ -97,10 +97,10 @@ pub struct PullShutdownReport {
     pub unpositioned: usize,
     /// Messages that were received and not acked. They are received again.
     pub unacked: u64,
-    /// Messages that were passed over because they cannot be read, see [`PullConsumerBuilder::on_unreadable`].
+    /// Messages that were skipped because they cannot be read, see [`PullConsumerBuilder::on_unreadable`].
     pub unreadable: u64,
     /// Messages that the broker deleted before they were pulled, and those after them that [`InvalidOffset::Latest`](crate::InvalidOffset::Latest)
-    /// has passed over.
+    /// has skipped.
     pub skipped: u64,
     /// How often a queue had lost its last messages, as after a failover. If that happened before the start of the consumer, it has missed the
     /// messages that took their offsets until then.

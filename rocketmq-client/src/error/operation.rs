@@ -29,7 +29,7 @@ pub enum OperationError {
     /// The peer responded with content that cannot be read.
     #[error("answered an unreadable {content}: {}", Excerpt::text(reason))]
     Unreadable {
-        /// The content: `route` or `record`.
+        /// The content, such as `route` or `record`.
         content: &'static str,
         /// Why it cannot be read.
         reason: Arc<dyn Error + Send + Sync>,

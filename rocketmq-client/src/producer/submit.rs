@@ -28,7 +28,8 @@ use crate::{cluster::routes::PublishRoute, message::Message, protocol::produce::
 
 /// The outcome of a message that was [submitted](Producer::submit), as a future.
 ///
-/// The message is sent whether the future is polled, kept or dropped. A failure that nobody waits for is logged, and
+/// A task sends the message, whether this future is polled, kept or dropped. **That task needs a runtime that runs**: a current-thread runtime
+/// does so only inside `block_on`, so synchronous code has to [`flush`](Producer::flush) there, or use a runtime with a worker thread. A failure that nobody waits for is logged, and
 /// [`Producer::flush`] returns it.
 #[derive(Debug)]
 #[must_use = "the message is sent in any case, but only this future has its outcome"]

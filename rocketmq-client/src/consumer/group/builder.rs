@@ -81,7 +81,7 @@ impl GroupConsumerBuilder {
     /// Sets where a queue begins for which the group has no offset. Default [`QueuePosition::Latest`].
     ///
     /// `Latest` is for a new group: if another queue of the topic has an offset, or a broker cannot be asked, the queue begins at its first
-    /// message. As in Java, a new group begins a young queue at offset 0: one whose broker still has its first message in memory. With a new
+    /// message. As in Java, a new group begins at offset 0 if the broker still has that message in memory. With a new
     /// [`broadcast`](Self::broadcast) file, `Latest` is always the end.
     pub const fn start(mut self, position: QueuePosition) -> Self {
         self.fetch.start = position;
@@ -125,7 +125,7 @@ impl GroupConsumerBuilder {
     /// Receives all queues, whatever other members there are, and keeps the offsets in `file`. Default: the members divide the queues.
     ///
     /// Each member needs a file of its own that outlives it. A missing one is created. `<file>.lock` and `<file>.tmp` lie beside it. There are no
-    /// retry topic and no dead letters: a failed message is repeated in place, and one that is given up is logged and passed.
+    /// retry topic and no dead letters: a failed message is repeated in place, and one that is given up is logged and skipped.
     pub fn broadcast(mut self, file: impl Into<PathBuf>) -> Self {
         (self.settings.broadcast, self.fetch.kind) = (Some(file.into()), Kind::Broadcast);
         self

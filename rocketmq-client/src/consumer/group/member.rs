@@ -86,7 +86,7 @@ pub struct GroupShutdownReport {
     pub unfinished: u64,
     /// Messages that this member has moved to the dead letters, or has given up if it broadcasts.
     pub dead_letters: u64,
-    /// Messages that were passed over because they [cannot be read](crate::GroupConsumerBuilder::on_unreadable).
+    /// Messages that were skipped because they [cannot be read](crate::GroupConsumerBuilder::on_unreadable).
     pub unreadable: u64,
     /// Messages that a broker deleted before they were pulled.
     pub skipped: u64,

@@ -78,7 +78,7 @@ impl ConsumerBuilder {
     /// version 5.1.1 or later.
     ///
     /// All consumers of a group must have this setting. Messages that belong together are sent to the same queue with
-    /// [`SendOptions::queue`](crate::SendOptions::queue). Those of a batch that its topic stores as one record are delivered together.
+    /// a [sharding key](crate::Message::with_sharding_key). Those of a batch that its topic stores as one record are delivered together.
     ///
     /// Each queue has a request of its own, so [`max_buffered`](Self::max_buffered) should be at least the number of queues. For
     /// [batches](crate::Consumer::receive_batch), multiply that by their size.
@@ -184,7 +184,8 @@ impl ConsumerBuilder {
     }
 
     /// Sets a function that [`Consumer::run`](crate::Consumer::run) calls with each message and the span in which it will be processed, for
-    /// example to continue the trace of the producer. Default: none. Java has `ConsumeMessageHook` for that.
+    /// example to continue the trace of the producer. Default: none. Java has `ConsumeMessageHook` for that. For OpenTelemetry, the feature
+    /// `opentelemetry` does it without a function.
     ///
     /// The span is of the crate `tracing`, and disabled if nobody listens to spans. The function should not block. If it panics, the message
     /// counts as failed.

@@ -136,6 +136,12 @@ impl ReceivedMessage {
         self.property(properties::KEYS).into_iter().flat_map(properties::keys)
     }
 
+    /// The key that has selected its queue: see [`Message::with_sharding_key`](crate::Message::with_sharding_key).
+    #[must_use]
+    pub fn sharding_key(&self) -> Option<&str> {
+        self.property(properties::SHARDING_KEY)
+    }
+
     /// The value of property `name`. Tag, keys and values from clients and brokers are properties too.
     ///
     /// Bytes that are not UTF-8 are replaced by U+FFFD, as in the Java client.

@@ -54,7 +54,7 @@ pub enum StartPosition {
     Earliest,
     /// After the last message of each queue. Default, as in the Java client.
     ///
-    /// As there, a young queue begins at its first message: one from which none was deleted yet, and whose first one is in memory. That is usual
+    /// As there, a queue begins at its first message if none was deleted yet, and that one is in memory. That is usual
     /// in new topics. A [`PullConsumer`](crate::PullConsumer) always begins after the last message.
     #[default]
     Latest,

@@ -59,7 +59,7 @@ pub(crate) struct ConsumeArgs {
     pub(crate) filter: Option<String>,
 
     /// Receives only messages whose properties match this expression of SQL92, such as "colour = 'red' AND weight > 5".
-    /// Brokers need the setting enablePropertyFilter=true
+    /// With --mode group or pull, brokers need the setting enablePropertyFilter=true
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "filter")]
     pub(crate) sql: Option<String>,
 

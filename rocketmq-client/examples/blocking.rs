@@ -1,0 +1,31 @@
+//! Sends from synchronous code, on several threads.
+
+use std::{error::Error, thread, time::Duration};
+
+use rocketmq_client::{EmbeddedBroker, Message, Producer};
+use tokio::runtime::Builder;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    // The worker keeps connections, heartbeats and submitted messages going between the calls. A current-thread runtime would not.
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let broker = runtime.block_on(EmbeddedBroker::start())?;
+    let producer = Producer::builder("shop")
+        .namesrv(broker.namesrv().as_str())
+        .timeout(Duration::from_secs(30))
+        .build()?;
+
+    // Any thread that is not one of a runtime may block on a send.
+    let send = |body| runtime.block_on(producer.send(Message::new("orders", body)));
+    let receipt = thread::scope(|scope| scope.spawn(|| send("two apples")).join()).expect("no panic")?;
+    println!("{} is stored in {}", receipt.message_id(), receipt.queue());
+
+    // `submit` returns before the message is stored, and `flush` has the first failure.
+    for number in 0..100 {
+        drop(runtime.block_on(producer.submit(Message::new("orders", format!("order {number}"))))?);
+    }
+    runtime.block_on(producer.flush())?;
+    assert_eq!(broker.stored_count("orders"), 101);
+
+    runtime.block_on(producer.shutdown(Duration::from_secs(3)));
+    Ok(())
+}
