@@ -1,4 +1,4 @@
-//! The layer check: a file uses only files of lower layers, in the order that `docs/architecture.md` gives.
+//! The layer check: a file uses only files of lower layers, in the order that `docs/maintainers/architecture.md` gives.
 
 mod imports;
 mod order;
@@ -11,13 +11,13 @@ use order::violations;
 #[test]
 fn every_file_uses_only_lower_layers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let document = fs::read_to_string(root.join("docs/architecture.md")).unwrap();
+    let document = fs::read_to_string(root.join("docs/maintainers/architecture.md")).unwrap();
     let (_, text) = document.split_once("## What uses what").expect("the heading of the order");
     let blocks = text.split("\n```text ").skip(1);
     let orders: BTreeMap<_, _> =
         blocks.filter_map(|block| block.split("\n```").next()?.split_once('\n')).collect();
     for folder in ["rocketmq-client/src", "rocketmq-transport/src"] {
-        assert!(orders.contains_key(folder), "{folder} has no order in docs/architecture.md");
+        assert!(orders.contains_key(folder), "{folder} has no order in docs/maintainers/architecture.md");
     }
     for (folder, order) in orders {
         let mut sources = Sources::new();

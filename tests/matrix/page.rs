@@ -1,4 +1,4 @@
-//! Makes `docs/errors.md` from the tables, and checks that it is complete.
+//! Makes `docs/errors.md` and the page of the matrix from the tables, and checks that they are complete.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -21,16 +21,26 @@ use crate::{
 
 #[tokio::test(start_paused = true)]
 async fn the_page_of_errors_is_up_to_date() {
-    let page = page(&rows()).await;
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/errors.md");
+    assert_page("docs/errors.md", &page(&rows()).await);
+}
+
+#[test]
+fn the_page_of_the_matrix_is_up_to_date() {
+    let mut page = String::from(MATRIX_HEAD);
+    rows().iter().try_for_each(|row| write_row(&mut page, row)).unwrap();
+    assert_page("docs/maintainers/matrix.md", &page);
+}
+
+fn assert_page(name: &str, page: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name);
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(&path, &page).unwrap();
+        std::fs::write(&path, page).expect("a writable page");
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     let first = page.lines().zip(found.lines()).find(|(made, found)| made != found);
     assert!(
         page == found,
-        "docs/errors.md differs from the table, first in {first:?}; check the difference, then update it with \
+        "{name} differs from the table, first in {first:?}; check the difference, then update it with \
          `UPDATE_DOCS=1 cargo test -p rocketmq-tests --test matrix page`"
     );
 }
@@ -100,8 +110,7 @@ fn write(page: &mut String, rows: &[Row], lines: &[String]) -> Result {
     for ResponseRow { codes, meaning, certainty, next, .. } in &RESPONSES {
         writeln!(page, "| {codes} | {meaning} | `{certainty}` | {} |", next.text())?;
     }
-    page.push_str(MATRIX_HEAD);
-    rows.iter().try_for_each(|row| write_row(page, row))
+    Ok(())
 }
 
 fn write_code(page: &mut String, text: &CodeText, rows: &[Row]) -> Result {
@@ -114,6 +123,10 @@ fn write_code(page: &mut String, text: &CodeText, rows: &[Row]) -> Result {
         }
     }
     write!(page, "\n### {code}\n\n{meaning}\n\n")?;
+    if let Some((_, all)) = BEYOND_THE_MATRIX.iter().find(|(known, _)| known == code) {
+        assert!(ends.iter().all(|end| all.contains(end.trim_end_matches(')'))), "{code}: {ends:?}");
+        ends = vec![(*all).to_owned()];
+    }
     if !ends.is_empty() {
         writeln!(page, "- **Stages:** {}.", ends.join(", "))?;
     }
@@ -172,6 +185,11 @@ const fn at_the_end(tombstones: u64) -> &'static str {
     if tombstones == 0 { "zero" } else { TOMBSTONE }
 }
 
+/// The stages of codes that have cases outside of the matrix: waits for `max_in_flight`, and the table of responses.
+const BEYOND_THE_MATRIX: [(&str, &str); 2] = [
+    ("RMQ-C02", "Route (`NotSent`), Admission (`NotSent`)"),
+    ("RMQ-C08", "Writing (`Refused` or `Unknown`), AwaitingResponse (`Refused` or `Unknown`)"),
+];
 const HEAD: &str = include_str!("head.md");
 const TOMBSTONE: &str = "one tombstone, until the late response or the end of `late_window`; then zero";
 const CAUSES_HEAD: &str = "\n## Causes\n
@@ -182,7 +200,8 @@ const RESPONSES_HEAD: &str = "\n## The responses of a broker to a send\n
 0, 10, 11 and 12 mean that the message is stored. After 10 to 12 it is not flushed or replicated yet, which is the status in
 the receipt. The first row that matches applies.\n
 | code | meaning | certainty | the producer's next step |\n|---|---|---|---|\n";
-const MATRIX_HEAD: &str = "\n## The matrix\n
+const MATRIX_HEAD: &str = "# The fault matrix\n
+<!-- Made by tests/matrix: UPDATE_DOCS=1 cargo test -p rocketmq-tests --test matrix page -->\n
 Every stage with every fault. A test (`tests/matrix`) runs each row in paused time against a scripted peer and checks each
 column. \"At the end\" is the state of the gauges in `usage()`: requests, bytes, queued and pending requests, tombstones.\n
 | stage | fault | details | code | certainty | log fields | the producer's next step | at the end |\n\

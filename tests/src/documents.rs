@@ -22,8 +22,13 @@ documents! {
     Readme = "README.md",
     Security = "SECURITY.md",
     Acl = "docs/acl.md",
-    Architecture = "docs/architecture.md",
-    Certainty = "docs/certainty.md",
+    Architecture = "docs/maintainers/architecture.md",
+    Proofs = "docs/maintainers/proofs.md",
+    Matrix = "docs/maintainers/matrix.md",
+    Concepts = "docs/concepts.md",
+    Guarantees = "docs/guarantees.md",
+    Pop = "docs/pop.md",
+    Pull = "docs/pull.md",
     Compatibility = "docs/compatibility.md",
     Consumer = "docs/consumer.md",
     Errors = "docs/errors.md",
@@ -42,7 +47,7 @@ documents! {
     TlsFigures = "docs/performance/tls.md",
     TransportFigures = "docs/performance/transport.md",
     Producer = "docs/producer.md",
-    Protocol = "docs/protocol.md",
+    Protocol = "docs/maintainers/protocol.md",
     Rmq = "docs/rmq.md",
     Runbook = "docs/runbook.md",
     Service = "docs/service.md",
@@ -86,6 +91,26 @@ mod tests {
         text.lines().flat_map(|line| line.split('`').skip(1).step_by(2))
     }
 
+    /// Whether the document at `path` has a heading to which GitHub gives this anchor.
+    fn has_heading(path: &Path, anchor: &str) -> bool {
+        let text = fs::read_to_string(path).expect("a document");
+        let mut headings = text.lines().filter_map(|line| {
+            line.trim_start_matches('#').strip_prefix(' ').filter(|_| line.starts_with('#'))
+        });
+        let is_dropped = |it: char| !it.is_alphanumeric() && !" -_".contains(it);
+        headings.any(|heading| heading.to_lowercase().replace(is_dropped, "").replace(' ', "-") == anchor)
+    }
+
+    /// The marks are for rustdoc, and other readers would see them.
+    #[test]
+    fn no_example_in_a_document_has_hidden_lines() {
+        for (document, text) in documents() {
+            for example in text.split("\n```rust").skip(1).filter_map(|rest| rest.split("\n```").next()) {
+                assert!(!example.contains("\n# "), "{document}: {example}");
+            }
+        }
+    }
+
     #[test]
     fn the_examples_of_all_documents_are_tested() {
         let mut files = BTreeSet::new();
@@ -112,8 +137,12 @@ mod tests {
             let folder = root().join(document).with_file_name("");
             let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
             for link in links.filter(|link| !link.contains("://")) {
-                let path = link.split('#').next().unwrap_or_default();
-                assert!(folder.join(path).exists(), "{document} links to {link}");
+                let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+                let target = if path.is_empty() { root().join(document) } else { folder.join(path) };
+                assert!(
+                    target.exists() && (anchor.is_empty() || has_heading(&target, anchor)),
+                    "{document} links to {link}"
+                );
             }
             for path in quoted(&text).filter(|text| !text.contains([' ', '*', '<', '{', ':'])) {
                 let is_ours = ["rocketmq-client/", "rocketmq-transport/", "tests/", "docs/"];
