@@ -1,4 +1,4 @@
-//! Why a client or a producer cannot be built.
+//! Why a client, a producer or a consumer cannot be built.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use rocketmq_transport::{ConfigError, PeerError};
 
 use crate::{address::AddressMapError, message::MessageError};
 
-/// Why a client or a producer cannot be built.
+/// Why a client, a producer or a consumer cannot be built.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {
