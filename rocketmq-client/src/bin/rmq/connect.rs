@@ -5,7 +5,7 @@ pub(crate) mod args;
 mod network;
 mod tls;
 
-use rocketmq_client::{Admin, BrokerSelection, BuildError, Client, ClientBuilder};
+use rocketmq_client::{Admin, BuildError, Client, ClientBuilder};
 use rocketmq_transport::ErrorChain;
 
 use self::{
@@ -22,15 +22,6 @@ pub(crate) fn client(args: &ConnectArgs) -> Result<Client, CommandError> {
 /// The [`Admin`] of such a client, with the timeout of the arguments.
 pub(crate) fn admin(args: &ClientArgs) -> Result<Admin, CommandError> {
     Ok(client(&args.connect)?.admin().timeout(args.timeout()))
-}
-
-/// The brokers that `--cluster` and `--brokers` select.
-pub(crate) fn selection(cluster: Option<String>, brokers: Vec<String>) -> BrokerSelection {
-    match cluster {
-        Some(cluster) => BrokerSelection::Cluster(cluster),
-        None if brokers.is_empty() => BrokerSelection::All,
-        None => BrokerSelection::Named(brokers.into_iter().map(|name| name.trim().to_owned()).collect()),
-    }
 }
 
 /// The settings of a client with these arguments.

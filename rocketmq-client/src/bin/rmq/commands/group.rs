@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use self::args::{ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs};
 use crate::{
-    connect::{admin, selection},
+    connect::admin,
     error::CommandError,
     output::{
         OutputFormat, json,
@@ -67,7 +67,7 @@ async fn list(args: ListGroupsArgs) -> Result<(), CommandError> {
 async fn create(args: CreateGroupArgs) -> Result<(), CommandError> {
     let GroupArgs { name, admin: common } = &args.group;
     let admin = admin(&common.client)?;
-    let (change, brokers) = (change(&args), selection(args.cluster.clone(), args.brokers.clone()));
+    let (change, brokers) = (change(&args), args.brokers.selection());
     if args.update {
         match admin.update_group(name, change, &brokers).await {
             Err(AdminError::GroupNotFound(_)) => {}
@@ -134,7 +134,7 @@ async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
     let GroupArgs { name, admin: common } = &args.group;
     let admin = admin(&common.client)?;
     let mut found = admin.describe_group(name).await?.brokers;
-    if let Some(names) = names_of(&admin, selection(args.cluster, args.brokers)).await? {
+    if let Some(names) = names_of(&admin, args.brokers.selection()).await? {
         if let Some(unknown) = names.iter().find(|name| found.iter().all(|it| &*it.broker != name.as_str())) {
             return Err(AdminError::NoMaster(format!("broker {unknown}")).into());
         }

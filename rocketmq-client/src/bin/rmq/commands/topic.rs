@@ -2,7 +2,7 @@
 
 pub(super) mod args;
 
-use std::{num::NonZeroU16, process::ExitCode};
+use std::process::ExitCode;
 
 use rocketmq_client::{
     AdminError, BrokerOutcome, TopicChange, TopicMessageType, TopicOptions, TopicPermission, TopicSettings,
@@ -12,9 +12,11 @@ use rocketmq_transport::Excerpt;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use self::args::{CreateTopicArgs, DeleteTopicArgs, MessageTypeArg, PermissionArg, TopicCommand};
+use self::args::{
+    CreateTopicArgs, DEFAULT_QUEUES, DeleteTopicArgs, MessageTypeArg, PermissionArg, TopicCommand,
+};
 use crate::{
-    connect::{admin, args::ClientArgs, selection},
+    connect::{admin, args::ClientArgs},
     error::CommandError,
     output::{
         OutputFormat, json,
@@ -35,7 +37,7 @@ pub(crate) async fn run(command: TopicCommand) -> Result<ExitCode, CommandError>
 
 /// Creates a topic and prints the brokers that have it now.
 async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
-    let (change, brokers) = (change(&args), selection(args.cluster, args.brokers));
+    let (change, brokers) = (change(&args), args.brokers.selection());
     let (began, admin) = (Instant::now(), admin(&args.client)?);
     let existing = match args.update {
         true => admin.update_topic(&args.topic, change, &brokers).await.map(Some),
@@ -50,7 +52,8 @@ async fn create(args: CreateTopicArgs) -> Result<(), CommandError> {
         Err(error) => return Err(error.into()),
     }
     let admin = admin.timeout(args.client.timeout().saturating_sub(began.elapsed()));
-    let mut options = TopicOptions::from(change.queues.unwrap_or(DEFAULT_QUEUES));
+    let queues = change.queues.unwrap_or_else(|| DEFAULT_QUEUES.parse().expect("it is a valid number"));
+    let mut options = TopicOptions::from(queues);
     (options.permission, options.message_type) = (change.permission.unwrap_or_default(), change.message_type);
     let created = admin.create_topic(&args.topic, options, &brokers).await;
     let names = match &created {
@@ -162,6 +165,3 @@ async fn list(args: ClientArgs) -> Result<(), CommandError> {
     let lines: String = topics.entries.iter().map(|topic| format!("{}\n", Excerpt::name(topic))).collect();
     stdout::print(lines.as_bytes())
 }
-
-/// Of a topic that `--update` creates.
-const DEFAULT_QUEUES: NonZeroU16 = NonZeroU16::new(4).expect("it is not zero");

@@ -3,6 +3,7 @@
 use std::{str::FromStr, time::Duration};
 
 use clap::Args;
+use rocketmq_client::BrokerSelection;
 use rocketmq_transport::{Peer, text::entries};
 
 use super::{access::AccessArgs, network::NetworkArgs, tls::TlsArgs};
@@ -17,6 +18,28 @@ pub(crate) struct AdminArgs {
 
     #[command(flatten)]
     pub(crate) client: ClientArgs,
+}
+
+/// The brokers at which a command changes something.
+#[derive(Debug, Args)]
+pub(crate) struct BrokerSelectionArgs {
+    /// Only at these brokers, separated by commas
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
+    brokers: Vec<String>,
+
+    /// Only at the brokers of this cluster
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<String>,
+}
+
+impl BrokerSelectionArgs {
+    pub(crate) fn selection(&self) -> BrokerSelection {
+        match &self.cluster {
+            Some(cluster) => BrokerSelection::Cluster(cluster.clone()),
+            None if self.brokers.is_empty() => BrokerSelection::All,
+            None => BrokerSelection::Named(self.brokers.iter().map(|name| name.trim().to_owned()).collect()),
+        }
+    }
 }
 
 /// The arguments of subcommands that ask a cluster.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, value_parser};
 
 use crate::{
-    connect::args::AdminArgs,
+    connect::args::{AdminArgs, BrokerSelectionArgs},
     input::{time::OffsetPoint, values::seconds_or_zero},
     output::plan::ConfirmArgs,
 };
@@ -104,13 +104,8 @@ pub(crate) struct CreateGroupArgs {
     #[arg(long, conflicts_with = "disabled")]
     pub(crate) enabled: bool,
 
-    /// Creates it only at these brokers, separated by commas
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
-    pub(crate) brokers: Vec<String>,
-
-    /// Creates it only at the brokers of this cluster
-    #[arg(long, value_name = "NAME")]
-    pub(crate) cluster: Option<String>,
+    #[command(flatten)]
+    pub(crate) brokers: BrokerSelectionArgs,
 
     /// Also changes a group that exists: only the settings that are given, and without --brokers or --cluster only at the brokers
     /// that have it. Prints the old and new values
@@ -123,13 +118,8 @@ pub(crate) struct CreateGroupArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ChangeGroupArgs {
-    /// Changes it only at these brokers, separated by commas
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
-    pub(crate) brokers: Vec<String>,
-
-    /// Changes it only at the brokers of this cluster
-    #[arg(long, value_name = "NAME")]
-    pub(crate) cluster: Option<String>,
+    #[command(flatten)]
+    pub(crate) brokers: BrokerSelectionArgs,
 
     #[command(flatten)]
     pub(crate) confirm: ConfirmArgs,

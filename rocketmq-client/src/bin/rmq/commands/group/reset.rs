@@ -15,7 +15,7 @@ use super::{
     args::{ChangeGroupArgs, ResetGroupArgs},
 };
 use crate::{
-    connect::{admin, selection},
+    connect::admin,
     error::CommandError,
     input::time::OffsetPoint,
     output::{
@@ -27,10 +27,9 @@ use crate::{
 };
 
 pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
-    let ResetGroupArgs { topic, to, wait, change: ChangeGroupArgs { brokers, cluster, confirm, group } } =
-        args;
+    let ResetGroupArgs { topic, to, wait, change: ChangeGroupArgs { brokers, confirm, group } } = args;
     let (admin, output, group) = (admin(&group.admin.client)?, group.admin.output, group.name);
-    let brokers = selection(cluster, brokers);
+    let brokers = brokers.selection();
     let to = match to {
         OffsetPoint::Earliest => ResetPoint::Earliest,
         OffsetPoint::Latest => ResetPoint::Latest,

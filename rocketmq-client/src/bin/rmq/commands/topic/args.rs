@@ -5,7 +5,7 @@ use std::num::NonZeroU16;
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::{
-    connect::args::{AdminArgs, ClientArgs},
+    connect::args::{AdminArgs, BrokerSelectionArgs, ClientArgs},
     output::plan::ConfirmArgs,
 };
 
@@ -36,7 +36,7 @@ pub(crate) struct CreateTopicArgs {
     pub(crate) topic: String,
 
     /// Number of queues at each broker; the default does not apply to --update
-    #[arg(long, value_name = "N", default_value = "4", default_value_if("update", "true", None))]
+    #[arg(long, value_name = "N", default_value = DEFAULT_QUEUES, default_value_if("update", "true", None))]
     pub(crate) queues: Option<NonZeroU16>,
 
     /// What clients may do with the topic; the default does not apply to --update
@@ -47,13 +47,8 @@ pub(crate) struct CreateTopicArgs {
     #[arg(long, value_enum, value_name = "TYPE")]
     pub(crate) message_type: Option<MessageTypeArg>,
 
-    /// Creates it only at these brokers, separated by commas
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
-    pub(crate) brokers: Vec<String>,
-
-    /// Creates it only at the brokers of this cluster
-    #[arg(long, value_name = "NAME")]
-    pub(crate) cluster: Option<String>,
+    #[command(flatten)]
+    pub(crate) brokers: BrokerSelectionArgs,
 
     /// Also changes a topic that exists: only the settings that are given, and without --brokers or --cluster only at the brokers
     /// that have it. Prints the old and new values, and warns of messages that can no longer be read
@@ -96,3 +91,6 @@ pub(crate) enum MessageTypeArg {
     Transaction,
     Mixed,
 }
+
+/// Also of a topic that `--update` creates.
+pub(super) const DEFAULT_QUEUES: &str = "4";
