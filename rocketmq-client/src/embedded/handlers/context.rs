@@ -50,10 +50,15 @@ impl BrokerContext<'_> {
 
     /// Removes the offsets and deliveries of each group and topic that `matches` accepts.
     pub(super) fn forget(self, matches: impl Fn(&str, &str) -> bool) {
+        self.forget_deliveries(&matches);
+        self.state.committed_offsets.remove(self.index, &matches);
+    }
+
+    /// The same for the POP deliveries alone.
+    pub(super) fn forget_deliveries(self, matches: impl Fn(&str, &str) -> bool) {
         let of_queue = |queue: &GroupQueue| queue.broker == self.index && matches(&queue.group, &queue.topic);
         self.state.deliveries.remove(of_queue);
         self.state.ordered_deliveries.remove(of_queue);
-        self.state.committed_offsets.remove(self.index, &matches);
     }
 
     /// The settings of a topic at this broker; refused if the broker does not have it.

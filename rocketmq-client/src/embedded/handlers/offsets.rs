@@ -4,10 +4,7 @@ use rocketmq_transport::{Command, Response};
 
 use super::{context::BrokerContext, response::success};
 use crate::{
-    embedded::{
-        refusal::RequestRefusal,
-        state::{deliveries::GroupQueue, topic::QueueKey},
-    },
+    embedded::{refusal::RequestRefusal, state::topic::QueueKey},
     protocol::{
         code,
         json::JsonBody as _,
@@ -111,10 +108,7 @@ pub(super) fn reset_offsets(
         state.committed_offsets.reset(&group, queue, offset)?;
         offsets.push((broker.queue_name(queue), offset));
     }
-    let is_reset =
-        |queue: &GroupQueue| queue.broker == broker.index && queue.group == group && queue.topic == topic;
-    state.deliveries.remove(is_reset);
-    state.ordered_deliveries.remove(is_reset);
+    broker.forget_deliveries(|of_group, of_topic| of_group == group && of_topic == topic);
     state.store.wake(&topic);
     Ok(success((), ResetBody::of(offsets.into_iter().collect()).to_json()))
 }
