@@ -89,8 +89,8 @@ struct WindowState<B> {
     requesters: usize,
     /// What a requester waits for. `None` once it is woken.
     wanted: Option<Demand>,
-    /// When a receiver has woken another one, until that runs.
-    woken: Option<Instant>,
+    /// When a receiver may wake a further one. `None` once the last one that was woken runs.
+    next_wake: Option<Instant>,
     /// Whether anybody waits for the next change.
     is_watched: bool,
     failure: Option<ReceiveError>,
@@ -133,7 +133,7 @@ impl<B: Buffered> Window<B> {
                 expected_bytes: 0,
                 requesters: 1,
                 wanted: None,
-                woken: None,
+                next_wake: None,
                 is_watched: false,
                 failure: None,
             }),
@@ -293,7 +293,7 @@ impl<B: Buffered> Window<B> {
     /// Waits for `arrived` as a receiver that looks for a message next.
     pub(super) async fn wait(&self, arrived: Notified<'_>) {
         arrived.await;
-        self.state().woken = None;
+        self.state().next_wake = None;
     }
 
     /// Waits for the next [`update`](Self::update) after this call.
@@ -364,9 +364,9 @@ impl<B: Buffered> WindowState<B> {
     /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer before the one that it has
     /// woken runs, so more of them would find nothing.
     fn needs_receiver(&mut self, now: Instant) -> bool {
-        let is_due = self.woken.is_none_or(|woken| now - woken >= WAKE_INTERVAL);
+        let is_due = self.next_wake.is_none_or(|at| now >= at);
         if is_due {
-            self.woken = Some(now);
+            self.next_wake = Some(now + WAKE_INTERVAL);
         }
         is_due
     }

@@ -63,6 +63,8 @@ pub(crate) struct QueueState {
     finished_to: i64,
     /// From which offset on messages have begun when, to within [`TIME_RESOLUTION`].
     begin_times: VecDeque<(i64, Instant)>,
+    /// From when on the next one is recorded.
+    next_begin_time: Instant,
     /// The first message that was dropped and is not delivered again.
     dropped: Option<i64>,
 }
@@ -195,6 +197,7 @@ impl QueueState {
             begun_to: i64::MIN,
             finished_to: i64::MIN,
             begin_times: VecDeque::new(),
+            next_begin_time: now,
             dropped: None,
         }
     }
@@ -374,7 +377,7 @@ impl QueueState {
         self.activity.begun = now;
         if is_message && offset >= self.begun_to {
             self.begun_to = offset.saturating_add(1);
-            if self.begin_times.back().is_none_or(|(_, at)| now - *at >= TIME_RESOLUTION) {
+            if self.begin_times.is_empty() || now >= self.next_begin_time {
                 self.add_begin_time(offset, now);
             }
         }
@@ -388,6 +391,7 @@ impl QueueState {
         }
         if self.begin_times.len() < MAX_BEGIN_TIMES {
             self.begin_times.push_back((offset, now));
+            self.next_begin_time = now + TIME_RESOLUTION;
         }
     }
 
