@@ -18,10 +18,10 @@ pub(crate) use self::metrics::{GroupMetrics, ProducerMetrics};
 #[cfg(not(feature = "metrics"))]
 pub(crate) use self::no_metrics::{GroupMetrics, ProducerMetrics};
 #[cfg(not(feature = "opentelemetry"))]
-pub(crate) use self::no_propagation::Propagation;
+pub(crate) use self::no_propagation::{Propagation, SenderContext};
 #[cfg(feature = "opentelemetry")]
-pub(crate) use self::propagation::Propagation;
+pub(crate) use self::propagation::{Propagation, SenderContext};
 pub(crate) use self::{
-    consumer_observer::{ConsumerObserver, DetachedOperation},
+    consumer_observer::{ConsumerObserver, DetachedOperation, ObservedOperation},
     operation::{ConsumerOperation, ErrorType},
 };

@@ -1,19 +1,20 @@
 //! What all three consumers do alike, through the traits that they share.
 
 use std::{
-    future::{pending, ready},
+    future::{pending, poll_fn, ready},
     num::NonZeroUsize,
     sync::{Arc, Mutex},
+    task::Poll,
     time::Duration,
 };
 
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use rocketmq_client::{
     Client, ConsumerReport, GroupConsumer, HandlerError, MessageConsumer, MessageDelivery, PopConsumer,
     PullConsumer, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
 };
 use tokio::{
-    task::JoinHandle,
+    task::{self, JoinHandle},
     time::{Instant, sleep, timeout},
 };
 
@@ -142,6 +143,8 @@ test_for!([group, pull, pop]:
     a_failed_settle_repeats_the_message_until_its_last_attempt,
     a_handler_can_choose_a_dead_letter,
     a_dropped_run_loses_no_message,
+    a_handler_that_only_keeps_its_first_waker_is_woken,
+    quick_handlers_need_no_task_and_any_other_one_among_them_has_its_outcome,
     a_client_waits_for_a_batch_that_the_application_holds,
 );
 
@@ -259,6 +262,48 @@ async fn a_dropped_run_loses_no_message<C: Kind>() {
     let running = consumer.run(count(4), |_| pending::<Result<(), HandlerError>>());
     assert!(timeout(10 * SECOND, running).await.is_err());
     assert_eq!(ack_rest(&consumer).await, [0, 1, 2, 3, 4, 5]);
+}
+
+async fn quick_handlers_need_no_task_and_any_other_one_among_them_has_its_outcome<C: Kind>() {
+    let (cluster, process_timeout) = (Cluster::with(1, 1_000), Some(5 * SECOND));
+    let consumer =
+        C::at(&cluster, Settings { process_timeout, max_attempts: Some(1), ..Settings::default() });
+    let in_run = Seen::default();
+    let calls = Arc::clone(&in_run);
+    let (running, _) = run(&consumer, move |message| {
+        let (number, run, calls) = (record_of(&message), task::id(), Arc::clone(&calls));
+        assert_ne!(number, 100, "a worm");
+        async move {
+            lock(&calls).extend((task::id() == run).then_some(number));
+            match number {
+                300 => panic!("a worm"),
+                500 => return Err("a worm".into()),
+                700 => sleep(SECOND).await,
+                900 => pending().await,
+                _ => {}
+            }
+            Ok(())
+        }
+    });
+    sleep(4 * SECOND).await;
+    assert_eq!(cluster.brokers().dead_letters.len(), 3);
+    sleep(60 * SECOND).await;
+    consumer.shutdown(10 * SECOND).await;
+    let report = running.await.expect("no panic");
+    assert_eq!((report.acked, report.failed, report.unconfirmed, report.stopped), (996, 4, 0, 0));
+    let began_in_run = [63, 99, 101, 300, 301, 500, 501, 700, 701, 900].map(|it| lock(&in_run).contains(&it));
+    assert_eq!(began_in_run, [false, true, false, true, false, true, false, true, false, true]);
+}
+
+async fn a_handler_that_only_keeps_its_first_waker_is_woken<C: Kind>() {
+    let cluster = Cluster::with(1, 1);
+    let _running = run(&C::at(&cluster, Settings::default()), |_| async {
+        let (waker, due) = (poll_fn(|cx| Poll::Ready(cx.waker().clone())).await, Instant::now() + SECOND);
+        tokio::spawn(sleep(SECOND).map(|()| waker.wake()));
+        poll_fn(|_| if Instant::now() < due { Poll::Pending } else { Poll::Ready(Ok(())) }).await
+    });
+    sleep(10 * SECOND).await;
+    assert_eq!(cluster.committed(0), 1);
 }
 
 async fn a_client_waits_for_a_batch_that_the_application_holds<C: Kind>() {

@@ -1,8 +1,9 @@
 //! Processing messages with a function of the application, for all kinds of consumer.
 
+pub(super) mod call;
 pub(super) mod context;
 pub(super) mod error;
 pub(super) mod message_log;
-pub(super) mod process;
 pub(super) mod report;
+pub(super) mod supervisor;
 pub(super) mod tasks;

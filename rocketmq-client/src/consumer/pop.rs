@@ -51,8 +51,8 @@ use super::{
     error::ReceiveError,
     handler::{
         context::HandlerContext,
-        process::Supervisor,
         report::{ConsumerReport, ConsumerShutdownReport, Counters},
+        supervisor::Supervisor,
     },
     message_stream::MessageStream,
     monitor::Monitor,
@@ -175,7 +175,7 @@ impl ConsumerBuilder {
         let namespace = client.routes.namespace();
         let names = (namespace.qualify(group).into(), namespace.qualify(topic).into());
         Settler {
-            observer: ConsumerObserver::new(topic, group),
+            observer: ConsumerObserver::new(topic, group, client.propagation.span_level()),
             acks: Arc::new(ack_queues::AckQueues::new(client.transport.clone(), client.tasks.clone(), names)),
             log: Arc::clone(&context.log),
             retries: RetrySender::new(Arc::clone(client), Arc::clone(group)).timeout(self.ack_timeout),

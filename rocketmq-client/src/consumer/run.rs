@@ -2,20 +2,21 @@
 
 use std::{
     fmt,
+    future::poll_fn,
     num::NonZeroUsize,
-    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::Arc,
+    task::{Poll, Waker},
 };
 
-use futures_util::FutureExt;
-use tokio::task::coop::consume_budget;
+use tokio::{task::coop::consume_budget, time::Instant};
 
 use super::{
     error::ReceiveError,
     handler::{
-        process::{Supervisor, handle},
+        call::{self, Call, Deliveries, HandlerFuture},
         report::{ConsumerReport, Counters},
-        tasks::{Handler, HandlerTasks},
+        supervisor::Supervisor,
+        tasks::{HandlerTasks, Start, is_quick},
     },
     source::{BatchLimit, DeliverySource, Receiver, next_batch},
 };
@@ -34,12 +35,9 @@ where
     let mut run = Run::new(source, concurrency);
     loop {
         run.wait_for_room().await;
-        let handler = match source.next(Receiver::Handler).await {
+        match source.next(Receiver::Handler).await {
             Ok(delivery) => run.call([delivery], |messages| process(ReceivedMessage::clone(&messages[0]))),
             Err(error) => return run.end(error).await,
-        };
-        if let Some(handler) = handler {
-            run.tasks.start(handler).await;
         }
     }
 }
@@ -58,33 +56,37 @@ where
     let mut run = Run::new(source, concurrency);
     loop {
         run.wait_for_room().await;
-        let handler = match next_batch(source, Receiver::Handler, limit).await {
+        match next_batch(source, Receiver::Handler, limit).await {
             Ok(batch) => {
                 run.call(batch, |batch| process(batch.iter().map(|it| ReceivedMessage::clone(it)).collect()))
             }
             Err(error) => return run.end(error).await,
-        };
-        if let Some(handler) = handler {
-            run.tasks.start(handler).await;
         }
     }
 }
 
 /// The handlers of one call. Its drop stops them.
-struct Run<'a, S> {
+struct Run<'a, S, F> {
     source: &'a S,
     concurrency: NonZeroUsize,
     counters: Counters,
     tasks: HandlerTasks,
+    /// The memory of the last future that needed no task.
+    spare: Option<HandlerFuture<F>>,
 }
 
-impl<'a, S: DeliverySource> Run<'a, S> {
+impl<'a, S: DeliverySource, F, E> Run<'a, S, F>
+where
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: fmt::Display + Send + 'static,
+{
     fn new(source: &'a S, concurrency: NonZeroUsize) -> Self {
         Self {
             source,
             concurrency,
             counters: source.supervisor().counters().of_run(),
             tasks: HandlerTasks::new(),
+            spare: None,
         }
     }
 
@@ -93,30 +95,40 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         self.tasks.fewer_than(self.concurrency.get()).await;
     }
 
-    /// Calls the function of the application, and returns all that remains to be done for `deliveries`. `None` if no handler may begin.
-    fn call<D, F, E>(&mut self, deliveries: D, process: impl FnOnce(&[S::Delivery]) -> F) -> Option<Handler>
-    where
-        D: AsRef<[S::Delivery]>
-            + IntoIterator<Item = S::Delivery, IntoIter: ExactSizeIterator + Send>
-            + Send
-            + 'static,
-        F: Future<Output = Result<(), E>> + Send + 'static,
-        E: fmt::Display + Send + 'static,
-    {
+    /// Calls the function of the application, unless no handler may begin. After many quick futures, polls this one here, and gives it a task
+    /// only if something is left to wait for.
+    fn call(&mut self, deliveries: impl Deliveries<S::Delivery>, process: impl FnOnce(&[S::Delivery]) -> F) {
         let (supervisor, messages) = (self.source.supervisor(), deliveries.as_ref());
         // A shutdown either sees this token, or has begun before the admission.
         let admitted = supervisor.handlers().token();
-        if !supervisor.admit(messages) {
-            return None;
-        }
+        let Some(first) = messages.first().filter(|_| supervisor.admit(messages)) else { return };
         messages.iter().for_each(|delivery| supervisor.context(delivery).operations.consumed());
-        let counted = self.counters.begin_processing(messages.len());
-        let sender = supervisor.context(messages.first()?).propagation.extract(messages);
-        let processed = catch_unwind(AssertUnwindSafe(|| sender.in_scope(|| process(messages))));
-        // A panic of the function counts as one of its future.
-        let processed = async { processed.unwrap_or_else(|panic| resume_unwind(panic)).await };
-        let handled = handle(Arc::clone(supervisor), deliveries, processed, counted, self.tasks.next_start());
-        Some(self.tasks.boxed(handled.map(move |()| drop(admitted))))
+        let in_progress = self.counters.begin_processing(messages.len());
+        let call = Call::new(supervisor.context(first), messages, self.spare.take(), || process(messages));
+        if self.tasks.next_start() == Start::InTask {
+            let supervisor = Arc::clone(supervisor);
+            return self.tasks.spawn(admitted, async move {
+                let (waker, began) = (poll_fn(|cx| Poll::Ready(cx.waker().clone())).await, Instant::now());
+                let begun = call.begin(&*supervisor, deliveries.as_ref(), Start::InTask, &waker);
+                let was_quick = begun.only_needs_ack(&*supervisor, deliveries.as_ref()) && is_quick(began);
+                begun.finish(&*supervisor, deliveries, in_progress).await;
+                was_quick
+            });
+        }
+        // A future that waits gets its waker from its task, which polls it again at once.
+        let (begun, was_quick) =
+            self.tasks.sampled(|| call.begin(&**supervisor, messages, Start::AtOnce, Waker::noop()));
+        if begun.only_needs_ack(&**supervisor, messages) {
+            self.tasks.count(was_quick);
+            self.spare = begun.spare;
+            return call::ack(&**supervisor, deliveries, in_progress);
+        }
+        self.tasks.count(false);
+        let supervisor = Arc::clone(supervisor);
+        self.tasks.spawn(admitted, async move {
+            begun.finish(&*supervisor, deliveries, in_progress).await;
+            false
+        });
     }
 
     async fn end(mut self, cause: ReceiveError) -> Result<ConsumerReport, ReceiveError> {

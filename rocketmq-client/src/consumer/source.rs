@@ -5,7 +5,7 @@ use std::{mem, num::NonZeroUsize, ops::Deref, sync::Arc, time::Duration};
 use tokio::{sync::futures::Notified, task::coop::consume_budget, time::Instant};
 use tracing::{Instrument, Span};
 
-use super::{error::ReceiveError, handler::process::Supervisor};
+use super::{error::ReceiveError, handler::supervisor::Supervisor};
 use crate::{
     message::received::ReceivedMessage,
     observe::{ConsumerObserver, ConsumerOperation},

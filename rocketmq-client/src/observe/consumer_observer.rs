@@ -1,6 +1,6 @@
 //! The operations of one consumer, as operators see them.
 
-use std::{sync::Arc, thread};
+use std::{mem, sync::Arc, thread};
 
 use tracing::{Level, Span};
 
@@ -22,6 +22,8 @@ pub(crate) struct ConsumerObserver(Arc<ObservedConsumer>);
 struct ObservedConsumer {
     topic: Arc<str>,
     group: Arc<str>,
+    /// The level of the spans of handlers.
+    process_level: Level,
     metrics: ConsumerMetrics,
 }
 
@@ -35,7 +37,7 @@ pub(crate) struct ObservedOperation<'a> {
     stopwatch: Stopwatch,
 }
 
-/// An operation that goes on without a future.
+/// An operation that does not borrow its observer.
 #[derive(Debug)]
 pub(crate) struct DetachedOperation {
     operation: ConsumerOperation,
@@ -44,37 +46,22 @@ pub(crate) struct DetachedOperation {
 }
 
 impl ConsumerObserver {
-    pub(crate) fn new(topic: &Arc<str>, group: &Arc<str>) -> Self {
+    pub(crate) fn new(topic: &Arc<str>, group: &Arc<str>, process_level: Level) -> Self {
         let (topic, group) = (Arc::clone(topic), Arc::clone(group));
         let metrics = ConsumerMetrics::new(Arc::clone(&topic), Arc::clone(&group));
-        Self(Arc::new(ObservedConsumer { topic, group, metrics }))
+        Self(Arc::new(ObservedConsumer { topic, group, process_level, metrics }))
     }
 
     /// Begins an operation, for `message` if it is known.
+    #[inline]
     pub(crate) fn begin(
         &self,
         operation: ConsumerOperation,
         message: Option<&ReceivedMessage>,
     ) -> ObservedOperation<'_> {
-        let span = span::consumer(operation, &self.0.topic, &self.0.group, message);
-        ObservedOperation { observer: self, operation, span, stopwatch: self.0.metrics.start(operation) }
-    }
-
-    /// Begins the call of a handler with a span at the level `INFO`, which the usual filters keep in a trace.
-    pub(crate) fn begin_traced(&self, message: Option<&ReceivedMessage>) -> ObservedOperation<'_> {
-        let operation = ConsumerOperation::Process;
-        let span = span::process(Level::INFO, &self.0.topic, Some(&self.0.group), message);
-        ObservedOperation { observer: self, operation, span, stopwatch: self.0.metrics.start(operation) }
-    }
-
-    /// Begins an operation that is [resumed](Self::resume) for its end.
-    pub(crate) fn begin_detached(
-        &self,
-        operation: ConsumerOperation,
-        message: &ReceivedMessage,
-    ) -> DetachedOperation {
-        let span = span::consumer(operation, &self.0.topic, &self.0.group, Some(message));
-        DetachedOperation { operation, span, stopwatch: self.0.metrics.start(operation) }
+        let ObservedConsumer { topic, group, process_level, metrics } = &*self.0;
+        let span = span::consumer(operation, *process_level, (topic, group), message);
+        ObservedOperation { observer: self, operation, span, stopwatch: metrics.start(operation) }
     }
 
     pub(crate) fn resume(&self, detached: DetachedOperation) -> ObservedOperation<'_> {
@@ -92,6 +79,12 @@ impl ObservedOperation<'_> {
     /// Adds the message to the span of an operation that has begun without it.
     pub(crate) fn add_message(&self, message: &ReceivedMessage) {
         span::add_message(&self.span, message);
+    }
+
+    /// Lets the operation outlive this borrow. It is [resumed](ConsumerObserver::resume) for its end.
+    pub(crate) fn detach(mut self) -> DetachedOperation {
+        let span = mem::replace(&mut self.span, Span::none());
+        DetachedOperation { operation: self.operation, span, stopwatch: self.stopwatch }
     }
 
     /// Ends the operation with its result.

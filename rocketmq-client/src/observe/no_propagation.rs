@@ -1,6 +1,6 @@
 //! Stands in for `propagation` without the feature `opentelemetry`.
 
-use tracing::Span;
+use tracing::{Level, Span};
 
 use crate::message::Message;
 
@@ -10,6 +10,10 @@ pub(crate) struct Propagation {}
 impl Propagation {
     pub(crate) const fn is_on(self) -> bool {
         false
+    }
+
+    pub(crate) const fn span_level(self) -> Level {
+        Level::DEBUG
     }
 
     pub(crate) const fn inject(self, _: &mut [Message]) {}

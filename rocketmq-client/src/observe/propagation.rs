@@ -28,6 +28,11 @@ impl Propagation {
         self.is_on
     }
 
+    /// The level of the spans of sends and handlers. The usual filters keep `INFO` in a trace.
+    pub(crate) const fn span_level(self) -> Level {
+        if self.is_on { Level::INFO } else { Level::DEBUG }
+    }
+
     /// Adds the current context to `messages`.
     pub(crate) fn inject(self, messages: &mut [Message]) {
         if self.is_on {
@@ -78,6 +83,7 @@ impl SenderContext {
     }
 
     /// Calls `function`. The spans that it creates are in the trace, even if a filter has disabled those of the client.
+    #[inline]
     pub(crate) fn in_scope<T>(&self, function: impl FnOnce() -> T) -> T {
         let _attached = self.0.as_ref().map(|context| Context::clone(context).attach());
         function()

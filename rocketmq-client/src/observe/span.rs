@@ -69,11 +69,11 @@ pub(super) fn process(
     span
 }
 
-/// The span of an operation of a consumer, with the `message` that it is for.
+/// The span of an operation of a consumer, with the `message` that it is for. That of a handler has `process_level`.
 pub(super) fn consumer(
     operation: ConsumerOperation,
-    topic: &str,
-    group: &str,
+    process_level: Level,
+    (topic, group): (&str, &str),
     message: Option<&ReceivedMessage>,
 ) -> Span {
     let name = operation.name();
@@ -81,7 +81,7 @@ pub(super) fn consumer(
         ConsumerOperation::Receive => {
             span!("receive", "client", name, topic, messaging.consumer.group.name = group)
         }
-        ConsumerOperation::Process => return process(Level::DEBUG, topic, Some(group), message),
+        ConsumerOperation::Process => return process(process_level, topic, Some(group), message),
         ConsumerOperation::Ack | ConsumerOperation::RetryAfter | ConsumerOperation::Extend => {
             span!("settle", "client", name, topic, messaging.consumer.group.name = group)
         }

@@ -22,7 +22,7 @@ pub(crate) use self::{
     backlog::{BatchKeys, Content, Entry},
     lease::{LOCK_LIFE, Lease},
     queue::{Epoch, Phase, PullStart, Pulled, QueueId, QueueState, StoredMessage, Ticket},
-    signals::{BrokerSignals, QueueSignals, Signal},
+    signals::{BrokerSignals, DueSignals, QueueSignals, Signal},
 };
 use crate::{
     consumer::{
@@ -52,8 +52,7 @@ pub(crate) struct Buffer {
     is_closed: bool,
     /// The queues that were removed after the close.
     removed: CommitCounts,
-    /// To be sent once the lock is released.
-    signals: Vec<(Arc<QueueSignals>, Signal)>,
+    signals: DueSignals,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +108,7 @@ impl Buffer {
             moves: BTreeMap::new(),
             is_closed: false,
             removed: CommitCounts::default(),
-            signals: Vec::new(),
+            signals: DueSignals::default(),
         }
     }
 
@@ -204,7 +203,7 @@ impl Buffer {
             queue.signal(Signal::Demand);
         }
         if !queue.due.is_empty() {
-            self.signals.extend(queue.due.drain(..).map(|signal| (Arc::clone(&queue.signals), signal)));
+            self.signals.0.extend(queue.due.drain(..).map(|signal| (Arc::clone(&queue.signals), signal)));
         }
         Some(output)
     }
@@ -215,7 +214,7 @@ impl Buffer {
         }
     }
 
-    pub(crate) fn take_signals(&mut self) -> Vec<(Arc<QueueSignals>, Signal)> {
+    pub(crate) fn take_signals(&mut self) -> DueSignals {
         mem::take(&mut self.signals)
     }
 

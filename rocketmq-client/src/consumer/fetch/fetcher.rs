@@ -277,7 +277,7 @@ impl Window<Buffer> {
     /// Changes the buffer, and then sends its signals.
     pub(super) fn apply<T>(&self, change: impl FnOnce(&mut Buffer) -> T) -> T {
         let (output, signals) = self.update(|buffer| (change(buffer), buffer.take_signals()));
-        signals.into_iter().for_each(|(queue, signal)| queue.send(signal));
+        signals.send();
         output
     }
 

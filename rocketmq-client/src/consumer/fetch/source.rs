@@ -25,8 +25,8 @@ use crate::{
         error::ReceiveError,
         handler::{
             context::HandlerContext,
-            process::{Processed, Supervisor},
             report::{Counters, Handled, InProgress},
+            supervisor::{Processed, Supervisor},
             tasks::Start,
         },
         source::{Batch, DeliverySource, Receiver},
@@ -148,7 +148,7 @@ impl Fetcher {
 
     fn take<T>(&self, now: Instant, take: impl FnOnce(&mut Buffer) -> T) -> T {
         let (output, signals) = self.window.take(now, |buffer| (take(buffer), buffer.take_signals()));
-        signals.into_iter().for_each(|(queue, signal)| queue.send(signal));
+        signals.send();
         output
     }
 
@@ -237,14 +237,14 @@ impl Supervisor for Fetcher {
         }
     }
 
+    fn ack(&self, delivery: Fetched, mut in_progress: InProgress) {
+        in_progress.outcome = Some(if delivery.ack() { Handled::Acked } else { Handled::Unconfirmed });
+    }
+
     async fn conclude(&self, delivery: Fetched, processed: &Processed, mut in_progress: InProgress) {
         let failure = match processed {
             None => return,
-            Some(Ok(())) => {
-                in_progress.outcome =
-                    Some(if delivery.ack() { Handled::Acked } else { Handled::Unconfirmed });
-                return;
-            }
+            Some(Ok(())) => return self.ack(delivery, in_progress),
             Some(Err(failure)) => failure,
         };
         in_progress.outcome = Some(Handled::Failed);

@@ -133,7 +133,7 @@ impl Delivery {
         let (acks, record) = (Arc::clone(&self.settler.acks), self.lease.record.clone());
         let deadline = RequestDeadline::after(self.settler.timeout);
         let handle = self.lease.is_independent().then(|| record.outcome().0);
-        let observed = self.settler.observer.begin_detached(ConsumerOperation::Ack, &self.message);
+        let observed = self.settler.observer.begin(ConsumerOperation::Ack, Some(&self.message)).detach();
         self.settler.state.background_acks.begin(self.body().len());
         let ack = BackgroundAck { delivery: self, handler, observed: Some(observed), deadline };
         match handle {

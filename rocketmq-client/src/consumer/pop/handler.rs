@@ -10,8 +10,8 @@ use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poll::Poller
 use crate::consumer::{
     handler::{
         context::HandlerContext,
-        process::{HandlerFailure, PANICKED, Processed, Supervisor},
         report::{Counters, Handled, InProgress},
+        supervisor::{HandlerFailure, PANICKED, Processed, Supervisor},
         tasks::Start,
     },
     retry::RetryPolicy,
@@ -84,11 +84,19 @@ impl Supervisor for Handlers {
         }
     }
 
+    fn acks_at_once(&self, delivery: &Delivery) -> bool {
+        delivery.lease().is_independent()
+    }
+
+    fn ack(&self, delivery: Delivery, in_progress: InProgress) {
+        delivery.ack_for(Some(in_progress.acking()));
+    }
+
     /// If no more time is left, the message is returned to its broker.
     async fn conclude(&self, delivery: Delivery, processed: &Processed, mut in_progress: InProgress) {
         let Some(result) = processed else { return self.poller.settle(delivery.lease(), Outcome::Release) };
-        if result.is_ok() && delivery.lease().is_independent() {
-            return delivery.ack_for(Some(in_progress.acking()));
+        if result.is_ok() && self.acks_at_once(&delivery) {
+            return self.ack(delivery, in_progress);
         }
         in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
         tokio::select! {

@@ -45,8 +45,20 @@ pub(crate) struct BrokerSignals {
     pub(crate) progress: Notify,
 }
 
+/// The signals to send once the lock is released.
+#[derive(Debug, Default)]
+#[must_use]
+pub(crate) struct DueSignals(pub(super) Vec<(Arc<QueueSignals>, Signal)>);
+
+impl DueSignals {
+    #[inline]
+    pub(crate) fn send(self) {
+        self.0.iter().for_each(|(queue, signal)| queue.send(*signal));
+    }
+}
+
 impl QueueSignals {
-    pub(crate) fn send(&self, signal: Signal) {
+    fn send(&self, signal: Signal) {
         match signal {
             Signal::Changed => self.changed.notify_waiters(),
             Signal::Demand => self.demand.notify_one(),

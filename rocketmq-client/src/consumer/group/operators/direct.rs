@@ -17,7 +17,7 @@ use crate::{
             fetcher::Queue,
         },
         group::member::Member,
-        handler::process::PANICKED,
+        handler::supervisor::PANICKED,
     },
     message::received::ReceivedMessage,
     protocol::admin::consume_directly::{ConsumeResult, ConsumedDirectly},

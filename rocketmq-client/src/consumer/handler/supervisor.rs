@@ -1,12 +1,7 @@
-//! One call of a handler, from its start to the outcome of its messages.
+//! What a kind of consumer does for its handlers, and how a handler can end.
 
-use std::{any::Any, fmt, ops::Deref, panic::AssertUnwindSafe, pin::pin, sync::Arc};
+use std::{any::Any, fmt, ops::Deref};
 
-use futures_util::{
-    FutureExt,
-    future::{join_all, poll_immediate},
-};
-use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use super::{
@@ -44,6 +39,14 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
         process: impl Future<Output = T> + Send,
     ) -> impl Future<Output = Option<T>> + Send;
 
+    /// Whether [`ack`](Self::ack) is all that a processed message needs.
+    fn acks_at_once(&self, _delivery: &Self::Delivery) -> bool {
+        true
+    }
+
+    /// Acks a message without waiting, and counts its outcome.
+    fn ack(&self, delivery: Self::Delivery, in_progress: InProgress);
+
     /// Settles a message, and counts its outcome.
     fn conclude(
         &self,
@@ -70,7 +73,7 @@ pub(crate) enum HandlerFailure {
 }
 
 impl HandlerFailure {
-    fn new<E: fmt::Display + 'static>(error: E) -> Self {
+    pub(super) fn new<E: fmt::Display + 'static>(error: E) -> Self {
         let action = match (&error as &dyn Any).downcast_ref::<HandlerError>() {
             Some(error) => error.action(),
             None => as_error(&error).map_or_else(|| choice_in(&error), choice_in_chain),
@@ -91,52 +94,6 @@ impl HandlerFailure {
             Self::Panic => FailureAction::Retry,
         }
     }
-}
-
-/// Processes one message or a batch with `process`, settles each and counts its outcome.
-pub(crate) async fn handle<S: Supervisor, E: fmt::Display + Send + 'static>(
-    supervisor: Arc<S>,
-    deliveries: impl AsRef<[S::Delivery]> + IntoIterator<Item = S::Delivery, IntoIter: ExactSizeIterator>,
-    process: impl Future<Output = Result<(), E>> + Send,
-    mut in_progress: InProgress,
-    start: Start,
-) {
-    // A panic of a hook around the handler counts as one of the handler.
-    let processed =
-        AssertUnwindSafe(call(&*supervisor, deliveries.as_ref(), process, start)).catch_unwind().await;
-    let processed = processed.unwrap_or(Some(Err(HandlerFailure::Panic)));
-    let mut deliveries = deliveries.into_iter();
-    if deliveries.len() > 1 {
-        // Together, so that their acks share requests.
-        let all = deliveries.map(|delivery| supervisor.conclude(delivery, &processed, in_progress.split()));
-        Box::pin(join_all(Vec::from_iter(all))).await;
-    } else if let Some(delivery) = deliveries.next() {
-        supervisor.conclude(delivery, &processed, in_progress).await;
-    }
-}
-
-async fn call<S: Supervisor, E: fmt::Display + Send + 'static>(
-    supervisor: &S,
-    deliveries: &[S::Delivery],
-    process: impl Future<Output = Result<(), E>> + Send,
-    start: Start,
-) -> Processed {
-    let context = supervisor.context(deliveries.first().filter(|_| supervisor.may_begin(deliveries, start))?);
-    // Pinned here, because the task would otherwise have room for a copy in each wrapper.
-    let mut observed = pin!(context.observe(deliveries, process));
-    // A handler that does not wait needs no timer.
-    if let Some(result) = poll_immediate(&mut observed).await {
-        return Some(result.map_err(HandlerFailure::new));
-    }
-    // Boxed, so that the future of each message, which is moved several times, is small.
-    let supervised = Box::pin(supervisor.supervise(deliveries, timeout(context.timeout, observed)));
-    Some(match supervised.await? {
-        Ok(result) => result.map_err(HandlerFailure::new),
-        Err(_) => {
-            let reason = format!("it was stopped after the process_timeout of {:?}", context.timeout);
-            Err(HandlerFailure::Error(reason, FailureAction::Retry))
-        }
-    })
 }
 
 pub(crate) const PANICKED: &str = "the handler has panicked";
