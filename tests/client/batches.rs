@@ -41,6 +41,26 @@ async fn each_request_has_a_receipt_for_its_part_of_the_list() {
     }
 }
 
+#[tokio::test]
+async fn messages_that_before_send_enlarges_still_fit_their_requests() {
+    steady_clock();
+    let broker = EmbeddedBroker::builder().topic("orders", 1).start().await.unwrap();
+    let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).max_message_size(2_000);
+    let producer = producer.before_send(|message| {
+        assert_eq!(message.property("origin"), None, "it is called once");
+        message.set_property("origin", "x".repeat(300)).unwrap();
+    });
+    let sent =
+        producer.build().unwrap().send_batches(&messages(25), limits(10), SendOptions::default()).await;
+    let mut next = 0;
+    for sent in sent.unwrap() {
+        assert_eq!((sent.result.unwrap().queue_offset(), sent.messages.start), (next as i64, next));
+        next = sent.messages.end;
+    }
+    let bodies = Vec::from_iter(broker.stored("orders").into_iter().map(|stored| stored.body));
+    assert_eq!((next, bodies), (25, Vec::from_iter(messages(25).iter().map(|it| it.body().clone()))));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_failed_request_has_its_own_certainty_and_does_not_end_the_others() {
     let network = Network::default();

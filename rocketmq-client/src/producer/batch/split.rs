@@ -100,15 +100,23 @@ async fn send_batches(
     limits: BatchLimits,
     options: SendOptions,
 ) -> Result<Vec<SentBatch>, SendError> {
-    let added_bytes = producer.client.propagation.added_bytes();
-    let requests = match split(messages, limits, producer.settings.max_message_size, added_bytes) {
+    let (max_size, added_bytes) =
+        (producer.settings.max_message_size, producer.client.propagation.added_bytes());
+    let requests = match split(messages, limits, max_size, added_bytes) {
         Ok(requests) => requests,
         Err(error) => return Err(SendState::refuse_batch(producer, messages, options, error)),
     };
     let mut sent = Vec::with_capacity(requests.len());
     for range in requests {
-        let result = send_batch(producer, &messages[range.clone()], options.clone()).await;
-        sent.push(SentBatch { messages: range, result });
+        let original = &messages[range.clone()];
+        let (ObservedSend { span, .. }, prepared) = prepare(producer, original);
+        // `before_send` may have enlarged the messages. If it has made one invalid, the request fails with that error.
+        let parts = producer.before_send.as_ref().and_then(|_| split(&prepared, limits, max_size, 0).ok());
+        for part in parts.unwrap_or_else(|| Vec::from_iter(Some(0..original.len()))) {
+            let observed = ObservedSend::in_span(producer, &original[part.clone()], span.clone());
+            let result = send_prepared(observed, &prepared[part.clone()], options.clone()).await;
+            sent.push(SentBatch { messages: range.start + part.start..range.start + part.end, result });
+        }
     }
     Ok(sent)
 }
@@ -147,13 +155,28 @@ pub(crate) async fn send_batch(
     messages: &[Message],
     options: SendOptions,
 ) -> Result<BatchReceipt, SendError> {
-    let observed = ObservedSend::begin(producer, messages);
-    let mut messages = Cow::Borrowed(messages);
+    let (observed, prepared) = prepare(producer, messages);
+    send_prepared(observed, &prepared, options).await
+}
+
+/// Begins the send of `messages`, and returns them as they are to be sent.
+fn prepare<'a>(
+    producer: &'a ProducerState,
+    messages: &'a [Message],
+) -> (ObservedSend<'a>, Cow<'a, [Message]>) {
+    let (observed, mut messages) = (ObservedSend::begin(producer, messages), Cow::Borrowed(messages));
     if producer.changes_messages() {
         observed.prepare(messages.to_mut());
     }
-    let sending = deliver_batch(producer, &messages, options);
-    let result = sending.instrument(observed.span.clone()).await;
+    (observed, messages)
+}
+
+async fn send_prepared(
+    observed: ObservedSend<'_>,
+    messages: &[Message],
+    options: SendOptions,
+) -> Result<BatchReceipt, SendError> {
+    let result = deliver_batch(observed.producer, messages, options).instrument(observed.span.clone()).await;
     observed.end(&result);
     result
 }

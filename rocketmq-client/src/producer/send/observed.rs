@@ -52,7 +52,7 @@ impl ProducerState {
 
 /// A send that has begun.
 pub(crate) struct ObservedSend<'p> {
-    producer: &'p ProducerState,
+    pub(crate) producer: &'p ProducerState,
     messages: usize,
     /// The messages, if they are recorded in a trace topic.
     traced: Option<(Arc<MessageTrace>, Vec<Message>)>,
@@ -62,7 +62,7 @@ pub(crate) struct ObservedSend<'p> {
 
 impl<'p> ObservedSend<'p> {
     pub(crate) fn begin(producer: &'p ProducerState, messages: &[Message]) -> Self {
-        let level = if producer.client.propagation.is_on() { Level::INFO } else { Level::DEBUG };
+        let level = producer.client.propagation.span_level();
         let span = match messages {
             [first, ..] if level == Level::INFO || span::is_enabled() => {
                 let bytes = messages.iter().map(|message| message.body().len()).sum();
@@ -78,7 +78,8 @@ impl<'p> ObservedSend<'p> {
         Self::in_span(producer, slice::from_ref(message), span)
     }
 
-    fn in_span(producer: &'p ProducerState, messages: &[Message], span: Span) -> Self {
+    /// The same for several messages.
+    pub(crate) fn in_span(producer: &'p ProducerState, messages: &[Message], span: Span) -> Self {
         let traces = |trace: &&Arc<MessageTrace>| messages.iter().all(|it| trace.includes(it.topic()));
         let trace = producer.client.trace.as_ref().filter(traces);
         let traced = trace.map(|trace| (Arc::clone(trace), messages.to_vec()));
