@@ -29,7 +29,7 @@ pub(crate) enum Part {
     Heap,
     /// The transport with few and with many pending requests.
     Pending,
-    /// The transport and `raw-full`, both at half of the rate of the transport in [`Part::Transports`].
+    /// The transport and `raw-full`, each at half of the full rate that it has reached just before.
     HalfLoad,
     /// The transport and the bare pipe, each in plain text and over TLS.
     Tls,
@@ -162,7 +162,14 @@ impl Comparison {
                 if measurements.iter().filter(|round| round[place].is_none()).count() >= MAX_FAILURES {
                     return None;
                 }
-                let measured = self.with_options(server, client, rate, |options| client.run(jvms, options));
+                let mut run =
+                    |rate| self.with_options(server, client, rate, |options| client.run(jvms, options));
+                let measured = match self.part {
+                    Part::HalfLoad => {
+                        run(None).and_then(|full| run(Some(full.requests * 1_000_000_000 / full.wall_ns / 2)))
+                    }
+                    _ => run(rate),
+                };
                 measured.map_err(|error| report(client, error)).ok()
             });
             measurements.push(round.collect());

@@ -37,7 +37,7 @@ pub(crate) fn transport(all: &[Rounds], operations: &[CodecOperation]) -> String
     sections([
         ("Summary", summary(all.iter().filter(|rounds| rounds.load == MOST), &headlines)),
         ("How cost grows", part(all, Part::Transports, &process, &ratios)),
-        ("At half of the transport's full rate", noted(HALF_LOAD, part(all, Part::HalfLoad, &TIMES, &[]))),
+        ("At half of the full rate", noted(HALF_LOAD, part(all, Part::HalfLoad, &TIMES, &[]))),
         ("Heap of pending requests", part(all, Part::Heap, &[metric::HEAP], &[])),
         ("Requests beside pending ones", part(all, Part::Pending, &TIMES, &[])),
         ("Counts", part(all, Part::Counts, &[metric::WRITES, metric::ALLOCATIONS], &[])),
@@ -245,7 +245,7 @@ const PROCESS: [Metric; 4] = [metric::START, metric::THREADS, metric::PEAK_MEMOR
 const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](../performance.md#reading-the-figures), and [the clients and the method](../../tests/bench/README.md).
 Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.
 ";
-const HALF_LOAD: &str = "Both clients have the same rate. Times are taken from when a request was due, and include the wait for one of the 256 callers; the pacing itself adds up to 0.2 ms to each.";
+const HALF_LOAD: &str = "Each client gets half of the rate that it has reached just before. Times are taken from when a request was due, and include the wait for one of the 256 callers; the pacing itself adds up to 0.2 ms to each.";
 const ORDERED: &str = "1,000 sharding keys in 4 queues. Java keeps the order with one thread per queue that sends synchronously, so it has 4 messages in flight.";
 const TRANSACTIONS: &str =
     "`Transaction::commit` waits for the broker's response. Java sends its commit one-way.";

@@ -13,7 +13,7 @@ use crate::{
     Load, Result, admin,
     clients::call_future_bytes,
     codec,
-    comparison::{ComparedClient, Comparison, Part, Rounds, find},
+    comparison::{ComparedClient, Comparison, Part, Rounds},
     foreign::{self, Foreign},
     groups,
     jvm::Jvms,
@@ -253,15 +253,7 @@ impl Suite {
         for mut comparison in comparisons {
             comparison.rounds = comparison.rounds.min(self.options.max_rounds(3));
             self.progress(&format!("{} of {count}: {comparison}", done.len() + 1));
-            let rate = match comparison.part {
-                Part::HalfLoad => {
-                    let full = find(&done, Part::Transports, comparison.load);
-                    let full = full.and_then(|rounds| rounds.metric(targets::OURS, metric::RATE));
-                    Some((full.ok_or("the full rate is not measured")?.median / 2.0) as u64)
-                }
-                Part::Receipts => Some(messages::RATE),
-                _ => None,
-            };
+            let rate = (comparison.part == Part::Receipts).then_some(messages::RATE);
             let server = self.servers.prepare(&comparison)?;
             done.push(comparison.run(server, &mut jvms, rate, &mut self.failures));
         }
