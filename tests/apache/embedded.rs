@@ -1,7 +1,13 @@
 //! Apache's Java clients at the embedded broker.
 
-use rocketmq_client::EmbeddedBroker;
+use std::time::Duration;
+
+use rocketmq_client::{EmbeddedBroker, FaultSite};
 use rocketmq_tests::apache::run_java;
+use rocketmq_transport::{
+    Code,
+    fault::{Fault, RequestFault},
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn java_clients_of_version_five_work_with_the_embedded_broker() {
@@ -17,6 +23,10 @@ async fn java_clients_of_version_four_work_with_the_embedded_broker() {
 async fn assert_served(version: &'static str) {
     let topics = ["sent", "pulled", "polled", "shared", "ordered"];
     let builder = topics.iter().fold(EmbeddedBroker::builder(), |builder, topic| builder.topic(*topic, 1));
+    // As on a busy machine, a heartbeat is still in flight when the push consumer has locked its queue and has to send the next one.
+    let builder = builder
+        .fault(FaultSite::EveryBroker, delay(HEART_BEAT, 700))
+        .fault(FaultSite::EveryBroker, delay(LOCK_BATCH_MQ, 300));
     let broker = builder.start().await.expect("there are free ports");
     let (_, peer) = broker.brokers().next().expect("there is one by default");
     let addresses = [broker.namesrv(), peer].map(|peer| peer.as_str().to_owned());
@@ -32,3 +42,10 @@ async fn assert_served(version: &'static str) {
     assert_eq!((&sent[0].keys[..], &*sent[0].properties["colour"]), (&["k1".into(), "k2".into()][..], "red"));
     assert_eq!((sent[1].sys_flag & 1, &*sent[1].producer_group), (1, "senders"), "the second is compressed");
 }
+
+fn delay(code: Code, millis: u64) -> Fault {
+    Fault::on(code, RequestFault::Delay(Duration::from_millis(millis)))
+}
+
+const HEART_BEAT: Code = Code(34);
+const LOCK_BATCH_MQ: Code = Code(41);

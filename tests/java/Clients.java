@@ -191,7 +191,7 @@ public class Clients {
     }
 
     private void pushConsumerLocksItsQueue() throws Exception {
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("listeners");
+        DefaultMQPushConsumer consumer = new PushConsumer("listeners");
         consumer.setNamesrvAddr(nameServer);
         consumer.setMqClientApiTimeout((int) PATIENCE_MS);
         consumer.setInstanceName("listeners");

@@ -12,7 +12,7 @@ import org.apache.rocketmq.common.message.MessageExt;
  */
 public class GroupMember {
     public static void main(String[] args) throws Exception {
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
+        DefaultMQPushConsumer consumer = new PushConsumer(args[1]);
         consumer.setNamesrvAddr(args[0]);
         // Its id comes first, so that its share does not depend on process ids.
         consumer.setClientIP("0.0.0.0");

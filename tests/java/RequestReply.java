@@ -32,7 +32,7 @@ public class RequestReply {
     private static void replyUntilStopped(DefaultMQProducer producer, String nameServer, String topic)
         throws Exception {
         CountDownLatch stopped = new CountDownLatch(1);
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("java-repliers");
+        DefaultMQPushConsumer consumer = new PushConsumer("java-repliers");
         consumer.setNamesrvAddr(nameServer);
         consumer.setMqClientApiTimeout(PATIENCE_MS);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);

@@ -4,7 +4,6 @@ import org.apache.rocketmq.acl.common.AclClientRPCHook;
 import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
-import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.MessageSelector;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
@@ -109,7 +108,7 @@ public class Requests {
     }
 
     private static void sql(String nameServer) throws Exception {
-        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-sql"));
+        var consumer = at(nameServer, new PushConsumer(NAME + "-sql"));
         consumer.subscribe(NAME, MessageSelector.bySql("colour == 'red'"));
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> null);
         try {
@@ -123,7 +122,7 @@ public class Requests {
     private static void reply(String nameServer) throws Exception {
         var producer = at(nameServer, new DefaultMQProducer(NAME));
         producer.start();
-        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-reply"));
+        var consumer = at(nameServer, new PushConsumer(NAME + "-reply"));
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(NAME, "request");
         consumer.registerMessageListener((MessageListenerConcurrently) (requests, context) -> {
@@ -141,7 +140,7 @@ public class Requests {
     }
 
     private static void member(String nameServer) throws Exception {
-        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-member"));
+        var consumer = at(nameServer, new PushConsumer(NAME + "-member"));
         consumer.subscribe(NAME, "paid || sent");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             if (messages.get(0).getReconsumeTimes() == 0) {
@@ -164,7 +163,7 @@ public class Requests {
     }
 
     private static void orderly(String nameServer) throws Exception {
-        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-member"));
+        var consumer = at(nameServer, new PushConsumer(NAME + "-member"));
         consumer.subscribe(NAME, "paid || sent");
         consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> ConsumeOrderlyStatus.SUCCESS);
         consumer.start();

@@ -4,7 +4,6 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import org.apache.rocketmq.client.consumer.AckCallback;
 import org.apache.rocketmq.client.consumer.AckResult;
-import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.impl.MQClientManager;
@@ -56,7 +55,7 @@ public class RequestsOfFive {
 
         var settled = new Settled();
         var received = new LinkedBlockingQueue<MessageExt>();
-        var consumer = new DefaultMQPushConsumer(group, settled);
+        var consumer = new PushConsumer(group, settled);
         consumer.setNamesrvAddr(nameServer);
         consumer.setMqClientApiTimeout(PATIENCE_MS);
         consumer.setClientRebalance(false);
@@ -81,7 +80,7 @@ public class RequestsOfFive {
     private static void checks(String nameServer) throws Exception {
         String group = NAME + "-checks";
         var received = new Semaphore(0);
-        var consumer = new DefaultMQPushConsumer(group);
+        var consumer = new PushConsumer(group);
         consumer.setNamesrvAddr(nameServer);
         consumer.setMqClientApiTimeout(PATIENCE_MS);
         consumer.setClientRebalance(false);

@@ -56,8 +56,8 @@ pub(crate) fn members() -> Result<ClientProgram> {
 /// Apache's `mqadmin`, without its shell script.
 pub(crate) fn mqadmin() -> Result<ClientProgram> {
     let home = output().join("mqadmin");
-    let mut arguments = java_program("5.5.0", &sources().join("../java/MqAdmin.java"), &[], &home)?;
-    // Apache's own main class takes the place of that of the tests.
+    let mut arguments = java_program("5.5.0", &sources().join("java/Clocks.java"), &[], &home)?;
+    // Only the options and the class path are needed: Apache's own main class takes the place of ours.
     arguments.pop();
     arguments.push(format!("-Drocketmq.home.dir={}", home.display()));
     arguments.push("org.apache.rocketmq.tools.command.MQAdminStartup".to_owned());
