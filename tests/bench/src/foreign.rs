@@ -1,7 +1,7 @@
 //! Clients of other projects. Those that cannot be built here are left out.
 
 use std::{
-    cell::OnceCell,
+    cell::{OnceCell, RefCell},
     fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -17,11 +17,12 @@ pub(crate) struct Foreign {
     java: OnceCell<Option<ClientProgram>>,
     go: OnceCell<Option<PathBuf>>,
     published: OnceCell<Option<PathBuf>>,
+    failed_builds: RefCell<Vec<&'static str>>,
 }
 
 impl Foreign {
     pub(crate) fn java_only() -> Self {
-        Self { java: OnceCell::new(), go: None.into(), published: None.into() }
+        Self { go: None.into(), ..Self::without_published() }
     }
 
     pub(crate) fn without_published() -> Self {
@@ -31,20 +32,34 @@ impl Foreign {
     /// Apache's Java client. Roles with the same name share a JVM.
     pub(crate) fn java(&self, name: &str, role: &'static str) -> Option<ClientProgram> {
         let mut program =
-            self.java.get_or_init(|| built("Apache's Java client", || java("BenchClient"))).clone()?;
+            self.java.get_or_init(|| self.built("Apache's Java client", || java("BenchClient"))).clone()?;
         (program.name, program.java_role) = (name.to_owned(), Some(role));
         Some(program)
     }
 
     pub(crate) fn go(&self, role: &str) -> Option<ClientProgram> {
-        let path = self.go.get_or_init(|| built("Apache's Go client", go)).as_ref()?;
+        let path = self.go.get_or_init(|| self.built("Apache's Go client", go)).as_ref()?;
         Some(ClientProgram::new("go", path, &[role]))
     }
 
     /// A client of rocketmq-transport or rocketmq-client-rust 1.0.0.
     pub(crate) fn published(&self, name: &str, role: &str) -> Option<ClientProgram> {
-        let path = self.published.get_or_init(|| built("the published crates", published)).as_ref()?;
+        let path = self.published.get_or_init(|| self.built("the published crates", published)).as_ref()?;
         Some(ClientProgram::new(name, path, &[role]))
+    }
+
+    /// The clients that were needed and could not be built.
+    pub(crate) fn failed_builds(self) -> Vec<&'static str> {
+        self.failed_builds.into_inner()
+    }
+
+    fn built<T>(&self, client: &'static str, build: impl FnOnce() -> Result<T>) -> Option<T> {
+        eprintln!("bench: building {client}");
+        let leave_out = |error: &_| {
+            eprintln!("bench: leaving out {client}: {error}");
+            self.failed_builds.borrow_mut().push(client);
+        };
+        build().inspect_err(leave_out).ok()
     }
 }
 
@@ -62,11 +77,6 @@ pub(crate) fn mqadmin() -> Result<ClientProgram> {
     arguments.push(format!("-Drocketmq.home.dir={}", home.display()));
     arguments.push("org.apache.rocketmq.tools.command.MQAdminStartup".to_owned());
     Ok(ClientProgram::new("mqadmin", "java", &Vec::from_iter(arguments.iter().map(String::as_str))))
-}
-
-fn built<T>(client: &str, build: impl FnOnce() -> Result<T>) -> Option<T> {
-    eprintln!("bench: building {client}");
-    build().inspect_err(|error| eprintln!("bench: leaving out {client}: {error}")).ok()
 }
 
 fn published() -> Result<PathBuf> {

@@ -145,14 +145,17 @@ pub(crate) fn run(options: RunOptions) -> Result<()> {
     println!("{all_targets}");
     suite.progress(&format!("the pages and the targets are in {}", folder.canonicalize()?.display()));
     if suite.options.is_full() {
-        publish(&folder, &foreign::root().join("docs/performance"))?;
+        publish(&folder, &foreign::root().join("docs/performance"), &foreign.failed_builds())?;
         suite.progress("the pages are copied to docs/performance");
     }
     suite.finish()
 }
 
-/// Copies all pages and the plot, or nothing if one is missing.
-fn publish(from: &Path, to: &Path) -> Result<()> {
+/// Copies all pages and the plot, or nothing if one is missing or lacks a client that could not be built.
+fn publish(from: &Path, to: &Path, failed_builds: &[&str]) -> Result<()> {
+    if let Some(client) = failed_builds.first() {
+        return Err(format!("the documentation is unchanged, because {client} could not be built").into());
+    }
     if let Some(missing) = published_files().find(|file| !from.join(file).exists()) {
         return Err(format!("the documentation is unchanged, because {missing} is missing").into());
     }
@@ -301,11 +304,14 @@ mod tests {
         let to = from.join("docs");
         fs::create_dir_all(&to).unwrap();
         for file in published_files() {
-            publish(&from, &to).unwrap_err();
+            publish(&from, &to, &[]).unwrap_err();
             assert_eq!(fs::read_dir(&to).unwrap().count(), 0);
             fs::write(from.join(&file), &file).unwrap();
         }
-        publish(&from, &to).unwrap();
+        let refusal = publish(&from, &to, &["a peer"]).unwrap_err().to_string();
+        assert!(refusal.ends_with("a peer could not be built"), "{refusal}");
+        assert_eq!(fs::read_dir(&to).unwrap().count(), 0);
+        publish(&from, &to, &[]).unwrap();
         for page in fs::read_dir(foreign::root().join("docs/performance")).unwrap() {
             let file = page.unwrap().file_name();
             assert_eq!(file, *fs::read_to_string(to.join(&file)).unwrap());
