@@ -134,3 +134,28 @@ async fn a_reset_that_is_pushed_and_also_stored_is_followed_once() {
     cluster.brokers().queue(&queue(0)).committed = Some(2);
     assert_eq!((ack_all(&consumer).await, cluster.committed(0)), (vec![2, 3, 4], 5));
 }
+
+/// The broker stores the offset from before the reset, which the member must not take for another reset.
+#[tokio::test(start_paused = true)]
+async fn a_commit_that_a_reset_has_overtaken_does_not_undo_it() {
+    for is_pushed in [false, true] {
+        let cluster = Cluster::with(1, 3);
+        cluster.brokers().allows_skips = true;
+        let host = cluster.host();
+        let consumer = started(host.member().commit_interval(10 * SECOND)).await;
+        assert_eq!(ack_all(&consumer).await, [0, 1, 2]);
+        let before = commits(&host);
+        host.fail(COMMIT, Fault::Delay(SECOND));
+        assert!(within(10 * SECOND, || commits(&host) > before).await);
+        host.heal();
+
+        cluster.fill(&queue(0), 5);
+        if is_pushed {
+            cluster.brokers().announce_reset(&queue(0), 6);
+        } else {
+            cluster.brokers().store_reset(&queue(0), 6);
+        }
+        sleep(100 * MS).await;
+        assert_eq!((ack_all(&consumer).await, cluster.committed(0)), (vec![6, 7], 8), "pushed: {is_pushed}");
+    }
+}

@@ -55,9 +55,11 @@ impl StoredOffset {
         (self.confirmed, self.is_repeated, self.is_committing) = (None, true, true);
     }
 
-    /// Records that the broker has the offset that was sent last.
-    pub(crate) const fn confirm(&mut self, offset: i64) {
-        (self.confirmed, self.possible) = (Some(offset), 1);
+    /// Records that the broker has stored the offset that was sent last. If a reset was followed meanwhile, the broker has either offset.
+    pub(crate) fn confirm(&mut self, offset: i64) {
+        if self.recent.front() == Some(&offset) {
+            (self.confirmed, self.possible) = (Some(offset), 1);
+        }
     }
 
     /// Makes the offset part of the next commit.

@@ -181,6 +181,20 @@ fn an_offset_is_committed_until_it_is_confirmed_and_again_after_a_doubt_or_a_res
 }
 
 #[test]
+fn after_a_reset_during_a_commit_the_broker_may_have_either_offset() {
+    let mut queue = OneQueue::new(10, true);
+    queue.update(|state| {
+        state.stored.send(12);
+        assert!(state.reset(state.epoch(), 50, Instant::now()));
+        state.stored.confirm(12);
+        assert!(state.stored.is_own(12) && state.stored.is_own(50) && !state.stored.has(12));
+        state.stored.send(50);
+        state.stored.confirm(50);
+        assert!(!state.stored.is_own(12) && state.stored.has(50));
+    });
+}
+
+#[test]
 fn an_offset_that_was_only_read_is_not_repeated_unless_it_is_zero() {
     assert!(!OneQueue::new(10, true).state().stored.is_repeated());
     assert!(OneQueue::new(0, true).state().stored.is_repeated());
