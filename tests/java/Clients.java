@@ -191,7 +191,7 @@ public class Clients {
     }
 
     private void pushConsumerLocksItsQueue() throws Exception {
-        DefaultMQPushConsumer consumer = new PushConsumer("listeners");
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("listeners");
         consumer.setNamesrvAddr(nameServer);
         consumer.setMqClientApiTimeout((int) PATIENCE_MS);
         consumer.setInstanceName("listeners");
@@ -202,7 +202,7 @@ public class Clients {
             heard.addAll(bodies(messages));
             return ConsumeOrderlyStatus.SUCCESS;
         });
-        consumer.start();
+        PushConsumers.start(consumer);
         for (String tag : List.of("x", "z", "y", "x")) {
             producer.send(message("ordered", tag, tag));
         }

@@ -12,7 +12,7 @@ import org.apache.rocketmq.common.message.MessageExt;
  */
 public class GroupMember {
     public static void main(String[] args) throws Exception {
-        DefaultMQPushConsumer consumer = new PushConsumer(args[1]);
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
         consumer.setNamesrvAddr(args[0]);
         // Its id comes first, so that its share does not depend on process ids.
         consumer.setClientIP("0.0.0.0");
@@ -37,7 +37,7 @@ public class GroupMember {
         // Its first assignment renews the version of a subscription, which a heartbeat then takes to the broker.
         var subscription = consumer.getDefaultMQPushConsumerImpl().getSubscriptionInner().get(args[2]);
         long version = subscription.getSubVersion();
-        consumer.start();
+        PushConsumers.start(consumer);
         var instance = consumer.getDefaultMQPushConsumerImpl().getmQClientFactory();
         while (subscription.getSubVersion() == version || !instance.sendHeartbeatToAllBrokerWithLock()) {
             Thread.sleep(50);

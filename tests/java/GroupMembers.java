@@ -51,7 +51,7 @@ public class GroupMembers {
     }
 
     static DefaultMQPushConsumer join(String name, String ip, String[] args) throws Exception {
-        DefaultMQPushConsumer member = new PushConsumer(args[1]);
+        DefaultMQPushConsumer member = new DefaultMQPushConsumer(args[1]);
         member.setNamesrvAddr(args[0]);
         member.setClientIP(ip);
         member.setInstanceName(args[1] + "-" + name);
@@ -71,7 +71,7 @@ public class GroupMembers {
             member.registerMessageListener((MessageListenerOrderly) (messages, context) ->
                 handle(name, messages.get(0)) ? ConsumeOrderlyStatus.SUCCESS : ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT);
         }
-        member.start();
+        PushConsumers.start(member);
         return member;
     }
 

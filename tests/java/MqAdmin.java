@@ -39,7 +39,7 @@ public class MqAdmin {
     }
 
     private static DefaultMQPushConsumer join(String[] words) throws Exception {
-        var consumer = new PushConsumer(words[1]);
+        var consumer = new DefaultMQPushConsumer(words[1]);
         // Its id comes first, so that its share does not depend on process ids.
         consumer.setClientIP("0.0.0.0");
         consumer.setMqClientApiTimeout(20_000);
@@ -47,7 +47,7 @@ public class MqAdmin {
             consumer.subscribe(words[topic], words[topic + 1]);
         }
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> ConsumeConcurrentlyStatus.CONSUME_SUCCESS);
-        consumer.start();
+        PushConsumers.start(consumer);
         return consumer;
     }
 }

@@ -12,7 +12,7 @@ import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 public class Push {
     public static void main(String[] args) throws Exception {
         CountDownLatch left = new CountDownLatch(Integer.parseInt(args[3]));
-        DefaultMQPushConsumer consumer = new PushConsumer(args[1]);
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(args[1]);
         consumer.setNamesrvAddr(args[0]);
         consumer.setMqClientApiTimeout(30_000);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
@@ -26,7 +26,7 @@ public class Push {
             return fails ? ConsumeConcurrentlyStatus.RECONSUME_LATER : ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
         consumer.setAwaitTerminationMillisWhenShutdown(10_000);
-        consumer.start();
+        PushConsumers.start(consumer);
         left.await();
         // It commits the offsets.
         consumer.shutdown();

@@ -32,7 +32,7 @@ public class RequestReply {
     private static void replyUntilStopped(DefaultMQProducer producer, String nameServer, String topic)
         throws Exception {
         CountDownLatch stopped = new CountDownLatch(1);
-        DefaultMQPushConsumer consumer = new PushConsumer("java-repliers");
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer("java-repliers");
         consumer.setNamesrvAddr(nameServer);
         consumer.setMqClientApiTimeout(PATIENCE_MS);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
@@ -56,7 +56,7 @@ public class RequestReply {
             }
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        consumer.start();
+        PushConsumers.start(consumer);
         if (!stopped.await(PATIENCE_MS, TimeUnit.MILLISECONDS)) {
             throw new IllegalStateException("nobody has sent `stop`");
         }

@@ -4,6 +4,7 @@ import org.apache.rocketmq.acl.common.AclClientRPCHook;
 import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.MessageSelector;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
@@ -108,11 +109,11 @@ public class Requests {
     }
 
     private static void sql(String nameServer) throws Exception {
-        var consumer = at(nameServer, new PushConsumer(NAME + "-sql"));
+        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-sql"));
         consumer.subscribe(NAME, MessageSelector.bySql("colour == 'red'"));
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> null);
         try {
-            consumer.start();
+            PushConsumers.start(consumer);
             throw new IllegalStateException("the broker has accepted an invalid filter");
         } catch (MQClientException refused) {
             consumer.shutdown();
@@ -122,7 +123,7 @@ public class Requests {
     private static void reply(String nameServer) throws Exception {
         var producer = at(nameServer, new DefaultMQProducer(NAME));
         producer.start();
-        var consumer = at(nameServer, new PushConsumer(NAME + "-reply"));
+        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-reply"));
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(NAME, "request");
         consumer.registerMessageListener((MessageListenerConcurrently) (requests, context) -> {
@@ -133,14 +134,14 @@ public class Requests {
             }
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        consumer.start();
+        PushConsumers.start(consumer);
         Message request = message("request");
         request.setTags("request");
         producer.request(request, 3 * PATIENCE_MS);
     }
 
     private static void member(String nameServer) throws Exception {
-        var consumer = at(nameServer, new PushConsumer(NAME + "-member"));
+        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-member"));
         consumer.subscribe(NAME, "paid || sent");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             if (messages.get(0).getReconsumeTimes() == 0) {
@@ -149,7 +150,7 @@ public class Requests {
             }
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        consumer.start();
+        PushConsumers.start(consumer);
         // The shutdown commits only the offsets in this store, which learns of a message some time after its listener has returned.
         for (String topic : List.of(NAME, "%RETRY%" + NAME + "-member")) {
             var queue = new MessageQueue(topic, "broker-a", 0);
@@ -163,10 +164,10 @@ public class Requests {
     }
 
     private static void orderly(String nameServer) throws Exception {
-        var consumer = at(nameServer, new PushConsumer(NAME + "-member"));
+        var consumer = at(nameServer, new DefaultMQPushConsumer(NAME + "-member"));
         consumer.subscribe(NAME, "paid || sent");
         consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> ConsumeOrderlyStatus.SUCCESS);
-        consumer.start();
+        PushConsumers.start(consumer);
         while (consumer.getDefaultMQPushConsumerImpl().getRebalanceImpl().getProcessQueueTable().size() < 2) {
             instance(consumer).rebalanceImmediately();
             Thread.sleep(100);

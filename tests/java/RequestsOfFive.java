@@ -4,6 +4,7 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import org.apache.rocketmq.client.consumer.AckCallback;
 import org.apache.rocketmq.client.consumer.AckResult;
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.impl.MQClientManager;
@@ -55,7 +56,7 @@ public class RequestsOfFive {
 
         var settled = new Settled();
         var received = new LinkedBlockingQueue<MessageExt>();
-        var consumer = new PushConsumer(group, settled);
+        var consumer = new DefaultMQPushConsumer(group, settled);
         consumer.setNamesrvAddr(nameServer);
         consumer.setMqClientApiTimeout(PATIENCE_MS);
         consumer.setClientRebalance(false);
@@ -66,7 +67,7 @@ public class RequestsOfFive {
             boolean isFirst = messages.get(0).getProperty("kind").equals("first");
             return isFirst ? ConsumeConcurrentlyStatus.CONSUME_SUCCESS : ConsumeConcurrentlyStatus.RECONSUME_LATER;
         });
-        consumer.start();
+        PushConsumers.start(consumer, settled);
         settled.responses.acquire(2);
 
         // The push consumer itself sends neither of these in POP mode.
@@ -80,7 +81,7 @@ public class RequestsOfFive {
     private static void checks(String nameServer) throws Exception {
         String group = NAME + "-checks";
         var received = new Semaphore(0);
-        var consumer = new PushConsumer(group);
+        var consumer = new DefaultMQPushConsumer(group);
         consumer.setNamesrvAddr(nameServer);
         consumer.setMqClientApiTimeout(PATIENCE_MS);
         consumer.setClientRebalance(false);
@@ -89,7 +90,7 @@ public class RequestsOfFive {
             received.release();
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        consumer.start();
+        PushConsumers.start(consumer);
         received.acquire();
         var instance = MQClientManager.getInstance().getOrCreateMQClientInstance(consumer);
         String broker = instance.findBrokerAddressInPublish("broker-a");

@@ -121,7 +121,7 @@ pub fn run_java(version: &str, class: &str, arguments: &[&str]) -> Result<String
 /// The programs that run with the jars of `version`. They are compiled together, because the compiler takes seconds to start.
 fn programs(version: &str) -> impl Iterator<Item = &'static str> {
     let every_version = ["Dump", "Launch"].as_slice();
-    let both = ["Allocations", "Clients", "MqAdmin", "PushConsumer", "RequestReply", "Requests"].as_slice();
+    let both = ["Allocations", "Clients", "MqAdmin", "PushConsumers", "RequestReply", "Requests"].as_slice();
     let newest = [
         "GroupMember",
         "GroupMembers",
