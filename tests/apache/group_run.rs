@@ -104,7 +104,10 @@ impl GroupRun {
         self.wait("shutdown", |history| {
             if history.members.contains(member) { Err(format!("{member} runs")) } else { Ok(()) }
         });
-        self.processes.remove(member);
+        // The log says why messages are repeated, which only the end of the run shows.
+        if let Some(log) = self.processes.remove(member).map(|it| it.log()).filter(|log| !log.is_empty()) {
+            eprintln!("log of {member} in {}:\n{log}", self.group);
+        }
     }
 
     pub(crate) fn process(&mut self, member: &str) -> &mut Process {
