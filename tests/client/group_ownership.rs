@@ -102,6 +102,29 @@ async fn only_an_ordered_member_waits_for_the_locks_of_a_dead_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_returns_without_a_notice_is_not_taken_for_dead() {
+    for both_reconnect in [false, true] {
+        let (log, cluster) = (LogSink::install(), Cluster::with(2, 0));
+        let hosts = [cluster.host(), cluster.host()];
+        let (returning, other) = (started(hosts[0].member()).await, started(hosts[1].member()).await);
+        sleep(3 * SECOND).await;
+        let share = owned(&other);
+        cluster.fill(&queue(owned(&returning)[0]), 1);
+        let begun = receive(&returning).await;
+        hosts[0].cut();
+        sleep(MS).await;
+        // The other member has read a list without this one. It divides again in 2 s, or in 4 s after a new connection.
+        cluster.brokers().loses_notices = true;
+        if both_reconnect {
+            hosts[1].cut();
+        }
+        assert!(!within(20 * SECOND, || owned(&other) != share).await, "{both_reconnect}");
+        assert!(!begun.is_revoked() && receive_all(&other).await.is_empty());
+        assert!(logged(&log, "a member was missing from the list"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_an_ordered_member_waits_for_a_lock_of_java_or_for_a_broker_that_grants_none() {
     for (order, is_forbidden) in Order::ALL.into_iter().flat_map(|order| [(order, true), (order, false)]) {
         let cluster = Cluster::with(1, 1);

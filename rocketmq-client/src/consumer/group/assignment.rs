@@ -224,14 +224,9 @@ impl BrokerAssignment {
         if self.member.needs_locks() {
             return;
         }
-        let siblings = self.member.state().siblings.clone();
-        for (id, _) in
-            siblings.into_iter().filter(|(_, left)| left.is_some_and(|at| at.elapsed() >= RECONNECTION))
-        {
-            let is_due =
-                |pending: &&PendingQueue| pending.broken.as_ref().is_some_and(|broken| !broken.contains(&id));
-            let queues: Vec<_> =
-                self.pending.values().filter(is_due).map(|pending| pending.queue.clone()).collect();
+        for id in self.departed().await {
+            let due = self.pending.values().filter(|pending| pending.may_be_held_by(&id));
+            let queues: Vec<_> = due.map(|pending| pending.queue.clone()).collect();
             if !self.locks.unlock_for(&id, &queues).await {
                 return;
             }
@@ -239,6 +234,30 @@ impl BrokerAssignment {
                 broken.insert(id.clone());
             }
         }
+    }
+
+    /// The members that have left and may hold a lock that is waited for.
+    ///
+    /// The broker is asked again: a member with a new connection is missing for a moment, and its return may come without a notice.
+    async fn departed(&self) -> Vec<String> {
+        let siblings = self.member.state().siblings.clone();
+        let is_suspect = |(id, left): &(String, Option<Instant>)| {
+            left.is_some_and(|at| at.elapsed() >= RECONNECTION)
+                && self.pending.values().any(|pending| pending.may_be_held_by(id))
+        };
+        let mut ids = Vec::from_iter(siblings.into_iter().filter(is_suspect).map(|(id, _)| id));
+        let Some(master) = self.locks.master().filter(|_| !ids.is_empty()) else { return Vec::new() };
+        // The membership reports a server that fails.
+        let listed = self.member.list_at(&master).await.unwrap_or_default();
+        for id in ids.iter().filter(|id| listed.contains(id)) {
+            // Its queues are waited for as those of any sibling, until the next division gives them back.
+            let mut state = self.member.state();
+            state.siblings.insert(id.clone(), None);
+            state.notices.get(&master).inspect(|notice| notice.notify_one());
+        }
+        // A list without this member may lack others as well.
+        ids.retain(|id| listed.contains(&self.member.id) && !listed.contains(id));
+        ids
     }
 
     fn announce(&self, event: &str, hook: Option<&QueueHook>, queues: &[MessageQueue]) {

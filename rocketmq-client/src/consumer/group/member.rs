@@ -7,6 +7,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Excerpt, Peer, RequestDeadline};
 use tokio::{
     sync::{Notify, watch},
@@ -29,12 +30,14 @@ use crate::{
         position::QueuePosition,
     },
     core::{ClientCore, control},
-    error::build::BuildError,
+    error::{build::BuildError, operation::OperationError},
     message::queue::MessageQueue,
     observe::GroupMetrics,
     protocol::{
+        consume::consumer_list::ConsumerGroup,
         heartbeat::{ConsumerData, SubscriptionData},
         json::QueueName,
+        operation,
     },
 };
 
@@ -143,6 +146,12 @@ impl Member {
     pub(super) fn queue_name(&self, queue: &MessageQueue) -> QueueName {
         let topic = self.client.routes.namespace().qualify(queue.topic()).into_owned();
         QueueName { topic, broker_name: queue.broker().into(), queue_id: queue.id().cast_signed() }
+    }
+
+    /// Asks the server at `peer` for the ids of the members.
+    pub(super) async fn list_at(&self, peer: &Peer) -> Result<Vec<String>, OperationError> {
+        let request = ConsumerGroup { group: self.qualified_group().into() };
+        operation::call(&self.client.transport, peer, &request, Bytes::new(), control_options()).await
     }
 
     /// The topics of the application.

@@ -19,10 +19,10 @@ use tokio_util::sync::CancellationToken;
 use self::differences::Comparison;
 use super::member::{LATE_REQUEST, Member, control_options, with_second_attempt};
 use crate::{
+    address::identity::takes_a_share,
     consumer::long_poll::{MIN_PAUSE, POLL_PAUSES},
     error::operation::OperationError,
     protocol::{
-        consume::consumer_list::ConsumerGroup,
         heartbeat::{Heartbeat, Unregister},
         json::JsonBody,
         operation::{self, Operation},
@@ -149,6 +149,7 @@ impl Membership {
                 self.send_heartbeat().await?;
                 if self.was_listed {
                     self.complete_at = Instant::now() + RETURN_OF_MEMBERS;
+                    self.log_absence(&members);
                 }
                 members = self.list().await?;
             }
@@ -170,6 +171,16 @@ impl Membership {
         })
     }
 
+    /// Warns that the server has `listed` the group without this member, if there are others that may have divided its queues.
+    fn log_absence(&self, listed: &[String]) {
+        let (Member { client, group, .. }, peer) = (&*self.member, &self.peer);
+        let has_others =
+            listed.iter().any(|id| takes_a_share(id)) || !self.member.state().siblings.is_empty();
+        if has_others && !self.member.is_broadcast() && client.log.is_due(&format!("absent {group} {peer}")) {
+            tracing::warn!(%group, %peer, "a member was missing from the list of its group: others may repeat its messages");
+        }
+    }
+
     async fn compare(&mut self) {
         self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer, control_options()).await;
     }
@@ -183,9 +194,7 @@ impl Membership {
     }
 
     async fn list(&self) -> Result<Vec<String>, OperationError> {
-        let request = ConsumerGroup { group: self.member.qualified_group().into() };
-        operation::call(&self.member.client.transport, &self.peer, &request, Bytes::new(), control_options())
-            .await
+        self.member.list_at(&self.peer).await
     }
 
     /// It is not sent again on another connection.

@@ -62,6 +62,11 @@ impl PendingQueue {
         waited >= limit && !member.needs_locks()
     }
 
+    /// Whether the lock was refused, and that of the member with this id has not been removed since.
+    pub(super) fn may_be_held_by(&self, id: &str) -> bool {
+        self.broken.as_ref().is_some_and(|broken| !broken.contains(id))
+    }
+
     /// Most hand-overs are short, and brokers log each refusal.
     pub(super) fn postpone(&mut self) {
         self.next_attempt = Instant::now()
