@@ -91,6 +91,7 @@ impl Offsets {
     pub(crate) const fn new(client: Arc<ClientCore>) -> Self {
         let limits = CallLimits {
             timeout: DEFAULT_TIMEOUT,
+            silence_grace: Duration::ZERO,
             concurrency: DEFAULT_CONCURRENCY,
             read_from: Servers::Masters,
         };
@@ -110,6 +111,12 @@ impl Offsets {
     /// Reads from a replica while the master is down. Its offsets may be outdated.
     pub(crate) const fn with_replicas(mut self) -> Self {
         self.limits.read_from = Servers::MastersOrReplicas;
+        self
+    }
+
+    /// A request without a response retires its connection only this much later. For a time limit that a healthy broker may miss.
+    pub(crate) const fn with_silence_grace(mut self, grace: Duration) -> Self {
+        self.limits.silence_grace = grace;
         self
     }
 

@@ -15,7 +15,7 @@ use crate::{
         ANY, Cluster, Fault, GROUP, Order, ack_all, logged, member, owned, receive, receive_all, run,
         started, within,
     },
-    network::{COMMIT, MEMBERS, MS, PULL, lock},
+    network::{COMMIT, COMMITTED, MEMBERS, MS, PULL, lock},
     pull_network::{SECOND, queue},
 };
 
@@ -121,6 +121,20 @@ async fn a_member_that_returns_without_a_notice_is_not_taken_for_dead() {
         assert!(!within(20 * SECOND, || owned(&other) != share).await, "{both_reconnect}");
         assert!(!begun.is_revoked() && receive_all(&other).await.is_empty());
         assert!(logged(&log, "a member was missing from the list"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_is_slow_after_a_hand_over_keeps_the_connection_of_the_member() {
+    for delay in [1_200 * MS, 2_500 * MS] {
+        let cluster = Cluster::with(2, 0);
+        let host = cluster.host();
+        let _consumer = started(host.member()).await;
+        let connections = || Vec::from_iter(cluster.brokers().members.keys().copied());
+        let (before, reads) = (connections(), host.seen(COMMITTED).len());
+        host.fail(ANY, Fault::Delay(delay));
+        assert!(!within(40 * SECOND, || connections() != before).await, "{delay:?}");
+        assert!(host.seen(COMMITTED).len() > reads, "the member has not looked for a reset");
     }
 }
 

@@ -84,7 +84,7 @@ impl OffsetStore {
         queues: Vec<MessageQueue>,
     ) -> Vec<Result<Option<i64>, OffsetError>> {
         let offsets = self.offsets.clone().timeout(BRIEF_TIMEOUT + extra_time(queues.len()));
-        self.read_with(offsets, Uncommitted::NotFound, queues).await
+        self.read_with(offsets.with_silence_grace(BRIEF_GRACE), Uncommitted::NotFound, queues).await
     }
 
     async fn read_with(
@@ -208,3 +208,5 @@ fn extra_time(queues: usize) -> Duration {
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const BRIEF_TIMEOUT: Duration = Duration::from_secs(1);
+/// A member that loses its connection leaves the list of its group. So a brief read retires it no sooner than the other requests do.
+const BRIEF_GRACE: Duration = Duration::from_secs(2);

@@ -30,6 +30,8 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallLimits {
     pub(super) timeout: Duration,
+    /// How long a missing response does not count as silence of the broker.
+    pub(super) silence_grace: Duration,
     /// The number of reads at each broker at the same time.
     pub(super) concurrency: NonZeroUsize,
     pub(super) read_from: Servers,
@@ -64,7 +66,8 @@ pub(super) async fn run(
     let servers = if operation.is_read() { limits.read_from } else { Servers::Masters };
     let brokers = find_brokers(&client.routes, &queues, servers, deadline, &mut outcomes).await;
     let route = began.elapsed();
-    let reader = QueueReader { client: Arc::clone(client), operation, deadline, announced: OnceLock::new() };
+    let (client, silence_grace) = (Arc::clone(client), limits.silence_grace);
+    let reader = QueueReader { client, operation, deadline, silence_grace, announced: OnceLock::new() };
     let fan_out = Arc::new(FanOut { reader, queues, brokers: brokers.into_iter().map(Mutex::new).collect() });
     fan_out.run(limits.concurrency.get(), &mut outcomes).await;
     let not_started = || Err(OffsetError::DeadlineExpired(OffsetStage::NotStarted));

@@ -38,6 +38,8 @@ pub(super) struct QueueReader {
     pub(super) client: Arc<ClientCore>,
     pub(super) operation: OffsetOperation,
     pub(super) deadline: RequestDeadline,
+    /// How long a missing response does not count as silence of the broker.
+    pub(super) silence_grace: Duration,
     /// The address of a broker that could not be connected to, if the broker should announce another one.
     pub(super) announced: OnceLock<AnnouncedAddress>,
 }
@@ -76,6 +78,8 @@ impl QueueReader {
         permit: ReadPermit,
     ) -> Result<Option<i64>, OperationError> {
         let (namespace, permit, sent) = (self.client.routes.namespace(), Arc::new(permit), Instant::now());
+        let mut options = call_options(self.deadline);
+        options.suspend = self.silence_grace;
         let at = QueueOffsets {
             transport: &self.client.transport,
             log: &self.client.log,
@@ -83,7 +87,7 @@ impl QueueReader {
             broker: queue.broker(),
             topic: &namespace.qualify(queue.topic()),
             queue_id: queue.id().cast_signed(),
-            options: call_options(self.deadline),
+            options,
             on_late: Some(&|late| self.hold(Arc::clone(&permit), peer, late, sent)),
         };
         match &self.operation {
