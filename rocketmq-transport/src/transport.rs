@@ -206,6 +206,18 @@ impl Transport {
         self.channels.generation(peer)
     }
 
+    /// Waits until the connection `generation` of `peer` has ended. A retired connection ends when it has drained. Returns at once if
+    /// there is no such connection.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn connection_ended(&self, peer: &Peer, generation: PendingRequestOwner) {
+        if let Some(channel) = self.channels.existing(peer) {
+            channel.connection_ended(generation).await;
+        }
+    }
+
     /// Checks the connection to `peer`, before a request that must not be lost with it.
     ///
     /// `probe` is sent in two cases. It should be a request that the peer answers at once.

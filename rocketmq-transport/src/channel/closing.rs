@@ -46,6 +46,13 @@ impl Channel {
         })
     }
 
+    /// Waits until the connection `generation` has ended. Cancel safe.
+    pub(crate) async fn connection_ended(&self, generation: PendingRequestOwner) {
+        if let Some(connection) = self.open_connection(generation) {
+            connection.ended().await;
+        }
+    }
+
     fn open_connection(&self, generation: PendingRequestOwner) -> Option<Arc<Connection>> {
         self.connections.lock().open.iter().find(|open| open.shared.owner() == generation).cloned()
     }

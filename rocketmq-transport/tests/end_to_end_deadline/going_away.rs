@@ -33,6 +33,23 @@ fn fields(request: &Command) -> Vec<(String, String)> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_end_of_a_connection_that_was_left_is_reported_when_it_has_drained() {
+    let (client, mut network) = setup_with(config(|_| {}), LARGE_PIPE);
+    let mut peer = connected(&client, &mut network).await;
+    let name = peer.name().clone();
+    let generation = client.transport.generation(&name).unwrap();
+    let pending = client.call(within(9 * SECOND).code(1));
+    let request = peer.expect_code(1).await;
+    client.transport.leave(&name, generation);
+    let ended = || client.transport.connection_ended(&name, generation);
+    tokio::time::timeout(SECOND, ended()).await.unwrap_err();
+    peer.respond(&request).await;
+    pending.succeeds().await;
+    tokio::time::timeout(2 * SECOND, ended()).await.unwrap();
+    tokio::time::timeout(Duration::ZERO, ended()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_request_refused_by_a_server_that_goes_away_is_sent_once_more_on_a_new_connection() {
     let signer = Arc::new(ScriptedSigner::new(Readiness::Ready));
     let (client, mut network) = setup_signed(signer, config(|config| config.first_opaque = 7));
