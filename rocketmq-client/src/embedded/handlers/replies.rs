@@ -29,7 +29,7 @@ pub(super) fn send_reply(
     let pushed = PushReply { sent, born_host, store_host: broker.node.address, store_timestamp: now_ms() };
     let body = Bytes::copy_from_slice(request.body());
     let push = Request { code: code::PUSH_REPLY_MESSAGE_TO_CLIENT, header: &pushed, body };
-    if broker.state.clients.find(broker.index, &client_id).is_some_and(|client| client.notify(&push)) {
+    if broker.state.clients.requester(broker.index, &client_id).is_some_and(|client| client.notify(&push)) {
         return Ok(stored);
     }
     let remark = format!("push reply message fail, channel of <{client_id}> not found.");

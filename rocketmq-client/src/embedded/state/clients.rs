@@ -25,6 +25,9 @@ struct ClientConnection {
     handle: Option<ClientHandle>,
     /// By client id; several clients may share a connection.
     clients: BTreeMap<String, ClientGroups>,
+    /// The ids of the clients whose replies are passed on over this connection. As in `ProducerManager`, an id is added when it registers a
+    /// producer group that is new on the connection. It is removed when it unregisters any producer group, or any connection of it ends.
+    requesters: BTreeSet<String>,
 }
 
 /// The groups of one client.
@@ -76,6 +79,7 @@ impl Clients {
         let mut all = clients.get(&client_id).cloned().unwrap_or_default();
         let mut changed: BTreeSet<_> =
             groups.consumers.keys().filter(|group| !all.consumers.contains_key(*group)).cloned().collect();
+        let has_new_producer = !groups.producers.is_subset(&all.producers);
         all.producers.extend(groups.producers);
         all.consumers.extend(changed.iter().map(|group| (group.clone(), GroupInfo::default())));
         all.validate(&client_id)?;
@@ -83,8 +87,12 @@ impl Clients {
         for other in clients.values_mut() {
             all.consumers.extend(changed.iter().filter_map(|group| other.consumers.remove_entry(group)));
         }
-        clients.insert(client_id, all);
+        clients.insert(client_id.clone(), all);
         clients.retain(|_, groups| *groups != ClientGroups::default());
+        if has_new_producer {
+            forget_requester(&mut table, connection.0, &client_id);
+            table.entry(connection).or_default().requesters.insert(client_id);
+        }
         for (group, info) in groups.consumers {
             if subscribe(&mut table, connection.0, &group, info) {
                 changed.insert(group);
@@ -93,8 +101,8 @@ impl Clients {
         Ok(changed_groups(&table, connection.0, changed))
     }
 
-    /// Removes a producer group and a consumer group of a client, and the client with its last group. An empty name
-    /// stands for no group.
+    /// Removes a producer group from the connection, whichever client has registered it there, and a consumer group of a client. A client
+    /// is removed with its last group. An empty name stands for no group.
     #[must_use = "the members have to be notified"]
     pub(crate) fn unregister(
         &self,
@@ -104,13 +112,20 @@ impl Clients {
         consumer_group: &str,
     ) -> Vec<ChangedGroup> {
         let mut table = self.lock();
-        let Some(ClientConnection { clients, .. }) = table.get_mut(&connection) else { return Vec::new() };
-        let Some(groups) = clients.get_mut(client_id) else { return Vec::new() };
-        groups.producers.remove(producer_group);
-        let left = groups.consumers.remove_entry(consumer_group).map(|(group, _)| group);
-        if *groups == ClientGroups::default() {
-            clients.remove(client_id);
+        if !producer_group.is_empty() {
+            forget_requester(&mut table, connection.0, client_id);
         }
+        let Some(ClientConnection { clients, requesters, .. }) = table.get_mut(&connection) else {
+            return Vec::new();
+        };
+        for groups in clients.values_mut() {
+            groups.producers.remove(producer_group);
+        }
+        let left =
+            clients.get_mut(client_id).and_then(|groups| groups.consumers.remove_entry(consumer_group));
+        let left = left.map(|(group, _)| group);
+        clients.retain(|_, groups| *groups != ClientGroups::default());
+        requesters.retain(|id| clients.contains_key(id));
         changed_groups(&table, connection.0, left)
     }
 
@@ -119,6 +134,9 @@ impl Clients {
     pub(crate) fn disconnect(&self, connection: ConnectionKey) -> Vec<ChangedGroup> {
         let mut table = self.lock();
         let Some(ended) = table.remove(&connection) else { return Vec::new() };
+        for (id, _) in ended.clients.iter().filter(|(_, groups)| !groups.producers.is_empty()) {
+            forget_requester(&mut table, connection.0, id);
+        }
         let left: BTreeSet<_> = ended.clients.into_values().flat_map(ClientGroups::into_consumers).collect();
         changed_groups(&table, connection.0, left)
     }
@@ -151,11 +169,11 @@ impl Clients {
         members.filter_map(|connection| connection.handle.clone()).collect()
     }
 
-    /// The connection of the client with this id that `broker` knows.
-    pub(crate) fn find(&self, broker: usize, client_id: &str) -> Option<ClientHandle> {
+    /// The connection over which `broker` passes replies on to the client with this id.
+    pub(crate) fn requester(&self, broker: usize, client_id: &str) -> Option<ClientHandle> {
         let table = self.lock();
         let mut connections = table.iter().filter(|((at, _), _)| *at == broker);
-        let (_, connection) = connections.find(|(_, it)| it.clients.contains_key(client_id))?;
+        let (_, connection) = connections.find(|(_, it)| it.requesters.contains(client_id))?;
         connection.handle.clone()
     }
 
@@ -200,6 +218,12 @@ impl ClientGroups {
             )));
         }
         Ok(())
+    }
+}
+
+fn forget_requester(table: &mut ConnectionTable, broker: usize, client_id: &str) {
+    for (_, connection) in table.iter_mut().filter(|((at, _), _)| *at == broker) {
+        connection.requesters.remove(client_id);
     }
 }
 
