@@ -16,6 +16,8 @@ use crate::{
 };
 
 const SLOW: Reply = Reply::Stored(Duration::from_millis(100), 0);
+/// A timeout with which the first window of `submit` has room for all messages of a test.
+const WITHOUT_WINDOW: Duration = Duration::from_secs(60);
 
 async fn submit(producer: &Producer, bodies: impl IntoIterator<Item = impl ToString>) -> Vec<PendingSend> {
     let mut pending = Vec::new();
@@ -29,7 +31,7 @@ async fn submit(producer: &Producer, bodies: impl IntoIterator<Item = impl ToStr
 #[tokio::test(start_paused = true)]
 async fn messages_without_keys_share_concurrent_requests_and_need_no_task_each() {
     let (network, broker) = broker(|_, _| SLOW);
-    let producer = network.producer().build().unwrap();
+    let producer = network.producer().timeout(WITHOUT_WINDOW).build().unwrap();
     let (began, pending) = (Instant::now(), submit(&producer, 0..4_096).await);
     assert!(Handle::current().metrics().num_alive_tasks() < 100);
     let receipts = Vec::from_iter(join_all(pending).await.into_iter().map(Result::unwrap));
@@ -42,7 +44,7 @@ async fn messages_without_keys_share_concurrent_requests_and_need_no_task_each()
 #[tokio::test(start_paused = true)]
 async fn messages_that_need_a_request_each_wait_for_one_and_are_not_refused() {
     let (network, broker) = broker(|_, _| SLOW);
-    let producer = network.producer().build().unwrap();
+    let producer = network.producer().timeout(WITHOUT_WINDOW).build().unwrap();
     for _ in 0..1_000 {
         drop(producer.submit(Message::new("orders", "later").with_delay(Delay::Level(1))).await.unwrap());
     }

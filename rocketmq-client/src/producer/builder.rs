@@ -119,7 +119,7 @@ impl ProducerBuilder {
     ///
     /// A broker that cannot be connected to gets no request. So the send tries it again, with pauses, until the budget
     /// is used up, and survives the restart of the only broker. With 1, the first failed dial ends the send, unless the
-    /// broker has moved.
+    /// broker has moved. Requests that are throttled (status 215) count in the same way.
     #[doc(alias("retry", "backoff", "failover"))]
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts;
@@ -356,8 +356,8 @@ impl ProducerBuilder {
     /// Limits the messages that were [submitted](crate::Producer::submit) and have not finished, by their number (`requests`) and their
     /// bytes with properties. Further calls wait for room, first come, first served. Default 16,384 messages and 32 MiB, minimum 1.
     ///
-    /// A larger message is accepted when no other is left. The brokers should store this much well within the [`timeout`](Self::timeout).
-    /// If not, messages expire behind the others.
+    /// A larger message is accepted when no other is left. This is a limit of memory. Below it, `submit` accepts only what the brokers can
+    /// store within the [`timeout`](Self::timeout).
     pub const fn max_submitted(mut self, limit: Limit) -> Self {
         self.max_submitted = limit;
         self
@@ -391,7 +391,7 @@ impl ProducerBuilder {
             transactions,
             keys: UniqueKeys::at(client.address),
             client,
-            batcher: Batcher::new(limits, self.max_submitted),
+            batcher: Batcher::new(limits, self.max_submitted, settings.timeout),
             batches_sends: self.auto_batch.is_some(),
             compressor: self.compression.map(Compressor::new),
             permits: self.max_in_flight.map(SendPermits::new),

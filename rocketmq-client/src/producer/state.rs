@@ -5,6 +5,8 @@ pub(super) mod batcher;
 pub(super) mod compressor;
 pub(super) mod permits;
 pub(super) mod sharding_keys;
+mod size_limit;
+pub(super) mod window;
 
 use std::{sync::Arc, time::Duration};
 

@@ -19,9 +19,10 @@ use super::{
     state::{
         ProducerState,
         batch::{BatchEntry, BatchSlot},
-        batcher::{Joining, Queued},
+        batcher::{Joining, NotJoined},
         permits::SendPermit,
         sharding_keys::PausedKey,
+        window::{FullWindow, HeldTurns},
     },
 };
 use crate::{cluster::routes::PublishRoute, message::Message, protocol::produce::batch};
@@ -49,14 +50,17 @@ impl Producer {
     /// Messages of one topic and [sharding key](Message::with_sharding_key) are stored in the order of their submission, also across
     /// retries. Those without a key are stored in any order.
     ///
-    /// **A message is submitted when this future returns `Ok`.** Its `timeout` begins then. Before, it waits for room under
-    /// [`max_submitted`](crate::ProducerBuilder::max_submitted), and for a route that is not cached. If a new route has moved its key to
+    /// **A message is submitted when this future returns `Ok`.** Its `timeout` begins then. Before, it waits for room, and for a route that
+    /// is not cached. There is room for 32 KiB for each second of the `timeout`, plus what the brokers have confirmed in the last quarter of
+    /// it, up to [`max_submitted`](crate::ProducerBuilder::max_submitted). So a slow link or an outage makes this call wait, without a limit of
+    /// its own. If a new route has moved its key to
     /// another queue, it waits for the earlier messages of the key. Calls at the same time have no order, and [`send`](Self::send) does not
     /// wait for submitted messages.
     ///
     /// Messages without a key are batched as [`AutoBatch`](crate::AutoBatch) says, with up to 128 requests in flight. For those with a key, each
     /// queue has one batch in flight, with the same sizes and without a delay. The wait for earlier
-    /// batches counts as [`Stage::Admission`]. A message can fail up to a tenth of its `timeout` early, with the first one of its batch.
+    /// batches counts as [`Stage::Admission`]. A message can fail up to a tenth of its `timeout` early, with the first one of its batch,
+    /// and unsent up to a quarter early, if a request would hardly end in time.
     /// Batches are sent by a task in the runtime of a caller. It continues after the drop of the producer, and
     /// [`shutdown`](Self::shutdown) waits for it.
     ///
@@ -102,10 +106,11 @@ impl Producer {
                 .map(Box::new);
         }
         let submission = Submission { producer: &self.0, called: Instant::now(), span };
-        match submission.try_submit(message) {
-            Ok(submitted) => submitted,
-            Err(message) => Box::pin(submission.submit(*message)).await,
-        }
+        let message = match submission.try_submit(message) {
+            Ok(submitted) => return submitted,
+            Err(waiting) => waiting.0,
+        };
+        Box::pin(submission.submit(message)).await
     }
 
     /// Waits until all messages that were [submitted](Self::submit) before the call are stored or have failed, whichever handle of the
@@ -164,56 +169,72 @@ struct Submission<'p> {
     span: Option<Box<Span>>,
 }
 
+/// The result of a call, or the message that has to wait. It has the window that is full, if that is the reason.
+type JoinAttempt = Result<Result<PendingSend, SendError>, Box<(Message, Option<FullWindow>)>>;
+
 impl<'p> Submission<'p> {
-    /// Waits for room, for the route, and for the messages of its key in another queue.
+    /// Waits for memory, for the route, for room in the windows, and for the messages of its key in another queue.
     async fn submit(&self, mut message: Message) -> Result<PendingSend, SendError> {
         let (producer, batcher) = (self.producer, &self.producer.batcher);
         let mut permit = Some(batcher.permits.take(batch::size_bound(&message)).await);
+        let mut turns = HeldTurns::default();
         loop {
             let route = match producer.client.routes.cached(message.topic(), Instant::now()) {
                 Some(route) => route,
                 None => {
+                    turns = HeldTurns::default();
                     look_up_route(producer, &message).await.map_err(|error| self.failed(&message, error))?
                 }
             };
             let finished = batcher.finished.notified();
-            match self.join(message, &mut permit, &route, Instant::now()) {
+            let full;
+            (message, full) = match self.join(message, &mut permit, &route, (&turns, Instant::now())) {
                 Ok(submitted) => return submitted,
-                Err(moved) => message = *moved,
+                Err(waiting) => *waiting,
+            };
+            match full {
+                Some(window) => {
+                    if turns.advance(window).await {
+                        continue;
+                    }
+                    // No message can join the open batches until they have been sent.
+                    batcher.close_submitted();
+                }
+                None => turns = HeldTurns::default(),
             }
             finished.await;
         }
     }
 
-    /// Submits or refuses the message. Returns it if it has to wait.
+    /// Submits or refuses the message, unless it has to wait.
     #[inline(always)]
-    fn try_submit(&self, message: Message) -> Result<Result<PendingSend, SendError>, Box<Message>> {
+    fn try_submit(&self, message: Message) -> JoinAttempt {
         let ProducerState { settings, batcher, client, .. } = &**self.producer;
         if let Err(error) = message.check_content(settings.max_message_size) {
             return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
         }
         let mut permit = batcher.permits.try_take(batch::size_bound(&message));
         match client.routes.cached(message.topic(), self.called).filter(|_| permit.is_some()) {
-            Some(route) => self.join(message, &mut permit, &route, self.called),
-            None => Err(Box::new(message)),
+            Some(route) => self.join(message, &mut permit, &route, (&HeldTurns::default(), self.called)),
+            None => Err(Box::new((message, None))),
         }
     }
 
-    /// Adds the message to a batch, which takes over the `permit`. Returns it if its key has unfinished messages in another queue.
+    /// Adds the message to a batch, which takes over the `permit`. Its topic has a route, and so is valid.
     #[inline(always)]
     fn join(
         &self,
         message: Message,
         permit: &mut Option<SendPermit<'p>>,
         route: &PublishRoute,
-        now: Instant,
-    ) -> Result<Result<PendingSend, SendError>, Box<Message>> {
+        (turns, now): (&HeldTurns, Instant),
+    ) -> JoinAttempt {
         let (producer, batcher) = (self.producer, &self.producer.batcher);
-        let refuse = |message, stage, kind| Ok(Err(self.refuse(message, stage, kind)));
+        let refuse = |message, kind| Ok(Err(self.refuse(message, Stage::Admission, kind)));
         // Taken before the check, so that a later shutdown waits for this message.
         let in_progress = producer.member.begin();
         if producer.member.is_closed() {
-            return refuse(message, Stage::Admission, SendErrorKind::Closed);
+            return refuse(message, SendErrorKind::Closed);
         }
         let joining =
             if may_share(producer, &message) { Joining::Submitted } else { Joining::SubmittedAlone };
@@ -221,26 +242,31 @@ impl<'p> Submission<'p> {
         let mut entry =
             BatchEntry::new(message, now, RequestDeadline::from(now, producer.settings.timeout), in_progress);
         entry.span.clone_from(&self.span);
-        let slot = match &queue {
-            None => match batcher.join(entry, joining, None) {
-                Ok(slot) => slot,
-                Err(invalid) => {
-                    return refuse(invalid.0.message, Stage::Route, SendErrorKind::InvalidMessage(invalid.1));
+        entry.charge = batcher.charge(entry.size, joining);
+        let joined = match &queue {
+            None => batcher.join_unordered(entry, joining, turns),
+            Some(queue) => {
+                if producer.client.brokers.is_unreachable(route, queue, now) {
+                    entry.charge.link = 0;
                 }
-            },
-            Some(queue) => match batcher.join_ordered(queue, entry, joining) {
-                Queued::Moved(moved) => return Err(Box::new(moved.message)),
-                Queued::Paused(paused, kind) => return refuse(paused.message, Stage::Admission, kind),
-                Queued::Behind(slot) => slot,
-                Queued::First(slot) => {
-                    QueueTask::spawn(producer.clone(), queue.clone());
-                    slot
-                }
-            },
+                batcher.join_ordered(queue, entry, joining, turns)
+            }
+        };
+        let (slot, needs_task) = match joined {
+            Ok(joined) => joined,
+            Err(returned) => {
+                return match *returned {
+                    (entry, NotJoined::Paused(kind)) => refuse(entry.message, kind),
+                    (entry, NotJoined::Moved) => Err(Box::new((entry.message, None))),
+                    (entry, NotJoined::Full(window)) => Err(Box::new((entry.message, Some(window)))),
+                };
+            }
         };
         permit.take().into_iter().for_each(SendPermit::forget);
-        if queue.is_none() && slot.number == 0 {
-            BatchTask::spawn(producer, &slot.batch, Span::none());
+        match queue {
+            _ if !needs_task => {}
+            Some(queue) => QueueTask::spawn(producer.clone(), queue),
+            None => BatchTask::spawn(producer, &slot.batch, Span::none()),
         }
         Ok(Ok(PendingSend(slot)))
     }

@@ -149,7 +149,11 @@ pub(crate) const NO_MESSAGE: Code = Code(208);
 pub(crate) const POLLING_FULL: Code = Code(209);
 /// No message arrived while the broker held the request.
 pub(crate) const POLLING_TIMEOUT: Code = Code(210);
+/// The client has exceeded a quota. Hosted services throttle with it.
+pub(crate) const FLOW_CONTROL: Code = Code(215);
 /// The queue of a static topic is at another broker.
 pub(crate) const NOT_LEADER_FOR_QUEUE: Code = Code(501);
 /// The operation is not allowed for this type of message.
 pub(crate) const ILLEGAL_OPERATION: Code = Code(604);
+/// The broker has its maximum number of lite topics.
+pub(crate) const LMQ_QUOTA_EXCEEDED: Code = Code(2017);

@@ -12,6 +12,8 @@ pub(crate) enum StatusClass {
     Unavailable,
     /// The same, because the broker is not, or no longer, responsible: the route may be outdated.
     Misdirected,
+    /// This broker takes no request of this kind until one of its settings is changed. Another one may take it.
+    Disabled,
     /// No broker will take the request.
     Rejected,
     /// The broker may have carried out the request.
@@ -24,6 +26,9 @@ impl StatusClass {
         if code == Code::SYSTEM_ERROR && is_access_refusal(remark) {
             return Self::Rejected;
         }
+        if is_not_forwarded(code, remark) {
+            return Self::Unavailable;
+        }
         CLASSES
             .iter()
             .find(|row| row.code == code && remark.contains(row.remark))
@@ -33,7 +38,7 @@ impl StatusClass {
     /// Whether the broker may have carried out the request.
     pub(crate) const fn certainty(self) -> Certainty {
         match self {
-            Self::Unavailable | Self::Misdirected | Self::Rejected => Certainty::Refused,
+            Self::Unavailable | Self::Misdirected | Self::Disabled | Self::Rejected => Certainty::Refused,
             Self::Unknown => Certainty::Unknown,
         }
     }
@@ -63,6 +68,23 @@ pub(crate) fn is_access_refusal(remark: &str) -> bool {
         .any(|text| remark.contains(text))
 }
 
+/// Whether a proxy reports that it has not written the request to the broker: it could not connect, or has too many requests in flight
+/// (`NettyRemotingClient`, `NettyRemotingAbstract`). A broker's own exceptions begin with the name of their class.
+pub(crate) fn is_not_forwarded(code: Code, remark: &str) -> bool {
+    code == Code::SYSTEM_ERROR && ["connect to ", "invokeAsync"].iter().any(|start| remark.starts_with(start))
+}
+
+/// If the status refuses a batch of `bytes` bytes for its size, a smaller size to try: the limit that the remark names, or else half.
+pub(crate) fn smaller_batch(code: Code, remark: &str, bytes: usize) -> Option<usize> {
+    if code == Code::SYSTEM_ERROR && [BATCH_TOO_LARGE, DLEDGER_TOO_LARGE].iter().any(|it| remark.contains(it))
+    {
+        return Some(bytes / 2);
+    }
+    // Version 4 has this remark for any invalid message.
+    let (_, rest) = remark.split_once("msg body length limit ").filter(|_| code == code::MESSAGE_ILLEGAL)?;
+    rest.split_once('B')?.0.parse().ok().filter(|limit| *limit < bytes)
+}
+
 /// A row of the table of statuses. If several rows match, the first one counts.
 struct Row {
     code: Code,
@@ -75,9 +97,11 @@ const fn row(code: Code, remark: &'static str, class: StatusClass) -> Row {
     Row { code, remark, class }
 }
 
-/// Every status with a known meaning. After any other one the broker may have carried out the request.
+/// Every status with a known meaning. After any other one the broker may have carried out the request. `docs/maintainers/protocol.md` lists
+/// all responses to a send, also those that can come after the append.
 const CLASSES: &[Row] = &[
     row(Code::SYSTEM_BUSY, "", StatusClass::Unavailable),
+    row(code::FLOW_CONTROL, "", StatusClass::Unavailable),
     row(Code::GO_AWAY, "", StatusClass::Misdirected),
     // Replicas respond with this status, too.
     row(code::SERVICE_NOT_AVAILABLE, "", StatusClass::Misdirected),
@@ -89,7 +113,22 @@ const CLASSES: &[Row] = &[
     row(code::NO_PERMISSION, "pop message is forbidden", StatusClass::Unavailable),
     row(code::NO_PERMISSION, GROUP_IS_OFF, StatusClass::Unavailable),
     row(code::NO_PERMISSION, "is forbidden for topic[", StatusClass::Unavailable),
+    row(code::NO_PERMISSION, "sending transaction message is forbidden", StatusClass::Disabled),
     row(code::NO_PERMISSION, "", StatusClass::Rejected),
+    // These come before a message is appended (`SendMessageProcessor`).
+    row(Code::SYSTEM_ERROR, "broker unable to service, until", StatusClass::Unavailable),
+    row(Code::SYSTEM_ERROR, "create mapped file failed", StatusClass::Unavailable),
+    row(Code::SYSTEM_ERROR, "timer message is under flow control", StatusClass::Unavailable),
+    // The broker could not create the topic for a dead letter.
+    row(Code::SYSTEM_ERROR, "topic[%DLQ%", StatusClass::Unavailable),
+    row(Code::SYSTEM_ERROR, "accurate timer message is not enabled", StatusClass::Disabled),
+    row(Code::SYSTEM_ERROR, "[LMQ_CONSUME_QUEUE_NUM_EXCEEDED]", StatusClass::Disabled),
+    row(code::LMQ_QUOTA_EXCEEDED, "", StatusClass::Disabled),
+    row(Code::SYSTEM_ERROR, BATCH_TOO_LARGE, StatusClass::Rejected),
+    row(Code::SYSTEM_ERROR, DLEDGER_TOO_LARGE, StatusClass::Rejected),
+    row(Code::SYSTEM_ERROR, "Properties size of messageExtBatch exceeded", StatusClass::Rejected),
+    // Version 4: the name of the topic is invalid.
+    row(Code::SYSTEM_ERROR, "The specified topic", StatusClass::Rejected),
     // The requester that a reply is for is not connected to this broker.
     row(Code::SYSTEM_ERROR, "push reply message fail, channel of", StatusClass::Misdirected),
     // Brokers before 5.3.2: the topic has fewer queues now.
@@ -110,6 +149,10 @@ const CLASSES: &[Row] = &[
     row(code::ILLEGAL_OPERATION, "", StatusClass::Rejected),
 ];
 
+/// In the remark of version 5 about a batch that exceeds `maxMessageSize` (`MessageExtEncoder`).
+pub(crate) const BATCH_TOO_LARGE: &str = "RuntimeException: message body size exceeded";
+/// The same with DLedger (`DLedgerCommitLog`).
+const DLEDGER_TOO_LARGE: &str = "RuntimeException: message size exceeded";
 /// In the remark of a broker that needs another setting to serve POP (`PopMessageProcessor`).
 pub(crate) const POP_IS_OFF: &str = "because timerWheelEnable is false";
 /// In the remark about a consumer group that an operator has disabled.

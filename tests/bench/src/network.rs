@@ -29,6 +29,8 @@ pub(crate) enum Scenario {
     TunedBroker,
     /// Producers.
     Sends,
+    /// Producers with automatic batches.
+    Submits,
     /// POP consumers read a backlog.
     Pop,
 }
@@ -61,8 +63,7 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
     let tuned = beside_role(&[GROUP], JAVA_TUNED, "tuned-consumer");
     let published = foreign.published("published-producer", "producer");
     let single = programs(&["producer"], [foreign.java("java", "producer"), published]);
-    let batches =
-        beside_role(&["submitting-producer", "batching-producer"], JAVA_BATCHES, "batching-producer");
+    let batches = beside_role(&[SUBMITTING, "batching-producer"], JAVA_BATCHES, "batching-producer");
     let comparisons = [
         (Scenario::Backlog, CONSUMER_LOAD, all, JUDGED),
         (Scenario::Near, CONSUMER_LOAD, beside_java(&[GROUP, PULL, ONE_PULL]), JUDGED),
@@ -71,7 +72,7 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
         (Scenario::TunedJava, CONSUMER_LOAD, tuned.clone(), INFORMATIVE),
         (Scenario::TunedBroker, CONSUMER_LOAD, tuned, INFORMATIVE),
         (Scenario::Sends, PRODUCER_LOADS[2], single, INFORMATIVE),
-        (Scenario::Sends, SUBMIT_LOAD, batches, INFORMATIVE),
+        (Scenario::Submits, SUBMIT_LOAD, batches, JUDGED),
         (Scenario::Pop, CONSUMER_LOAD, beside_java(&[POP, RMQ_POP]), JUDGED),
     ];
     let comparison = |(scenario, load, clients, effort): (_, Load, Vec<_>, _)| {
@@ -86,7 +87,8 @@ pub(crate) fn text(all: &[Rounds]) -> String {
     let rates = [metric::RATE, metric::CPU, metric::BROKER_CPU];
     let process = [&rates[..], &[metric::PEAK_MEMORY]].concat();
     let sends = all.iter().filter(|rounds| rounds.part == Part::Network(Scenario::Sends));
-    let sends = clients(sends, &[metric::RATE, metric::P50, metric::P99], &[]);
+    let latencies = [metric::RATE, metric::P50, metric::P99];
+    let sends = clients(sends, &latencies, &[]);
     sections([
         ("A backlog at 10 ms", noted(BACKLOG, table(Scenario::Backlog, &process, "java"))),
         ("A backlog at 2 ms", table(Scenario::Near, &rates, "java")),
@@ -96,6 +98,7 @@ pub(crate) fn text(all: &[Rounds]) -> String {
         ("Java's best settings at 10 ms", noted(TUNED_JAVA, table(Scenario::TunedJava, &rates, JAVA_TUNED))),
         ("A tuned broker at 10 ms", noted(TUNED_BROKER, table(Scenario::TunedBroker, &rates, JAVA_TUNED))),
         ("Producers at 10 ms", sends),
+        ("Automatic batches at 10 ms", table(Scenario::Submits, &latencies, JAVA_BATCHES)),
     ])
 }
 
@@ -117,7 +120,10 @@ pub(crate) fn targets(all: &[Rounds]) -> Vec<PerformanceTarget> {
             (figure, must, goal, rounds.and_then(|rounds| rounds.ratio(client, "java", metric)))
         })
     });
-    targets.map(PerformanceTarget::new).collect()
+    let submits = find(all, Part::Network(Scenario::Submits), SUBMIT_LOAD);
+    let submits = submits.and_then(|rounds| rounds.ratio(SUBMITTING, JAVA_BATCHES, rate));
+    let submit = (format!("{SUBMITTING} at 10ms: {} ÷ {JAVA_BATCHES}", rate.heading), 1.0, 1.5, submits);
+    targets.chain([submit]).map(PerformanceTarget::new).collect()
 }
 
 const GROUP: &str = "group-consumer";
@@ -126,6 +132,7 @@ const POP: &str = "consumer";
 const RMQ_GROUP: &str = "rmq-group";
 const RMQ_PULL: &str = "rmq-pull";
 const RMQ_POP: &str = "rmq-pop";
+const SUBMITTING: &str = "submitting-producer";
 const JAVA_TUNED: &str = "java-tuned";
 /// Rounds and milliseconds of each run if a target depends on it.
 const JUDGED: (usize, u64) = (3, 1_500);

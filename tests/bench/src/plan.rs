@@ -36,7 +36,10 @@ pub(crate) fn shorten(comparisons: &mut Vec<Comparison>) {
         Part::Batches => comparison.load == SUBMIT_LOAD,
         Part::HalfLoad | Part::Compression | Part::EmbeddedBroker => false,
         Part::Network(scenario) => {
-            matches!(scenario, Scenario::Backlog | Scenario::Near | Scenario::Old | Scenario::Pop)
+            matches!(
+                scenario,
+                Scenario::Backlog | Scenario::Near | Scenario::Old | Scenario::Submits | Scenario::Pop
+            )
         }
         _ => true,
     });

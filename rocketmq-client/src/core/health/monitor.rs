@@ -22,7 +22,11 @@ use crate::{
     core::registration::Registration,
     error::operation::OperationError,
     message::queue::MessageQueue,
-    protocol::{offsets::offset::MaxOffset, operation, status::StatusClass},
+    protocol::{
+        offsets::offset::MaxOffset,
+        operation,
+        status::{StatusClass, is_not_forwarded},
+    },
     runtime::tasks::BackgroundTasks,
 };
 
@@ -80,6 +84,15 @@ impl HealthMonitor {
         } else {
             self.look_up(route, now)
         }
+    }
+
+    /// Whether the broker of `queue` is known not to respond.
+    #[inline]
+    pub(crate) fn is_unreachable(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> bool {
+        !self.0.is_all_healthy.load(Ordering::Relaxed)
+            && route
+                .find(queue)
+                .is_some_and(|it| self.table().health(it.name(), &it.master, now) == Health::Unreachable)
     }
 
     /// Records the `evidence` of a request to `broker`, whose `late` response may still come.
@@ -196,7 +209,8 @@ impl HealthMonitor {
                 if proxied.is_some() { evidence.map(Evidence::behind_proxy) } else { evidence }
             }
             Err(OperationError::Answer { code, remark })
-                if StatusClass::of(*code, remark) == StatusClass::Unknown =>
+                if StatusClass::of(*code, remark) == StatusClass::Unknown
+                    || is_not_forwarded(*code, remark) =>
             {
                 Some(Evidence::Unreachable)
             }

@@ -33,6 +33,7 @@ use crate::{
             recall::RecallHandle,
             send::{DEFAULT_REGION, ExtraFields, SendRequest, SendResponse},
         },
+        status::BATCH_TOO_LARGE,
     },
 };
 
@@ -215,6 +216,9 @@ fn check_message(
         return Err(RequestRefusal::new(Code::SYSTEM_ERROR, "the message has no body"));
     }
     let (length, limit) = (body.len(), broker.state.max_message_bytes);
+    if length > limit && header.batch {
+        return Err(RequestRefusal::new(Code::SYSTEM_ERROR, format!("java.lang.{BATCH_TOO_LARGE}")));
+    }
     if length > limit {
         return illegal(format!(
             "the message is illegal, its body has {length} bytes, msg body length limit {limit}B"

@@ -22,7 +22,7 @@ use crate::{
         state::{
             ProducerState,
             batch::{BatchEntry, BatchSlot},
-            batcher::{Joining, MAX_TURN},
+            batcher::MAX_TURN,
         },
     },
     protocol::produce::batch,
@@ -53,7 +53,7 @@ impl<'p> AutoSend<'p> {
         let (in_progress, limits) = (producer.member.begin(), &producer.batcher.limits);
         let is_accepted = options == SendOptions { deadline: options.deadline, ..SendOptions::default() }
             && !producer.member.is_closed()
-            && batch::size_bound(&message) <= limits.max_bytes
+            && batch::size_bound(&message) <= producer.batcher.max_bytes()
             && deadline.remaining(began) > limits.max_delay.saturating_add(MAX_TURN)
             && message.sharding_key().is_none()
             && may_share(producer, &message)
@@ -63,9 +63,9 @@ impl<'p> AutoSend<'p> {
             return alone(message);
         };
         let entry = BatchEntry::new(message, began, deadline, in_progress);
-        match producer.batcher.join(entry, Joining::Sent, Some(runtime)) {
+        match producer.batcher.join_sent(entry, runtime) {
             Ok(slot) => Self::Joined(JoinedSend { producer, slot }),
-            Err(invalid) => alone(invalid.0.message),
+            Err(invalid) => alone(invalid.message),
         }
     }
 

@@ -23,7 +23,7 @@ use crate::{
 pub(crate) struct QueueTask {
     producer: Arc<ProducerState>,
     queue: MessageQueue,
-    /// Once no batch was left, the next one for the queue has another task.
+    /// Set when the task ends normally. Its drop then leaves the queue alone, since a new task may own it.
     has_ended: bool,
 }
 
@@ -38,7 +38,7 @@ impl QueueTask {
             // Callers that are ready join meanwhile.
             yield_now().await;
             let Some(batch) = self.producer.batcher.first_of(&self.queue) else { break };
-            if let Some(sending) = self.sender(&batch).take() {
+            while let Some(sending) = self.sender(&batch).take() {
                 self.send(sending).await;
             }
             self.sender(&batch).finish();

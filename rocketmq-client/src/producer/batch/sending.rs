@@ -1,6 +1,6 @@
 //! The requests for the messages of a batch, and the way of their outcomes to the callers.
 
-use std::mem;
+use std::{mem, time::Duration};
 
 use rocketmq_transport::{RequestDeadline, Stage, StageClock};
 use tokio::time::Instant;
@@ -62,19 +62,22 @@ pub(super) fn waited<'p>(producer: &'p ProducerState, entry: &BatchEntry) -> Sen
 }
 
 impl<'a> BatchSender<'a> {
-    /// Takes the messages of the batch. Submitted ones that cannot be sent any more are failed instead. `None` if none is left.
+    /// Takes the messages for the next request: all, unless brokers have refused that size. Submitted ones that cannot be sent any more
+    /// are failed instead. `None` if none is left.
     pub(super) fn take(self) -> Option<Sending<'a>> {
         if self.batch.origin != Origin::Send {
             let now = Instant::now();
+            let last_request = self.producer.batcher.last_request();
             if self.producer.member.is_stopped() {
                 self.fail_unsent(self.batch.take(), &SendErrorKind::Closed);
             }
             self.fail_unsent(
-                self.batch.extract(|entry| is_late(entry, now)),
+                self.batch.extract(|entry| is_late(entry, now, last_request)),
                 &SendErrorKind::DeadlineExpired,
             );
         }
-        Some(self.sending(self.batch.take())).filter(|sending| !sending.entries.is_empty())
+        let entries = self.batch.take_up_to(self.producer.batcher.size_limit.get());
+        Some(self.sending(entries)).filter(|sending| !sending.entries.is_empty())
     }
 
     pub(super) const fn sending(self, entries: Vec<BatchEntry>) -> Sending<'a> {
@@ -119,7 +122,7 @@ impl<'a> BatchSender<'a> {
                 ObservedSend::continued(self.producer, &entry.message, entry.span()).failed(error);
             }
             self.producer.batcher.failed(&errors[0]);
-            self.producer.batcher.finish(self.queue, &entries);
+            self.producer.batcher.finish(self.queue, &entries, None);
         }
         self.batch.end(entries, errors.into_iter().map(Err));
     }
@@ -127,7 +130,7 @@ impl<'a> BatchSender<'a> {
     fn succeed(self, entries: Vec<BatchEntry>, end: BatchEnd) {
         if self.batch.origin != Origin::Send {
             self.observe(&entries, &end);
-            self.producer.batcher.finish(self.queue, &entries);
+            self.producer.batcher.finish(self.queue, &entries, Some(end.began));
         }
         self.batch.succeed(entries, end);
     }
@@ -167,6 +170,7 @@ impl Sending<'_> {
         send.message_id = keys[0];
         if keys.len() > 1 {
             send.kind = MessageKind::Batch;
+            send.may_be_split = true;
             send.has_several_keys = send.message.sharding_key() != entries[0].message.sharding_key();
         }
         // While the send lasts, it counts as one of its messages.
@@ -184,9 +188,13 @@ impl Sending<'_> {
         self.entries.iter_mut().zip(&self.ids).for_each(|(entry, id)| entry.id = Some(Box::new(*id)));
     }
 
-    /// Gives each message the outcome of the request.
+    /// Gives each message the outcome of the request. If that was too large, the messages return to their batch instead, and the task of the
+    /// batch takes them again in smaller parts.
     pub(super) fn end(mut self, end: BatchEnd) {
         let entries = mem::take(&mut self.entries);
+        if end.is_too_large() {
+            return self.sender.batch.put_back(entries);
+        }
         if end.result.is_ok() {
             return self.sender.succeed(entries, end);
         }
@@ -234,7 +242,11 @@ impl Drop for Sending<'_> {
 }
 
 /// Whether a message has waited so long that a request would hardly end in time, and leave its outcome unknown.
-fn is_late(entry: &BatchEntry, now: Instant) -> bool {
+///
+/// The `last_request` that has succeeded shows how long one takes. No message fails more than a quarter of its budget early.
+fn is_late(entry: &BatchEntry, now: Instant, last_request: Duration) -> bool {
     let remaining = entry.deadline.remaining(now);
-    !plan::is_worth_starting(remaining) && remaining <= entry.deadline.budget() / 10
+    let budget = entry.deadline.budget();
+    (!plan::is_worth_starting(remaining) && remaining <= budget / 10)
+        || (remaining < last_request && remaining <= budget / 4)
 }

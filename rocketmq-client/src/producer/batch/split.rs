@@ -34,7 +34,7 @@ use crate::{
 #[non_exhaustive]
 pub struct BatchLimits {
     /// The maximum size of the messages of a request in bytes, with their properties. Default 1 MiB. A larger message has its own
-    /// request. The producer's `max_message_size` is a limit as well.
+    /// request. The producer's `max_message_size` is a limit as well, and so is a size that a broker has refused.
     pub max_bytes: usize,
     /// The maximum number of messages in a request. Default 1,000. 0 means 1.
     pub max_messages: usize,
@@ -59,7 +59,7 @@ pub struct SentBatch {
 impl Producer {
     /// Sends messages of one topic in as many requests as `limits` require, one after the other, and waits until a broker has
     /// stored them. Each request has as many messages as fit, in their order, and its own outcome and queue. A failed one does not
-    /// keep the others from being sent.
+    /// keep the others from being sent. A request that a broker refuses for its size is split, and is not in the result.
     ///
     /// Without a deadline in `options`, each request has the budget of a send.
     ///
@@ -110,15 +110,33 @@ async fn send_batches(
     for range in requests {
         let original = &messages[range.clone()];
         let (ObservedSend { span, .. }, prepared) = prepare(producer, original);
-        // `before_send` may have enlarged the messages. If it has made one invalid, the request fails with that error.
-        let parts = producer.before_send.as_ref().and_then(|_| split(&prepared, limits, max_size, 0).ok());
-        for part in parts.unwrap_or_else(|| Vec::from_iter(Some(0..original.len()))) {
+        // The requests were planned without what `before_send` has added, and without the limit of the brokers.
+        let mut start = 0;
+        while start < original.len() {
+            let max_bytes = limits.max_bytes.min(producer.batcher.size_limit.get()).min(max_size);
+            let part = start..start + fitting(&prepared[start..], max_bytes);
             let observed = ObservedSend::in_span(producer, &original[part.clone()], span.clone());
-            let result = send_prepared(observed, &prepared[part.clone()], options.clone()).await;
+            let delivered =
+                deliver_batch(producer, &prepared[part.clone()], options.clone(), Splitting::Allowed);
+            let result = delivered.instrument(span.clone()).await;
+            if part.len() > 1 && result.as_ref().is_err_and(|error| error.smaller_batch().is_some()) {
+                continue;
+            }
+            observed.end(&result);
             sent.push(SentBatch { messages: range.start + part.start..range.start + part.end, result });
+            start = part.end;
         }
     }
     Ok(sent)
+}
+
+/// The number of the first `messages` that have at most `max_bytes` together. At least one.
+fn fitting(messages: &[Message], max_bytes: usize) -> usize {
+    let totals = messages.iter().scan(0, |bytes, message| {
+        *bytes += batch::size_bound(message);
+        Some(*bytes)
+    });
+    totals.take_while(|bytes| *bytes <= max_bytes).count().max(1)
 }
 
 /// The messages of each request, with room for `added_bytes` in each message.
@@ -156,7 +174,10 @@ pub(crate) async fn send_batch(
     options: SendOptions,
 ) -> Result<BatchReceipt, SendError> {
     let (observed, prepared) = prepare(producer, messages);
-    send_prepared(observed, &prepared, options).await
+    let delivered = deliver_batch(producer, &prepared, options, Splitting::Forbidden);
+    let result = delivered.instrument(observed.span.clone()).await;
+    observed.end(&result);
+    result
 }
 
 /// Begins the send of `messages`, and returns them as they are to be sent.
@@ -171,20 +192,18 @@ fn prepare<'a>(
     (observed, messages)
 }
 
-async fn send_prepared(
-    observed: ObservedSend<'_>,
-    messages: &[Message],
-    options: SendOptions,
-) -> Result<BatchReceipt, SendError> {
-    let result = deliver_batch(observed.producer, messages, options).instrument(observed.span.clone()).await;
-    observed.end(&result);
-    result
+/// Whether the caller sends the messages again in smaller batches if a broker refuses their size.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Splitting {
+    Allowed,
+    Forbidden,
 }
 
 async fn deliver_batch(
     producer: &ProducerState,
     messages: &[Message],
     options: SendOptions,
+    splitting: Splitting,
 ) -> Result<BatchReceipt, SendError> {
     let batch = EncodedBatch::new(messages, &producer.keys, producer.settings.max_message_size);
     let EncodedBatch { message, keys } = match batch {
@@ -201,6 +220,7 @@ async fn deliver_batch(
     // Brokers find the batch by the key of one of its messages.
     send.message_id = keys[0];
     send.kind = MessageKind::Batch;
+    send.may_be_split = splitting == Splitting::Allowed && keys.len() > 1;
     Ok(BatchReceipt { receipt: send.confirmed().await?, keys })
 }
 

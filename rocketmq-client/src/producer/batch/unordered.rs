@@ -1,6 +1,6 @@
 //! The task that sends one batch of messages without keys.
 
-use std::sync::Arc;
+use std::{iter, sync::Arc};
 
 use futures_util::future::join_all;
 use rocketmq_transport::Certainty;
@@ -47,7 +47,18 @@ impl BatchTask {
             Origin::Send => None,
             Origin::Submit(_) => self.producer.batcher.requests.acquire().await.ok(),
         };
-        let Some(mut sending) = self.sender().take() else { return };
+        // There is one part, unless brokers have refused its size.
+        loop {
+            let parts = Vec::from_iter(iter::from_fn(|| self.sender().take()));
+            if parts.is_empty() {
+                return;
+            }
+            join_all(parts.into_iter().map(|part| self.send(part))).await;
+        }
+    }
+
+    /// Sends messages in one request. If that is rejected or expires unsent, each has its own.
+    async fn send(&self, mut sending: Sending<'_>) {
         let end = sending.request().await;
         if !may_continue_alone(&end) {
             return sending.end(end);

@@ -15,6 +15,7 @@ use crate::{
     error::operation::PeerFailure,
     message::{Message, UniqueKey},
     observe::log::{ClientFields, FailedOperation},
+    protocol::status,
 };
 
 /// A send has failed. One pointer wide and cheap to clone.
@@ -83,6 +84,12 @@ impl SendError {
     /// The failure of the messages that were submitted after this one with the same key.
     pub(crate) fn pausing_key(&self) -> SendErrorKind {
         SendErrorKind::KeyPaused { message_id: self.message_id().into(), certainty: self.certainty() }
+    }
+
+    /// If this batch is stored nowhere because a broker has refused its size, a smaller size to try.
+    pub(crate) fn smaller_batch(&self) -> Option<usize> {
+        let SendErrorKind::Answer { code, remark } = self.kind() else { return None };
+        status::smaller_batch(*code, remark, self.0.bytes).filter(|_| self.certainty() == Certainty::Refused)
     }
 
     /// Why the send failed: the failure of the last attempt, or what prevented the first one.

@@ -21,8 +21,10 @@ pub(crate) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<E
             StatusClass::Misdirected if matches!(*code, Code::GO_AWAY | code::SERVICE_NOT_AVAILABLE) => {
                 Some(Evidence::Overloaded)
             }
-            // These statuses concern the topic. The next route will reflect them.
-            StatusClass::Misdirected | StatusClass::Rejected => Some(Evidence::Responded),
+            // These statuses concern the topic or the message.
+            StatusClass::Misdirected | StatusClass::Disabled | StatusClass::Rejected => {
+                Some(Evidence::Responded)
+            }
         },
         SendErrorKind::UnreadableAnswer(_)
         | SendErrorKind::InvalidMessage(_)

@@ -8,7 +8,7 @@ use rocketmq_transport::{
 
 use crate::{
     producer::outcome::error_kind::{AttemptFailure, SendErrorKind},
-    protocol::status::StatusClass,
+    protocol::{code, status::StatusClass},
     runtime::time::exponential,
 };
 
@@ -57,9 +57,11 @@ pub(crate) enum RetryAfter {
     FailedDial,
     /// After a pause with jitter, because the broker is overloaded.
     Overload,
+    /// After such a pause, in which no other broker is asked either: the quota of a hosted service covers all of its brokers.
+    Throttled,
     /// Not within this send: the broker may have the message, and its connection is alive.
     Never,
-    /// Not within this send: no request reaches the broker until a certificate, a setting or its version is changed.
+    /// Not within this send: no such request succeeds at the broker until a certificate, a setting or its version is changed.
     PermanentFailure,
 }
 
@@ -68,6 +70,7 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
     match &failure.kind {
         SendErrorKind::Transport(error) if is_restarting(error) => Decision::Next(RetryAfter::FailedDial),
         SendErrorKind::Transport(error) => after_transport_error(error.kind(), failure.certainty, duplicates),
+        SendErrorKind::Answer { code: code::FLOW_CONTROL, .. } => Decision::Next(RetryAfter::Throttled),
         SendErrorKind::Answer { code, remark } => after_status(StatusClass::of(*code, remark), duplicates),
         // Another broker may be newer.
         SendErrorKind::Unsupported(_) => Decision::Next(RetryAfter::PermanentFailure),
@@ -86,6 +89,7 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
 const fn after_status(class: StatusClass, duplicates: Duplicates) -> Decision {
     match (class, duplicates) {
         (StatusClass::Unavailable | StatusClass::Misdirected, _) => Decision::Next(RetryAfter::Overload),
+        (StatusClass::Disabled, _) => Decision::Next(RetryAfter::PermanentFailure),
         (StatusClass::Unknown, Duplicates::Allow) => Decision::Next(RetryAfter::Never),
         (StatusClass::Unknown, Duplicates::Forbid) | (StatusClass::Rejected, _) => Decision::Stop,
     }

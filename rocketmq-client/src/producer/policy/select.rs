@@ -27,6 +27,8 @@ struct TriedBroker {
     ready_at: Option<Instant>,
     failed_dials: u32,
     overloads: u32,
+    /// Set if the broker has throttled the send. No broker may be used until then.
+    throttled_until: Option<Instant>,
     /// Whether the broker has refused the last connection.
     is_unreachable: bool,
 }
@@ -36,7 +38,7 @@ struct TriedBroker {
 pub(crate) struct Pick<'r> {
     pub(crate) broker: &'r PublishBroker,
     pub(crate) queue_id: u32,
-    /// When the broker may be used. Set if the send has tried it before.
+    /// When the broker may be used. Set if the send has tried it before, or was throttled.
     pub(crate) ready_at: Option<Instant>,
     /// The health of the broker. `Healthy` if the queue was requested, because health does not matter then.
     pub(crate) health: Health,
@@ -66,10 +68,12 @@ impl TriedBrokers {
                 ready_at: None,
                 failed_dials: 0,
                 overloads: 0,
+                throttled_until: None,
                 is_unreachable: false,
             });
             self.0.len() - 1
         });
+        let overloads: u32 = self.0.iter().map(|tried| tried.overloads).sum();
         let tried = &mut self.0[index];
         tried.is_unreachable = matches!(retry_after, RetryAfter::Backoff(_) | RetryAfter::FailedDial);
         tried.ready_at = match retry_after {
@@ -82,6 +86,11 @@ impl TriedBrokers {
             RetryAfter::Overload => {
                 tried.overloads += 1;
                 Some(now + backoff.after_overload(tried.overloads))
+            }
+            RetryAfter::Throttled => {
+                tried.overloads += 1;
+                tried.throttled_until = Some(now + backoff.after_overload(overloads + 1));
+                tried.throttled_until
             }
             RetryAfter::Never | RetryAfter::PermanentFailure => None,
         };
@@ -133,7 +142,7 @@ impl TriedBrokers {
         Some(Pick {
             broker,
             queue_id: if index == first { queue_id } else { broker.queue_at(turn) },
-            ready_at: self.ready_at(broker),
+            ready_at: self.ready_at(broker).max(self.throttled_until()),
             health: health.of(index),
             alternative: self.alternative(route, index, health),
         })
@@ -156,6 +165,10 @@ impl TriedBrokers {
 
     fn ready_at(&self, broker: &PublishBroker) -> Option<Instant> {
         self.find(broker).and_then(|tried| tried.ready_at)
+    }
+
+    fn throttled_until(&self) -> Option<Instant> {
+        self.0.iter().filter_map(|tried| tried.throttled_until).max()
     }
 
     fn is_usable(&self, broker: &PublishBroker) -> bool {

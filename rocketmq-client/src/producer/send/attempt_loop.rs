@@ -166,11 +166,11 @@ impl SendState<'_> {
     }
 
     /// Whether a failed attempt counts as a request. A broker that is backing off, or cannot be connected to, got none,
-    /// so a send that may make several requests survives its restart.
+    /// so a send that may make several requests survives its restart. A throttled one waits for its quota in the same way.
     fn is_request(&self, retry_after: RetryAfter) -> bool {
         match retry_after {
             RetryAfter::Backoff(_) => false,
-            RetryAfter::FailedDial | RetryAfter::PermanentFailure => self.limit == 1,
+            RetryAfter::FailedDial | RetryAfter::PermanentFailure | RetryAfter::Throttled => self.limit == 1,
             RetryAfter::Now | RetryAfter::Overload | RetryAfter::Never => true,
         }
     }

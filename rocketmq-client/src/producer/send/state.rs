@@ -54,6 +54,8 @@ pub(crate) struct SendState<'p> {
     pub(crate) is_accepted: bool,
     /// Whether it is a batch of messages with different sharding keys.
     pub(crate) has_several_keys: bool,
+    /// Whether it is a batch that the producer splits if a broker refuses its size.
+    pub(crate) may_be_split: bool,
     /// The requested queue.
     pub(crate) queue: Option<MessageQueue>,
     /// The name of the broker for the first attempt. Without one, it is the next in turn.
@@ -142,6 +144,7 @@ impl<'p> SendState<'p> {
             compressed: 0,
             is_accepted: false,
             has_several_keys: false,
+            may_be_split: false,
             queue: options.queue,
             first_broker: None,
             deadline: options.deadline.unwrap_or_else(|| RequestDeadline::from(now, settings.timeout)),
@@ -261,6 +264,10 @@ impl<'p> SendState<'p> {
             budget: self.deadline.budget(),
             message: None,
         });
+        if let Some(max_bytes) = error.smaller_batch().filter(|_| self.may_be_split) {
+            self.producer.batcher.size_limit.lower(max_bytes, self.producer.member.group());
+            return error;
+        }
         // Such a batch has only found out the type of its topic, and is repeated key by key.
         if !(self.has_several_keys && error.kind().requires_key() == Some(true)) {
             self.producer.client.log.record(FailedSend(error.clone()));

@@ -15,6 +15,7 @@ use tokio::{
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Span;
 
+use super::window::WindowCharge;
 use crate::{
     message::{Message, UniqueKey},
     producer::outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
@@ -81,7 +82,9 @@ pub(crate) struct BatchEntry {
     /// Set once a request with it has failed. Boxed, because each byte of an entry costs time.
     pub(crate) id: Option<Box<UniqueKey>>,
     /// An upper bound of its size in a batch, in bytes.
-    pub(super) size: usize,
+    pub(crate) size: usize,
+    /// What a submitted message has taken from the windows of `submit`.
+    pub(crate) charge: WindowCharge,
     /// Messages are numbered in the order in which they join.
     number: usize,
 }
@@ -114,7 +117,17 @@ impl BatchEntry {
         in_progress: TaskTrackerToken,
     ) -> Self {
         let (size, in_progress) = (batch::size_bound(&message), Some(in_progress));
-        Self { message, began, deadline, in_progress, span: None, id: None, size, number: 0 }
+        Self {
+            message,
+            began,
+            deadline,
+            in_progress,
+            span: None,
+            id: None,
+            size,
+            charge: WindowCharge::default(),
+            number: 0,
+        }
     }
 
     pub(crate) fn span(&self) -> Span {
@@ -149,11 +162,18 @@ impl BatchEnd {
         }
     }
 
-    /// Whether the batch is stored nowhere, because a broker does not accept it as it is.
+    /// Whether a broker has refused several messages for their size. The producer's limit is below that size now.
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.keys.len() > 1 && self.result.as_ref().is_err_and(|error| error.smaller_batch().is_some())
+    }
+
+    /// Whether the batch is stored nowhere, because a broker does not accept one of its messages, or not together with the others.
     pub(crate) fn is_rejected(&self) -> bool {
         let Err(error) = &self.result else { return false };
         let SendErrorKind::Answer { code, remark } = error.kind() else { return false };
-        error.certainty() == Certainty::Refused && StatusClass::of(*code, remark) == StatusClass::Rejected
+        error.certainty() == Certainty::Refused
+            && StatusClass::of(*code, remark) == StatusClass::Rejected
+            && !self.is_too_large()
     }
 }
 
@@ -226,7 +246,29 @@ impl Batch {
         mem::take(&mut gathered.entries)
     }
 
-    /// The same if only one message has joined, and it is its turn.
+    /// The same for the first messages that have at most `max_bytes` together, and at least one.
+    pub(crate) fn take_up_to(&self, max_bytes: usize) -> Vec<BatchEntry> {
+        let mut gathered = lock(&self.gathered);
+        gathered.is_complete = true;
+        let mut bytes = 0;
+        let exceeding = gathered.entries.iter().position(|entry| {
+            bytes += entry.size;
+            bytes > max_bytes
+        });
+        match exceeding {
+            Some(index) => gathered.entries.drain(..index.max(1)).collect(),
+            None => mem::take(&mut gathered.entries),
+        }
+    }
+
+    /// Returns messages that were taken out to their places, unless their callers have left.
+    pub(crate) fn put_back(&self, mut entries: Vec<BatchEntry>) {
+        let Gathered { entries: waiting, slots, .. } = &mut *lock(&self.gathered);
+        waiting.extend(entries.extract_if(.., |entry| !slots[entry.number].has_left));
+        waiting.sort_unstable_by_key(|entry| entry.number);
+    }
+
+    /// Takes the message out if only one has joined, and it is its turn.
     pub(crate) fn take_only(&self) -> Option<(BatchEntry, OwnedSemaphorePermit)> {
         let mut gathered = lock(&self.gathered);
         let permit = (gathered.slots.len() == 1).then(|| self.turns.clone().try_acquire_owned().ok())??;

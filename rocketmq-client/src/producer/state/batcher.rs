@@ -5,7 +5,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -13,15 +16,18 @@ use rocketmq_transport::Limit;
 use tokio::{
     runtime,
     sync::{Notify, Semaphore},
+    time::Instant,
 };
 
 use super::{
     batch::{Batch, BatchEntry, BatchSlot, Origin, lock},
     permits::SendPermits,
     sharding_keys::{PausedKey, ShardingKeys},
+    size_limit::SizeLimit,
+    window::{FullWindow, HeldTurns, SubmitWindow, WindowCharge},
 };
 use crate::{
-    message::{MessageError, queue::MessageQueue, validate},
+    message::{queue::MessageQueue, validate},
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
 };
 
@@ -41,7 +47,8 @@ use crate::{
 /// a deadline, those for retry topics, those that are compressed, and those that are larger than [`max_bytes`](Self::max_bytes) or
 /// expire too soon to wait. [`Producer::submit`](crate::Producer::submit) makes batches with the same limits, also of messages with sharding keys.
 /// Messages share a batch only if their remaining times differ by at most a tenth. It ends at the first of their deadlines. If
-/// it was not sent until then, the others continue alone. So do all messages of a batch that the broker rejects.
+/// it was not sent until then, the others continue alone. So do all messages of a batch that the broker rejects. A batch that exceeds the
+/// broker's `maxMessageSize` is split, and later batches of the producer are smaller.
 ///
 /// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) finds each message by its id.
 ///
@@ -75,7 +82,12 @@ impl Default for AutoBatch {
 
 pub(crate) struct Batcher {
     pub(crate) limits: AutoBatch,
-    /// The room for unfinished submitted messages.
+    pub(crate) size_limit: SizeLimit,
+    /// The timeout of submitted messages.
+    timeout: Duration,
+    /// The duration of the last request with submitted messages that has succeeded, in microseconds. It publishes nothing else.
+    last_request_us: AtomicU64,
+    /// The memory for unfinished submitted messages.
     pub(crate) permits: SendPermits,
     /// Has a permit for each batch of submitted messages without keys that may be in flight, so that no limit of the transport refuses them.
     pub(crate) requests: Semaphore,
@@ -84,10 +96,19 @@ pub(crate) struct Batcher {
     state: Mutex<BatcherState>,
 }
 
-#[derive(Default)]
 struct BatcherState {
-    topics: BTreeMap<Arc<str>, TopicBatches>,
+    topics: TopicTable,
     submitted: Submitted,
+    /// The window of the link to the brokers.
+    window: SubmitWindow,
+}
+
+/// The batches by topic. Topics that have none are removed whenever the table has doubled.
+#[derive(Default)]
+struct TopicTable {
+    by_name: BTreeMap<Arc<str>, TopicBatches>,
+    /// The number of topics that were left by the last removal.
+    kept: usize,
 }
 
 /// What a flush has to know.
@@ -104,11 +125,17 @@ struct TopicBatches {
     sent: OpenBatch,
     submitted: OpenBatch,
     turns: Arc<Semaphore>,
-    /// The batches with keys, of which the first may be in flight. A queue is here as long as its task runs.
-    ordered: HashMap<MessageQueue, VecDeque<Arc<Batch>>>,
+    /// The batches with keys. A queue is here as long as its task runs.
+    ordered: HashMap<MessageQueue, QueueBatches>,
     keys: ShardingKeys,
     /// Whether a proxy has refused a batch with several keys.
     requires_key: bool,
+}
+
+struct QueueBatches {
+    /// The first one may be in flight.
+    batches: VecDeque<Arc<Batch>>,
+    window: SubmitWindow,
 }
 
 /// The batch that the next message without a key can join.
@@ -129,48 +156,115 @@ pub(crate) enum Joining {
     SubmittedAlone,
 }
 
-/// What has become of a message with a key.
-pub(crate) enum Queued {
-    /// Its queue needs a task.
-    First(BatchSlot),
-    Behind(BatchSlot),
+/// Why a submitted message has not joined a batch.
+pub(crate) enum NotJoined {
+    /// Its key is paused.
+    Paused(SendErrorKind),
     /// Its key has unfinished messages for another queue.
-    Moved(Box<BatchEntry>),
-    Paused(Box<BatchEntry>, SendErrorKind),
+    Moved,
+    Full(FullWindow),
 }
+
+/// The place of a submitted message, and whether it is the first of a batch or a queue that needs a task. The error returns the message.
+pub(crate) type JoinResult = Result<(BatchSlot, bool), Box<(BatchEntry, NotJoined)>>;
 
 /// Messages that must not overtake a failed one, each with its failure.
 type PausedEntries = Vec<(BatchEntry, SendErrorKind)>;
 
 impl Batcher {
-    pub(crate) fn new(limits: AutoBatch, room: Limit) -> Self {
-        let (permits, requests) = (SendPermits::new(room), Semaphore::new(MAX_SUBMITTED_REQUESTS));
-        Self { limits, permits, requests, finished: Notify::new(), state: Mutex::default() }
+    pub(crate) fn new(limits: AutoBatch, room: Limit, timeout: Duration) -> Self {
+        let state = BatcherState {
+            topics: TopicTable::default(),
+            submitted: Submitted::default(),
+            window: SubmitWindow::new(timeout, 0),
+        };
+        Self {
+            limits,
+            size_limit: SizeLimit::default(),
+            timeout,
+            last_request_us: AtomicU64::new(0),
+            permits: SendPermits::new(room),
+            requests: Semaphore::new(MAX_SUBMITTED_REQUESTS),
+            finished: Notify::new(),
+            state: Mutex::new(state),
+        }
     }
 
-    /// Adds a message without a key to the open batch of its topic, or to a new one if it does not fit there, or has another `runtime`.
+    /// The maximum size of a batch that begins now.
+    #[inline]
+    pub(crate) fn max_bytes(&self) -> usize {
+        self.limits.max_bytes.min(self.size_limit.get())
+    }
+
+    /// The duration of the last request with submitted messages that has succeeded.
+    pub(crate) fn last_request(&self) -> Duration {
+        Duration::from_micros(self.last_request_us.load(Relaxed))
+    }
+
+    /// What a submitted message of `size` bytes takes from the windows.
+    #[inline]
+    pub(crate) fn charge(&self, size: usize, joining: Joining) -> WindowCharge {
+        let (header, share) = match joining {
+            Joining::SubmittedAlone => (HEADER_BYTES, self.max_bytes()),
+            Joining::Submitted | Joining::Sent => (0, self.max_bytes() / self.limits.max_messages),
+        };
+        let [link, queue] = [size + header, size.max(share)].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
+        WindowCharge { link, queue }
+    }
+
+    /// Adds the message of a `send` to the open batch of its topic, or to a new one if it does not fit there, or has another `runtime`.
     /// Returns it if its topic is invalid.
     #[inline(always)]
-    pub(crate) fn join(
+    pub(crate) fn join_sent(
+        &self,
+        entry: BatchEntry,
+        runtime: runtime::Id,
+    ) -> Result<BatchSlot, Box<BatchEntry>> {
+        let BatcherState { topics, submitted, .. } = &mut *lock(&self.state);
+        let topic = match topics.by_name.get_mut(entry.message.topic()) {
+            Some(topic) => topic,
+            None if validate::topic(entry.message.topic()).is_ok() => topics.add(entry.message.topic()),
+            None => return Err(Box::new(entry)),
+        };
+        Ok(self.join_open(topic, submitted, entry, (Joining::Sent, Some(runtime))))
+    }
+
+    /// Adds a submitted message without a key to a batch, if the window has room for a caller with these `turns`.
+    #[inline(always)]
+    pub(crate) fn join_unordered(
         &self,
         entry: BatchEntry,
         joining: Joining,
-        runtime: Option<runtime::Id>,
-    ) -> Result<BatchSlot, Box<(BatchEntry, MessageError)>> {
-        let BatcherState { topics, submitted } = &mut *lock(&self.state);
-        let topic = match topics.get_mut(entry.message.topic()) {
+        turns: &HeldTurns,
+    ) -> JoinResult {
+        let BatcherState { topics, submitted, window } = &mut *lock(&self.state);
+        if let Err(line) = window.admit(entry.charge.link, turns.link.as_ref(), entry.began) {
+            return Err(Box::new((entry, NotJoined::Full(FullWindow::Link(line)))));
+        }
+        let topic = match topics.by_name.get_mut(entry.message.topic()) {
             Some(topic) => topic,
-            None => match validate::topic(entry.message.topic()) {
-                Ok(()) => topics.entry(entry.message.shared_topic().clone()).or_default(),
-                Err(error) => return Err(Box::new((entry, error))),
-            },
+            None => topics.add(entry.message.topic()),
         };
+        window.add(entry.charge.link);
+        let slot = self.join_open(topic, submitted, entry, (joining, None));
+        let needs_task = slot.number == 0;
+        Ok((slot, needs_task))
+    }
+
+    #[inline(always)]
+    fn join_open(
+        &self,
+        topic: &mut TopicBatches,
+        submitted: &mut Submitted,
+        entry: BatchEntry,
+        (joining, runtime): (Joining, Option<runtime::Id>),
+    ) -> BatchSlot {
         let mut begin =
             |first, expected| Batch::begin(submitted.origin(joining), first, &topic.turns, expected);
         let open = match joining {
             Joining::Sent => &mut topic.sent,
             Joining::Submitted => &mut topic.submitted,
-            Joining::SubmittedAlone => return Ok(self.add(None, entry, joining, |first| begin(first, 1))),
+            Joining::SubmittedAlone => return self.add(None, entry, joining, |first| begin(first, 1)),
         };
         let last = open.batch.upgrade().filter(|last| {
             let is_similar = open.runtime == runtime;
@@ -184,34 +278,58 @@ impl Batcher {
             (open.batch, open.runtime) = (Arc::downgrade(&slot.batch), runtime);
         }
         open.joined = slot.number + 1;
-        Ok(slot)
+        slot
     }
 
-    /// Adds a submitted message with a key to the batches of `queue`.
-    pub(crate) fn join_ordered(&self, queue: &MessageQueue, entry: BatchEntry, joining: Joining) -> Queued {
-        let BatcherState { topics, submitted } = &mut *lock(&self.state);
-        let topic = match topics.get_mut(queue.topic()) {
+    /// Adds a submitted message with a key to the batches of `queue`, if both windows have room for a caller with these `turns`.
+    pub(crate) fn join_ordered(
+        &self,
+        queue: &MessageQueue,
+        entry: BatchEntry,
+        joining: Joining,
+        turns: &HeldTurns,
+    ) -> JoinResult {
+        let BatcherState { topics, submitted, window } = &mut *lock(&self.state);
+        let topic = match topics.by_name.get_mut(queue.topic()) {
             Some(topic) => topic,
-            None => topics.entry(queue.topic().into()).or_default(),
+            None => topics.add(queue.topic()),
         };
-        if let Some(paused) = topic.keys.refusal(entry.key()) {
-            return Queued::Paused(Box::new(entry), paused);
-        } else if !topic.keys.begin(entry.key(), queue) {
-            return Queued::Moved(Box::new(entry));
+        let charge = entry.charge;
+        let mut known = topic.ordered.get_mut(queue);
+        let mut admit = || {
+            topic.keys.refusal(entry.key()).map_or(Ok(()), |paused| Err(NotJoined::Paused(paused)))?;
+            if let Some(known) = &mut known {
+                let admitted = known.window.admit(charge.queue, turns.queue.as_ref(), entry.began);
+                admitted.map_err(|line| NotJoined::Full(FullWindow::Queue(line)))?;
+            }
+            if charge.link > 0 {
+                let admitted = window.admit(charge.link, turns.link.as_ref(), entry.began);
+                admitted.map_err(|line| NotJoined::Full(FullWindow::Link(line)))?;
+            }
+            if topic.keys.begin(entry.key(), queue) { Ok(()) } else { Err(NotJoined::Moved) }
+        };
+        if let Err(reason) = admit() {
+            return Err(Box::new((entry, reason)));
         }
-        let mut begin =
-            |first, expected| Batch::begin(submitted.origin(joining), first, &topic.turns, expected);
-        let Some(batches) = topic.ordered.get_mut(queue) else {
-            let slot = self.add(None, entry, joining, |first| begin(first, 1));
-            topic.ordered.insert(queue.clone(), VecDeque::from([Arc::clone(&slot.batch)]));
-            return Queued::First(slot);
+        window.add(charge.link);
+        let needs_task = known.is_none();
+        let QueueBatches { batches, window } = match known {
+            Some(known) => known,
+            None => {
+                let window =
+                    SubmitWindow::new(self.timeout, self.max_bytes().saturating_mul(MIN_QUEUED_BATCHES));
+                let new = QueueBatches { batches: VecDeque::new(), window };
+                topic.ordered.entry(queue.clone()).or_insert(new)
+            }
         };
+        window.add(charge.queue);
         let last = batches.back().filter(|_| joining != Joining::SubmittedAlone).cloned();
-        let slot = self.add(last, entry, joining, |first| begin(first, 1));
+        let begin = |first| Batch::begin(submitted.origin(joining), first, &topic.turns, 1);
+        let slot = self.add(last, entry, joining, begin);
         if slot.number == 0 {
             batches.push_back(Arc::clone(&slot.batch));
         }
-        Queued::Behind(slot)
+        Ok((slot, needs_task))
     }
 
     /// Adds a message to the batch `last`. If it does not fit, that is closed, and `begin` gets the message.
@@ -224,7 +342,7 @@ impl Batcher {
         begin: impl FnOnce(BatchEntry) -> BatchSlot,
     ) -> BatchSlot {
         let joined = match last {
-            Some(last) => last.try_add(entry, self.limits.max_bytes),
+            Some(last) => last.try_add(entry, self.max_bytes()),
             None => Err(Box::new(entry)),
         };
         let slot = joined.unwrap_or_else(|entry| begin(*entry));
@@ -237,7 +355,7 @@ impl Batcher {
     /// The first batch of `queue`. If there is none, the task of the queue has to end.
     pub(crate) fn first_of(&self, queue: &MessageQueue) -> Option<Arc<Batch>> {
         self.with_topic(queue.topic(), |topic| {
-            let first = topic.ordered.get(queue)?.front().cloned();
+            let first = topic.ordered.get(queue)?.batches.front().cloned();
             if first.is_none() {
                 topic.ordered.remove(queue);
             }
@@ -249,19 +367,49 @@ impl Batcher {
     pub(crate) fn batch_finished(&self, batch: &Batch, queue: Option<&MessageQueue>) {
         let Origin::Submit(number) = batch.origin else { return };
         if let Some(queue) = queue {
-            self.with_topic(queue.topic(), |topic| topic.ordered.get_mut(queue).map(VecDeque::pop_front));
+            self.with_topic(queue.topic(), |topic| {
+                topic.ordered.get_mut(queue).map(|it| it.batches.pop_front())
+            });
         }
         lock(&self.state).submitted.unfinished.remove(&number);
         self.finished.notify_waiters();
     }
 
-    /// Records the end of submitted messages, which have keys if they were for a `queue`.
-    pub(crate) fn finish(&self, queue: Option<&MessageQueue>, entries: &[BatchEntry]) {
-        if let Some(queue) = queue {
-            self.with_topic(queue.topic(), |topic| entries.iter().for_each(|it| topic.keys.finish(it.key())));
-            self.finished.notify_waiters();
+    /// Records the end of submitted messages, which have keys if they were for a `queue`. If they are stored, `sent_at` is the start of their
+    /// request.
+    pub(crate) fn finish(
+        &self,
+        queue: Option<&MessageQueue>,
+        entries: &[BatchEntry],
+        sent_at: Option<Instant>,
+    ) {
+        let now = Instant::now();
+        let request_time = sent_at.map(|sent_at| now - sent_at);
+        if let Some(time) = request_time {
+            self.last_request_us.store(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Relaxed);
         }
+        let charges = entries.iter().map(|entry| entry.charge);
+        let mut state = lock(&self.state);
+        state.window.remove(charges.clone().map(|charge| charge.link as usize).sum(), request_time, now);
+        if let Some(queue) = queue
+            && let Some(topic) = state.topics.by_name.get_mut(queue.topic())
+        {
+            entries.iter().for_each(|entry| topic.keys.finish(entry.key()));
+            if let Some(known) = topic.ordered.get_mut(queue) {
+                known.window.remove(charges.map(|charge| charge.queue as usize).sum(), request_time, now);
+            }
+        }
+        drop(state);
         self.permits.release(entries.iter().map(|entry| entry.size));
+        self.finished.notify_waiters();
+    }
+
+    /// Has the open batches of submitted messages sent without their delay. Returns the number of the next batch.
+    pub(crate) fn close_submitted(&self) -> u64 {
+        let state = lock(&self.state);
+        let open = state.topics.by_name.values().filter_map(|topic| topic.submitted.batch.upgrade());
+        open.for_each(|open| open.close());
+        state.submitted.next
     }
 
     /// Keeps the failure of a submitted message for the next flush, unless there is an earlier one.
@@ -284,22 +432,14 @@ impl Batcher {
                     paused.filter_map(|it| keys.pause_of(it.key()).map(|kind| (it, kind))).collect(),
                 )
             };
-            ordered.get(queue).into_iter().flatten().map(later).collect()
+            ordered.get(queue).into_iter().flat_map(|known| &known.batches).map(later).collect()
         })
     }
 
     /// Waits until the messages that were submitted so far have finished, without their delay. Returns the first failure that no flush has
     /// returned. Cancel safe.
     pub(crate) async fn flush(&self) -> Result<(), SendError> {
-        let end = {
-            let state = lock(&self.state);
-            state
-                .topics
-                .values()
-                .filter_map(|topic| topic.submitted.batch.upgrade())
-                .for_each(|open| open.close());
-            state.submitted.next
-        };
+        let end = self.close_submitted();
         loop {
             let finished = self.finished.notified();
             if let submitted = &mut lock(&self.state).submitted
@@ -313,16 +453,17 @@ impl Batcher {
 
     /// Returns whether the key was paused.
     pub(crate) fn resume(&self, topic: &str, key: &str) -> bool {
-        lock(&self.state).topics.get_mut(topic).is_some_and(|topic| topic.keys.resume(key))
+        lock(&self.state).topics.by_name.get_mut(topic).is_some_and(|topic| topic.keys.resume(key))
     }
 
     pub(crate) fn resume_all(&self) {
-        lock(&self.state).topics.values_mut().for_each(|topic| topic.keys.resume_all());
+        lock(&self.state).topics.by_name.values_mut().for_each(|topic| topic.keys.resume_all());
     }
 
     pub(crate) fn paused_keys(&self) -> Vec<PausedKey> {
-        let mut paused =
-            Vec::from_iter(lock(&self.state).topics.iter().flat_map(|(name, topic)| topic.keys.paused(name)));
+        let mut paused = Vec::from_iter(
+            lock(&self.state).topics.by_name.iter().flat_map(|(name, topic)| topic.keys.paused(name)),
+        );
         paused.sort_unstable_by(|one, other| (&one.topic, &one.key).cmp(&(&other.topic, &other.key)));
         paused
     }
@@ -338,10 +479,23 @@ impl Batcher {
 
     fn with_topic<T>(&self, name: &str, change: impl FnOnce(&mut TopicBatches) -> T) -> T {
         let topics = &mut lock(&self.state).topics;
-        match topics.get_mut(name) {
+        match topics.by_name.get_mut(name) {
             Some(topic) => change(topic),
-            None => change(topics.entry(name.into()).or_default()),
+            None => change(topics.add(name)),
         }
+    }
+}
+
+impl TopicTable {
+    #[cold]
+    fn add(&mut self, name: &str) -> &mut TopicBatches {
+        if self.by_name.len() >= MIN_TOPICS.max(2 * self.kept) {
+            // Each batch has the turns of its topic.
+            let has_batches = |topic: &TopicBatches| Arc::strong_count(&topic.turns) > 1;
+            self.by_name.retain(|_, it| has_batches(it) || !it.ordered.is_empty() || it.keys.has_paused());
+            self.kept = self.by_name.len();
+        }
+        self.by_name.entry(name.into()).or_default()
     }
 }
 
@@ -376,3 +530,24 @@ const MAX_IN_FLIGHT: usize = 4;
 /// How long a batch waits for its turn.
 pub(crate) const MAX_TURN: Duration = Duration::from_millis(20);
 const MAX_SUBMITTED_REQUESTS: usize = 128;
+/// The batches for which the window of a queue has room at first. The last one waits for three round trips.
+const MIN_QUEUED_BATCHES: usize = 4;
+/// The usual size of the header of a send.
+const HEADER_BYTES: usize = 300;
+/// The number of topics that are kept although they have no batches.
+const MIN_TOPICS: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topics_without_batches_are_forgotten() {
+        let mut topics = TopicTable::default();
+        let _of_a_batch = Arc::clone(&topics.add("busy").turns);
+        for number in 0..10_000 {
+            topics.add(&number.to_string());
+        }
+        assert!(topics.by_name.len() <= MIN_TOPICS && topics.by_name.contains_key("busy"));
+    }
+}

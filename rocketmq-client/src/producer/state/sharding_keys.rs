@@ -65,6 +65,10 @@ impl ShardingKeys {
         self.paused.entry(key.into()).or_insert_with(|| (error.message_id().into(), error.certainty()));
     }
 
+    pub(super) fn has_paused(&self) -> bool {
+        !self.paused.is_empty()
+    }
+
     /// Returns whether the key was paused.
     pub(super) fn resume(&mut self, key: &str) -> bool {
         self.paused.remove(key).is_some()

@@ -131,7 +131,7 @@ pub(crate) const CODES: [CodeText; 37] = [
         code: "RMQ-C02",
         meaning: "The timeout was used up before the first attempt, usually by the route lookup. The text then has \
                   the name servers, and how long each did not respond. In the stage Admission, a send waited for \
-                  `max_in_flight`, or a submitted message for earlier ones: lower `max_submitted` then.",
+                  `max_in_flight`, or a submitted message for earlier ones at a broker that had become slower.",
         developer: "Give the producer its topics and call `start()`, so that the routes are cached before the first \
                     send.",
         operator: "Check the name servers. If `route_ms` is near `budget_ms`, they respond too slowly or not at all.",

@@ -1,0 +1,33 @@
+//! The size of batches that brokers accept, as far as their refusals have shown it.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The largest batch that a producer still makes, in bytes. It never grows again: smaller batches cost little.
+///
+/// It publishes nothing else, hence `Relaxed`.
+#[derive(Debug)]
+pub(crate) struct SizeLimit(AtomicUsize);
+
+impl Default for SizeLimit {
+    fn default() -> Self {
+        Self(AtomicUsize::new(usize::MAX))
+    }
+}
+
+impl SizeLimit {
+    #[inline]
+    pub(crate) fn get(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    /// Lowers the limit to `max_bytes`, after a broker has refused a larger batch of the producer `group`.
+    pub(crate) fn lower(&self, max_bytes: usize, group: &str) {
+        if self.0.fetch_min(max_bytes, Relaxed) > max_bytes {
+            tracing::warn!(
+                group,
+                max_bytes,
+                "a broker has refused a batch for its size; it is split, and later ones are smaller"
+            );
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! A link with a delay and a limited bandwidth, in front of any connector.
+
+use std::{
+    io,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use rocketmq_transport::{Connecting, Connector, DialOptions, Peer, Stream, WriteReport};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split},
+    sync::{Notify, mpsc},
+    time::{Instant, sleep_until},
+};
+
+/// All connections through it share the bandwidth of each direction, and take turns as TCP connections do.
+#[derive(Clone, Debug)]
+pub(crate) struct Link {
+    inner: Arc<dyn Connector>,
+    round_trip: Duration,
+    /// The direction to the servers, and that from them.
+    directions: [Arc<Direction>; 2],
+    cut: Arc<Notify>,
+}
+
+#[derive(Debug, Default)]
+struct Direction {
+    /// `None` means no limit.
+    bytes_per_second: Mutex<Option<u32>>,
+    /// When the bytes that were accepted so far have left.
+    free_at: Mutex<Option<Instant>>,
+}
+
+impl Link {
+    pub(crate) fn new(inner: impl Connector + 'static, round_trip: Duration) -> Self {
+        Self { inner: Arc::new(inner), round_trip, directions: Default::default(), cut: Arc::default() }
+    }
+
+    /// Limits each direction from now on.
+    pub(crate) fn set_bandwidth(&self, bytes_per_second: u32) {
+        for direction in &self.directions {
+            *direction.bytes_per_second.lock().expect("no panic") = Some(bytes_per_second);
+        }
+    }
+
+    /// Ends all connections.
+    pub(crate) fn cut(&self) {
+        self.cut.notify_waiters();
+    }
+
+    /// Forwards one direction of a connection until it ends.
+    async fn forward(
+        &self,
+        direction: &Direction,
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+    ) -> io::Result<()> {
+        let (sender, mut on_the_way) = mpsc::unbounded_channel();
+        let read = async move {
+            let mut buffer = vec![0; CHUNK_BYTES];
+            while let Ok(read @ 1..) = from.read(&mut buffer).await {
+                let left_at = direction.transmit(read);
+                drop(sender.send((left_at + self.round_trip / 2, buffer[..read].to_vec())));
+                // Timers count in milliseconds, so a connection may be that far ahead.
+                if left_at > Instant::now() + Duration::from_millis(2) {
+                    sleep_until(left_at - Duration::from_millis(1)).await;
+                }
+            }
+        };
+        let write = async {
+            while let Some((due, bytes)) = on_the_way.recv().await {
+                if due > Instant::now() {
+                    sleep_until(due).await;
+                }
+                to.write_all(&bytes).await?;
+            }
+            to.shutdown().await
+        };
+        tokio::join!(read, write).1
+    }
+}
+
+impl Direction {
+    /// Returns when `bytes` further bytes have left.
+    fn transmit(&self, bytes: usize) -> Instant {
+        let now = Instant::now();
+        let Some(rate) = *self.bytes_per_second.lock().expect("no panic") else { return now };
+        let mut free_at = self.free_at.lock().expect("no panic");
+        let time = Duration::from_secs_f64(bytes as f64 / f64::from(rate));
+        let begins_at = free_at.map_or(now, |free_at| free_at.max(now));
+        *free_at.insert(begins_at + time)
+    }
+}
+
+impl Connector for Link {
+    fn connect<'a>(&'a self, peer: &'a Peer, options: DialOptions) -> Connecting<'a> {
+        Box::pin(async move {
+            let server = self.inner.connect(peer, options).await?;
+            let (near, far) = duplex(SOCKET_BYTES);
+            let link = self.clone();
+            tokio::spawn(async move {
+                let (from_client, to_client) = split(far);
+                let (from_server, to_server) = split(server);
+                let requests = link.forward(&link.directions[0], from_client, to_server);
+                let responses = link.forward(&link.directions[1], from_server, to_client);
+                tokio::select! {
+                    _ = async { tokio::join!(requests, responses) } => {}
+                    () = link.cut.notified() => {}
+                }
+            });
+            Ok(Stream::new(near, WriteReport::Exact))
+        })
+    }
+}
+
+const CHUNK_BYTES: usize = 16 << 10;
+/// What a socket accepts before the link has sent it.
+const SOCKET_BYTES: usize = 1 << 20;
