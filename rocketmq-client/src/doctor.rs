@@ -10,6 +10,7 @@ mod connect;
 mod group;
 mod name_servers;
 mod probe;
+mod producers;
 
 use futures_util::{StreamExt as _, stream};
 
@@ -18,7 +19,7 @@ pub use self::{
     check::{Check, CheckStatus},
     probe::DoctorOptions,
 };
-use crate::{client::ClientBuilder, error::build::BuildError};
+use crate::{client::ClientBuilder, error::build::BuildError, message::validate};
 
 /// Goes the way of a request of `client`, and returns the checks in that order. A server gets no further checks once it cannot be used.
 ///
@@ -30,10 +31,33 @@ use crate::{client::ClientBuilder, error::build::BuildError};
 ///
 /// Cancel safe.
 pub async fn diagnose(client: ClientBuilder, options: DoctorOptions) -> Result<Vec<Check>, BuildError> {
+    diagnose_with_producers(client, options, None).await
+}
+
+/// The same, and checks that `producer_group` is registered at each master.
+///
+/// # Errors
+///
+/// As for [`diagnose`].
+///
+/// # Cancel safety
+///
+/// Cancel safe.
+pub async fn diagnose_with_producers(
+    client: ClientBuilder,
+    options: DoctorOptions,
+    producer_group: Option<&str>,
+) -> Result<Vec<Check>, BuildError> {
+    if !producer_group.is_none_or(validate::is_group) {
+        return Err(BuildError::Setting { setting: "producer_group", reason: probe::GROUP_RULE });
+    }
     let probe = Probe::new(client.0, options)?;
     let (mut checks, servers) = name_servers::check(&probe).await;
     let brokers = stream::iter(&servers).map(|server| broker::check(&probe, server));
     checks.extend(brokers.buffered(MAX_BROKERS_AT_ONCE).concat().await);
+    if let Some(name) = producer_group {
+        checks.extend(producers::check(&probe, name, &servers, MAX_BROKERS_AT_ONCE).await);
+    }
     if let Some(name) = &probe.options.group {
         checks.extend(group::check(&probe, name, &servers).await);
     }

@@ -44,8 +44,7 @@ impl Probe {
     pub(super) fn new(mut settings: ClientSettings, options: DoctorOptions) -> Result<Self, BuildError> {
         options.topic.as_deref().map_or(Ok(()), validate::existing_topic).map_err(BuildError::Topic)?;
         if !options.group.as_deref().is_none_or(validate::is_group) {
-            let reason = "must have 1 to 255 letters, digits, %, |, _ and -";
-            return Err(BuildError::Setting { setting: "group", reason });
+            return Err(BuildError::Setting { setting: "group", reason: GROUP_RULE });
         }
         settings.transport.connect_timeout = options.timeout;
         Ok(Self {
@@ -91,3 +90,5 @@ impl Probe {
             .map_err(|reason| OperationError::Unreadable { content: "body", reason })
     }
 }
+
+pub(super) const GROUP_RULE: &str = "must have 1 to 255 letters, digits, %, |, _ and -";

@@ -39,7 +39,7 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// | topics | create (17), delete (215), settings (351), offsets of all queues (202) | each broker |
 /// | groups | settings (200), of which only `consumeEnable` has an effect; delete (207), list (201), members (203), offsets (208), lag in time (303) | each broker |
 /// | status | the version, which is `embedded` (28) | each broker |
-/// | clients | heartbeat (34), unregister (35), those of a consumer group (38), lock queues (41, 42) | each broker |
+/// | clients | heartbeat (34), unregister (35), those of a consumer group (38) and of a producer group (204), lock queues (41, 42) | each broker |
 ///
 /// The response to any other request has code 3 and a remark with the request's code. These requests are enough for the
 /// producer, the push and pull consumers and the administrative client of Apache's Java library, unless they send others.

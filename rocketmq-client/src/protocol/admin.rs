@@ -9,6 +9,8 @@ pub(crate) mod create_topic;
 pub(crate) mod delete_topic;
 pub(crate) mod group_config;
 pub(crate) mod group_progress;
+#[cfg(feature = "cli")]
+pub(crate) mod producer_connections;
 pub(crate) mod query;
 pub(crate) mod running_info;
 pub(crate) mod runtime_info;

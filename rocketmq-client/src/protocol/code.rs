@@ -81,6 +81,9 @@ pub(crate) const QUERY_CONSUME_TIME_SPAN: Code = Code(303);
 pub(crate) const GET_ALL_SUBSCRIPTIONGROUP_CONFIG: Code = Code(201);
 /// Returns the connections and the subscriptions of a consumer group.
 pub(crate) const GET_CONSUMER_CONNECTION_LIST: Code = Code(203);
+/// Returns the connections of a producer group.
+#[cfg(any(feature = "cli", feature = "embedded-broker"))]
+pub(crate) const GET_PRODUCER_CONNECTION_LIST: Code = Code(204);
 /// Returns the settings of one consumer group (since 5.0).
 pub(crate) const GET_SUBSCRIPTIONGROUP_CONFIG: Code = Code(352);
 /// Returns the queues that the broker assigns to a member, and their mode (since 5.0).

@@ -36,6 +36,21 @@ async fn a_healthy_cluster_has_no_finding_and_stays_as_it_is() {
 }
 
 #[tokio::test]
+async fn a_producer_group_is_missing_at_each_broker_until_a_producer_starts() {
+    let cluster = start(EmbeddedBroker::builder().brokers(2).replicas(1)).await;
+    let arguments = format!("{} -t t --producer-group shop", cluster.namesrv());
+    finds(&arguments, &["no-producers", "no-producers"]).await;
+    let client = Client::builder().namesrv(cluster.namesrv().as_str()).build().unwrap();
+    let producer = client.producer("shop").topics(["t"]).timeout(PATIENCE).build().unwrap();
+    producer.start().await.unwrap();
+    while cluster.clients().len() < 2 {
+        tokio::task::yield_now().await;
+    }
+    let steps = finds(&arguments, &[]).await;
+    assert_eq!(steps.iter().filter(|step| step["step"] == "producers" && step["status"] == "ok").count(), 2);
+}
+
+#[tokio::test]
 async fn a_name_that_does_not_resolve_is_not_dialled() {
     #[derive(Debug)]
     struct NoNames;

@@ -1,8 +1,8 @@
 //! The settings, the members and the progress of consumer groups.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::SocketAddr};
 
-use rocketmq_transport::{Command, Response};
+use rocketmq_transport::{Code, Command, Response};
 
 use super::{context::BrokerContext, response::success};
 use crate::{
@@ -60,11 +60,7 @@ pub(super) fn connections(broker: BrokerContext<'_>, request: &Command) -> Resul
     let group: String = request.require("consumerGroup")?;
     let members = broker.state.clients.list(|at, remote, id, groups| {
         let info = groups.consumers.get(&group).filter(|_| at == broker.index)?;
-        let (client_id, client_addr) = (id.to_owned(), remote.to_string());
-        Some((
-            MemberConnection { client_id, client_addr, language: "OTHER".into(), version: 0 },
-            info.clone(),
-        ))
+        Some((member_connection(id, remote), info.clone()))
     });
     let (connection_set, mut infos): (Vec<_>, Vec<_>) = members.into_iter().flatten().unzip();
     let info = infos
@@ -77,6 +73,30 @@ pub(super) fn connections(broker: BrokerContext<'_>, request: &Command) -> Resul
         ..Default::default()
     };
     Ok(success((), connections.to_json()))
+}
+
+/// The connections on which a producer group is registered.
+pub(super) fn producer_connections(
+    broker: BrokerContext<'_>,
+    request: &Command,
+) -> Result<Response, RequestRefusal> {
+    let group: String = request.require("producerGroup")?;
+    let producers = broker.state.clients.list(|at, remote, id, groups| {
+        (at == broker.index && groups.producers.contains(&group)).then(|| member_connection(id, remote))
+    });
+    let connection_set = Vec::from_iter(producers.into_iter().flatten());
+    if connection_set.is_empty() {
+        return Err(RequestRefusal::new(
+            Code::SYSTEM_ERROR,
+            format!("the producer group[{group}] not exist"),
+        ));
+    }
+    Ok(success((), ConsumerConnections { connection_set, ..Default::default() }.to_json()))
+}
+
+fn member_connection(client_id: &str, remote: SocketAddr) -> MemberConnection {
+    let client_addr = remote.to_string();
+    MemberConnection { client_id: client_id.to_owned(), client_addr, language: "OTHER".into(), version: 0 }
 }
 
 /// The committed and the latest offsets of one topic, or of all in which the group has offsets.

@@ -4,7 +4,7 @@ use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use rocketmq_client::doctor::{Check, CheckStatus, DoctorOptions, diagnose};
+use rocketmq_client::doctor::{Check, CheckStatus, DoctorOptions, diagnose_with_producers};
 use rocketmq_transport::{Peer, Resolver, Resolving};
 use serde::Serialize;
 use tokio::net::lookup_host;
@@ -29,6 +29,10 @@ pub(crate) struct DoctorArgs {
     /// Checks the members, owners and offsets of this consumer group, and the right to read instead of that to send
     #[arg(short, long)]
     pub(crate) group: Option<String>,
+
+    /// Checks that this producer group is registered at each broker of the topic, which asks it about undecided transactions
+    #[arg(long, value_name = "GROUP", requires = "topic")]
+    pub(crate) producer_group: Option<String>,
 
     /// Makes it a finding if a broker does not serve POP
     #[arg(long)]
@@ -57,7 +61,7 @@ pub(crate) struct DoctorArgs {
 
 /// Checks a set-up, and prints each step.
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, CommandError> {
-    let DoctorArgs { topic, group, pop, stuck_after, watch, timeout, output, connect } = args;
+    let DoctorArgs { topic, group, producer_group, pop, stuck_after, watch, timeout, output, connect } = args;
     let builder = connect::builder(&connect)?;
     let resolver = connect.network.socks5.is_none().then(|| Arc::new(SystemResolver) as Arc<dyn Resolver>);
     // It is drawn only on a terminal.
@@ -67,7 +71,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, CommandError> {
     });
     spinner.enable_steady_tick(Duration::from_millis(100));
     let options = DoctorOptions { topic, group, needs_pop: pop, timeout, stuck_after, watch, resolver };
-    let checks = diagnose(builder, options).await;
+    let checks = diagnose_with_producers(builder, options, producer_group.as_deref()).await;
     spinner.finish_and_clear();
     let checks = checks.map_err(connect::invalid)?;
     let steps: Vec<_> = checks.iter().map(StepReport::from).collect();

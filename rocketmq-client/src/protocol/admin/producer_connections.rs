@@ -1,0 +1,33 @@
+//! The connections on which a producer group is registered at a broker.
+
+use rocketmq_transport::{Code, Command, Fields, Header};
+
+use super::consumer_connections::{ConsumerConnections, MemberConnection};
+use crate::protocol::{code, json::JsonBody, operation::Operation};
+
+/// The header of the request (`GetProducerConnectionListRequestHeader`).
+#[derive(Debug)]
+pub(crate) struct GetProducerConnections<'a> {
+    pub(crate) group: &'a str,
+}
+
+impl Header for GetProducerConnections<'_> {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.str("producerGroup", self.group);
+    }
+}
+
+impl Operation for GetProducerConnections<'_> {
+    const CODE: Code = code::GET_PRODUCER_CONNECTION_LIST;
+    /// Empty if the group is not registered.
+    type Response = Vec<MemberConnection>;
+
+    fn decode_response(response: &Command) -> Option<Vec<MemberConnection>> {
+        match response.code() {
+            // The body (`ProducerConnection`) has the same list as that of a consumer group, and nothing else.
+            Code::SUCCESS => ConsumerConnections::parse(response.body()).ok().map(|body| body.connection_set),
+            Code::SYSTEM_ERROR if response.remark()?.starts_with("the producer group[") => Some(Vec::new()),
+            _ => None,
+        }
+    }
+}
