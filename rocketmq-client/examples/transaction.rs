@@ -18,8 +18,17 @@ type Database = Arc<Mutex<BTreeSet<String>>>;
 /// What the broker is told if it asks about a transaction: whether the order is in the database.
 fn state(database: &Database, message: &ReceivedMessage) -> TransactionState {
     let is_stored = message.keys().any(|key| database.lock().is_ok_and(|orders| orders.contains(key)));
-    if is_stored { TransactionState::Commit } else { TransactionState::Rollback }
+    let is_old = message.born_at().elapsed().is_ok_and(|age| age > MAX_TRANSACTION_TIME);
+    match (is_stored, is_old) {
+        (true, _) => TransactionState::Commit,
+        (false, true) => TransactionState::Rollback,
+        // Another process of the group may still be storing the order. A rollback now could lose its message.
+        (false, false) => TransactionState::Unknown,
+    }
 }
+
+/// Longer than any write to the database, and shorter than the seven minutes for which a broker asks.
+const MAX_TRANSACTION_TIME: Duration = Duration::from_secs(120);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -27,11 +36,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
     let database = Database::default();
     let checked = database.clone();
-    let producer = client.producer("shop").transaction_checker(move |message| {
+    let producer = client.producer("shop").topics(["orders"]).transaction_checker(move |message| {
         let state = state(&checked, &message);
         async move { state }
     });
     let producer = producer.build()?;
+    // From now on, brokers can ask about the transactions that other processes have left.
+    producer.start().await?;
 
     for order in ["order-1", "order-2", "order-3"] {
         let message = Message::new("orders", order).with_keys([order]);

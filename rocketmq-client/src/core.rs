@@ -8,7 +8,7 @@ mod settings;
 mod shutdown;
 pub(crate) mod trace;
 
-use std::{collections::BTreeSet, net::IpAddr, slice, sync::Arc, time::Duration};
+use std::{net::IpAddr, slice, sync::Arc, time::Duration};
 
 use rocketmq_transport::{RequestDeadline, Transport, TransportConfig};
 use tokio::time::Instant;
@@ -16,23 +16,21 @@ use tokio_util::sync::DropGuard;
 
 pub use self::shutdown::ShutdownReport;
 use self::{
-    health::{HealthMonitor, send_heartbeats},
+    health::HealthMonitor,
     inbound::{
         BrokerRequests,
         replies::PendingReplies,
         transaction_checks::{CheckFunction, Decisions, TransactionChecker, TransactionCheckers},
     },
     registration::{
-        ClientGroup, Registration, ReplyConnections,
-        group_members::GroupMembers,
-        members::{ClientMember, ClientMembers},
+        Registrar, Registration, group_members::GroupMembers, members::ClientMember,
         subscriptions::Subscription,
     },
     shutdown::{ClientConsumers, drain, stop},
     trace::MessageTrace,
 };
 pub(crate) use self::{
-    registration::control,
+    health::probe::control,
     settings::ClientSettings,
     shutdown::{DrainedConsumer, Shutdown},
 };
@@ -64,12 +62,11 @@ pub(crate) struct ClientCore {
     pub(crate) propagation: Propagation,
     /// The address of this machine.
     pub(crate) address: IpAddr,
-    members: ClientMembers,
     pub(crate) consumers: ClientConsumers,
     pub(crate) group_members: GroupMembers,
     transaction_checkers: TransactionCheckers,
     pub(crate) replies: PendingReplies,
-    pub(crate) registration: Registration,
+    pub(crate) registration: Arc<Registration>,
     pub(crate) tasks: BackgroundTasks,
     heartbeats: RestartableTask,
     route_refresh: RestartableTask,
@@ -97,32 +94,31 @@ impl ClientCore {
         let log = FailureLogger::new(transport.clone(), addresses.clone(), tasks.clone());
         let servers = NameServers::new(transport.clone(), name_servers);
         let routes = Routes::new(servers, addresses, namespace, tasks.clone(), log.clone());
-        let (address, members) = (identity::local_address(), ClientMembers::default());
+        let address = identity::local_address();
         let trace = trace_topic.map(|topic| {
             let (transport, keys) = (transport.clone(), UniqueKeys::at(address));
             Arc::new(MessageTrace::new(topic, transport, routes.clone(), tasks.clone(), keys))
         });
-        let registration = Registration {
+        let registrar = Registrar {
             transport: transport.clone(),
             routes: routes.clone(),
-            members: members.clone(),
-            subscriptions,
             other_members,
             log: log.clone(),
-            reply_connections: ReplyConnections::default(),
             client_id: identity::client_id(address).into(),
         };
+        let brokers = HealthMonitor::new(transport.clone(), routes.clone(), tasks.clone());
+        let registration =
+            Arc::new(Registration::new(registrar, subscriptions, brokers.clone(), tasks.clone()));
         Ok(Self {
             transport,
             config,
-            brokers: HealthMonitor::new(registration.clone(), routes.clone(), tasks.clone()),
+            brokers,
             routes,
             log,
             reads,
             trace,
             propagation,
             address,
-            members,
             consumers: ClientConsumers::default(),
             group_members,
             transaction_checkers,
@@ -136,11 +132,6 @@ impl ClientCore {
         })
     }
 
-    /// Adds a producer of `group`. Heartbeats register the group from now on.
-    pub(crate) fn join(&self, group: Arc<str>) -> ClientMember {
-        self.members.join(group)
-    }
-
     /// Answers the transaction checks for a producer, from its own decisions or with `check`, until the returned reference is dropped.
     pub(crate) fn add_transaction_checker(
         &self,
@@ -149,20 +140,13 @@ impl ClientCore {
     ) -> Arc<TransactionChecker> {
         self.transaction_checkers.add(TransactionChecker {
             member: member.clone(),
-            namespace: self.routes.namespace().clone(),
             transport: self.transport.clone(),
+            routes: self.routes.clone(),
             log: self.log.clone(),
             trace: self.trace.clone(),
             check,
             decisions: Decisions::default(),
         })
-    }
-
-    /// Removes a producer that was dropped, and unregisters its group in the background.
-    pub(crate) fn leave(&self, member: &ClientMember) {
-        if self.members.leave(member) {
-            self.unregister(ClientGroup::Producer(member.group().clone()));
-        }
     }
 
     /// Adds the subscription of a consumer. Heartbeats register it from now on.
@@ -172,23 +156,13 @@ impl ClientCore {
 
     /// Removes the subscription of a consumer, and unregisters its group in the background.
     pub(crate) fn unsubscribe(&self, subscription: &Arc<Subscription>) {
-        if self.registration.subscriptions.remove(subscription) {
-            self.unregister(ClientGroup::Consumer(subscription.group.clone()));
-        }
-    }
-
-    fn unregister(&self, group: ClientGroup) {
-        let registration = self.registration.clone();
-        self.tasks.spawn(async move {
-            registration.unregister(BTreeSet::from([group]), RequestDeadline::never()).await;
-        });
+        self.registration.subscriptions.remove(subscription);
     }
 
     /// Starts the heartbeats and the regular lookups unless they are running. Each use of the client calls this.
     #[inline]
     pub(crate) fn ensure_running(&self) {
-        let heartbeats =
-            || send_heartbeats(self.registration.clone(), self.brokers.clone(), self.config.min_silence);
+        let heartbeats = || Arc::clone(&self.registration).run(self.config.min_silence);
         self.tasks.ensure_running(&self.heartbeats, heartbeats);
         self.tasks.ensure_running(&self.route_refresh, || self.routes.clone().keep_fresh());
     }
@@ -202,9 +176,8 @@ impl ClientCore {
             let leave = async {
                 // Handlers may send until they end.
                 until(deadline.at(), handlers).await;
-                let mut report = drain(&self.members.close(), deadline).await;
-                report.unregistered =
-                    self.registration.unregister(self.registration.groups(), deadline).await;
+                let mut report = drain(&self.registration.members.close(), deadline).await;
+                report.unregistered = self.registration.close(deadline).await;
                 report
             };
             // Consumers return their messages meanwhile.
@@ -222,7 +195,7 @@ impl ClientCore {
         };
         let cut_short = async {
             let (consumers, _) = self.consumers.drain(Duration::ZERO);
-            let report = stop(&self.members.close()).with(consumers).await;
+            let report = stop(&self.registration.members.close()).with(consumers).await;
             ShutdownReport { transport: self.transport.close(Duration::ZERO).await, ..report }
         };
         let report = self.shutdown.run(deadline, shut_down, cut_short).await;
@@ -240,10 +213,7 @@ impl ClientCore {
         let (members, deadline) = (slice::from_ref(member), RequestDeadline::after(bound));
         let shut_down = async {
             let mut report = drain(members, deadline).await;
-            if self.members.leave(member) {
-                let groups = BTreeSet::from([ClientGroup::Producer(member.group().clone())]);
-                report.unregistered = self.registration.unregister(groups, deadline).await;
-            }
+            report.unregistered = self.registration.leave(member, deadline).await;
             report
         };
         shutdown.run(deadline, shut_down, async { stop(members) }).await

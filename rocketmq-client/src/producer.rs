@@ -144,7 +144,8 @@ impl Producer {
 
     /// Looks up the routes of the configured topics, within the producer's `timeout`, and starts the heartbeats.
     ///
-    /// The first send to a topic does the same, so this is only needed to detect errors early. It can be called again,
+    /// The first send to a topic does the same, so this is only needed to detect errors early, and for a
+    /// [transaction checker](ProducerBuilder::transaction_checker), which no broker can ask before. It can be called again,
     /// and then looks up the routes that are missing.
     ///
     /// Name servers do not check credentials. A broker that refuses them is logged as a warning with the first heartbeat, and sends to it
@@ -163,6 +164,13 @@ impl Producer {
             return Err(StartError::Closed);
         }
         self.0.client.ensure_running();
+        if self.0.transactions.check.is_some() && !self.0.member.has_topics() {
+            let group = &**self.0.member.group();
+            tracing::warn!(
+                group,
+                "no broker can ask the transaction checker before the first send: set the producer's topics"
+            );
+        }
         let found = tokio::select! {
             found = self.look_up_topics() => found,
             () = self.0.member.stopped() => Err(StartError::Closed),

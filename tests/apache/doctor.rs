@@ -45,6 +45,21 @@ async fn version_four_is_healthy_and_its_broken_groups_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_producer_group_is_found_at_both_versions_while_it_runs() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        let (name, doctor) = ("doctor-producers", Doctor::at(cluster.namesrv()));
+        cluster.create_topic(name, 1).expect("a running broker");
+        let arguments = format!("-t {name} --producer-group {name}");
+        doctor.finds(&arguments, &["no-producers"]).await;
+        let producer = started(crate::transaction_checks::producer(cluster.namesrv(), name)).await;
+        cluster.wait_for_heartbeat(name).expect("a running broker");
+        assert_eq!(step(&doctor.finds(&arguments, &[]).await, "producers")["status"], "ok");
+        producer.shutdown(BUDGET).await;
+        doctor.finds(&arguments, &["no-producers"]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_proxy_is_healthy_and_lacks_pop() {
     let (cluster, proxy) = proxied();
     cluster.create_topic("doctor-proxied", 1).expect("a running broker");

@@ -40,11 +40,40 @@ async fn a_request_is_answered_after_another_producer_of_its_client_has_left() {
             let reply = producer.request(Message::new("left-alone", "a"), SendOptions::default()).await;
             assert_eq!(reply.unwrap_or_else(|error| panic!("{error}")).body(), "ours: a");
         }
-        // The broker forgets the connection of the whole client.
+        // A broker forgets the connection of the client that a request to unregister names.
         first.shutdown(BUDGET).await;
         let reply = second.request(Message::new("left-alone", "b"), SendOptions::default()).await;
         assert_eq!(reply.unwrap_or_else(|error| panic!("{error}")).body(), "ours: b");
         replied.await.expect("each reply was accepted");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_reply_is_refused_while_other_producers_of_the_client_come_and_go() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        for topic in ["churning", "churning-others"] {
+            cluster.create_topic(topic, 1).expect("a running broker");
+        }
+        let replied = tokio::spawn(reply_with_ours(client(cluster), "churning", 100));
+        let client = client(cluster);
+        let producer = client.producer("askers").timeout(BUDGET).build().expect("the settings are valid");
+        let ask = async {
+            for _ in 0..100 {
+                let reply = producer.request(Message::new("churning", "a"), SendOptions::default()).await;
+                reply.unwrap_or_else(|error| panic!("{error}"));
+            }
+        };
+        let churn = async {
+            loop {
+                let other = client.producer("others").build().expect("valid settings");
+                other.send(Message::new("churning-others", "a")).await.expect("a running broker");
+                other.shutdown(BUDGET).await;
+            }
+        };
+        tokio::select! {
+            () = ask => replied.await.expect("each reply was accepted at once"),
+            () = churn => {}
+        }
     }
 }
 
@@ -69,11 +98,12 @@ async fn assert_replied(namesrv: &str, version: &'static str) {
     assert_eq!(printed.trim(), "ours: from java");
 }
 
-/// Replies to `count` requests in `topic`.
+/// Replies to `count` requests in `topic`, with one attempt each.
 async fn reply_with_ours(client: Client, topic: &'static str, count: usize) {
     let consumer = client.pull_consumer("repliers", topic).start(QueuePosition::Earliest);
     let consumer = consumer.build().expect("the settings are valid");
-    let producer = client.producer("repliers").timeout(BUDGET).build().expect("the settings are valid");
+    let producer =
+        client.producer("repliers").timeout(BUDGET).attempts(1).build().expect("the settings are valid");
     for _ in 0..count {
         let request = pull::next(&consumer).await;
         let reply = [b"ours: ", &request.body()[..]].concat();

@@ -18,8 +18,7 @@ pub(crate) fn cluster_for_consumers() -> &'static Cluster {
     CLUSTER.get_or_init(|| {
         let broker = serving_consumers("broker-a").with("enablePropertyFilter", "true");
         let broker = broker.with("traceTopicEnable", "true").with("regionId", "eu-1");
-        let broker = broker.with("transactionTimeOut", "1000").with("transactionCheckInterval", "1000");
-        cluster_of(broker.with("transactionCheckMax", "300"))
+        cluster_of(checking_often(broker).with("transactionTimeOut", "1000"))
     })
 }
 
@@ -36,7 +35,8 @@ pub(crate) fn proxied() -> (&'static Cluster, SocketAddr) {
 pub(crate) fn cluster_of_version_four() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
-        let cluster = start(ClusterSpec { version: "4.9.7".to_owned(), ..ClusterSpec::default() });
+        let brokers = vec![checking_often(BrokerSpec::new("broker-a"))];
+        let cluster = start(ClusterSpec { version: "4.9.7".to_owned(), brokers, ..ClusterSpec::default() });
         thread::spawn(|| {
             loop {
                 thread::sleep(Duration::from_secs(3));
@@ -52,7 +52,7 @@ pub(crate) fn cluster_of_version_four() -> &'static Cluster {
 pub(crate) fn pair() -> &'static Mutex<Cluster> {
     static PAIR: OnceLock<Mutex<Cluster>> = OnceLock::new();
     // A killed broker forgets what its consumers have done since it last saved their offsets.
-    let broker = |name| serving_consumers(name).with("flushConsumerOffsetInterval", "1000");
+    let broker = |name| checking_often(serving_consumers(name)).with("flushConsumerOffsetInterval", "1000");
     let brokers = ["broker-a", "broker-b"].map(broker).into();
     let spec = ClusterSpec { name_servers: 2, brokers, ..ClusterSpec::default() };
     PAIR.get_or_init(|| Mutex::new(start(spec)))
@@ -85,6 +85,11 @@ impl Drop for ChangedSetting<'_> {
 /// A broker that serves consumers, and recalls delayed messages. Version 5 needs its timer wheel for both.
 pub(crate) fn serving_consumers(name: &str) -> BrokerSpec {
     BrokerSpec::new(name).with("timerWheelEnable", "true").with("recallMessageEnable", "true")
+}
+
+/// A broker that asks about undecided transactions every second, and for five minutes.
+fn checking_often(broker: BrokerSpec) -> BrokerSpec {
+    broker.with("transactionCheckInterval", "1000").with("transactionCheckMax", "300")
 }
 
 /// A cluster with one broker.

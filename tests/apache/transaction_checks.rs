@@ -5,13 +5,18 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 use rocketmq_client::{
     CompressionFormat, Message, Producer, ProducerBuilder, SendOptions, Transaction, TransactionState,
 };
-use tokio::{sync::watch, time::timeout};
+use rocketmq_tests::apache::Cluster;
+use tokio::{
+    sync::watch,
+    time::{self, sleep, timeout},
+};
 
 use crate::{
     applications::{pull_from_start, pulling},
     audit::Audit,
     setup::{
-        BUDGET, RESTART, client, client_at, cluster_for_consumers, cluster_of_version_four, proxied, started,
+        BUDGET, RESTART, client, client_at, cluster_for_consumers, cluster_of_version_four, pair, proxied,
+        started,
     },
 };
 
@@ -69,8 +74,10 @@ async fn an_immune_transaction_is_not_checked_and_a_late_commit_is_delivered() {
     let (producer, audit) = (started(producer).await, Audit::new(topic));
     let message = |seconds| Message::new(topic, "apples").with_check_immunity(Duration::from_secs(seconds));
     let (immune, late) = (begin(&producer, message(600)).await, begin(&producer, message(3)).await);
-    let id = late.receipt().message_id();
-    let checked = timeout(RESTART, checked.wait_for(|ids| ids.contains(id))).await.unwrap().unwrap().len();
+    // The checker gets only dropped transactions. The last one shows that the immunity of `late` has ended.
+    drop(begin(&producer, message(600)).await);
+    let id = begin(&producer, message(3)).await.receipt().message_id().to_owned();
+    let checked = timeout(RESTART, checked.wait_for(|ids| ids.contains(&id))).await.unwrap().unwrap().len();
     assert_eq!(checked, 1);
     for transaction in [immune, late] {
         audit.sent([transaction.receipt().message_id()]);
@@ -79,4 +86,87 @@ async fn an_immune_transaction_is_not_checked_and_a_late_commit_is_delivered() {
     producer.confirm_commits(RESTART).await.unwrap();
     let _consumer = pulling(pull_from_start(&client(cluster), topic, topic), &audit);
     audit.assert_complete(cluster).await;
+}
+
+/// A started producer whose checker commits everything.
+async fn committing(namesrv: SocketAddr, topic: &str) -> Producer {
+    started(producer(namesrv, topic).transaction_checker(async |_| TransactionState::Commit)).await
+}
+
+/// Begins `count` transactions with a producer that ends without a decision. Returns their audit.
+async fn leave_open(namesrv: SocketAddr, topic: &str, count: usize) -> Audit {
+    let (crashing, audit) = (started(producer(namesrv, topic)).await, Audit::new(topic));
+    for _ in 0..count {
+        audit.sent([begin(&crashing, Message::new(topic, "apples")).await.receipt().message_id()]);
+    }
+    audit
+}
+
+async fn assert_delivered(cluster: &Cluster, topic: &str, audit: &Audit) {
+    let _consumer = pulling(pull_from_start(&client(cluster), topic, topic), audit);
+    audit.assert_complete(cluster).await;
+}
+
+#[tokio::test]
+async fn a_checker_that_was_idle_for_long_decides_the_transactions_of_a_crashed_instance() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        let topic = "idle-checker";
+        cluster.create_topic(topic, 1).expect("a running broker");
+        let _idle = committing(cluster.namesrv(), topic).await;
+        sleep(Duration::from_secs(1)).await;
+        // Eleven minutes pass for the client. Its connections end as unused.
+        time::pause();
+        time::advance(Duration::from_secs(660)).await;
+        time::resume();
+        assert_delivered(cluster, topic, &leave_open(cluster.namesrv(), topic, 5).await).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_instance_decides_the_transactions_at_a_broker_that_is_closed_for_writing() {
+    let (cluster, topic) = (pair().lock().await, "closed-checker");
+    cluster.create_topic(topic, 1).expect("running brokers");
+    let audit = leave_open(cluster.namesrv(), topic, 10).await;
+    cluster.wipe_write_permission("broker-b").expect("running name servers");
+    let _new = committing(cluster.namesrv(), topic).await;
+    assert_delivered(&cluster, topic, &audit).await;
+    cluster.register_again().expect("running brokers");
+    cluster.wait_for_route(topic, |queues| queues.perm == 6).expect("running brokers");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_instance_behind_the_proxy_is_asked_before_it_has_sent_anything() {
+    let ((cluster, proxy), topic) = (proxied(), "proxied-successor");
+    cluster.create_typed_topic(topic, 1, "TRANSACTION").expect("a running broker");
+    // The proxy has seen no transaction of the group, as after its restart or that of the last producer.
+    let audit = leave_open(cluster.namesrv(), topic, 5).await;
+    let _new = committing(proxy, topic).await;
+    assert_delivered(cluster, topic, &audit).await;
+    assert_eq!(audit.unexpected(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_that_are_open_during_checks_are_delivered_behind_the_proxy() {
+    let ((cluster, proxy), topic) = (proxied(), "proxied-slow");
+    cluster.create_typed_topic(topic, 2, "TRANSACTION").expect("a running broker");
+    // It finds no row in the database.
+    let (checks, mut checked) = watch::channel(BTreeSet::new());
+    let producer = producer(proxy, topic).transaction_checker(move |message| {
+        checks.send_if_modified(|ids| ids.insert(message.message_id().to_owned()));
+        async { TransactionState::Rollback }
+    });
+    let (producer, audit) = (started(producer).await, Audit::new(topic));
+    let mut open = Vec::new();
+    for _ in 0..40 {
+        open.push(begin(&producer, Message::new(topic, "apples")).await);
+    }
+    // The broker asks in the order of the messages.
+    let last = begin(&producer, Message::new(topic, "dropped")).await.receipt().message_id().to_owned();
+    timeout(RESTART, checked.wait_for(|ids| ids.contains(&last))).await.unwrap().unwrap();
+    for transaction in open {
+        audit.sent([transaction.receipt().message_id()]);
+        transaction.commit().await.unwrap();
+    }
+    assert_eq!(*checked.borrow(), [last].into());
+    assert_delivered(cluster, topic, &audit).await;
 }

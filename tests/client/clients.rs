@@ -11,7 +11,7 @@ use crate::network::{
 };
 
 /// The producer groups in a heartbeat.
-fn groups(heartbeat: &Command) -> Vec<String> {
+pub(crate) fn groups(heartbeat: &Command) -> Vec<String> {
     let body: serde_json::Value = serde_json::from_slice(heartbeat.body()).expect("JSON");
     let groups = body["producerDataSet"].as_array().expect("a list").iter();
     groups.map(|group| group["groupName"].as_str().expect("a name").to_owned()).collect()

@@ -81,6 +81,7 @@ mod recalls;
 mod records;
 mod refusals;
 mod refused_sends;
+mod registration;
 mod requests;
 mod resolve;
 mod retries;

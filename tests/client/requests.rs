@@ -198,24 +198,26 @@ async fn a_request_registers_its_client_before_it_is_sent_and_after_a_lost_conne
     sleep(500 * MS).await;
     let registered = broker.count(HEARTBEAT);
     assert!(broker.times(HEARTBEAT).last() <= broker.times(SEND).first());
-    assert_eq!(broker.count(UNREGISTER), 1);
     sleep(2_000 * MS).await;
     assert_eq!(
         (broker.count(HEARTBEAT), broker.count(UNREGISTER)),
-        (registered, 1),
+        (registered, 0),
         "it is still registered"
     );
 
     broker.cut();
-    sleep(1_100 * MS).await;
-    assert_eq!((broker.count(HEARTBEAT), broker.count(UNREGISTER)), (registered + 1, 2));
+    sleep(150 * MS).await;
+    assert_eq!((broker.count(HEARTBEAT), broker.count(UNREGISTER)), (registered + 1, 0));
+    // The broker may have noticed the end of the old connection only after that heartbeat.
+    sleep(1_000 * MS).await;
+    assert_eq!((broker.count(HEARTBEAT), broker.count(UNREGISTER)), (registered + 2, 1));
     let error = request.await.unwrap().unwrap_err();
     assert!(matches!(error, RequestError::NoReply(_)), "{error}");
     assert_eq!(broker.count(SEND), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn missing_replies_register_the_client_again_at_most_every_ten_seconds() {
+async fn missing_replies_register_the_client_again_at_most_every_five_seconds() {
     let network = Network::default();
     network.name_server(ONE_BROKER);
     let broker = network.always("a:1", STORED);
@@ -223,7 +225,7 @@ async fn missing_replies_register_the_client_again_at_most_every_ten_seconds() {
     for _ in 0..25 {
         producer.request(message(), SendOptions::default()).await.unwrap_err();
     }
-    assert_eq!((broker.count(SEND), broker.count(UNREGISTER)), (25, 3));
+    assert_eq!((broker.count(SEND), broker.count(UNREGISTER)), (25, 4));
 }
 
 #[tokio::test(start_paused = true)]
@@ -238,8 +240,8 @@ async fn the_reply_may_come_through_any_broker_of_the_cluster() {
     producer.request(message(), SendOptions::default()).await.unwrap_err();
     assert_eq!((a.count(SEND), b.count(SEND)), (1, 0));
     for broker in [a, b] {
-        assert_eq!(broker.count(UNREGISTER), 1);
-        assert!(broker.count(HEARTBEAT) >= 1);
+        let heartbeat = broker.seen(HEARTBEAT).pop().unwrap();
+        assert_eq!(crate::clients::groups(&heartbeat), ["group", "CLIENT_INNER_PRODUCER"]);
     }
 }
 

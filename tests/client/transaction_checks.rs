@@ -171,6 +171,17 @@ async fn checks_about_ended_transactions_are_answered_without_a_checker() {
     assert_eq!(*lock(&proxy.answers), [(committed, COMMIT), (rolled_back, ROLLBACK)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_check_during_a_shutdown_is_no_warning() {
+    let (log, proxy) = (LogSink::install(), Proxy::default());
+    let producer = slow_checker(&proxy).await;
+    proxy.check("before", 0, b"apples").await;
+    sleep(SECOND).await;
+    tokio::join!(producer.shutdown(60 * SECOND), proxy.check("during", 0, b"apples"));
+    assert_eq!(lock(&proxy.answers).len(), 1);
+    assert!(log.lines().iter().all(|line| line.level != tracing::Level::WARN), "{:?}", log.lines());
+}
+
 #[tokio::test]
 async fn a_commit_that_the_broker_has_not_carried_out_is_repaired_by_its_check() {
     for fault in ["ignore", "answer=2:busy", "answer=0"] {

@@ -2,17 +2,17 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use rocketmq_client::{
-    Delay, EmbeddedBroker, Message, MessageError, Producer, ProducerBuilder, SendErrorKind, SendOptions,
-    Transaction, TransactionState, transport::Certainty,
+    Delay, EmbeddedBroker, FaultSite, Message, MessageError, Producer, ProducerBuilder, SendErrorKind,
+    SendOptions, Transaction, TransactionState, WhenUnreachable, transport::Certainty,
 };
-use rocketmq_transport::test_support::steady_clock;
+use rocketmq_transport::{PeerUsage, test_support::steady_clock};
 use tokio::time::{sleep, timeout};
 
 async fn broker() -> EmbeddedBroker {
@@ -121,7 +121,68 @@ async fn a_commit_that_was_not_written_is_an_error_and_says_so() {
     producer.send(Message::new("orders", "next")).await.unwrap_err();
     let error = transaction.commit().await.unwrap_err();
     assert_eq!(error.certainty(), Certainty::NotSent, "{error}");
-    assert_eq!(producer.confirm_commits(Duration::ZERO).await, Ok(()), "no check may commit it");
+    assert!(error.elapsed() > Duration::from_millis(500), "it has dialled again: {error}");
+    assert_eq!(producer.confirm_commits(Duration::ZERO).await.unwrap_err().count, 1);
+}
+
+#[tokio::test]
+async fn a_commit_during_an_outage_dials_again_within_its_timeout() {
+    let broker = broker().await;
+    let producer = shop(&broker).timeout(Duration::from_secs(60)).build().unwrap();
+    let transaction = begin(&producer, "patient").await;
+    stop(&broker, &producer).await;
+    let restart = async {
+        sleep(Duration::from_millis(500)).await;
+        broker.restart(FaultSite::EveryBroker).await.unwrap();
+    };
+    tokio::join!(transaction.commit(), restart).0.unwrap();
+    assert_eq!(delivered(&broker), ["patient"]);
+}
+
+#[tokio::test]
+async fn a_decision_that_was_not_written_answers_a_later_check() {
+    steady_clock();
+    let broker = EmbeddedBroker::builder().topic("orders", 4).start().await.unwrap();
+    let producer = shop(&broker).when_unreachable(WhenUnreachable::Fail).timeout(Duration::from_secs(60));
+    let producer =
+        producer.transaction_checker(async |_| unreachable!("the producer knows")).build().unwrap();
+    let (dropped, kept) = (begin(&producer, "dropped").await, begin(&producer, "kept").await);
+    stop(&broker, &producer).await;
+    for error in [dropped.rollback().await.unwrap_err(), kept.commit().await.unwrap_err()] {
+        assert!(
+            error.certainty() == Certainty::NotSent && error.elapsed() < Duration::from_secs(20),
+            "{error}"
+        );
+    }
+    broker.restart(FaultSite::EveryBroker).await.unwrap();
+    producer.confirm_commits(Duration::from_secs(20)).await.unwrap();
+    assert_eq!(delivered(&broker), ["kept"]);
+}
+
+/// Stops the brokers, and waits until the producer has noticed the end of its connection.
+async fn stop(broker: &EmbeddedBroker, producer: &Producer) {
+    broker.stop(FaultSite::EveryBroker).await.expect("a running broker");
+    let is_closed = |peer: &PeerUsage| peer.connections == 0 || peer.peer == *broker.namesrv();
+    wait_for(|| producer.usage().peers.iter().all(is_closed)).await;
+}
+
+#[tokio::test]
+async fn the_checker_is_not_asked_about_a_transaction_that_is_still_open() {
+    let broker = broker().await;
+    let asked = Arc::new(Mutex::new(Vec::new()));
+    let bodies = asked.clone();
+    let producer = shop(&broker).transaction_checker(move |message| {
+        bodies.lock().unwrap().push(message.body().clone());
+        async { TransactionState::Rollback }
+    });
+    let producer = producer.build().unwrap();
+    let open = begin(&producer, "open").await;
+    // The broker asks in the order of the messages.
+    drop(begin(&producer, "dropped").await);
+    wait_for(|| asked.lock().unwrap().iter().any(|body| body == "dropped")).await;
+    open.commit().await.unwrap();
+    assert_eq!(delivered(&broker), ["open"]);
+    assert!(asked.lock().unwrap().iter().all(|body| body == "dropped"));
 }
 
 #[tokio::test]

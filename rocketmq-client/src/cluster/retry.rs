@@ -86,7 +86,22 @@ impl<'a> BrokerRetry<'a> {
 
     /// Calls `request` with the address of the broker until it succeeds, its failure is final, or no time is left. The failure has the
     /// last error, and the certainty over all requests.
-    pub(crate) async fn run<T, F>(&mut self, mut request: impl FnMut(Peer) -> F) -> Result<T, PeerFailure>
+    pub(crate) fn run<T, F>(
+        &mut self,
+        request: impl FnMut(Peer) -> F,
+    ) -> impl Future<Output = Result<T, PeerFailure>>
+    where
+        F: Future<Output = Result<T, OperationError>>,
+    {
+        self.run_unless(|_| false, request)
+    }
+
+    /// The same, and ends at a failure at which the caller `gives_up`.
+    pub(crate) async fn run_unless<T, F>(
+        &mut self,
+        gives_up: impl Fn(&OperationError) -> bool,
+        mut request: impl FnMut(Peer) -> F,
+    ) -> Result<T, PeerFailure>
     where
         F: Future<Output = Result<T, OperationError>>,
     {
@@ -99,7 +114,7 @@ impl<'a> BrokerRetry<'a> {
             };
             self.certainty = combined(earlier, certainty(&error));
             let may_repeat = self.repeats_unknown || self.certainty != Certainty::Unknown;
-            if !may_repeat || !self.wait(&error).await {
+            if !may_repeat || gives_up(&error) || !self.wait(&error).await {
                 let mut failure = PeerFailure::broker_named(&self.broker.into(), self.peer.clone(), error);
                 failure.earlier = earlier;
                 return Err(failure.with_addresses(self.routes.addresses()));

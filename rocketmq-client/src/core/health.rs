@@ -1,14 +1,14 @@
 //! The health of brokers, as sends, heartbeats and probes show it.
 
 mod evidence;
-mod heartbeat;
 mod monitor;
 mod ping;
+pub(crate) mod probe;
 mod table;
 
 pub(crate) use self::{
     evidence::{Evidence, SLOW},
-    heartbeat::send_heartbeats,
     monitor::{HealthMonitor, RouteHealth},
+    ping::ping_proxies,
     table::Health,
 };

@@ -1,263 +1,278 @@
 //! Registering the groups of a client with the brokers.
+//!
+//! | part | job |
+//! |---|---|
+//! | `members`, `kept_topics`, `subscriptions` | the producers and consumers of the client, and their topics |
+//! | `desired` | derives from those and from the routes what each broker has to know |
+//! | `broker_task` | one task for each broker, which makes that true, and again after any change |
+//! | `registrar` | the requests of those tasks |
+//!
+//! [`Registration`] passes changes on to the tasks. Callers send no request themselves: they wait for a task, and may stop waiting at any
+//! time. A `GroupConsumer` has an id of its own (`group_members`), and registers that itself.
 
+mod broker_task;
+mod desired;
 pub(crate) mod group_members;
+mod kept_topics;
 pub(crate) mod members;
 mod other_members;
-mod reply_connections;
+mod registrar;
 pub(crate) mod subscriptions;
 
 use std::{
-    borrow::Cow,
-    collections::{BTreeSet, HashSet},
-    sync::Arc,
+    collections::{HashMap, HashSet},
+    mem,
+    pin::pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use rocketmq_transport::{
-    CallOptions, Class, Code, Peer, RequestDeadline, Transport, TransportError, TransportErrorKind,
-};
-use tokio::task::JoinSet;
-
-use self::{members::ClientMembers, subscriptions::Subscriptions};
-pub(crate) use self::{other_members::OtherMembers, reply_connections::ReplyConnections};
-use crate::{
-    cluster::routes::Routes,
-    error::operation::OperationError,
-    observe::log::FailureLogger,
-    protocol::{
-        consume::consumer_list::ConsumerGroup,
-        heartbeat::{Heartbeat, ProducerData, Unregister},
-        json::JsonBody,
-        operation::{self, Operation},
-    },
+use rocketmq_transport::{Excerpt, Peer, RequestDeadline};
+use tokio::{
+    sync::watch,
+    time::{MissedTickBehavior, interval},
 };
 
-/// Registers the groups of a client with the masters of its routes, under one client id. Cheap to clone.
-#[derive(Clone, Debug)]
+use self::{
+    broker_task::{BrokerHandle, BrokerTask, INTERVAL},
+    desired::Desired,
+    kept_topics::Kept,
+    members::{ClientMember, ClientMembers},
+    registrar::REQUEST_TIMEOUT,
+    subscriptions::Subscriptions,
+};
+pub(crate) use self::{kept_topics::Purpose, other_members::OtherMembers, registrar::Registrar};
+use super::health::{HealthMonitor, ping_proxies};
+use crate::runtime::{tasks::BackgroundTasks, time::until};
+
+/// The registrations of a client at all brokers, under one client id.
+#[derive(Debug)]
 pub(crate) struct Registration {
-    pub(crate) transport: Transport,
-    pub(crate) routes: Routes,
     pub(crate) members: ClientMembers,
     pub(crate) subscriptions: Subscriptions,
-    pub(crate) other_members: OtherMembers,
-    pub(crate) log: FailureLogger,
-    pub(crate) reply_connections: ReplyConnections,
-    pub(crate) client_id: Arc<str>,
+    registrar: Registrar,
+    health: HealthMonitor,
+    tasks: BackgroundTasks,
+    table: Mutex<BrokerTable>,
 }
 
-/// A group of a client. Brokers have producer groups and consumer groups of the same name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ClientGroup {
-    Producer(Arc<str>),
-    Consumer(Arc<str>),
-}
-
-/// Whether a broker has confirmed a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Confirmation {
-    Confirmed,
-    Failed,
-    /// The broker had not responded by the deadline.
-    Silent,
+#[derive(Debug, Default)]
+struct BrokerTable {
+    /// The brokers that have a task.
+    brokers: HashMap<Peer, Arc<BrokerHandle>>,
+    /// Whether the client was shut down, so that no broker gets a task any more.
+    is_closed: bool,
 }
 
 impl Registration {
-    /// The groups of all producers and consumers of the client.
-    pub(crate) fn groups(&self) -> BTreeSet<ClientGroup> {
-        let producers = self.members.groups().into_iter().map(ClientGroup::Producer);
-        producers.chain(self.subscriptions.groups().into_iter().map(ClientGroup::Consumer)).collect()
+    pub(super) fn new(
+        registrar: Registrar,
+        subscriptions: Subscriptions,
+        health: HealthMonitor,
+        tasks: BackgroundTasks,
+    ) -> Self {
+        let members = ClientMembers::default();
+        Self { members, subscriptions, registrar, health, tasks, table: Mutex::default() }
     }
 
-    /// The masters that the client sends to or receives from.
-    pub(crate) fn masters(&self) -> HashSet<Peer> {
-        let topics = self.subscriptions.topics();
-        let read = topics.iter().flat_map(|topic| self.routes.brokers(topic)).map(|broker| broker.peer);
-        read.chain(self.routes.masters()).collect()
+    pub(crate) fn client_id(&self) -> &str {
+        &self.registrar.client_id
     }
 
-    /// Registers the producer groups of the client with `broker`, and the consumer groups in which that harms nobody.
-    pub(crate) async fn register(&self, broker: &Peer) -> Confirmation {
-        let (groups, namespace) = (self.subscriptions.groups(), self.routes.namespace());
-        let may_join = join_all(groups.iter().map(|group| self.check_members(broker, group))).await;
-        let joined: HashSet<_> = groups
-            .iter()
-            .zip(may_join)
-            .filter(|(_, may_join)| *may_join)
-            .map(|(group, _)| namespace.qualify(group))
-            .collect();
-        let mut consumer_data_set = self.subscriptions.consumer_data(namespace);
-        consumer_data_set.retain(|data| joined.contains(&*data.group_name));
-        self.send_heartbeat(broker, Heartbeat { consumer_data_set, ..self.heartbeat() }).await
-    }
-
-    /// Leaves the consumer `group` at `broker` if other members divide its queues. Returns whether it is known that none does.
-    ///
-    /// The proxy fails to list an empty group, so nobody registers there. It would not tell of new members either.
-    pub(crate) async fn check_members(&self, broker: &Peer, group: &Arc<str>) -> bool {
-        let deadline = RequestDeadline::after(REQUEST_TIMEOUT);
-        let request = ConsumerGroup { group: self.routes.namespace().qualify(group) };
-        let members = match operation::call(
-            &self.transport,
-            broker,
-            &request,
-            Bytes::new(),
-            control(deadline),
-        )
-        .await
-        {
-            Ok(members) => members,
-            Err(error) => {
-                tracing::debug!(peer = %broker, group = &**group, %error, "the members of a group are not known");
-                return false;
+    /// Passes the changes of producers, consumers and routes on to the tasks of the brokers, and pings proxies. Never ends.
+    pub(super) async fn run(self: Arc<Self>, min_silence: Duration) {
+        let routes = &self.registrar.routes;
+        let mut ticks = interval(INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut members = self.members.subscribe();
+        let mut subscriptions = self.subscriptions.changes();
+        let proxies = watch::Sender::new(HashSet::new());
+        let mut pings = pin!(ping_proxies(&self.registrar.transport, proxies.subscribe(), min_silence));
+        self.keep_routes();
+        ticks.reset();
+        loop {
+            proxies.send_replace(routes.proxies());
+            self.update();
+            // A task that has ended with its runtime is started again.
+            self.handles().iter().for_each(|broker| self.ensure_running(broker));
+            tokio::select! {
+                () = &mut pings => unreachable!("the sender of the proxies is alive"),
+                // A topic that is no longer in use causes no event.
+                _ = ticks.tick() => self.keep_routes(),
+                Ok(()) = members.changed() => self.keep_routes(),
+                Ok(()) = subscriptions.changed() => {}
+                () = routes.changed() => {}
+                changes = self.registrar.other_members.changes() => self.members_changed(changes),
             }
+        }
+    }
+
+    /// Keeps the producer `member` registered at the brokers of `topic` until it ends. The topic must be valid.
+    pub(crate) fn keep_topic(self: &Arc<Self>, member: &ClientMember, topic: &Arc<str>, purpose: Purpose) {
+        let Kept::Added { evicted } = member.topics().keep(topic, purpose) else { return };
+        let group = &**member.group();
+        if let Some(topic) = evicted.filter(|_| self.registrar.log.is_due(&format!("topics of {group}"))) {
+            let topic = Excerpt::name(&topic);
+            tracing::warn!(group, %topic, "a producer uses too many topics; brokers of the oldest may not reach it");
+        }
+        self.update();
+    }
+
+    /// Waits until each of `brokers` can pass replies on to this client, or an attempt to register there has failed. They have to be
+    /// brokers of topics that are [kept](Self::keep_topic) for replies. Cancel safe.
+    pub(crate) async fn ready_for_replies(self: &Arc<Self>, brokers: impl IntoIterator<Item = Peer>) {
+        let is_ready = |broker: &BrokerHandle, connection: Option<_>| {
+            connection.is_some() && connection == self.registrar.transport.generation(&broker.peer)
         };
-        let is_divided = self.other_members.record(group, &members);
-        if is_divided && members.iter().any(|id| **id == *self.client_id) {
-            self.unregister_at(broker, &BTreeSet::from([ClientGroup::Consumer(group.clone())]), deadline)
+        let unready = Vec::from_iter(brokers.into_iter().filter(|peer| {
+            self.handle(peer)
+                .is_none_or(|broker| !is_ready(&broker, broker.progress.borrow().reply_connection))
+        }));
+        if unready.is_empty() {
+            return;
+        }
+        self.update();
+        let waits = unready.iter().filter_map(|peer| self.handle(peer)).map(|broker| async move {
+            let ticket = broker.take_ticket();
+            self.wake(&broker);
+            broker
+                .wait_for(|progress| progress.ended >= ticket || is_ready(&broker, progress.reply_connection))
                 .await;
-        }
-        !is_divided
-    }
-
-    async fn send_heartbeat(&self, broker: &Peer, heartbeat: Heartbeat) -> Confirmation {
-        let body = heartbeat.to_json();
-        self.send(broker, &heartbeat, body, RequestDeadline::after(REQUEST_TIMEOUT)).await
-    }
-
-    /// Sends a heartbeat to `broker` to see whether it responds. The status does not matter: every broker and proxy
-    /// responds at once, whatever the client is authorised to do. The failure is not logged.
-    pub(crate) async fn probe(&self, broker: &Peer, deadline: RequestDeadline) -> Result<(), TransportError> {
-        let heartbeat = self.heartbeat();
-        let request = heartbeat.request(heartbeat.to_json());
-        self.transport.call(broker, request, control(deadline)).await.map(drop)
-    }
-
-    /// Whether a message could be lost with the connection to `broker`: nothing was received for longer than [`MAX_SILENCE`], or the last
-    /// connection was lost before its first response, although the broker had responded before.
-    pub(crate) fn is_doubtful(&self, broker: &Peer) -> bool {
-        self.transport.needs_check(broker, MAX_SILENCE)
-    }
-
-    /// Checks such a connection with a heartbeat. Without a response by `deadline`, the next request opens another one.
-    pub(crate) async fn check_connection(&self, broker: &Peer, deadline: RequestDeadline) {
-        let heartbeat = self.heartbeat();
-        let request = heartbeat.request(heartbeat.to_json());
-        self.transport.check_connection(broker, request, MAX_SILENCE, deadline).await;
-    }
-
-    /// Unregisters `groups` at all brokers at the same time, until `deadline`. Returns the number of brokers that have
-    /// confirmed it.
-    pub(crate) async fn unregister(&self, groups: BTreeSet<ClientGroup>, deadline: RequestDeadline) -> usize {
-        let deadline = deadline.capped(REQUEST_TIMEOUT);
-        let mut brokers = JoinSet::new();
-        for broker in self.masters() {
-            let (registration, groups) = (self.clone(), groups.clone());
-            brokers.spawn(async move { registration.unregister_at(&broker, &groups, deadline).await });
-        }
-        let mut confirmed = 0;
-        // A request is cancelled if the runtime ends.
-        while let Some(is_confirmed) = brokers.join_next().await {
-            confirmed += usize::from(is_confirmed.unwrap_or(false));
-        }
-        self.reply_connections.forget();
-        confirmed
-    }
-
-    /// Makes sure that `brokers` can pass replies on to this client, which has a producer of `group`.
-    pub(crate) async fn register_for_replies(
-        &self,
-        group: &Arc<str>,
-        brokers: impl IntoIterator<Item = Peer>,
-    ) {
-        let _turn = self.reply_connections.turn().await;
-        let unknown = |broker: &Peer| !self.reply_connections.is_current(&self.transport, broker);
-        let registered = brokers.into_iter().filter(unknown).map(|broker| async move {
-            let groups = BTreeSet::from([ClientGroup::Producer(group.clone())]);
-            self.unregister_at(&broker, &groups, RequestDeadline::after(REQUEST_TIMEOUT)).await;
-            if self.send_heartbeat(&broker, self.heartbeat()).await == Confirmation::Confirmed {
-                self.reply_connections.record(&self.transport, broker);
-            }
         });
-        join_all(registered).await;
+        join_all(Vec::from_iter(waits)).await;
     }
 
-    /// Unregisters `groups` at `broker`, one after the other, until one fails.
-    async fn unregister_at(
-        &self,
-        broker: &Peer,
-        groups: &BTreeSet<ClientGroup>,
+    /// Has the brokers set their connections for replies again, because a reply has not arrived.
+    pub(crate) fn reply_is_missing(&self) {
+        for broker in self.handles() {
+            let mut input = broker.input();
+            input.misses_reply = input.desired.passes_replies;
+            let is_concerned = input.misses_reply;
+            drop(input);
+            if is_concerned {
+                broker.wake.notify_one();
+            }
+        }
+    }
+
+    /// Removes a producer, and waits until `deadline` for its group to be unregistered, unless another producer has the group. Returns the
+    /// number of brokers that have confirmed it.
+    pub(super) async fn leave(self: &Arc<Self>, member: &ClientMember, deadline: RequestDeadline) -> usize {
+        self.update();
+        let brokers = self.handles();
+        if !self.members.leave(member) {
+            return 0;
+        }
+        self.update();
+        self.unregistered(brokers, deadline).await
+    }
+
+    /// Unregisters all groups for good, and waits for that as [`leave`](Self::leave) does.
+    pub(super) async fn close(self: &Arc<Self>, deadline: RequestDeadline) -> usize {
+        self.update();
+        let closed = BrokerTable { is_closed: true, ..BrokerTable::default() };
+        let brokers = Vec::from_iter(mem::replace(&mut *self.table(), closed).brokers.into_values());
+        brokers.iter().for_each(|broker| broker.input().desired = Desired::default());
+        self.unregistered(brokers, deadline).await
+    }
+
+    async fn unregistered(
+        self: &Arc<Self>,
+        brokers: Vec<Arc<BrokerHandle>>,
         deadline: RequestDeadline,
-    ) -> bool {
-        for group in groups {
-            let (producer_group, consumer_group) = match group {
-                ClientGroup::Producer(group) => (self.routes.namespace().qualify(group), "".into()),
-                ClientGroup::Consumer(group) => ("".into(), self.routes.namespace().qualify(group)),
-            };
-            let unregister =
-                Unregister { client_id: Cow::Borrowed(&self.client_id), producer_group, consumer_group };
-            if self.send(broker, &unregister, Bytes::new(), deadline).await != Confirmation::Confirmed {
-                return false;
-            }
-        }
-        !groups.is_empty()
+    ) -> usize {
+        let limit = deadline.capped(REQUEST_TIMEOUT).at();
+        let waits = brokers.into_iter().map(|broker| async move {
+            let ticket = broker.take_ticket();
+            self.wake(&broker);
+            let progress = until(limit, broker.wait_for(|progress| progress.unregistered >= ticket)).await;
+            progress.is_some_and(|progress| progress.is_confirmed)
+        });
+        join_all(Vec::from_iter(waits)).await.into_iter().filter(|is_confirmed| *is_confirmed).count()
     }
 
-    /// A heartbeat with the producer groups. It does not change the consumer groups at a broker.
-    fn heartbeat(&self) -> Heartbeat {
-        let (groups, namespace) = (self.members.groups(), self.routes.namespace());
-        Heartbeat {
-            client_id: self.client_id.as_ref().into(),
-            producer_data_set: groups
-                .iter()
-                .map(|group| ProducerData { group_name: namespace.qualify(group).into_owned() })
-                .collect(),
-            ..Heartbeat::default()
+    /// Gives each broker its desired registration, and wakes the tasks of those for which it has changed.
+    fn update(self: &Arc<Self>) {
+        let mut table = self.table();
+        if table.is_closed {
+            return;
+        }
+        // Under the lock, so that an older result cannot replace a newer one.
+        let mut desired = Desired::at_brokers(&self.members, &self.subscriptions, &self.registrar.routes);
+        for (peer, _) in desired.iter().filter(|(_, desired)| !desired.is_empty()) {
+            table.brokers.entry(peer.clone()).or_insert_with(|| Arc::new(BrokerHandle::new(peer.clone())));
+        }
+        let changed = table.brokers.values().filter(|broker| {
+            let (desired, mut input) = (desired.remove(&broker.peer), broker.input());
+            input.is_used = desired.is_some();
+            mem::replace(&mut input.desired, desired.unwrap_or_default()) != input.desired
+        });
+        let changed = Vec::from_iter(changed.cloned());
+        drop(table);
+        changed.iter().for_each(|broker| self.wake(broker));
+    }
+
+    /// Has the routes of the topics that producers keep renewed, also if nothing is sent to them.
+    fn keep_routes(&self) {
+        for member in self.members.list() {
+            let topics = member.topics().list();
+            topics.iter().for_each(|(topic, _)| self.registrar.routes.keep_in_use(topic));
         }
     }
 
-    /// Sends a request to `broker` and logs a failure.
-    async fn send<O: Operation>(
-        &self,
-        broker: &Peer,
-        operation: &O,
-        body: Bytes,
-        deadline: RequestDeadline,
-    ) -> Confirmation {
-        match operation::call(&self.transport, broker, operation, body, control(deadline)).await {
-            Ok(_) => Confirmation::Confirmed,
-            Err(OperationError::Transport(error)) => {
-                self.log.record_request(&error);
-                let is_silent = matches!(error.kind(), TransportErrorKind::DeadlineExpired);
-                if is_silent { Confirmation::Silent } else { Confirmation::Failed }
+    fn members_changed(self: &Arc<Self>, changes: HashSet<(Peer, Arc<str>)>) {
+        for (peer, group) in changes {
+            if let Some(broker) = self.handle(&peer) {
+                broker.input().changed_groups.insert(group);
+                self.wake(&broker);
             }
-            Err(OperationError::Answer { code: Code(status), remark }) => {
-                let Code(request) = O::CODE;
-                tracing::warn!(peer = %broker, request, status, %remark, "a broker has refused a notice");
-                Confirmation::Failed
-            }
-            Err(
-                OperationError::Unreadable { .. }
-                | OperationError::Silent { .. }
-                | OperationError::NoRetryQueues { .. }
-                | OperationError::Unsupported(_)
-                | OperationError::LocalProxy { .. }
-                | OperationError::NoNameServerList { .. },
-            ) => Confirmation::Failed,
         }
+    }
+
+    fn wake(self: &Arc<Self>, broker: &Arc<BrokerHandle>) {
+        broker.wake.notify_one();
+        self.ensure_running(broker);
+    }
+
+    fn ensure_running(self: &Arc<Self>, broker: &Arc<BrokerHandle>) {
+        let is_finished = broker.progress.borrow().ended == FINISHED;
+        if !is_finished {
+            self.tasks.ensure_running(&broker.task, || Arc::clone(self).serve(Arc::clone(broker)));
+        }
+    }
+
+    /// The task of a broker. It ends when no group is desired there.
+    async fn serve(self: Arc<Self>, broker: Arc<BrokerHandle>) {
+        let mut task = BrokerTask::new(&broker, &self.registrar, &self.health);
+        loop {
+            task.run().await;
+            let mut table = self.table();
+            if broker.input().desired.is_empty() {
+                if table.brokers.get(&broker.peer).is_some_and(|known| Arc::ptr_eq(known, &broker)) {
+                    table.brokers.remove(&broker.peer);
+                }
+                break;
+            }
+        }
+        broker
+            .progress
+            .send_modify(|progress| (progress.unregistered, progress.ended) = (FINISHED, FINISHED));
+    }
+
+    fn handle(&self, peer: &Peer) -> Option<Arc<BrokerHandle>> {
+        self.table().brokers.get(peer).cloned()
+    }
+
+    fn handles(&self) -> Vec<Arc<BrokerHandle>> {
+        self.table().brokers.values().cloned().collect()
+    }
+
+    fn table(&self) -> MutexGuard<'_, BrokerTable> {
+        // No code that can panic runs under the lock while the table is inconsistent.
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The options of a request that does not wait behind messages.
-pub(crate) fn control(deadline: RequestDeadline) -> CallOptions {
-    let mut options = CallOptions::from(deadline);
-    options.class = Class::Control;
-    options
-}
-
-/// The timeout of a request. Java clients use the same value (`mqClientApiTimeout`).
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a connection may be silent before it counts as doubtful. The shortest idle limits of load balancers in common use are 50 s
-/// (examples of HAProxy) and 60 s (AWS, nginx). Heartbeats are answered every 30 s, so only a connection that missed one is silent for longer.
-const MAX_SILENCE: Duration = Duration::from_secs(45);
+/// The ticket that a task reports when it has ended for good, so that nobody waits for it.
+const FINISHED: u64 = u64::MAX;

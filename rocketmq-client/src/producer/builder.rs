@@ -173,12 +173,14 @@ impl ProducerBuilder {
 
     /// Sets the function that decides a transaction when a broker asks, because it is undecided for some time. It receives the
     /// message, and returns what the application knows about it. Default: none, so that other producers of the group have to
-    /// decide. The function is not called for a transaction that this producer has ended recently.
+    /// decide. The function is not called for a transaction that this producer still holds open, or has ended recently.
     ///
     /// The broker asks any producer of the group, so the transaction may be that of another process, or of one that has
-    /// ended. It knows a producer that has the route of one of its topics: from the first send on, or from
-    /// [`start`](crate::Producer::start) on for the configured [`topics`](Self::topics). It asks up to 15 times by default,
-    /// and then discards the message.
+    /// ended. **That process may still be writing to the database, so answer `Unknown` if a young message has no row.** The broker asks up
+    /// to 15 times by default, and then discards the message.
+    ///
+    /// The producer stays registered at all brokers of its topics, however long it is idle: of the configured [`topics`](Self::topics)
+    /// from [`start`](crate::Producer::start) on, and of the last 1,024 others that it has sent to.
     ///
     /// The function runs in a task of its own, for at most the transport's
     /// [`peer_request_timeout`](TransportConfig::peer_request_timeout). If it panics or takes longer, the transaction stays
@@ -188,17 +190,20 @@ impl ProducerBuilder {
     /// # Examples
     ///
     /// ```
+    /// use std::time::Duration;
     /// use rocketmq_client::{Producer, ReceivedMessage, TransactionState};
     ///
     /// async fn order_exists(message: &ReceivedMessage) -> Option<bool> {
     ///     Some(message.keys().any(|key| key == "order-17"))
     /// }
     ///
-    /// let builder = Producer::builder("shop").transaction_checker(|message| async move {
+    /// let builder = Producer::builder("shop").topics(["orders"]).transaction_checker(|message| async move {
+    ///     // Another instance may still be storing the order, unless that would have timed out long ago.
+    ///     let is_old = message.born_at().elapsed().is_ok_and(|age| age > Duration::from_secs(120));
     ///     match order_exists(&message).await {
     ///         Some(true) => TransactionState::Commit,
-    ///         Some(false) => TransactionState::Rollback,
-    ///         None => TransactionState::Unknown,
+    ///         Some(false) if is_old => TransactionState::Rollback,
+    ///         Some(false) | None => TransactionState::Unknown,
     ///     }
     /// });
     /// ```
@@ -382,7 +387,8 @@ impl ProducerBuilder {
             validate::topic(&namespace.qualify(topic)).map_err(BuildError::Topic)?;
         }
         let settings = self.checked_settings(&client.config)?;
-        let member = client.join(self.group.into());
+        let checked_topics = if self.transaction_checker.is_some() { &self.topics[..] } else { &[] };
+        let member = client.registration.members.join(self.group.into(), checked_topics);
         let transactions = client.add_transaction_checker(&member, self.transaction_checker);
         let mut limits = self.auto_batch.unwrap_or_default();
         limits.max_bytes = limits.max_bytes.min(settings.max_message_size);

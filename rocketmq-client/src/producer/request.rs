@@ -2,10 +2,10 @@
 
 pub(super) mod error;
 
-use std::{collections::BTreeSet, convert::Infallible, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Certainty, Peer, RequestDeadline};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::error::{MissingReply, RequestError};
 use super::{
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     cluster::routes::PublishRoute,
-    core::health::Health,
+    core::{health::Health, registration::Purpose},
     message::{Message, properties, received::ReceivedMessage},
     protocol::produce::push_reply::reply_topic,
     runtime::time::until,
@@ -87,7 +87,7 @@ async fn request(
     let correlation_id = producer.keys.next(now);
     let ttl = i64::try_from(deadline.remaining(now).as_millis()).unwrap_or(i64::MAX);
     message.put_property(properties::CORRELATION_ID.into(), correlation_id.as_str().into());
-    message.put_property(properties::REPLY_TO_CLIENT.into(), client.registration.client_id.to_string());
+    message.put_property(properties::REPLY_TO_CLIENT.into(), client.registration.client_id().to_owned());
     message.put_property(properties::TTL.into(), ttl.to_string());
     let observed = ObservedSend::prepared(producer, &mut message);
     let mut reply = client.replies.expect(correlation_id.as_str());
@@ -115,18 +115,11 @@ async fn without_reply(send: &mut SendState<'_>, observed: ObservedSend<'_>) -> 
     {
         return error.clone().into();
     }
-    let (producer, deadline) = (send.producer, send.deadline);
-    let ended = async {
-        tokio::select! {
-            () = producer.member.stopped() => {}
-            never = stay_registered(send) => match never {},
-        }
-    };
-    until(deadline.at(), ended).await;
+    let producer = send.producer;
+    until(send.deadline.at(), producer.member.stopped()).await;
     match sent {
         Ok(receipt) => {
-            // The broker may have lost the connection for replies.
-            producer.client.registration.reply_connections.doubt();
+            producer.client.registration.reply_is_missing();
             let missing = MissingReply::new(receipt);
             producer.client.log.record(missing.clone());
             RequestError::NoReply(missing)
@@ -135,29 +128,24 @@ async fn without_reply(send: &mut SendState<'_>, observed: ObservedSend<'_>) -> 
     }
 }
 
-/// Registers the client again with brokers whose connection has ended. They could not pass the reply on.
-async fn stay_registered(send: &SendState<'_>) -> Infallible {
-    loop {
-        sleep(REGISTRATION_INTERVAL).await;
-        register(send).await;
-    }
-}
-
-/// Registers the client with the brokers that may pass the reply on. One that does not respond delays the request only for a part of its budget.
+/// Has the client registered at the brokers that may pass the reply on, and waits for that. One that does not respond delays the request only
+/// for a part of its budget.
 async fn register(send: &SendState<'_>) {
     let SendState { producer, message, deadline, .. } = send;
-    let routes = &producer.client.routes;
+    let (routes, registration) = (&producer.client.routes, &producer.client.registration);
+    let brokers_of = async |topic: &Arc<str>| {
+        let route = routes.publish(topic, *deadline).await.ok()?;
+        registration.keep_topic(&producer.member, topic, Purpose::Replies);
+        Some(reachable(producer, &route))
+    };
     // The send reports the failure.
-    let Ok(route) = routes.publish(message.shared_topic(), *deadline).await else { return };
+    let Some(mut brokers) = brokers_of(message.shared_topic()).await else { return };
     let registered = async {
-        let mut brokers = reachable(producer, &route);
         for cluster in routes.clusters(message.topic()) {
             // A client of Java replies through any broker of the cluster.
-            if let Ok(route) = routes.publish(&reply_topic(&cluster).into(), *deadline).await {
-                brokers.extend(reachable(producer, &route));
-            }
+            brokers.extend(brokers_of(&reply_topic(&cluster).into()).await.unwrap_or_default());
         }
-        producer.client.registration.register_for_replies(producer.member.group(), brokers).await;
+        registration.ready_for_replies(brokers).await;
     };
     let now = Instant::now();
     until(Some(now + MAX_REGISTRATION.min(deadline.remaining(now) / 4)), registered).await;
@@ -171,7 +159,5 @@ fn reachable(producer: &ProducerState, route: &PublishRoute) -> BTreeSet<Peer> {
     reachable.map(|(_, broker)| broker.master.clone()).collect()
 }
 
-/// How often a request that waits for its reply checks its connections.
-const REGISTRATION_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest delay of a request by the registration.
 const MAX_REGISTRATION: Duration = Duration::from_millis(500);

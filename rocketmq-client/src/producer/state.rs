@@ -66,7 +66,7 @@ impl Drop for ProducerState {
     fn drop(&mut self) {
         // An owned client ends as well, and with its connections the registration.
         if !self.owns_client {
-            self.client.leave(&self.member);
+            self.client.registration.members.leave(&self.member);
         }
     }
 }

@@ -1,19 +1,28 @@
 //! Transactions: messages that are delivered when they are committed.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
-use rocketmq_transport::{Peer, RequestDeadline, TransportError};
+use rocketmq_transport::{Peer, RequestDeadline, Stage, StageClock, TransportError, TransportErrorKind};
 use tokio::time::Instant;
 
 use super::{
     handle::Producer,
     outcome::{error::SendError, receipt::SendReceipt},
-    policy::options::SendOptions,
+    policy::{options::SendOptions, retry::WhenUnreachable},
     send::single::send_half,
     state::ProducerState,
 };
 use crate::{
-    core::{inbound::transaction_checks::UnconfirmedCommits, trace::TransactionTrace},
+    cluster::retry::{BrokerRetry, call_options},
+    core::{
+        inbound::transaction_checks::{OpenTransaction, UnconfirmedCommits},
+        trace::TransactionTrace,
+    },
+    error::operation::OperationError,
     message::{Message, OffsetMessageId},
     protocol::produce::end_transaction::EndTransaction,
     runtime::time::until,
@@ -21,6 +30,9 @@ use crate::{
 
 /// A transaction whose half message a broker has stored, returned by
 /// [`Producer::begin_transaction`](crate::Producer::begin_transaction).
+///
+/// While it exists, its producer leaves the broker's checks about it unanswered, and does not call the checker. Other producers of the group
+/// can still be asked, and the broker discards the message after 15 checks, which take about seven minutes by default.
 ///
 /// A transaction that is dropped is undecided. The broker then asks a producer of the group, which decides it with its
 /// [transaction checker](crate::ProducerBuilder::transaction_checker).
@@ -32,6 +44,7 @@ pub struct Transaction {
     peer: Peer,
     /// The message, if it is recorded in a trace topic.
     traced: Option<Message>,
+    _open: OpenTransaction,
 }
 
 /// Stores the half message of a transaction.
@@ -41,9 +54,13 @@ pub(super) async fn begin(
     options: SendOptions,
 ) -> Result<Transaction, SendError> {
     let traced = producer.client.trace.as_ref().map(|_| message.clone());
-    let receipt = send_half(producer, message, options).await?;
+    // A broker may ask before its response to the send has arrived.
+    let message_id = producer.keys.next(Instant::now());
+    let open = producer.transactions.begin(message_id.as_str());
+    let receipt = send_half(producer, message, message_id, options).await?;
     let stored_by = receipt.attempts().last().expect("a send that succeeds has made an attempt");
-    Ok(Transaction { producer: Arc::clone(producer), peer: stored_by.peer().clone(), traced, receipt })
+    let peer = stored_by.peer().clone();
+    Ok(Transaction { producer: Arc::clone(producer), peer, traced, receipt, _open: open })
 }
 
 impl Producer {
@@ -93,18 +110,21 @@ impl Transaction {
 
     /// Asks the broker to deliver the message.
     ///
-    /// Waits for the response within the producer's `timeout`. Success means that the request was written. If the broker has not
-    /// confirmed it, the producer repeats it when the broker asks. Behind Apache's proxy each commit takes effect in this way, so the
-    /// producer has to run until then: see [`Producer::confirm_commits`].
+    /// Waits for the response within the producer's `timeout`. During an outage it dials again, as a send does, and follows a broker that
+    /// has moved. Success means that the request was written.
+    ///
+    /// **The decision stands from the first poll on, also after an error.** If the broker has not confirmed it, the producer repeats it when
+    /// the broker asks. Behind Apache's proxy each commit takes effect in this way, so the producer has to run until then: see
+    /// [`Producer::confirm_commits`].
     ///
     /// # Errors
     ///
-    /// The request was not written. [`TransportError::certainty`] says whether the broker may have received it all the
-    /// same. The transaction is undecided, or committed.
+    /// The request was not written. [`TransportError::certainty`] says whether the broker may have received it all the same. Do not undo
+    /// the work of the transaction: its message is delivered as soon as the broker can ask this producer, or another one with a checker.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the transaction is undecided, or committed.
+    /// If the future is dropped after its first poll, the commit is unconfirmed, as after an error. Before, the transaction is undecided.
     pub async fn commit(self) -> Result<(), TransportError> {
         self.end(EndTransaction::COMMIT).await
     }
@@ -123,13 +143,10 @@ impl Transaction {
     }
 
     async fn end(self, decision: i32) -> Result<(), TransportError> {
-        let Self { producer, receipt, peer, traced } = &self;
+        let Self { producer, receipt, traced, .. } = &self;
         // A shutdown waits for the end of the transaction.
         let _in_progress = producer.member.begin();
         let topic = receipt.queue().topic();
-        // The broker may have another address by now.
-        let route = producer.client.routes.cached(topic, Instant::now());
-        let broker = route.as_ref().and_then(|route| route.named(receipt.broker()));
         let namespace = producer.client.routes.namespace();
         let end = EndTransaction {
             group: namespace.qualify(producer.member.group()),
@@ -142,14 +159,50 @@ impl Transaction {
             transaction_id: receipt.message_id().into(),
             broker: receipt.broker().into(),
         };
-        let peer = broker.map_or(peer, |broker| &broker.master);
-        producer.transactions.end(peer, &end, producer.settings.timeout).await?;
+        producer.transactions.remember(&end);
+        let peer = &self.send(&end).await?;
         if let (Some(trace), Some(message)) = (&producer.client.trace, traced) {
             let keys = message.keys().iter().map(String::as_str).collect();
             let (group, tag) = (producer.member.group(), message.tag());
             trace.add(TransactionTrace { group, topic, tag, keys, broker: peer, end: &end });
         }
         Ok(())
+    }
+
+    /// Sends `end` until it is written and not refused, or the timeout ends. Returns the address of the broker.
+    ///
+    /// A request that the broker may have carried out is not repeated, since a second commit would deliver the message twice.
+    async fn send(&self, end: &EndTransaction<'_>) -> Result<Peer, TransportError> {
+        let ProducerState { client, member, settings, transactions, .. } = &*self.producer;
+        let topic = &Arc::from(self.receipt.queue().topic());
+        let broker = self.receipt.broker();
+        let now = Instant::now();
+        let deadline = RequestDeadline::from(now, settings.timeout);
+        // The broker may have another address by now.
+        let peer = client.routes.master(topic, broker).unwrap_or_else(|| self.peer.clone());
+        // Each request continues the clock of the one before, so that an error has the time of all.
+        let shared_clock = Mutex::new(StageClock::start(Stage::Admission, now));
+        let clock = || shared_clock.lock().unwrap_or_else(PoisonError::into_inner);
+        let gives_up = |error: &OperationError| {
+            let OperationError::Transport(error) = error else { return member.is_stopped() };
+            *clock() = *error.stage_clock();
+            clock().pause(Instant::now());
+            let is_unreachable = matches!(
+                error.kind(),
+                TransportErrorKind::ConnectFailed(_) | TransportErrorKind::BackingOff { .. }
+            );
+            member.is_stopped() || (is_unreachable && settings.when_unreachable == WhenUnreachable::Fail)
+        };
+        let request = |peer| {
+            let mut options = call_options(deadline);
+            options.clock = Some(*clock());
+            async move { transactions.send(&peer, end, options).await }
+        };
+        let mut retry = BrokerRetry::new(&client.routes, topic, broker, peer, deadline).at_most_once();
+        if let Err(failure) = retry.run_unless(gives_up, request).await {
+            transactions.leave_to_check(retry.peer(), failure.error())?;
+        }
+        Ok(retry.peer().clone())
     }
 }
 

@@ -13,6 +13,7 @@ use super::code;
 use crate::{
     compatibility::{Feature, ServerVersion},
     error::operation::OperationError,
+    message::properties::TRACE_ON,
 };
 
 /// An operation: the header of its request, and the meaning of its responses.
@@ -78,18 +79,27 @@ pub(crate) async fn call<O: Operation>(
 
 /// The version of the broker or proxy at `peer`, for a request with `options`. The error is never `Unknown`.
 ///
-/// A connection without a response so far gets a heartbeat without groups. Every version responds to it at once, and registers nothing.
+/// A connection without a response so far gets a [`probe_request`].
 pub(crate) async fn server_version(
     transport: &Transport,
     peer: &Peer,
     options: CallOptions,
 ) -> Result<ServerVersion, TransportError> {
+    // On the heap, so that the futures of all other requests stay small.
+    Box::pin(transport.peer_version(peer, probe_request(), options)).await.map(ServerVersion)
+}
+
+/// A heartbeat without groups. Every broker and proxy responds to it at once, whatever the client is authorised to do, and registers nothing.
+pub(crate) fn probe_request() -> Request<'static> {
     let body = Bytes::from_static(
         br#"{"clientID":"version@noshare","consumerDataSet":[],"heartbeatFingerprint":0,"producerDataSet":[],"withoutSub":false}"#,
     );
-    let probe = Request { code: code::HEART_BEAT, header: &(), body };
-    // On the heap, so that the futures of all other requests stay small.
-    Box::pin(transport.peer_version(peer, probe, options)).await.map(ServerVersion)
+    Request { code: code::HEART_BEAT, header: &(), body }
+}
+
+/// Whether Apache's proxy has sent `response`. It adds a field to all responses that a broker adds only to those of sends.
+pub(crate) fn is_from_proxy(response: &Command) -> bool {
+    response.field(TRACE_ON).is_some()
 }
 
 /// Sends `request` once. If the future is dropped or fails while the response may still arrive, `on_late` gets a handle to that.

@@ -1,5 +1,6 @@
 //! The operations of producers.
 
+pub(crate) mod announce_transactions;
 pub(crate) mod batch;
 pub(crate) mod check_transaction;
 pub(crate) mod end_transaction;

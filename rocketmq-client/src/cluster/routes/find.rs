@@ -79,6 +79,12 @@ impl Routes {
         }
     }
 
+    /// Counts `topic` as in use, so that its route is renewed regularly, and starts a lookup if it has no fresh route. The caller has
+    /// checked the name of the topic.
+    pub(crate) fn keep_in_use(&self, topic: &Arc<str>) {
+        drop(self.find(topic, Instant::now()));
+    }
+
     fn find(&self, topic: &Arc<str>, now: Instant) -> Cached {
         let mut topics = self.topics();
         let cached = topics.entry(topic.clone()).or_insert_with(|| CachedTopic::new(now));

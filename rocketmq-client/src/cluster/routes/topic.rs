@@ -117,7 +117,7 @@ impl CachedTopic {
         }
     }
 
-    /// Whether the topic is looked up regularly, and heartbeats go to its brokers.
+    /// Whether the topic is looked up regularly.
     pub(super) fn is_in_use(&self, now: Instant) -> bool {
         now < self.used + IN_USE
     }
@@ -134,7 +134,7 @@ pub(super) const MIN_REFRESH: Duration = Duration::from_secs(30);
 /// How old a route may be when a send uses it without a lookup. Longer than two refresh intervals, so only topics
 /// without regular lookups exceed it.
 const MAX_AGE: Duration = Duration::from_secs(66);
-/// How long after the last send a topic is looked up regularly.
+/// How long after its last use a topic is looked up regularly.
 const IN_USE: Duration = Duration::from_secs(600);
 /// How long after the last send the route of a topic is kept.
 const MAX_UNUSED: Duration = Duration::from_secs(3_600);

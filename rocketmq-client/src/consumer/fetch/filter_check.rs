@@ -45,7 +45,7 @@ pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, Ope
         (client.routes.namespace(), settings.filter.expression());
     let topic = namespace.qualify(&settings.topic);
     let request = CheckFilter {
-        client_id: client.registration.client_id.to_string(),
+        client_id: client.registration.client_id().to_owned(),
         group: namespace.qualify(&settings.group).into_owned(),
         subscription_data: SubscriptionData::new(topic.to_string(), expression_type, &expression),
     };

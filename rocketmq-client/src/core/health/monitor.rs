@@ -9,17 +9,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Class, Code, Excerpt, LateAnswer, Peer, RequestDeadline};
+use rocketmq_transport::{Code, Excerpt, LateAnswer, Peer, RequestDeadline, Transport};
 use tokio::time::{Instant, sleep};
 
 use super::{
     evidence::Evidence,
+    probe::{control, probe},
     table::{Health, HealthTable, ProbeTarget},
 };
 use crate::{
     address::broker::BrokerAddress,
     cluster::routes::{PublishBroker, PublishRoute, Routes},
-    core::registration::Registration,
     error::operation::OperationError,
     message::queue::MessageQueue,
     protocol::{
@@ -42,7 +42,7 @@ struct MonitorState {
     /// Lets sends skip the lock of `table`. Relaxed: a send that reads an old value only uses another order of brokers.
     is_all_healthy: AtomicBool,
     table: Mutex<HealthTable>,
-    registration: Registration,
+    transport: Transport,
     routes: Routes,
     tasks: BackgroundTasks,
 }
@@ -71,9 +71,9 @@ impl FromIterator<Health> for RouteHealth {
 
 impl HealthMonitor {
     /// Creates a monitor without unhealthy brokers. Probes run in `tasks`.
-    pub(crate) fn new(registration: Registration, routes: Routes, tasks: BackgroundTasks) -> Self {
+    pub(crate) fn new(transport: Transport, routes: Routes, tasks: BackgroundTasks) -> Self {
         let (is_all_healthy, table) = (AtomicBool::new(true), Mutex::default());
-        Self(Arc::new(MonitorState { is_all_healthy, table, registration, routes, tasks }))
+        Self(Arc::new(MonitorState { is_all_healthy, table, transport, routes, tasks }))
     }
 
     /// The health of the brokers of `route` at `now`.
@@ -199,7 +199,7 @@ impl HealthMonitor {
         let deadline = RequestDeadline::from(started, PROBE_TIMEOUT);
         let proxied = self.0.routes.proxied_queue(broker);
         let probed = match &proxied {
-            None => self.0.registration.probe(&broker.peer, deadline).await.map_err(OperationError::from),
+            None => probe(&self.0.transport, &broker.peer, deadline).await.map_err(OperationError::from),
             Some(queue) => self.probe_through(&broker.peer, queue, deadline).await,
         };
         let evidence = match &probed {
@@ -237,11 +237,7 @@ impl HealthMonitor {
             boundary: None,
             broker: queue.broker().into(),
         };
-        let mut options = CallOptions::from(deadline);
-        options.class = Class::Control;
-        operation::call(&self.0.registration.transport, proxy, &request, Bytes::new(), options)
-            .await
-            .map(drop)
+        operation::call(&self.0.transport, proxy, &request, Bytes::new(), control(deadline)).await.map(drop)
     }
 
     /// Waits for a late response of `broker`. `None` if none can come any more.

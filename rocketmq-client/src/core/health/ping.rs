@@ -3,21 +3,21 @@
 use std::{collections::HashSet, time::Duration};
 
 use futures_util::future::join_all;
-use rocketmq_transport::{InFlightRequest, Peer, RequestDeadline};
+use rocketmq_transport::{InFlightRequest, Peer, RequestDeadline, Transport};
 use tokio::{sync::watch, time::sleep};
 
-use crate::core::registration::Registration;
+use super::probe::probe;
 
 /// Pings each of `proxies` that is quiet while a request to it is about to time out. Ends with the sender of `proxies`.
 ///
 /// The transport retires a connection that had no response in the `min_silence` before a timeout. Behind a proxy, that may be the fault of
 /// one broker. The proxy answers pings itself, so the connection is kept if it works.
 pub(crate) async fn ping_proxies(
-    registration: Registration,
+    transport: &Transport,
     mut proxies: watch::Receiver<HashSet<Peer>>,
     min_silence: Duration,
 ) {
-    let (transport, interval) = (&registration.transport, (min_silence / 4).max(MIN_INTERVAL));
+    let interval = (min_silence / 4).max(MIN_INTERVAL);
     let is_due = |request: &InFlightRequest| match request.stage {
         Some(_) => request.budget_left < min_silence,
         // The silence after a request that has ended early is checked later.
@@ -36,7 +36,7 @@ pub(crate) async fn ping_proxies(
             requests.iter().any(|request| Some(request.generation) == current && is_due(request))
         });
         let deadline = RequestDeadline::after(min_silence);
-        join_all(quiet.iter().map(|proxy| registration.probe(proxy, deadline))).await;
+        join_all(quiet.iter().map(|proxy| probe(transport, proxy, deadline))).await;
     }
 }
 

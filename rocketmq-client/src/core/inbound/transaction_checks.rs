@@ -3,6 +3,7 @@
 mod ended;
 
 use std::{
+    collections::HashSet,
     fmt,
     future::Future,
     pin::Pin,
@@ -12,21 +13,20 @@ use std::{
 
 use bytes::Bytes;
 use rocketmq_transport::{
-    Admission, CallOptions, Certainty, Command, Excerpt, Peer, RequestDeadline, Stage, Transport,
-    TransportError,
+    Admission, CallOptions, Command, Excerpt, Peer, RequestDeadline, Stage, Transport, TransportError,
 };
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use self::ended::EndedTransactions;
 pub use self::ended::UnconfirmedCommits;
 use crate::{
+    cluster::routes::Routes,
     core::{
         registration::members::ClientMember,
         trace::{MessageTrace, TransactionTrace},
     },
     error::operation::OperationError,
     message::{
-        namespace::Namespace,
         properties::PRODUCER_GROUP,
         received::{DecodeLimits, ReceivedMessage, decode},
     },
@@ -58,8 +58,8 @@ pub(crate) type CheckFunction =
 /// Decides the transactions of one producer.
 pub(crate) struct TransactionChecker {
     pub(crate) member: ClientMember,
-    pub(crate) namespace: Namespace,
     pub(crate) transport: Transport,
+    pub(crate) routes: Routes,
     pub(crate) log: FailureLogger,
     pub(crate) trace: Option<Arc<MessageTrace>>,
     /// Decides those that the producer has not ended itself.
@@ -67,9 +67,24 @@ pub(crate) struct TransactionChecker {
     pub(crate) decisions: Decisions,
 }
 
-/// The recent decisions of one producer.
+/// A transaction that its producer has begun, and has neither ended nor dropped. Checks about it get no answer: the application is still
+/// working on it, so its checker would find nothing in the database.
+pub(crate) struct OpenTransaction {
+    checker: Arc<TransactionChecker>,
+    message_id: Arc<str>,
+}
+
+impl Drop for OpenTransaction {
+    fn drop(&mut self) {
+        self.checker.open().remove(&self.message_id);
+    }
+}
+
+/// What one producer knows about its transactions.
 #[derive(Default)]
 pub(crate) struct Decisions {
+    /// The message id of each [`OpenTransaction`].
+    open: Mutex<HashSet<Arc<str>>>,
     ended: Mutex<EndedTransactions>,
     /// Notified when there may be fewer unconfirmed commits.
     changed: Notify,
@@ -116,8 +131,10 @@ impl TransactionCheckers {
 
     async fn decide(&self, broker: &Peer, request: &Command) -> Result<(), String> {
         let header = CheckTransaction::decode(request).map_err(|error| error.to_string())?;
+        // Before the decisions: a transaction gets its decision before it ceases to be open, so it is found in one of the two.
+        let is_open = self.all().iter().any(|checker| checker.open().contains(&*header.message_id));
         let remembered = self.all().into_iter().find_map(|checker| {
-            let decision = checker.ended().check(&header.message_id)?;
+            let decision = checker.ended().decision(&header.message_id)?;
             Some((checker, decision))
         });
         // In boxes, so that checks are small while they wait.
@@ -125,15 +142,25 @@ impl TransactionCheckers {
             Box::pin(checker.repeat(broker, header, decision)).await;
             return Ok(());
         }
+        if is_open {
+            return Ok(());
+        }
         let (mut message, _room) = self.read(&header, request).await?;
-        let Some((check, checker)) = message.property(PRODUCER_GROUP).and_then(|group| self.find(group))
+        let with_checker =
+            message.property(PRODUCER_GROUP).map_or_else(Vec::new, |group| self.of_group(group));
+        let Some((check, checker)) = with_checker.iter().find(|(_, checker)| !checker.member.is_closed())
         else {
-            let message =
-                "a transaction is undecided, and its producer group has no transaction checker here";
-            tracing::warn!(peer = %broker, message_id = %Excerpt::name(&header.message_id), "{message}");
+            let message_id = Excerpt::name(&header.message_id);
+            if with_checker.is_empty() {
+                let message =
+                    "a transaction is undecided, and its producer group has no transaction checker here";
+                tracing::warn!(peer = %broker, %message_id, "{message}");
+            } else {
+                tracing::debug!(peer = %broker, %message_id, "a check during a shutdown is left to another producer");
+            }
             return Ok(());
         };
-        message.strip_namespace(&checker.namespace);
+        message.strip_namespace(checker.routes.namespace());
         // A shutdown waits for the decision.
         let _in_progress = checker.member.begin();
         let decision = match check(message.clone()).await {
@@ -159,12 +186,12 @@ impl TransactionCheckers {
         Ok((message, self.room.acquire_many(bytes).await.expect("the semaphore is never closed")))
     }
 
-    /// The function of a running producer of `group`.
-    fn find(&self, group: &str) -> Option<(CheckFunction, Arc<TransactionChecker>)> {
-        let running = self.all().into_iter().filter(|checker| !checker.member.is_closed());
-        let mut of_group =
-            running.filter(|checker| checker.namespace.qualify(checker.member.group()) == group);
-        of_group.find_map(|checker| Some((checker.check.clone()?, checker)))
+    /// The producers of `group` that have a function, each with that function.
+    fn of_group(&self, group: &str) -> Vec<(CheckFunction, Arc<TransactionChecker>)> {
+        let all = self.all().into_iter();
+        let of_group =
+            all.filter(|checker| checker.routes.namespace().qualify(checker.member.group()) == group);
+        of_group.filter_map(|checker| Some((checker.check.clone()?, checker))).collect()
     }
 
     fn all(&self) -> Vec<Arc<TransactionChecker>> {
@@ -178,13 +205,15 @@ impl TransactionCheckers {
 }
 
 impl TransactionChecker {
-    /// Sends the end of a transaction, and remembers it for checks. Fails if the request was not written.
-    pub(crate) async fn end(
-        &self,
-        broker: &Peer,
-        end: &EndTransaction<'_>,
-        timeout: Duration,
-    ) -> Result<(), TransportError> {
+    /// Counts the transaction of this message as open until the result is dropped.
+    pub(crate) fn begin(self: &Arc<Self>, message_id: &str) -> OpenTransaction {
+        let message_id = Arc::<str>::from(message_id);
+        self.open().insert(Arc::clone(&message_id));
+        OpenTransaction { checker: Arc::clone(self), message_id }
+    }
+
+    /// Remembers the end of a transaction. Checks are answered with it from now on, whether or not its request reaches the broker.
+    pub(crate) fn remember(&self, end: &EndTransaction<'_>) {
         let forgotten = self.ended().add(&end.message_id, end.decision);
         if let Some(forgotten) = forgotten.filter(|count| count.is_power_of_two() && self.check.is_none()) {
             let group = &**self.member.group();
@@ -194,11 +223,6 @@ impl TransactionChecker {
                 "too many commits are unconfirmed; the oldest need a transaction checker"
             );
         }
-        let Err(error) = self.send(broker, end, timeout).await else { return Ok(()) };
-        // An end that is reported as not sent must not take effect through a check.
-        let has_failed = error.certainty() == Certainty::Unknown || self.ended().withdraw(&end.message_id);
-        self.decisions.changed.notify_waiters();
-        if has_failed { Err(error) } else { Ok(()) }
     }
 
     /// Waits until no remembered commit is unconfirmed. Cancel safe.
@@ -219,37 +243,44 @@ impl TransactionChecker {
     /// Answers a check with a remembered decision.
     async fn repeat(&self, broker: &Peer, header: CheckTransaction<'_>, decision: i32) {
         let _in_progress = self.member.begin();
-        if let Err(error) = self.send(broker, &self.end_of(header, decision), DECISION_TIMEOUT).await {
+        let sent = self.send(broker, &self.end_of(header, decision), options(DECISION_TIMEOUT)).await;
+        if let Err(error) = sent.or_else(|error| self.leave_to_check(broker, &error)) {
             self.log.record_request(&error);
         }
     }
 
-    /// Sends a remembered decision. Fails if the request was not written.
-    async fn send(
+    /// Sends a remembered decision once, and records the confirmation of a commit.
+    pub(crate) async fn send(
         &self,
         broker: &Peer,
         end: &EndTransaction<'_>,
-        timeout: Duration,
-    ) -> Result<(), TransportError> {
+        options: CallOptions,
+    ) -> Result<(), OperationError> {
         if end.decision == EndTransaction::ROLLBACK {
             // It needs no confirmation: an undecided message is not delivered either.
-            return self
-                .transport
-                .oneway(broker, end.request(Bytes::new()), options(timeout))
-                .await
-                .map(drop);
+            self.transport.oneway(broker, end.request(Bytes::new()), options).await?;
+            return Ok(());
         }
-        match operation::call(&self.transport, broker, end, Bytes::new(), options(timeout)).await {
-            Ok(AcceptedBy::Proxy) if !end.is_checked => {}
-            Ok(AcceptedBy::Proxy | AcceptedBy::Broker) => {
-                self.ended().confirm(&end.message_id);
-                self.decisions.changed.notify_waiters();
+        let accepted_by = operation::call(&self.transport, broker, end, Bytes::new(), options).await?;
+        if accepted_by == AcceptedBy::Broker || end.is_checked {
+            self.ended().confirm(&end.message_id);
+            self.decisions.changed.notify_waiters();
+        }
+        Ok(())
+    }
+
+    /// Logs the failure of a decision that was written. The broker asks about the transaction unless it has carried the decision out.
+    ///
+    /// # Errors
+    ///
+    /// The request was not written.
+    pub(crate) fn leave_to_check(&self, broker: &Peer, error: &OperationError) -> Result<(), TransportError> {
+        match error {
+            OperationError::Transport(error) if error.stage() < Stage::AwaitingResponse => {
+                return Err(error.clone());
             }
-            Err(OperationError::Transport(error)) if error.stage() < Stage::AwaitingResponse => {
-                return Err(error);
-            }
-            Err(OperationError::Transport(error)) => self.log.record_request(&error),
-            Err(error) => {
+            OperationError::Transport(error) => self.log.record_request(error),
+            error => {
                 if self.log.is_due(&format!("commits at {broker}")) {
                     tracing::warn!(peer = %broker, %error, "a commit was refused, and waits for the broker's check");
                 }
@@ -281,7 +312,7 @@ impl TransactionChecker {
 
     fn end_of<'a>(&'a self, header: CheckTransaction<'a>, decision: i32) -> EndTransaction<'a> {
         EndTransaction {
-            group: self.namespace.qualify(self.member.group()),
+            group: self.routes.namespace().qualify(self.member.group()),
             half_offset: header.half_offset,
             log_offset: header.log_offset,
             decision,
@@ -291,6 +322,11 @@ impl TransactionChecker {
             topic: header.topic,
             broker: header.broker,
         }
+    }
+
+    fn open(&self) -> MutexGuard<'_, HashSet<Arc<str>>> {
+        // Each change is one call on the set.
+        self.decisions.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn ended(&self) -> MutexGuard<'_, EndedTransactions> {

@@ -1,12 +1,14 @@
 //! The producers of a client, and their operations in progress.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 use tokio_util::{
     sync::{CancellationToken, WaitForCancellationFuture},
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
+
+use super::kept_topics::KeptTopics;
 
 /// One producer of a client. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -16,6 +18,7 @@ pub(crate) struct ClientMember {
     operations: TaskTracker,
     /// Ends the waits of operations outside of the transport.
     stop: CancellationToken,
+    topics: Arc<Mutex<KeptTopics>>,
 }
 
 /// The producers of a client. Cheap to clone.
@@ -30,8 +33,20 @@ pub(crate) struct MemberList {
 }
 
 impl ClientMember {
-    fn new(group: Arc<str>) -> Self {
-        Self { group, operations: TaskTracker::new(), stop: CancellationToken::new() }
+    fn new(group: Arc<str>, topics: KeptTopics) -> Self {
+        let topics = Arc::new(Mutex::new(topics));
+        Self { group, operations: TaskTracker::new(), stop: CancellationToken::new(), topics }
+    }
+
+    /// The topics whose brokers have to reach this producer.
+    pub(super) fn topics(&self) -> MutexGuard<'_, KeptTopics> {
+        // No code that can panic runs under the lock.
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the brokers of any topic are kept able to reach this producer.
+    pub(crate) fn has_topics(&self) -> bool {
+        !self.topics().list().is_empty()
     }
 
     /// The group.
@@ -84,9 +99,10 @@ impl ClientMember {
 }
 
 impl ClientMembers {
-    /// Adds a producer of `group`. It is closed from the start if the client was shut down.
-    pub(crate) fn join(&self, group: Arc<str>) -> ClientMember {
-        let member = ClientMember::new(group);
+    /// Adds a producer of `group` that the brokers of `checked_topics` may ask about transactions. It is closed from the start if the
+    /// client was shut down.
+    pub(crate) fn join(&self, group: Arc<str>, checked_topics: &[Arc<str>]) -> ClientMember {
+        let member = ClientMember::new(group, KeptTopics::configured(checked_topics));
         self.0.send_modify(|list| {
             if list.is_closed {
                 member.close();
@@ -98,16 +114,13 @@ impl ClientMembers {
     }
 
     /// Removes `member`. Returns whether its group has ended: no other member has it, and it was not removed before.
-    ///
-    /// Does not wake [`subscribe`](Self::subscribe)rs, because the group is unregistered by a request of its own.
     pub(crate) fn leave(&self, member: &ClientMember) -> bool {
         let mut has_ended = false;
-        self.0.send_if_modified(|list| {
+        self.0.send_modify(|list| {
             let before = list.members.len();
             list.members.retain(|known| !TaskTracker::ptr_eq(&known.operations, &member.operations));
             has_ended =
                 list.members.len() < before && list.members.iter().all(|known| known.group != member.group);
-            false
         });
         has_ended
     }
@@ -118,12 +131,11 @@ impl ClientMembers {
         self.0.borrow().members.clone()
     }
 
-    /// The groups of all members.
-    pub(crate) fn groups(&self) -> BTreeSet<Arc<str>> {
-        self.0.borrow().members.iter().map(|member| member.group.clone()).collect()
+    pub(super) fn list(&self) -> Vec<ClientMember> {
+        self.0.borrow().members.clone()
     }
 
-    /// Returns a receiver that is notified when a member joins.
+    /// Returns a receiver that is notified when a member joins or leaves.
     pub(crate) fn subscribe(&self) -> watch::Receiver<MemberList> {
         self.0.subscribe()
     }

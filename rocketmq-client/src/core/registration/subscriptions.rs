@@ -112,17 +112,8 @@ impl Subscriptions {
         if is_added { Ok(subscription) } else { Err(BuildError::ConsumerGroupInUse) }
     }
 
-    /// Removes `subscription`. Returns whether its group has ended, because no other subscription has it.
-    ///
-    /// Does not wake [`changes`](Self::changes), because the group is unregistered by a request of its own.
-    pub(crate) fn remove(&self, subscription: &Arc<Subscription>) -> bool {
-        let mut has_ended = false;
-        self.0.send_if_modified(|list| {
-            list.retain(|known| !Arc::ptr_eq(known, subscription));
-            has_ended = list.iter().all(|known| known.group != subscription.group);
-            false
-        });
-        has_ended
+    pub(crate) fn remove(&self, subscription: &Arc<Subscription>) {
+        self.0.send_modify(|list| list.retain(|known| !Arc::ptr_eq(known, subscription)));
     }
 
     pub(crate) fn groups(&self) -> BTreeSet<Arc<str>> {
@@ -142,23 +133,25 @@ impl Subscriptions {
         }
     }
 
-    /// Returns a receiver that is notified when a subscription is added.
+    /// Returns a receiver that is notified when a subscription is added or removed.
     pub(crate) fn changes(&self) -> watch::Receiver<Vec<Arc<Subscription>>> {
         self.0.subscribe()
     }
 
-    /// The groups as a heartbeat has them. The last subscription to a topic counts.
-    pub(crate) fn consumer_data(&self, namespace: &Namespace) -> Vec<ConsumerData> {
+    /// Each group as a heartbeat has it. The last subscription to a topic counts.
+    pub(crate) fn consumer_data(&self, namespace: &Namespace) -> BTreeMap<Arc<str>, ConsumerData> {
         let list = self.0.borrow();
-        let mut groups: BTreeMap<&str, BTreeMap<&str, SubscriptionData>> = BTreeMap::new();
+        let mut groups: BTreeMap<&Arc<str>, BTreeMap<&str, SubscriptionData>> = BTreeMap::new();
         for subscription in &*list {
             let Subscription { group, topic, expression, expression_type, .. } = &**subscription;
             let data =
                 SubscriptionData::new(namespace.qualify(topic).into_owned(), expression_type, expression);
             groups.entry(group).or_default().insert(topic, data);
         }
-        let data = |(group, topics): (&str, BTreeMap<_, SubscriptionData>)| {
-            ConsumerData::new(namespace.qualify(group).into_owned(), topics.into_values().collect())
+        let data = |(group, topics): (&Arc<str>, BTreeMap<_, SubscriptionData>)| {
+            let data =
+                ConsumerData::new(namespace.qualify(group).into_owned(), topics.into_values().collect());
+            (Arc::clone(group), data)
         };
         groups.into_iter().map(data).collect()
     }
@@ -177,9 +170,9 @@ mod tests {
         let subscriptions = Subscriptions::default();
         let [first, second] =
             ["T", "U"].map(|topic| subscriptions.add(subscription("g", topic, "*")).unwrap());
-        assert!(!subscriptions.remove(&first));
+        subscriptions.remove(&first);
         assert_eq!(subscriptions.groups(), BTreeSet::from(["g".into()]));
-        assert!(subscriptions.remove(&second));
+        subscriptions.remove(&second);
         assert!(subscriptions.groups().is_empty());
     }
 
@@ -190,7 +183,7 @@ mod tests {
         {
             subscriptions.add(subscription(group, topic, expression)).unwrap();
         }
-        let data = subscriptions.consumer_data(&Namespace::default());
+        let data = Vec::from_iter(subscriptions.consumer_data(&Namespace::default()).into_values());
         let filters = |data: &ConsumerData| -> Vec<_> {
             data.subscription_data_set.iter().map(|it| (it.topic.clone(), it.sub_string.clone())).collect()
         };

@@ -13,7 +13,10 @@ use super::{
 };
 use crate::{
     cluster::routes::{PublishBroker, PublishRoute},
-    core::health::{Evidence, Health, SLOW},
+    core::{
+        health::{Evidence, Health, SLOW},
+        registration::Purpose,
+    },
     message::Message,
     observe::span,
     producer::{
@@ -74,6 +77,7 @@ impl SendState<'_> {
             Some(route) => route,
             None => self.look_up_route().await?,
         };
+        self.expect_checks();
         let mode = self.apply_sharding_key(&route, &mut prepared, mode);
         if self.queue.as_ref().is_some_and(|queue| route.find(queue).is_none()) {
             route = self.look_up_queue(&route).await?;
@@ -109,6 +113,15 @@ impl SendState<'_> {
                 return Err(self.last_failure());
             }
             route = Box::pin(self.route_after(route, retry_after)).await?;
+        }
+    }
+
+    /// Keeps a producer that has transactions or a checker registered at the brokers of the topic. They may ask it at any later time.
+    #[inline]
+    fn expect_checks(&self) {
+        let ProducerState { client, member, transactions, .. } = self.producer;
+        if self.kind == MessageKind::Half || transactions.check.is_some() {
+            client.registration.keep_topic(member, self.message.shared_topic(), Purpose::Checks);
         }
     }
 

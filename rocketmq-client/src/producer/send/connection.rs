@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::state::SendState;
 use crate::{
-    core::health::Health,
+    core::health::{Health, probe},
     producer::{
         outcome::{attempts::Attempt, error_kind::SendErrorKind},
         policy::{retry::Duplicates, select::Pick},
@@ -20,7 +20,7 @@ impl SendState<'_> {
     pub(super) fn is_connection_doubtful(&self, pick: &Pick<'_>) -> bool {
         let may_have_failed = pick.health != Health::Healthy || self.attempts.last().is_some();
         (self.duplicates == Duplicates::Forbid || may_have_failed)
-            && self.producer.client.registration.is_doubtful(&pick.broker.master)
+            && probe::is_doubtful(&self.producer.client.transport, &pick.broker.master)
     }
 
     /// Checks the connection to `peer` with a heartbeat. Without a response in time, the next request opens another one.
@@ -28,7 +28,7 @@ impl SendState<'_> {
     pub(super) async fn check_connection(&mut self, peer: &Peer) {
         self.clock.enter(Stage::Connect, self.now);
         let deadline = self.deadline.capped(CHECK_TIMEOUT);
-        self.producer.client.registration.check_connection(peer, deadline).await;
+        probe::check_connection(&self.producer.client.transport, peer, deadline).await;
         self.now = Instant::now();
     }
 

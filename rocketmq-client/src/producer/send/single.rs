@@ -10,7 +10,7 @@ use super::{
     state::{MessageKind, SendState},
 };
 use crate::{
-    message::{Message, MessageError, properties},
+    message::{Message, MessageError, UniqueKey, properties},
     producer::{
         batch::auto::{AutoSend, send_alone},
         outcome::{
@@ -64,15 +64,16 @@ async fn send_observed(
     result
 }
 
-/// Sends the half message of a transaction.
+/// Sends the half message of a transaction, which has the id `message_id`.
 pub(crate) async fn send_half(
     producer: &ProducerState,
     mut message: Message,
+    message_id: UniqueKey,
     options: SendOptions,
 ) -> Result<SendReceipt, SendError> {
     let mut observed = ObservedSend::prepared(producer, &mut message);
     observed.is_half = true;
-    let sending = deliver_half(producer, message, options);
+    let sending = deliver_half(producer, message, message_id, options);
     let result = sending.instrument(observed.span.clone()).await;
     observed.end(&result);
     result
@@ -92,6 +93,7 @@ pub(crate) async fn send_oneway(
 async fn deliver_half(
     producer: &ProducerState,
     mut message: Message,
+    message_id: UniqueKey,
     options: SendOptions,
 ) -> Result<SendReceipt, SendError> {
     let delay = message.delay_property();
@@ -100,6 +102,7 @@ async fn deliver_half(
     message.put_property(properties::PRODUCER_GROUP.into(), group.into_owned());
     let mut send = SendState::new(producer, message, options);
     send.kind = MessageKind::Half;
+    send.message_id = message_id;
     match delay {
         None => send.confirmed().await,
         Some(property) => {

@@ -4,12 +4,9 @@ use std::borrow::Cow;
 
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::{
-    message::properties::TRACE_ON,
-    protocol::{
-        code,
-        operation::{DecodeHeader, Operation},
-    },
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation, is_from_proxy},
 };
 
 /// The header of the request (`EndTransactionRequestHeader`).
@@ -87,8 +84,7 @@ impl Operation for EndTransaction<'_> {
     type Response = AcceptedBy;
 
     fn decode_response(response: &Command) -> Option<AcceptedBy> {
-        // The proxy adds this field to all responses, a broker only to those of sends.
-        let sender = if response.field(TRACE_ON).is_some() { AcceptedBy::Proxy } else { AcceptedBy::Broker };
+        let sender = if is_from_proxy(response) { AcceptedBy::Proxy } else { AcceptedBy::Broker };
         (response.code() == Code::SUCCESS).then_some(sender)
     }
 }

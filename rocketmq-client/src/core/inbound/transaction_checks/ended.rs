@@ -75,8 +75,6 @@ pub(super) struct EndedTransactions {
 struct EndedEntry {
     number: u64,
     decision: i32,
-    /// Whether a check was answered from it.
-    is_checked: bool,
 }
 
 impl EndedTransactions {
@@ -84,7 +82,7 @@ impl EndedTransactions {
     pub(super) fn add(&mut self, id: &str, decision: i32) -> Option<usize> {
         let (id, number) = (Arc::<str>::from(id), self.next_number);
         self.next_number += 1;
-        self.decisions.insert(id.clone(), EndedEntry { number, decision, is_checked: false });
+        self.decisions.insert(id.clone(), EndedEntry { number, decision });
         if decision != EndTransaction::COMMIT {
             self.settle(number, id);
             return None;
@@ -99,10 +97,8 @@ impl EndedTransactions {
     }
 
     /// The decision with which to answer a check.
-    pub(super) fn check(&mut self, id: &str) -> Option<i32> {
-        let entry = self.decisions.get_mut(id)?;
-        entry.is_checked = true;
-        Some(entry.decision)
+    pub(super) fn decision(&self, id: &str) -> Option<i32> {
+        Some(self.decisions.get(id)?.decision)
     }
 
     /// Records that a commit has taken effect.
@@ -112,18 +108,6 @@ impl EndedTransactions {
         {
             self.settle(number, id);
         }
-    }
-
-    /// Takes a decision back. Returns false if it is too late, because a check was answered from it.
-    pub(super) fn withdraw(&mut self, id: &str) -> bool {
-        if self.decisions.get(id).is_some_and(|entry| entry.is_checked) {
-            return false;
-        }
-        if let Some(EndedEntry { number, .. }) = self.decisions.remove(id) {
-            self.unconfirmed.remove(&number);
-            self.settled.remove(&number);
-        }
-        true
     }
 
     /// Whether a check could still confirm a commit.
@@ -168,21 +152,11 @@ mod tests {
             ended.add(&format!("c{id}"), EndTransaction::COMMIT);
             ended.confirm(&format!("c{id}"));
         }
-        assert_eq!((ended.check("0"), ended.check("c0")), (Some(EndTransaction::COMMIT), None));
+        assert_eq!((ended.decision("0"), ended.decision("c0")), (Some(EndTransaction::COMMIT), None));
         assert_eq!(["a", "b"].map(|id| ended.add(id, EndTransaction::COMMIT)), [None, Some(1)]);
         assert_eq!(ended.decisions.len(), MAX_UNCONFIRMED + MAX_SETTLED);
         let left = ended.unconfirmed().unwrap();
         assert_eq!((left.count, &*left.message_ids[0]), (MAX_UNCONFIRMED + 1, "1"));
         assert!(left.to_string().ends_with(" 19 20 ..."), "{left}");
-    }
-
-    #[test]
-    fn a_decision_is_withdrawn_unless_it_has_answered_a_check() {
-        let mut ended = EndedTransactions::default();
-        ended.add("asked", EndTransaction::COMMIT);
-        ended.add("other", EndTransaction::COMMIT);
-        ended.check("asked");
-        assert_eq!((ended.withdraw("asked"), ended.withdraw("other")), (false, true));
-        assert_eq!((ended.check("other"), ended.unconfirmed().unwrap().count), (None, 1));
     }
 }

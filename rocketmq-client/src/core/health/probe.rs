@@ -1,0 +1,38 @@
+//! Requests that only show whether a broker responds. They register nothing.
+
+use std::time::Duration;
+
+use rocketmq_transport::{CallOptions, Class, Peer, RequestDeadline, Transport, TransportError};
+
+use crate::protocol::operation::probe_request;
+
+/// Sends a probe to `broker`. The status of the response does not matter. A failure is not logged.
+pub(crate) async fn probe(
+    transport: &Transport,
+    broker: &Peer,
+    deadline: RequestDeadline,
+) -> Result<(), TransportError> {
+    transport.call(broker, probe_request(), control(deadline)).await.map(drop)
+}
+
+/// Whether a message could be lost with the connection to `broker`: nothing was received for longer than [`MAX_SILENCE`], or the last
+/// connection was lost before its first response, although the broker had responded before.
+pub(crate) fn is_doubtful(transport: &Transport, broker: &Peer) -> bool {
+    transport.needs_check(broker, MAX_SILENCE)
+}
+
+/// Checks a doubtful connection with a probe. Without a response by `deadline`, the next request opens another one.
+pub(crate) async fn check_connection(transport: &Transport, broker: &Peer, deadline: RequestDeadline) {
+    transport.check_connection(broker, probe_request(), MAX_SILENCE, deadline).await;
+}
+
+/// The options of a request that does not wait behind messages.
+pub(crate) fn control(deadline: RequestDeadline) -> CallOptions {
+    let mut options = CallOptions::from(deadline);
+    options.class = Class::Control;
+    options
+}
+
+/// How long a connection may be silent before it counts as doubtful. The shortest idle limits of load balancers in common use are 50 s
+/// (examples of HAProxy) and 60 s (AWS, nginx). Heartbeats are answered every 30 s, so only a connection that missed one is silent for longer.
+const MAX_SILENCE: Duration = Duration::from_secs(45);

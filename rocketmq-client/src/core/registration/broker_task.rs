@@ -1,0 +1,315 @@
+//! The task that keeps the registration at one broker as it is desired.
+//!
+//! It works in rounds: it unregisters the groups that have ended, and sends a heartbeat if one is needed. No round is cancelled, and one
+//! follows the other, so a heartbeat never overtakes the end of a group. Others change the desired state, and can wait for a round.
+
+use std::{
+    collections::BTreeSet,
+    future::pending,
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use futures_util::{
+    FutureExt as _,
+    future::{join_all, select_all},
+};
+use rocketmq_transport::{Peer, PendingRequestOwner, TransportErrorKind};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep_until},
+};
+
+use super::{
+    desired::{ClientGroup, Desired},
+    registrar::Registrar,
+};
+use crate::{
+    core::health::HealthMonitor,
+    error::operation::OperationError,
+    protocol::status::is_rejection,
+    runtime::{tasks::RestartableTask, time::Backoff},
+};
+
+/// What the task of a broker shares with the client.
+#[derive(Debug)]
+pub(super) struct BrokerHandle {
+    pub(super) peer: Peer,
+    pub(super) task: RestartableTask,
+    input: Mutex<RoundInput>,
+    /// Notified after a change of `input`.
+    pub(super) wake: Notify,
+    pub(super) progress: watch::Sender<RoundProgress>,
+}
+
+/// What the next round has to do.
+#[derive(Debug, Default)]
+pub(super) struct RoundInput {
+    pub(super) desired: Desired,
+    /// Whether the client still uses the broker. If not, nothing is worth a new connection.
+    pub(super) is_used: bool,
+    /// The consumer groups whose members have changed.
+    pub(super) changed_groups: BTreeSet<Arc<str>>,
+    /// Whether a reply has not arrived, perhaps because the broker has forgotten the connection.
+    pub(super) misses_reply: bool,
+    /// The number of the latest request for a round.
+    ticket: u64,
+}
+
+/// How far the task has come. A ticket stands for the first round that began after it was taken.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RoundProgress {
+    /// The latest ticket whose round has unregistered the groups that had ended, or has failed to.
+    pub(super) unregistered: u64,
+    /// Whether the broker has confirmed the end of each of those groups.
+    pub(super) is_confirmed: bool,
+    /// The latest ticket whose round has ended.
+    pub(super) ended: u64,
+    /// The connection over which the broker passes replies on.
+    pub(super) reply_connection: Option<PendingRequestOwner>,
+}
+
+impl BrokerHandle {
+    pub(super) fn new(peer: Peer) -> Self {
+        Self {
+            peer,
+            task: RestartableTask::default(),
+            input: Mutex::default(),
+            wake: Notify::new(),
+            progress: watch::Sender::default(),
+        }
+    }
+
+    pub(super) fn input(&self) -> MutexGuard<'_, RoundInput> {
+        // No code that can panic runs under the lock.
+        self.input.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the ticket for the next round. The caller has to wake the task.
+    pub(super) fn take_ticket(&self) -> u64 {
+        let mut input = self.input();
+        input.ticket += 1;
+        input.ticket
+    }
+
+    /// Waits until the progress `is_reached`. Cancel safe.
+    pub(super) async fn wait_for(&self, is_reached: impl Fn(&RoundProgress) -> bool) -> RoundProgress {
+        *self.progress.subscribe().wait_for(is_reached).await.expect("the handle has the sender")
+    }
+
+    fn begin_round(&self) -> RoundInput {
+        // This round covers the changes so far.
+        self.wake.notified().now_or_never();
+        let mut input = self.input();
+        RoundInput {
+            desired: input.desired.clone(),
+            changed_groups: mem::take(&mut input.changed_groups),
+            misses_reply: mem::take(&mut input.misses_reply),
+            ..*input
+        }
+    }
+}
+
+/// The state of the task.
+pub(super) struct BrokerTask<'a> {
+    handle: &'a BrokerHandle,
+    registrar: &'a Registrar,
+    health: &'a HealthMonitor,
+    /// The groups that the broker may have.
+    registered: BTreeSet<ClientGroup>,
+    /// What the last heartbeat has registered, and on which connection. `None` if it has failed.
+    confirmed: Option<(Desired, PendingRequestOwner)>,
+    /// The connections that have had a heartbeat and have not ended, oldest first.
+    connections: Vec<PendingRequestOwner>,
+    last_heartbeat: Instant,
+    next_heartbeat: Instant,
+    /// When the broker has probably noticed the end of the last connection that has ended. It forgets where to send replies then.
+    end_noticed_at: Instant,
+    pauses: Backoff,
+}
+
+impl<'a> BrokerTask<'a> {
+    pub(super) fn new(handle: &'a BrokerHandle, registrar: &'a Registrar, health: &'a HealthMonitor) -> Self {
+        let now = Instant::now();
+        Self {
+            handle,
+            registrar,
+            health,
+            registered: BTreeSet::new(),
+            confirmed: None,
+            connections: Vec::new(),
+            last_heartbeat: now,
+            next_heartbeat: now,
+            end_noticed_at: now,
+            pauses: PAUSES,
+        }
+    }
+
+    /// Runs rounds until one has ended in which no group was desired.
+    pub(super) async fn run(&mut self) {
+        loop {
+            let input = self.handle.begin_round();
+            self.round(&input).await;
+            if input.desired.is_empty() {
+                return;
+            }
+            tokio::select! {
+                () = self.handle.wake.notified() => {}
+                () = self.heartbeat_due(&input.desired) => {}
+            }
+        }
+    }
+
+    async fn round(&mut self, input: &RoundInput) {
+        let desired = &input.desired;
+        if input.misses_reply {
+            self.heartbeat_by(self.last_heartbeat + MIN_INTERVAL);
+        }
+        let needs_heartbeat = !desired.is_empty() && self.needs_heartbeat(desired);
+        let is_confirmed = self.unregister_ended(input).await;
+        self.handle.progress.send_modify(|progress| {
+            progress.unregistered = input.ticket;
+            progress.is_confirmed = is_confirmed;
+        });
+        if needs_heartbeat {
+            self.send_heartbeat(desired).await;
+        } else {
+            let changed = input.changed_groups.iter().filter(|it| desired.groups.consumers.contains_key(*it));
+            let checks = changed.map(|group| self.registrar.check_members(&self.handle.peer, group));
+            join_all(Vec::from_iter(checks)).await;
+        }
+        let for_replies = self.confirmed.as_ref().filter(|(confirmed, _)| confirmed.passes_replies);
+        self.handle.progress.send_modify(|progress| {
+            progress.ended = input.ticket;
+            progress.reply_connection = for_replies.map(|(_, connection)| *connection);
+        });
+    }
+
+    fn needs_heartbeat(&self, desired: &Desired) -> bool {
+        let Some((confirmed, connection)) = &self.confirmed else { return true };
+        let has_moved = desired.passes_replies && self.current_connection() != Some(*connection);
+        has_moved || !confirmed.covers(desired) || Instant::now() >= self.next_heartbeat
+    }
+
+    /// Unregisters the groups that are no longer desired. Returns whether none is left at the broker. A later round repeats a failed request.
+    ///
+    /// That includes all groups at a broker that is no longer used: it would close the connection when their registration expires.
+    async fn unregister_ended(&mut self, input: &RoundInput) -> bool {
+        let ended = Vec::from_iter(self.registered.difference(&input.desired.group_set()).cloned());
+        if ended.is_empty() {
+            return true;
+        }
+        if let Some((confirmed, _)) = self.confirmed.as_mut().filter(|(it, _)| it.covers(&input.desired)) {
+            confirmed.clone_from(&input.desired);
+        } else {
+            self.confirmed = None;
+        }
+        if !input.is_used && self.current_connection().is_none() {
+            self.registered.clear();
+            return true;
+        }
+        let unregister = |group| self.registrar.unregister(&self.handle.peer, group, &input.desired);
+        let confirmations = join_all(Vec::from_iter(ended.iter().map(unregister))).await;
+        // A registration ends with its connection.
+        let has_connection = self.current_connection().is_some();
+        for (group, is_confirmed) in ended.iter().zip(&confirmations) {
+            if *is_confirmed || !has_connection {
+                self.registered.remove(group);
+            }
+        }
+        !confirmations.contains(&false)
+    }
+
+    async fn send_heartbeat(&mut self, desired: &Desired) {
+        let peer = &self.handle.peer;
+        let is_known_here = self.current_connection().is_some_and(|it| self.connections.contains(&it));
+        if is_known_here && desired.passes_replies && self.registered.contains(&ClientGroup::Replies) {
+            // The heartbeat then sets the connection for replies, in case the broker has forgotten it.
+            self.registrar.unregister(peer, &ClientGroup::Replies, desired).await;
+        }
+        self.registered.extend(desired.group_set());
+        self.last_heartbeat = Instant::now();
+        let registered = self.registrar.register(peer, desired).await;
+        self.record(desired, &registered);
+        let is_silent = matches!(&registered, Err(OperationError::Transport(error))
+            if matches!(error.kind(), TransportErrorKind::DeadlineExpired));
+        // A producer notices a hanging broker in this way even if it is idle. A proxy answers heartbeats itself, which proves nothing.
+        if is_silent || self.registrar.routes.proxies().contains(peer) {
+            self.health.request_probe(peer);
+        }
+    }
+
+    /// Records the result of a heartbeat, and plans the next one.
+    fn record(&mut self, desired: &Desired, registered: &Result<PendingRequestOwner, OperationError>) {
+        self.next_heartbeat = self.last_heartbeat + INTERVAL;
+        self.confirmed = registered.as_ref().ok().map(|connection| (desired.clone(), *connection));
+        let connection = match registered {
+            Ok(connection) => Some(*connection),
+            // The broker may have processed the heartbeat all the same.
+            Err(OperationError::Transport(error)) => error.generation(),
+            Err(_) => None,
+        };
+        match connection {
+            Some(connection) if !self.connections.contains(&connection) => self.connections.push(connection),
+            // The connection has lasted.
+            Some(_) if registered.is_ok() => self.pauses.reset(),
+            Some(_) | None => {}
+        }
+        match registered {
+            Ok(_) if desired.passes_replies && self.last_heartbeat < self.end_noticed_at => {
+                self.heartbeat_by(self.end_noticed_at);
+            }
+            Err(error) if desired.is_urgent() && !is_rejection(error) => self.heartbeat_after_pause(),
+            Ok(_) | Err(_) => {}
+        }
+    }
+
+    /// Waits until the next heartbeat is due. The end of a connection brings it forward. Cancel safe.
+    async fn heartbeat_due(&mut self, desired: &Desired) {
+        loop {
+            let ended = tokio::select! {
+                () = sleep_until(self.next_heartbeat) => return,
+                ended = self.connection_ended() => ended,
+            };
+            self.connections.remove(ended);
+            self.end_noticed_at = Instant::now() + TIME_TO_NOTICE;
+            let was_latest = ended == self.connections.len();
+            if desired.passes_replies || (was_latest && desired.is_urgent()) {
+                self.heartbeat_after_pause();
+            }
+        }
+    }
+
+    /// Waits for the end of one of the connections, and returns its index. Cancel safe.
+    async fn connection_ended(&self) -> usize {
+        if self.connections.is_empty() {
+            return pending().await;
+        }
+        let transport = &self.registrar.transport;
+        let ended = |connection| Box::pin(transport.connection_ended(&self.handle.peer, connection));
+        select_all(Vec::from_iter(self.connections.iter().copied().map(ended))).await.1
+    }
+
+    fn heartbeat_after_pause(&mut self) {
+        let pause = self.pauses.next();
+        self.heartbeat_by(Instant::now() + pause);
+    }
+
+    fn heartbeat_by(&mut self, latest: Instant) {
+        self.next_heartbeat = self.next_heartbeat.min(latest);
+    }
+
+    fn current_connection(&self) -> Option<PendingRequestOwner> {
+        self.registrar.transport.generation(&self.handle.peer)
+    }
+}
+
+/// The interval of heartbeats. Brokers remove a client after 120 s without one.
+pub(super) const INTERVAL: Duration = Duration::from_secs(30);
+/// The interval while replies are missing. Their consumer may just be absent, and a broker logs each renewal.
+const MIN_INTERVAL: Duration = Duration::from_secs(5);
+/// The pauses after a failed heartbeat or a lost connection, if the registration is urgent.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+/// A broker handles the end of a connection in a thread of its own, perhaps after the first heartbeat of the next connection.
+const TIME_TO_NOTICE: Duration = Duration::from_secs(1);

@@ -1,0 +1,149 @@
+//! The requests that register and unregister groups.
+//!
+//! A broker keeps one connection for the replies to each client id (`ProducerManager`). It sets that connection when the id registers a
+//! producer group that is new on the connection. It forgets it when the id unregisters any producer group, and when any connection of the id
+//! ends, also an older one. A group is unregistered by its connection, whichever id the request names.
+//!
+//! So a client that expects replies unregisters under another id, and keeps its connection for replies. To set that connection again, it
+//! unregisters a group that serves nothing else, and registers it anew. Neither replies nor checks of transactions are interrupted.
+
+use std::{borrow::Cow, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use rocketmq_transport::{
+    Admission, CallOptions, Code, Peer, PendingRequestOwner, RequestDeadline, Transport,
+};
+
+use super::{
+    desired::{ClientGroup, Desired},
+    other_members::OtherMembers,
+};
+use crate::{
+    cluster::routes::Routes,
+    core::health::probe::control,
+    error::operation::OperationError,
+    observe::log::FailureLogger,
+    protocol::{
+        consume::consumer_list::ConsumerGroup,
+        heartbeat::{Heartbeat, ProducerData, Unregister},
+        json::JsonBody,
+        operation::{self, Operation},
+        produce::announce_transactions::AnnounceTransactions,
+    },
+};
+
+/// Makes the requests of a client under one id. Failures are logged.
+#[derive(Debug)]
+pub(crate) struct Registrar {
+    pub(crate) transport: Transport,
+    pub(crate) routes: Routes,
+    pub(crate) other_members: OtherMembers,
+    pub(crate) log: FailureLogger,
+    pub(crate) client_id: Arc<str>,
+}
+
+impl Registrar {
+    /// Registers the producer groups, and the consumer groups in which that harms nobody. Returns the connection that has them now.
+    pub(super) async fn register(
+        &self,
+        broker: &Peer,
+        desired: &Desired,
+    ) -> Result<PendingRequestOwner, OperationError> {
+        let namespace = self.routes.namespace();
+        let consumers = &desired.groups.consumers;
+        let may_join = join_all(consumers.keys().map(|group| self.check_members(broker, group))).await;
+        let joined = consumers.values().zip(may_join).filter(|(_, may_join)| *may_join);
+        let producers = desired.groups.producers.iter().map(|group| namespace.qualify(group));
+        let producers = producers.chain(desired.passes_replies.then_some(REPLY_GROUP.into()));
+        let heartbeat = Heartbeat {
+            client_id: self.client_id.as_ref().into(),
+            producer_data_set: producers
+                .map(|group| ProducerData { group_name: group.into_owned() })
+                .collect(),
+            consumer_data_set: joined.map(|(data, _)| data.clone()).collect(),
+            ..Heartbeat::default()
+        };
+        let registered = async {
+            let request = heartbeat.request(heartbeat.to_json());
+            let completed = self.transport.call_with_resend(broker, request, options()).await?;
+            operation::read::<Heartbeat>(&completed.response)?;
+            if operation::is_from_proxy(&completed.response) {
+                self.announce_transactions(broker, desired).await;
+            }
+            Ok(completed.generation)
+        };
+        registered.await.inspect_err(|error| self.log_failure(broker, Heartbeat::CODE, error))
+    }
+
+    /// Has `proxy` register the groups that may be asked about transactions at its brokers. The next heartbeat repeats a failed request.
+    async fn announce_transactions(&self, proxy: &Peer, desired: &Desired) {
+        let namespace = self.routes.namespace();
+        let announced = desired.checked.iter().map(|(group, topic)| async move {
+            let header =
+                AnnounceTransactions { group: namespace.qualify(group), topic: namespace.qualify(topic) };
+            if let Err(error) = self.transport.call(proxy, header.request(), options()).await {
+                self.log.record_request(&error);
+            }
+        });
+        join_all(Vec::from_iter(announced)).await;
+    }
+
+    /// Leaves the consumer `group` at `broker` if other members divide its queues. Returns whether it is known that none does.
+    ///
+    /// The proxy fails to list an empty group, so nobody registers there. It would not tell of new members either.
+    pub(super) async fn check_members(&self, broker: &Peer, group: &Arc<str>) -> bool {
+        let request = ConsumerGroup { group: self.routes.namespace().qualify(group) };
+        let members = match operation::call(&self.transport, broker, &request, Bytes::new(), options()).await
+        {
+            Ok(members) => members,
+            Err(error) => {
+                tracing::debug!(peer = %broker, group = &**group, %error, "the members of a group are not known");
+                return false;
+            }
+        };
+        let is_divided = self.other_members.record(group, &members);
+        if is_divided && members.iter().any(|id| **id == *self.client_id) {
+            self.unregister(broker, &ClientGroup::Consumer(group.clone()), &Desired::default()).await;
+        }
+        !is_divided
+    }
+
+    /// Unregisters `group` at a broker that should keep the `remaining` registration. Returns whether the broker has confirmed it.
+    pub(super) async fn unregister(&self, broker: &Peer, group: &ClientGroup, remaining: &Desired) -> bool {
+        let namespace = self.routes.namespace();
+        let (producer_group, consumer_group) = match group {
+            ClientGroup::Producer(group) => (namespace.qualify(group), "".into()),
+            ClientGroup::Consumer(group) => ("".into(), namespace.qualify(group)),
+            ClientGroup::Replies => (REPLY_GROUP.into(), "".into()),
+        };
+        let client_id = if remaining.passes_replies && !producer_group.is_empty() {
+            Cow::Owned(format!("leaving-{}", self.client_id))
+        } else {
+            Cow::Borrowed(&*self.client_id)
+        };
+        let request = Unregister { client_id, producer_group, consumer_group };
+        let response = operation::call(&self.transport, broker, &request, Bytes::new(), options()).await;
+        response.inspect_err(|error| self.log_failure(broker, Unregister::CODE, error)).is_ok()
+    }
+
+    fn log_failure(&self, broker: &Peer, Code(request): Code, error: &OperationError) {
+        if let OperationError::Transport(error) = error {
+            self.log.record_request(error);
+        } else if let OperationError::Answer { code: Code(status), remark } = error {
+            tracing::warn!(peer = %broker, request, status, %remark, "a broker has refused a notice");
+        }
+    }
+}
+
+/// The options of a request that begins now. It waits for its turn, since a client may have more groups than control requests at a time.
+fn options() -> CallOptions {
+    let mut options = control(RequestDeadline::after(REQUEST_TIMEOUT));
+    options.admission = Admission::Wait;
+    options
+}
+
+/// The timeout of a request. Java clients use the same value (`mqClientApiTimeout`).
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The name of [`ClientGroup::Replies`]. Each Java client registers this group, without a namespace, so brokers and hosted services allow it.
+const REPLY_GROUP: &str = "CLIENT_INNER_PRODUCER";
