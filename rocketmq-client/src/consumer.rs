@@ -27,10 +27,12 @@ mod pull;
 mod retry;
 mod route_watcher;
 mod run;
+mod run_handle;
 mod settings;
 mod source;
 mod start;
 mod status;
+mod waiting_batches;
 mod window;
 
 pub use crate::protocol::consume::pop::StartPosition;
@@ -50,5 +52,6 @@ pub use self::{
     pop::{Consumer, ConsumerBuilder, Delivery, PopConsumer, PopConsumerBuilder},
     position::{InvalidOffset, QueuePosition},
     pull::{PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, UnackedMessage},
+    run_handle::RunHandle,
     status::{BrokerStatus, ConsumerState, ConsumerStatus},
 };

@@ -51,7 +51,7 @@ test_for!([group, pull, pop]:
     a_pause_takes_back_a_batch_that_is_filling,
     a_close_ends_the_wait_for_a_batch,
     a_handler_gets_full_batches_and_then_the_rest_in_time,
-    the_failure_of_a_handler_applies_to_its_whole_batch,
+    each_message_of_a_batch_that_always_fails_dies_alone,
 );
 
 async fn a_batch_ends_when_it_is_full<C: Kind>() {
@@ -133,13 +133,17 @@ async fn a_handler_gets_full_batches_and_then_the_rest_in_time<C: Kind>() {
     assert_eq!(running.await.expect("no panic").acked, 250);
 }
 
-async fn the_failure_of_a_handler_applies_to_its_whole_batch<C: Kind>() {
+async fn each_message_of_a_batch_that_always_fails_dies_alone<C: Kind>() {
     let (cluster, retry_delays) = (Cluster::with(1, 5), Some(vec![SECOND]));
     let consumer = C::at(&cluster, Settings { retry_delays, max_attempts: Some(2), ..Settings::default() });
     let limit = (100, 10 * SECOND);
     let (running, seen) = run_batches(&consumer, limit, |_| ready(Err("a worm".into())));
     sleep(100 * SECOND).await;
-    assert_eq!((sizes(&seen), cluster.brokers().dead_letters.len()), (vec![5, 5], 5));
+    let is_last_attempt = |batch: &&Vec<ReceivedMessage>| batch.len() == 1 && batch[0].attempt() == 2;
+    assert_eq!(
+        (lock(&seen).iter().filter(is_last_attempt).count(), cluster.brokers().dead_letters.len()),
+        (5, 5)
+    );
     consumer.close();
     assert_eq!(running.await.expect("no panic").failed, 10);
 }

@@ -101,8 +101,8 @@ async fn a_failed_batch_is_repeated_in_order_before_later_messages<C: Kind>() {
     let (_running, seen) = run_batches(&consumer, (3, 50 * MS), fail_once);
     sleep(10 * SECOND).await;
     let seen = lock(&seen);
-    assert_eq!((assert_consecutive(&seen[..1]), assert_consecutive(&seen[1..])), (3, 8));
-    assert_eq!(Vec::from_iter(seen[1].iter().map(ReceivedMessage::attempt)), [2; 3]);
+    assert_eq!((assert_consecutive(&seen[..1]), seen[1].len(), assert_consecutive(&seen[2..])), (3, 1, 8));
+    assert_eq!(Vec::from_iter(seen[2].iter().map(ReceivedMessage::attempt)), [2, 1, 1]);
 }
 
 async fn later_messages_wait_for_the_whole_batch_and_for_its_failures<C: Kind>() {
@@ -248,5 +248,6 @@ async fn a_backlog_makes_full_batches_of_one_queue_in_a_pop_consumer() {
 async fn a_failed_batch_of_a_pop_consumer_is_repeated_in_order_before_later_messages() {
     let batches = pop_batches((1, 30), fail_once).await;
     assert!(assert_consecutive(&batches[..1]) > 1);
-    assert_eq!(assert_consecutive(&batches[1..]), 30);
+    let alone = batches.iter().position(|batch| batch.len() == 1).unwrap();
+    assert_eq!(assert_consecutive(&batches[alone + 1..]), 30);
 }

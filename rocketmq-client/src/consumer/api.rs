@@ -13,6 +13,7 @@ use super::{
     },
     pop::{Consumer, Delivery},
     pull::{PullConsumer, PullShutdownReport, PulledMessage},
+    run_handle::RunHandle,
     status::ConsumerStatus,
 };
 use crate::message::received::ReceivedMessage;
@@ -76,6 +77,16 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
         E: fmt::Display + Send + 'static;
 
     /// The same for batches of up to `max` messages, each of which waits up to `wait` to fill.
+    ///
+    /// A message only becomes a dead letter if it has failed alone, or the handler has [named it](HandlerError::for_messages). So a batch
+    /// that fails is halved, and `process` is called for each half, until the bad messages are alone. That uses up no attempts, and takes about
+    /// 14 further calls for one bad message in 100. `process` can therefore see a message several times, and should have no effect if it fails.
+    ///
+    /// If all of these calls fail, as in an outage, the batch is retried as a whole, and only one batch in 5 s is halved until a call
+    /// succeeds. A batch with [`HandlerError::retry_after`] is retried as a whole, too. Messages that would become dead letters are still
+    /// tried alone: during an outage, 0.1 s apart.
+    ///
+    /// In an ordered consumer, the messages after a failed one wait for it.
     fn run_batches<F, E>(
         &self,
         concurrency: NonZeroUsize,
@@ -86,6 +97,45 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display + Send + 'static;
+
+    /// Starts [`run`](Self::run) in a task of its own, which ends with the consumer. The task has a handle of the consumer, so end that by
+    /// [`shutdown`](Self::shutdown), [`close`](Self::close) or [`Client::shutdown`](crate::Client::shutdown).
+    ///
+    /// # Panics
+    ///
+    /// Outside a Tokio runtime.
+    fn spawn<F, E>(
+        &self,
+        concurrency: NonZeroUsize,
+        process: impl Fn(ReceivedMessage) -> F + Send + 'static,
+    ) -> RunHandle
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display + Send + 'static,
+    {
+        let consumer = self.clone();
+        RunHandle::spawn(async move { consumer.run(concurrency, process).await })
+    }
+
+    /// As [`spawn`](Self::spawn), for [`run_batches`](Self::run_batches).
+    ///
+    /// # Panics
+    ///
+    /// Outside a Tokio runtime.
+    fn spawn_batches<F, E>(
+        &self,
+        concurrency: NonZeroUsize,
+        max: NonZeroUsize,
+        wait: Duration,
+        process: impl Fn(Vec<ReceivedMessage>) -> F + Send + 'static,
+    ) -> RunHandle
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display + Send + 'static,
+    {
+        let consumer = self.clone();
+        RunHandle::spawn(async move { consumer.run_batches(concurrency, max, wait, process).await })
+    }
 
     /// Delivers no messages until [`resume_all`](Self::resume_all).
     fn pause_all(&self);
@@ -129,6 +179,44 @@ macro_rules! implement {
     ($consumer:ty, $delivery:ty, $report:ty) => {
         impl sealed::Sealed for $consumer {}
         impl sealed::Sealed for $delivery {}
+
+        impl $consumer {
+            /// Starts [`run`](Self::run) in a task of its own: see [`MessageConsumer::spawn`].
+            ///
+            /// # Panics
+            ///
+            /// Outside a Tokio runtime.
+            pub fn spawn<F, E>(
+                &self,
+                concurrency: NonZeroUsize,
+                process: impl Fn(ReceivedMessage) -> F + Send + 'static,
+            ) -> RunHandle
+            where
+                F: Future<Output = Result<(), E>> + Send + 'static,
+                E: fmt::Display + Send + 'static,
+            {
+                MessageConsumer::spawn(self, concurrency, process)
+            }
+
+            /// Starts [`run_batches`](Self::run_batches) in a task of its own: see [`MessageConsumer::spawn`].
+            ///
+            /// # Panics
+            ///
+            /// Outside a Tokio runtime.
+            pub fn spawn_batches<F, E>(
+                &self,
+                concurrency: NonZeroUsize,
+                max: NonZeroUsize,
+                wait: Duration,
+                process: impl Fn(Vec<ReceivedMessage>) -> F + Send + 'static,
+            ) -> RunHandle
+            where
+                F: Future<Output = Result<(), E>> + Send + 'static,
+                E: fmt::Display + Send + 'static,
+            {
+                MessageConsumer::spawn_batches(self, concurrency, max, wait, process)
+            }
+        }
 
         impl MessageConsumer for $consumer {
             type Delivery = $delivery;

@@ -4,6 +4,7 @@
 pub(super) mod buffer;
 pub(super) mod commit;
 pub(super) mod delivery;
+mod demand;
 pub(super) mod fetcher;
 mod filter_check;
 mod forecast;

@@ -213,7 +213,7 @@ impl GroupConsumer {
 
     /// Waits for the next message, and then up to `wait` until there are `max`. It is [`receive_batch`](Self::receive_batch) otherwise.
     ///
-    /// A batch may be larger than `max_buffered`. It has at most [`GroupConsumerBuilder::max_span`] messages of a queue, and does not delay a
+    /// A batch may be larger than `max_buffered`. It stops waiting at a [`GroupConsumerBuilder::max_span`], and does not delay a
     /// hand-over. In an ordered consumer, it does not wait for new messages while another queue has a backlog.
     ///
     /// # Errors
@@ -279,10 +279,8 @@ impl GroupConsumer {
 
     /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
     ///
-    /// The result of `process` applies to each message of its batch. So in their last attempt, one bad message makes dead letters of the
-    /// others, too. To settle them one by one, receive the batch.
-    ///
-    /// In an ordered consumer, a batch that fails is repeated in its order, before any later message of its queue.
+    /// A batch that fails is [narrowed down](crate::MessageConsumer::run_batches) by further calls, so that only a bad message becomes a dead
+    /// letter. The handler can also [name the messages](crate::HandlerError::for_messages) that have failed.
     ///
     /// # Errors
     ///
@@ -302,7 +300,8 @@ impl GroupConsumer {
         run_batches(&self.source(), concurrency, BatchLimit { max, wait }, process).await
     }
 
-    /// Delivers no messages of `queues` until [`resume`](Self::resume), also if the member takes them later. It stays their owner.
+    /// Delivers no messages of `queues` until [`resume`](Self::resume), also if the member takes them later. It stays their owner, and keeps
+    /// what it has buffered.
     ///
     /// If a paused queue is handed over, the next owner repeats the messages that had overtaken an unfinished one. That is logged.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
@@ -334,8 +333,8 @@ impl GroupConsumer {
 
     /// [Closes](Self::close) the consumer, and waits up to `bound` until it has finished its messages, committed, unlocked and left.
     ///
-    /// Messages in progress are stopped a second before the bound, or after three quarters of a short one. Keep [`run`](Self::run) running
-    /// meanwhile.
+    /// Messages in progress are stopped a second before the bound, or after three quarters of a short one. Messages that others have overtaken
+    /// need [`run`](Self::run) or a receiver meanwhile. If none takes them for a second, they are left to the next owner, and counted.
     ///
     /// # Cancel safety
     ///

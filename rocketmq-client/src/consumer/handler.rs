@@ -4,6 +4,7 @@ pub(super) mod call;
 pub(super) mod context;
 pub(super) mod error;
 pub(super) mod message_log;
+pub(super) mod narrowing;
 pub(super) mod report;
 pub(super) mod supervisor;
 pub(super) mod tasks;

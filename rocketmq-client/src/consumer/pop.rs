@@ -32,7 +32,10 @@ use std::{
 
 use futures_core::Stream;
 use rocketmq_transport::Excerpt;
-use tokio::{sync::Notify, time::timeout};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
@@ -60,9 +63,10 @@ use super::{
     position::QueuePosition,
     retry::RetrySender,
     run::{run, run_batches},
-    source::{BatchLimit, receive, receive_batch},
+    source::{BatchLimit, DeliverySource, receive, receive_batch},
     start::{GroupStart, StartRule},
     status::{ConsumerState, ConsumerStatus},
+    waiting_batches::WaitingBatches,
     window::Window,
 };
 use crate::{
@@ -138,12 +142,19 @@ impl ConsumerBuilder {
         };
         let shared = Arc::new(PopShared {
             starts: Arc::new(self.starts(&poller)),
-            handlers: Arc::new(Handlers::new(poller.clone(), context, self.on_expired, self.retry)),
+            handlers: Arc::new(Handlers::new(
+                poller.clone(),
+                context,
+                self.on_expired,
+                self.retry,
+                self.order,
+            )),
             client: self.client,
             subscription,
             poller,
             polling: RestartableTask::default(),
             held: Arc::default(),
+            filling: WaitingBatches::default(),
             order: self.order,
             stop: CancellationToken::new(),
         });
@@ -369,10 +380,8 @@ impl Consumer {
 
     /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
     ///
-    /// The result of `process` applies to each message of its batch. So in their last attempt, one bad message makes dead letters of the
-    /// others, too. To settle them one by one, receive the batch.
-    ///
-    /// In an ordered consumer, a batch that fails is repeated in its order, before any later message of its queue.
+    /// A batch that fails is [narrowed down](crate::MessageConsumer::run_batches) by further calls, so that only a bad message becomes a dead
+    /// letter. The handler can also [name the messages](crate::HandlerError::for_messages) that have failed.
     ///
     /// # Errors
     ///
@@ -392,19 +401,25 @@ impl Consumer {
         run_batches(&*self.0, concurrency, BatchLimit { max, wait }, process).await
     }
 
-    /// Requests no messages until [`resume_all`](Self::resume_all), and returns the buffered ones to their brokers for other consumers.
-    /// Messages that the application has can still be settled.
+    /// Requests and delivers no messages until [`resume_all`](Self::resume_all). If the pause lasts for a second, or a quarter of a short
+    /// invisible time, the buffered ones are returned to their brokers for other consumers. Messages that the application has can still be settled.
     ///
     /// Single queues cannot be paused, since the broker chooses them.
     #[doc(alias("pause", "suspend"))]
     pub fn pause_all(&self) {
-        self.0.poller.release(self.0.poller.window.update(|buffer| buffer.set_paused(true)));
+        let poller = self.0.poller.clone();
+        if let Some(pause) = poller.window.update(LeaseBuffer::pause) {
+            self.0.poller.tasks.spawn(async move {
+                sleep(SHORT_PAUSE.min(poller.settings.invisible_time / 4)).await;
+                poller.release(poller.window.update(|buffer| buffer.stop_keeping(pause)));
+            });
+        }
     }
 
     /// Requests messages again after [`pause_all`](Self::pause_all).
     #[doc(alias = "resume")]
     pub fn resume_all(&self) {
-        self.0.poller.window.update(|buffer| buffer.set_paused(false));
+        self.0.poller.window.update(LeaseBuffer::resume);
     }
 
     /// Ends all requests for messages, and returns buffered messages to the brokers. Calls of [`receive`](Self::receive) then fail as closed.
@@ -449,6 +464,7 @@ impl PopShared {
         self.stop.cancel();
         self.subscription.close();
         self.poller.release(self.poller.window.update(LeaseBuffer::close));
+        self.put_back(self.filling.close());
     }
 
     async fn shut_down(&self, bound: Duration) -> ConsumerShutdownReport {
@@ -517,3 +533,5 @@ impl fmt::Debug for Consumer {
 const RESPONSE_WAIT: Duration = Duration::from_millis(500);
 /// The longest poll time whose end a shutdown waits for.
 const MAX_AWAITED_POLL: Duration = Duration::from_secs(1);
+/// How long a paused consumer keeps its buffered messages.
+const SHORT_PAUSE: Duration = Duration::from_secs(1);

@@ -97,6 +97,8 @@ pub struct PullShutdownReport {
     pub unpositioned: usize,
     /// Messages that were received and not acked. They are received again.
     pub unacked: u64,
+    /// Messages that were acked, and are received again because they come after one that was not.
+    pub repeated: u64,
     /// Messages that were skipped because they cannot be read, see [`PullConsumerBuilder::on_unreadable`].
     pub unreadable: u64,
     /// Messages that the broker deleted before they were pulled, and those after them that [`InvalidOffset::Latest`](crate::InvalidOffset::Latest)
@@ -258,10 +260,8 @@ impl PullConsumer {
 
     /// As [`run`](Self::run), for the batches of [`receive_batch_within`](Self::receive_batch_within), up to `concurrency` at the same time.
     ///
-    /// The result of `process` applies to each message of its batch. So in their last attempt, one bad message makes dead letters of the
-    /// others, too. To settle them one by one, receive the batch.
-    ///
-    /// In an ordered consumer, a batch that fails is repeated in its order, before any later message of its queue.
+    /// A batch that fails is [narrowed down](crate::MessageConsumer::run_batches) by further calls, so that only a bad message becomes a dead
+    /// letter. The handler can also [name the messages](crate::HandlerError::for_messages) that have failed.
     ///
     /// # Errors
     ///
@@ -394,6 +394,7 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
             uncommitted: commits.uncommitted,
             unpositioned: commits.unpositioned,
             unacked,
+            repeated: fetcher.window.read(|buffer| buffer.leftovers().repeated),
             unreadable: counted.unreadable,
             skipped,
             truncated,

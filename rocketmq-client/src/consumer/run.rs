@@ -4,16 +4,18 @@ use std::{
     fmt,
     future::poll_fn,
     num::NonZeroUsize,
+    pin::pin,
     sync::Arc,
     task::{Poll, Waker},
 };
 
-use tokio::{task::coop::consume_budget, time::Instant};
+use tokio::{sync::mpsc::UnboundedReceiver, task::coop::consume_budget, time::Instant};
 
 use super::{
     error::ReceiveError,
     handler::{
         call::{self, Call, Deliveries, HandlerFuture},
+        narrowing::{CallRequest, HandledBatch, Narrowing},
         report::{ConsumerReport, Counters},
         supervisor::Supervisor,
         tasks::{HandlerTasks, Start, is_quick},
@@ -47,20 +49,43 @@ pub(super) async fn run_batches<F, E>(
     source: &impl DeliverySource,
     concurrency: NonZeroUsize,
     limit: BatchLimit,
-    process: impl Fn(Vec<ReceivedMessage>) -> F,
+    mut process: impl Fn(Vec<ReceivedMessage>) -> F,
 ) -> Result<ConsumerReport, ReceiveError>
 where
     F: Future<Output = Result<(), E>> + Send + 'static,
     E: fmt::Display + Send + 'static,
 {
-    let mut run = Run::new(source, concurrency);
+    let (mut run, (narrowing, mut requests)) = (Run::new(source, concurrency), Narrowing::new());
     loop {
-        run.wait_for_room().await;
-        match next_batch(source, Receiver::Handler, limit).await {
-            Ok(batch) => {
-                run.call(batch, |batch| process(batch.iter().map(|it| ReceivedMessage::clone(it)).collect()))
-            }
-            Err(error) => return run.end(error).await,
+        let next = async {
+            run.wait_for_room().await;
+            next_batch(source, Receiver::Handler, limit).await
+        };
+        let deliveries = match answering(&mut requests, &mut process, next).await {
+            Ok(deliveries) => deliveries,
+            Err(error) => return answering(&mut requests, &mut process, run.end(error)).await,
+        };
+        let batch = HandledBatch { deliveries, narrowing: Arc::clone(&narrowing) };
+        run.call(batch, |batch| process(batch.iter().map(|it| ReceivedMessage::clone(it)).collect()));
+    }
+}
+
+/// Waits for `future`, and meanwhile calls `process` for the parts of failed batches. It is borrowed mutably, so that it need not be `Sync`.
+async fn answering<T, F, E>(
+    requests: &mut UnboundedReceiver<CallRequest<F>>,
+    process: &mut impl FnMut(Vec<ReceivedMessage>) -> F,
+    future: impl Future<Output = T>,
+) -> T
+where
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: fmt::Display + Send + 'static,
+{
+    let mut future = pin!(future);
+    loop {
+        tokio::select! {
+            biased;
+            Some(request) = requests.recv() => request.answer(&mut *process),
+            output = &mut future => return output,
         }
     }
 }
@@ -97,7 +122,11 @@ where
 
     /// Calls the function of the application, unless no handler may begin. After many quick futures, polls this one here, and gives it a task
     /// only if something is left to wait for.
-    fn call(&mut self, deliveries: impl Deliveries<S::Delivery>, process: impl FnOnce(&[S::Delivery]) -> F) {
+    fn call(
+        &mut self,
+        deliveries: impl Deliveries<S::Delivery, F>,
+        process: impl FnOnce(&[S::Delivery]) -> F,
+    ) {
         let (supervisor, messages) = (self.source.supervisor(), deliveries.as_ref());
         // A shutdown either sees this token, or has begun before the admission.
         let admitted = supervisor.handlers().token();
@@ -111,7 +140,7 @@ where
                 let (waker, began) = (poll_fn(|cx| Poll::Ready(cx.waker().clone())).await, Instant::now());
                 let begun = call.begin(&*supervisor, deliveries.as_ref(), Start::InTask, &waker);
                 let was_quick = begun.only_needs_ack(&*supervisor, deliveries.as_ref()) && is_quick(began);
-                begun.finish(&*supervisor, deliveries, in_progress).await;
+                deliveries.finish(&*supervisor, begun, in_progress).await;
                 was_quick
             });
         }
@@ -126,7 +155,7 @@ where
         self.tasks.count(false);
         let supervisor = Arc::clone(supervisor);
         self.tasks.spawn(admitted, async move {
-            begun.finish(&*supervisor, deliveries, in_progress).await;
+            deliveries.finish(&*supervisor, begun, in_progress).await;
             false
         });
     }

@@ -5,7 +5,11 @@ use std::{mem, num::NonZeroUsize, ops::Deref, sync::Arc, time::Duration};
 use tokio::{sync::futures::Notified, task::coop::consume_budget, time::Instant};
 use tracing::{Instrument, Span};
 
-use super::{error::ReceiveError, handler::supervisor::Supervisor};
+use super::{
+    error::ReceiveError,
+    handler::supervisor::Supervisor,
+    waiting_batches::{BatchId, WaitingBatches},
+};
 use crate::{
     message::received::ReceivedMessage,
     observe::{ConsumerObserver, ConsumerOperation},
@@ -43,6 +47,8 @@ pub(crate) trait DeliverySource: Sync {
 
     /// Waits for the next change of the buffer.
     fn changed(&self) -> Notified<'_>;
+
+    fn waiting_batches(&self) -> &WaitingBatches<Self::Delivery>;
 
     /// Takes back messages that the application has not seen.
     fn put_back(&self, deliveries: Vec<Self::Delivery>);
@@ -108,10 +114,33 @@ impl<D: Deref<Target = ReceivedMessage>> Batch<D> {
 struct Filling<'a, S: DeliverySource> {
     source: &'a S,
     batch: Batch<S::Delivery>,
+    /// Set while its messages are among the waiting batches.
+    deposited: Option<BatchId>,
+}
+
+impl<S: DeliverySource> Filling<'_, S> {
+    /// Waits for `change` until `deadline`. The batch is empty afterwards if the consumer has taken its messages back.
+    async fn wait(&mut self, deadline: Option<Instant>, change: Notified<'_>) {
+        self.deposited = self.source.waiting_batches().deposit(&mut self.batch.deliveries);
+        if self.deposited.is_some() {
+            until(deadline, change).await;
+            self.withdraw();
+        }
+    }
+
+    fn withdraw(&mut self) {
+        if let Some(id) = self.deposited.take() {
+            self.batch.deliveries = self.source.waiting_batches().withdraw(id);
+            if self.batch.deliveries.is_empty() {
+                self.batch.bytes = 0;
+            }
+        }
+    }
 }
 
 impl<S: DeliverySource> Drop for Filling<'_, S> {
     fn drop(&mut self) {
+        self.withdraw();
         if !self.batch.deliveries.is_empty() {
             self.source.put_back(mem::take(&mut self.batch.deliveries));
         }
@@ -163,9 +192,9 @@ pub(crate) async fn next_batch<S: DeliverySource>(
 ) -> Result<Vec<S::Delivery>, ReceiveError> {
     let batch =
         Batch { deliveries: Vec::new(), bytes: 0, max: limit.max, max_bytes: source.max_batch_bytes() };
-    let mut filling = Filling { source, batch };
-    let (batch, mut deadline) = (&mut filling.batch, None);
+    let (mut filling, mut deadline) = (Filling { source, batch, deposited: None }, None);
     loop {
+        let batch = &mut filling.batch;
         if batch.deliveries.is_empty() {
             source.begin_batch(receiver, batch).await?;
             deadline = batch.deliveries.first().and_then(|first| source.batch_deadline(first, limit.wait));
@@ -178,6 +207,9 @@ pub(crate) async fn next_batch<S: DeliverySource>(
         } else if !may_grow {
             return Ok(mem::take(&mut batch.deliveries));
         }
-        until(deadline, changed).await;
+        filling.wait(deadline, changed).await;
     }
 }
+
+/// How long a closed consumer keeps messages for a receiver that does not ask for them. The application may no longer poll its future.
+pub(crate) const RECEIVER_WAIT: Duration = Duration::from_secs(1);

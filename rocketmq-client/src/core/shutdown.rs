@@ -21,7 +21,8 @@ pub struct ShutdownReport {
     /// consumers: those in a handler, and those that the application had received and not settled.
     pub finished: usize,
     /// Sends that were still in progress at the bound. Each ends with an error of its own. For a client, also the messages whose
-    /// handler was stopped, whose ack was not confirmed during the shutdown, or that the application still held. They are delivered again.
+    /// handler was stopped, whose ack was not confirmed during the shutdown, or that the application still held; and all from such a message
+    /// up to the last finished one of its queue. They are delivered again.
     ///
     /// If the shutdown is that of one producer of a [`Client`](crate::Client), a request that was sent before the bound
     /// continues until its response or its deadline, because the connections stay open for the other producers.

@@ -1,6 +1,7 @@
 //! The buffer of a consumer that pulls: a state machine without a lock, tasks or requests of its own.
 
 mod backlog;
+mod deferred;
 mod lease;
 mod offset_set;
 mod queue;
@@ -21,7 +22,7 @@ use self::ready_list::ReadyList;
 pub(crate) use self::{
     backlog::{BatchKeys, Content, Entry},
     lease::{LOCK_LIFE, Lease},
-    queue::{Epoch, Phase, PullStart, Pulled, QueueId, QueueState, StoredMessage, Ticket},
+    queue::{Epoch, Leftovers, Phase, PullStart, Pulled, QueueId, QueueState, StoredMessage, Ticket},
     signals::{BrokerSignals, DueSignals, QueueSignals, Signal},
 };
 use crate::{
@@ -52,6 +53,8 @@ pub(crate) struct Buffer {
     is_closed: bool,
     /// The queues that were removed after the close.
     removed: CommitCounts,
+    /// Of the queues that were released after the close.
+    leftovers: Leftovers,
     signals: DueSignals,
 }
 
@@ -60,7 +63,7 @@ pub(crate) struct BufferRules {
     pub(crate) limits: Size,
     pub(crate) prefetch: Prefetch,
     /// How many offsets a queue is read beyond its first unfinished message.
-    pub(crate) max_span: usize,
+    pub(crate) max_span: Option<u32>,
     /// Whether no pull may exceed the share of its queue, because messages can stay for long.
     pub(crate) has_strict_shares: bool,
     /// Whether a draining queue hands out the messages that others have overtaken.
@@ -86,6 +89,15 @@ pub(crate) enum Move {
     Reset(i64),
 }
 
+/// What keeps a queue from being pulled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stall {
+    /// It was read as far beyond its first unfinished message as the application allows.
+    Span,
+    /// Its share of the buffer is full of messages that wait for their keys, or for their next attempt.
+    Share,
+}
+
 /// The numbers of queues by the state of their offset.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CommitCounts {
@@ -108,6 +120,7 @@ impl Buffer {
             moves: BTreeMap::new(),
             is_closed: false,
             removed: CommitCounts::default(),
+            leftovers: Leftovers::default(),
             signals: DueSignals::default(),
         }
     }
@@ -226,6 +239,15 @@ impl Buffer {
         demand
     }
 
+    /// Why a queue is not pulled although none of its buffered messages can begin. `None` if it is pulled, or waits for receivers.
+    pub(crate) fn stall(&self, id: QueueId) -> Option<Stall> {
+        let queue = self.get(id).filter(|queue| !queue.is_paused && !queue.has_ready())?;
+        Some(match self.rules.room_in_span(queue, queue.waiting_pull?) {
+            None => Stall::Span,
+            Some(_) => Stall::Share,
+        })
+    }
+
     /// Whether a queue may have pulls in flight that are `requested` in all, and reach up to the offset `end`.
     pub(crate) fn has_room_ahead(&self, id: QueueId, end: i64, requested: Size) -> bool {
         let (Some(queue), BufferRules { max_span, has_strict_shares, prefetch, .. }) =
@@ -237,7 +259,10 @@ impl Buffer {
         let Size { messages, bytes } = buffered.add(requested);
         let is_in_share =
             bytes <= share.bytes && (messages <= share.messages || prefetch == Prefetch::Adaptive);
-        queue.offset().is_some_and(|first| end.saturating_sub(first) <= max_span as i64)
+        let is_in_span =
+            |max| queue.offset().is_some_and(|first| end.saturating_sub(first) <= i64::from(max));
+        !queue.is_paused
+            && max_span.is_none_or(is_in_span)
             && buffered.messages <= share.messages.max(requested.messages)
             && (is_in_share || !has_strict_shares)
     }
@@ -340,7 +365,29 @@ impl Buffer {
     /// Moves all queues on to `phase`, and drains those that are added later.
     pub(crate) fn close(&mut self, phase: Phase) {
         self.is_closed = true;
-        self.update_all(|queue| queue.advance(phase));
+        for id in Vec::from_iter(self.names.values().copied()) {
+            self.advance(id, phase);
+        }
+    }
+
+    /// Moves a queue on to `phase`. Returns what it has left behind if that has released it.
+    pub(crate) fn advance(&mut self, id: QueueId, phase: Phase) -> Option<Leftovers> {
+        let leftovers = self.update(id, |queue| {
+            let is_release = queue.phase < Phase::Released && phase >= Phase::Released;
+            let leftovers = is_release.then(|| queue.leftovers());
+            queue.advance(phase);
+            leftovers
+        })??;
+        if self.is_closed {
+            self.leftovers = self.leftovers.add(leftovers);
+        }
+        Some(leftovers)
+    }
+
+    /// What the consumer has left behind since its close, and would leave behind if it ended now.
+    pub(crate) fn leftovers(&self) -> Leftovers {
+        let kept = self.queues().filter(|queue| queue.phase < Phase::Released);
+        kept.map(QueueState::leftovers).fold(self.leftovers, Leftovers::add)
     }
 
     /// The queues that the consumer has had since its close.
@@ -368,23 +415,29 @@ impl Buffered for Buffer {
 impl BufferRules {
     /// How many messages from `offset` on fit into the span and into the queue's `share`. `None` if they are not worth a request.
     fn demand(&self, queue: &QueueState, share: Size, offset: i64) -> Option<usize> {
-        // A request is worth making for half of what it may ask for.
-        let room = |limit: usize, used: usize| {
-            Some(limit.saturating_sub(used)).filter(|room| *room >= limit.div_ceil(2).min(MAX_BATCH))
-        };
         let Size { messages, bytes } = queue.buffered();
-        let in_share = room(share.messages, messages).filter(|_| bytes < share.bytes)?;
-        let span = queue.offset().map_or(0, |first| offset.saturating_sub(first).max(0));
-        let in_span = room(self.max_span, usize::try_from(span).unwrap_or(usize::MAX))?;
+        let in_share = room(share.messages, messages).filter(|_| bytes < share.bytes && !queue.is_paused)?;
+        let in_span = self.room_in_span(queue, offset)?;
         Some(in_span.min(MAX_BATCH).min(if self.has_strict_shares { in_share } else { MAX_BATCH }))
     }
+
+    fn room_in_span(&self, queue: &QueueState, offset: i64) -> Option<usize> {
+        let Some(max_span) = self.max_span else { return Some(usize::MAX) };
+        let span = queue.offset().map_or(0, |first| offset.saturating_sub(first).max(0));
+        room(max_span as usize, usize::try_from(span).unwrap_or(usize::MAX))
+    }
+}
+
+/// What is left of `limit`, if that is worth a request: half of what one may ask for.
+fn room(limit: usize, used: usize) -> Option<usize> {
+    Some(limit.saturating_sub(used)).filter(|room| *room >= limit.div_ceil(2).min(MAX_BATCH))
 }
 
 impl Slot {
     fn is_ready(&self, rules: &BufferRules) -> bool {
-        let QueueState { phase, is_paused, backlog, .. } = &self.queue;
-        let may_begin = *phase == Phase::Active || (*phase == Phase::Draining && rules.fills_gaps);
-        may_begin && !is_paused && !self.is_expired && backlog.peek().is_some()
+        let phase = self.queue.phase;
+        let may_begin = phase == Phase::Active || (phase == Phase::Draining && rules.fills_gaps);
+        may_begin && !self.is_expired && self.queue.has_ready()
     }
 }
 

@@ -173,6 +173,11 @@ impl Fetched {
         self.put_back(None);
     }
 
+    /// The same for a message that is not to be delivered during `pause`.
+    pub(super) fn release_after(self, pause: Duration) {
+        self.put_back((!pause.is_zero()).then(|| Instant::now() + pause));
+    }
+
     /// Counts a failure. Returns false if that has settled the message: the result for an operator's message goes to the operator.
     fn record_failure(&mut self, reason: &str) -> bool {
         if self.holder == Holder::Application {

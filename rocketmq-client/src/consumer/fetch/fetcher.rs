@@ -15,6 +15,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     buffer::{BrokerSignals, Buffer, Epoch, Move, Phase, QueueId, QueueSignals, QueueState},
+    delivery::Fetched,
     settings::{FetchSettings, Kind},
     statistics::TopicStatistics,
 };
@@ -28,6 +29,7 @@ use crate::{
         retry::RetrySender,
         settings::ConsumerSettings,
         start::{GroupStart, StartRule},
+        waiting_batches::WaitingBatches,
         window::Window,
     },
     core::{ClientCore, DrainedConsumer, ShutdownReport},
@@ -49,6 +51,7 @@ pub(crate) struct Fetcher {
     pub(crate) closing: CancellationToken,
     pub(crate) handlers: TaskTracker,
     pub(crate) held: Arc<HeldMessages>,
+    pub(super) filling: WaitingBatches<Fetched>,
     pub(crate) counters: Counters,
     // Counters of the report, which synchronise nothing.
     pub(crate) skipped: AtomicU64,
@@ -132,6 +135,7 @@ impl Fetcher {
             closing: client.tasks.shutdown_token(),
             handlers: TaskTracker::new(),
             held: Arc::default(),
+            filling: WaitingBatches::default(),
             counters: Counters::default(),
             skipped: AtomicU64::new(0),
             truncated: AtomicU64::new(0),
@@ -206,6 +210,7 @@ impl Fetcher {
     pub(crate) fn close(&self) {
         self.update(|buffer| buffer.close(Phase::Draining));
         self.closing.cancel();
+        drop(self.filling.close());
         self.handlers.close();
     }
 
@@ -222,9 +227,12 @@ impl Fetcher {
         async move {
             let (held, _) = tokio::join!(held, async { drop(ended.await) });
             let run = self.counters.report().processed.since(before);
+            let left = self.window.read(Buffer::leftovers);
+            let (unfinished, repeated) = (left.unfinished as usize, left.repeated as usize);
             ShutdownReport {
                 finished: run.finished + held.finished,
-                unfinished: run.unfinished + held.unfinished,
+                // Both numbers have the messages that were in progress.
+                unfinished: (run.unfinished + held.unfinished).max(unfinished) + repeated,
                 ..run
             }
         }

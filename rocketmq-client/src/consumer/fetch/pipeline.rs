@@ -100,7 +100,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Where the queue continues. `None` once it has been moved or paused.
+    /// Where the queue continues. `None` once it has been moved or given up.
     fn position(&self) -> Option<i64> {
         let PullTarget { queue, epoch, .. } = self.target;
         queue.read(|state| state.next_offset().filter(|_| state.epoch() == *epoch))?

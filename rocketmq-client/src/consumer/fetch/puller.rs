@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     buffer::{Buffer, Content, Epoch, Phase, PullStart, Pulled, QueueState, Signal},
+    demand,
     fetcher::Queue,
     filter_check::{self, FilterState},
     forecast::{Asked, Forecast},
@@ -120,7 +121,7 @@ impl<'a> Puller<'a> {
             }
             tokio::select! {
                 biased;
-                // A seek or a pause ends the request.
+                // A seek or a hand-over ends the request.
                 _ = queue.until(|state| (state.epoch() != epoch).then_some(())) => {}
                 () = self.advance(epoch, start) => {}
             }
@@ -281,13 +282,7 @@ impl<'a> Puller<'a> {
 
     /// Waits until the queue and the buffer have room for messages from `offset` on.
     async fn reserve(&mut self, offset: i64, has_backlog: bool) -> Credit<'a, Buffer> {
-        let Queue { fetcher, id, signals, .. } = self.queue;
-        let max = loop {
-            match fetcher.update(|buffer| buffer.demand(*id, offset)) {
-                Some(messages) => break messages,
-                None => signals.demand.notified().await,
-            }
-        };
+        let (fetcher, max) = (&self.queue.fetcher, demand::wait(self.queue, offset).await);
         if has_backlog {
             fetcher.window.reserve_briefly(max, self.forecast.stride.map_or(0, |stride| stride.bytes)).await
         } else {

@@ -27,7 +27,7 @@ pub(crate) struct FetchSettings {
     pub(crate) start: QueuePosition,
     pub(crate) invalid_offset: InvalidOffset,
     pub(crate) order: Order,
-    pub(crate) max_span: u32,
+    pub(crate) max_span: Option<u32>,
     /// Of one queue at the same time.
     pub(crate) max_pulls: usize,
     /// [`Duration::MAX`] if only the application commits.
@@ -56,13 +56,13 @@ pub(crate) enum Order {
 }
 
 impl FetchSettings {
-    pub(crate) const fn new(kind: Kind, max_span: u32) -> Self {
+    pub(crate) const fn new(kind: Kind) -> Self {
         Self {
             kind,
             start: QueuePosition::Latest,
             invalid_offset: InvalidOffset::Earliest,
             order: Order::None,
-            max_span,
+            max_span: None,
             max_pulls: 16,
             commit_interval: Duration::from_secs(5),
             retry: RetryPolicy::new(DelayLimit::TwoHours),
@@ -76,6 +76,11 @@ impl FetchSettings {
 
     pub(crate) const fn is_ordered(&self) -> bool {
         !matches!(self.order, Order::None)
+    }
+
+    /// Whether a message of a queue can overtake one that waits for its key.
+    pub(super) const fn has_keys(&self) -> bool {
+        matches!(self.order, Order::ShardingKey | Order::Key(_))
     }
 
     /// Whether no message may begin without the lock of its queue.
@@ -101,7 +106,7 @@ impl FetchSettings {
         BufferRules {
             limits,
             prefetch,
-            max_span: self.max_span as usize,
+            max_span: self.max_span,
             has_strict_shares: self.is_ordered() || self.kind == Kind::Broadcast,
             fills_gaps: self.kind != Kind::Pull,
             needs_leases: self.needs_locks(),

@@ -12,10 +12,10 @@ use tokio::{
     sync::futures::Notified,
     time::{Instant, sleep_until},
 };
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    buffer::{BatchKeys, Buffer, Content, Phase, QueueState, Ticket},
+    buffer::{BatchKeys, Buffer, Content, Phase, QueueState, Stall, Ticket},
     delivery::Fetched,
     fetcher::{Fetcher, Queue},
     settings::Kind,
@@ -30,6 +30,7 @@ use crate::{
             tasks::Start,
         },
         source::{Batch, DeliverySource, Receiver},
+        waiting_batches::WaitingBatches,
     },
     observe::ConsumerObserver,
 };
@@ -102,7 +103,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
                 batch.extend(fetcher.open(begun, now).and_then(Result::ok));
             }
         }
-        !phases.contains(&Some(Phase::Draining))
+        !phases.contains(&Some(Phase::Draining)) && !fetcher.holds_span(batch)
     }
 
     /// The messages of an ordered batch have already waited while the batches of other queues were filling.
@@ -113,6 +114,10 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
 
     fn changed(&self) -> Notified<'_> {
         self.fetcher.window.changed()
+    }
+
+    fn waiting_batches(&self) -> &WaitingBatches<Fetched> {
+        &self.fetcher.filling
     }
 
     fn put_back(&self, deliveries: Vec<Fetched>) {
@@ -192,6 +197,16 @@ impl Fetcher {
         false
     }
 
+    /// Whether a queue cannot be read further until a message of `batch` is finished.
+    fn holds_span(&self, batch: &Batch<Fetched>) -> bool {
+        let holds = |buffer: &Buffer, it: &Fetched| {
+            buffer.get(it.ticket.queue).is_some_and(|queue| queue.is_first(it.ticket))
+                && buffer.stall(it.ticket.queue) == Some(Stall::Span)
+        };
+        self.settings.max_span.is_some()
+            && self.window.read(|buffer| batch.iter().any(|it| holds(buffer, it)))
+    }
+
     /// Whether a receiver of a closed consumer still waits for `queue`.
     fn awaits(&self, queue: &QueueState, receiver: Receiver) -> bool {
         self.settings.kind != Kind::Pull
@@ -216,6 +231,22 @@ impl Supervisor for Fetcher {
 
     fn handlers(&self) -> &TaskTracker {
         &self.handlers
+    }
+
+    fn closing(&self) -> &CancellationToken {
+        &self.closing
+    }
+
+    fn is_ordered(&self) -> bool {
+        self.settings.is_ordered()
+    }
+
+    fn is_last_attempt(&self, delivery: &Fetched) -> bool {
+        delivery.attempt() >= self.settings.attempt_limit()
+    }
+
+    fn take_back(&self, delivery: Fetched, pause: Duration) {
+        delivery.release_after(pause);
     }
 
     /// The queue may have been released while the handler waited for its task, and a lock can expire at any time.

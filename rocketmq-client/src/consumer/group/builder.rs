@@ -63,13 +63,7 @@ impl GroupConsumerBuilder {
             on_assigned: None,
             on_revoked: None,
         };
-        Self {
-            client,
-            common,
-            fetch: FetchSettings::new(Kind::Member, 2_000),
-            settings,
-            subscriptions: Vec::new(),
-        }
+        Self { client, common, fetch: FetchSettings::new(Kind::Member), settings, subscriptions: Vec::new() }
     }
 
     /// Adds a topic. At least one is needed, and none may be added twice. Messages that do not pass `filter` count as processed.
@@ -184,10 +178,12 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets how many offsets a queue is read beyond its first unfinished message, which limits the duplicates behind a slow one. Default 2,000,
-    /// at least 1. The offsets of filtered messages count, too.
+    /// Sets how many offsets a queue is read beyond its first unfinished message. Default: no limit. At least 1.
+    ///
+    /// It limits the duplicates after a crash. In return, a message that hangs or keeps failing holds up its queue, which is logged. The offsets
+    /// of filtered messages count, too, and a batch has no more of a queue.
     pub const fn max_span(mut self, offsets: u32) -> Self {
-        self.fetch.max_span = offsets;
+        self.fetch.max_span = Some(offsets);
         self
     }
 
@@ -278,7 +274,7 @@ impl GroupConsumerBuilder {
             |time, seconds| (Duration::from_millis(1)..=Duration::from_secs(seconds)).contains(time);
         fetch.check()?;
         check("start", !matches!(fetch.start, QueuePosition::Offset(..0)), "must be no negative offset")?;
-        check("max_span", fetch.max_span > 0, "must be at least 1")?;
+        check("max_span", fetch.max_span != Some(0), "must be at least 1")?;
         check("handover_timeout", is_within(&settings.handover_timeout, 30), "must be 1 ms to 30 s")?;
         check("rebalance_interval", is_within(&settings.rebalance_interval, 20), "must be 1 ms to 20 s")?;
         check("commit_interval", is_within(&fetch.commit_interval, 3_600), "must be 1 ms to 1 hour")

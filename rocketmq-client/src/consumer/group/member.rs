@@ -20,7 +20,7 @@ use crate::{
     address::identity::member_id,
     consumer::{
         fetch::{
-            buffer::{Buffer, Phase, QueueState},
+            buffer::Phase,
             fetcher::{Fetcher, Queue, QueueSource, Topic},
             settings::Kind,
         },
@@ -69,8 +69,6 @@ pub(super) struct MemberState {
     pub(super) notices: HashMap<Peer, Arc<Notify>>,
     /// The other members that hand queues over, and since when each is no longer listed.
     pub(super) siblings: HashMap<String, Option<Instant>>,
-    /// The messages that were in progress when a queue of the closed member ran out of time.
-    pub(super) unfinished: u64,
     pub(super) has_left: bool,
 }
 
@@ -85,8 +83,11 @@ pub struct GroupShutdownReport {
     pub committed: usize,
     /// Queues whose offset was not confirmed in time. Messages that were processed may be received again.
     pub uncommitted: usize,
-    /// Messages that were still in progress when the time was up. The next owner receives them, and those after them.
+    /// Messages that were still in progress when the time was up, or that others had overtaken. The next owner receives them.
     pub unfinished: u64,
+    /// Messages that were finished, and that the next owner receives again because they come after an unfinished one. Behind a
+    /// [stuck key](crate::GroupConsumerBuilder::ordered_by_key) it is an upper bound.
+    pub repeated: u64,
     /// Messages that this member has moved to the dead letters, or has given up if it broadcasts.
     pub dead_letters: u64,
     /// Messages that were skipped because they [cannot be read](crate::GroupConsumerBuilder::on_unreadable).
@@ -206,22 +207,21 @@ impl Member {
     }
 
     pub(super) fn report(&self) -> GroupShutdownReport {
-        let running = |buffer: &Buffer| -> u64 {
-            buffer.queues().filter(|queue| queue.phase() < Phase::Released).map(QueueState::in_progress).sum()
-        };
-        let (state, counted) = (self.state(), self.fetcher.counters.report());
-        let (commits, running) = self.fetcher.window.read(|buffer| (buffer.commit_counts(), running(buffer)));
+        let (has_left, counted) = (self.state().has_left, self.fetcher.counters.report());
+        let (commits, leftovers) =
+            self.fetcher.window.read(|buffer| (buffer.commit_counts(), buffer.leftovers()));
         let (skipped, truncated) = self.fetcher.skipped_and_truncated();
         GroupShutdownReport {
             processed: counted.processed,
             committed: commits.committed,
             uncommitted: commits.uncommitted,
-            unfinished: state.unfinished + running,
+            unfinished: leftovers.unfinished,
+            repeated: leftovers.repeated,
             dead_letters: counted.dead_letters,
             unreadable: counted.unreadable,
             skipped,
             truncated,
-            left: state.has_left || self.began.get().is_none(),
+            left: has_left || self.began.get().is_none(),
         }
     }
 

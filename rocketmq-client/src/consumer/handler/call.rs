@@ -11,15 +11,12 @@ use std::{
     thread,
 };
 
-use futures_util::{
-    FutureExt,
-    future::{Fuse, join_all},
-};
+use futures_util::{FutureExt, future::Fuse};
 use tokio::time::timeout;
 
 use super::{
     context::{HandlerContext, Observation},
-    error::FailureAction,
+    error::Choice,
     report::InProgress,
     supervisor::{HandlerFailure, Processed, Supervisor},
     tasks::Start,
@@ -29,14 +26,35 @@ use crate::{message::received::ReceivedMessage, observe::SenderContext};
 /// Boxed, so that a task can take it over after its first poll. Fused, so that it is dropped at its end, and not when its memory is reused.
 pub(crate) type HandlerFuture<F> = Pin<Box<Fuse<F>>>;
 
-/// The messages of one call.
-pub(crate) trait Deliveries<D>:
+/// The messages of one call, whose handler is a future `F`.
+pub(crate) trait Deliveries<D, F>:
     AsRef<[D]> + IntoIterator<Item = D, IntoIter: ExactSizeIterator + Send> + Send + 'static
 {
+    /// Waits for the end of the handler, settles each message and counts its outcome.
+    fn finish<S: Supervisor<Delivery = D>>(
+        self,
+        supervisor: &S,
+        begun: Begun<F>,
+        in_progress: InProgress,
+    ) -> impl Future<Output = ()> + Send;
 }
 
-impl<D: Send + 'static> Deliveries<D> for [D; 1] {}
-impl<D: Send + 'static> Deliveries<D> for Vec<D> {}
+impl<D: Send + Sync + 'static, F, E> Deliveries<D, F> for [D; 1]
+where
+    F: Future<Output = Result<(), E>> + Send,
+    E: fmt::Display + Send + 'static,
+{
+    async fn finish<S: Supervisor<Delivery = D>>(
+        self,
+        supervisor: &S,
+        begun: Begun<F>,
+        in_progress: InProgress,
+    ) {
+        let processed = begun.result(supervisor, &self).await;
+        let [delivery] = self;
+        supervisor.conclude(delivery, &processed, in_progress).await;
+    }
+}
 
 /// A handler before its first poll.
 pub(crate) struct Call<F> {
@@ -66,7 +84,16 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
         spare: Option<HandlerFuture<F>>,
         function: impl FnOnce() -> F,
     ) -> Self {
-        let sender = context.propagation.extract(messages);
+        Self::in_scope_of(context.propagation.extract(messages), spare, function)
+    }
+
+    /// The same for messages whose trace context is `sender`.
+    #[inline]
+    pub(super) fn in_scope_of(
+        sender: SenderContext,
+        spare: Option<HandlerFuture<F>>,
+        function: impl FnOnce() -> F,
+    ) -> Self {
         let future = catch_unwind(AssertUnwindSafe(|| {
             let future = sender.in_scope(function).fuse();
             let Some(mut spare) = spare else { return Box::pin(future) };
@@ -115,38 +142,24 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
             && deliveries.iter().all(|delivery| supervisor.acks_at_once(delivery))
     }
 
-    /// Waits for the end of the handler, settles each message and counts its outcome.
-    pub(crate) async fn finish<S: Supervisor>(
-        self,
-        supervisor: &S,
-        deliveries: impl Deliveries<S::Delivery>,
-        mut in_progress: InProgress,
-    ) {
-        let processed = match self.progress {
+    /// Waits for the end of the handler. Meanwhile `held`, which has its messages and may have more, is kept from other consumers.
+    pub(super) async fn result<S: Supervisor>(self, supervisor: &S, held: &[S::Delivery]) -> Processed {
+        match self.progress {
             Progress::Ended(processed) => processed,
             Progress::Waiting(future, observation) => {
                 // Boxed, so that the task of a handler that does not wait is small.
-                let rest = Box::pin(wait(supervisor, deliveries.as_ref(), future, *observation));
+                let rest = Box::pin(wait(supervisor, held, future, *observation));
                 AssertUnwindSafe(rest).catch_unwind().await.unwrap_or_else(|_| panicked())
             }
-        };
-        let mut deliveries = deliveries.into_iter();
-        if deliveries.len() > 1 {
-            // Together, so that their acks share requests.
-            let all =
-                deliveries.map(|delivery| supervisor.conclude(delivery, &processed, in_progress.split()));
-            Box::pin(join_all(Vec::from_iter(all))).await;
-        } else if let Some(delivery) = deliveries.next() {
-            supervisor.conclude(delivery, &processed, in_progress).await;
         }
     }
 }
 
 /// Acks the messages of a handler that [only needs that](Begun::only_needs_ack).
 #[inline]
-pub(crate) fn ack<S: Supervisor>(
+pub(crate) fn ack<S: Supervisor, F>(
     supervisor: &S,
-    deliveries: impl Deliveries<S::Delivery>,
+    deliveries: impl Deliveries<S::Delivery, F>,
     mut in_progress: InProgress,
 ) {
     let mut deliveries = deliveries.into_iter();
@@ -170,7 +183,7 @@ async fn wait<S: Supervisor, E: fmt::Display + Send + 'static>(
         Ok(result) => result.map_err(HandlerFailure::new),
         Err(_) => {
             let reason = format!("it was stopped after the process_timeout of {:?}", context.timeout);
-            Err(HandlerFailure::Error(reason, FailureAction::Retry))
+            Err(HandlerFailure::Error(reason, Choice::NONE))
         }
     })
 }

@@ -5,14 +5,20 @@ use std::{
     error::Error,
     fmt::{self, Write as _},
     iter,
+    sync::Arc,
     time::Duration,
 };
 
 use rocketmq_transport::ErrorChain;
 
+use super::message_log::describe_error;
+
 type Cause = Box<dyn Error + Send + Sync>;
 
-/// The failure of a handler of [`run`](crate::MessageConsumer::run), and what becomes of its message, or of all messages of its batch.
+/// The failure of a handler of [`run`](crate::MessageConsumer::run), and what becomes of its message.
+///
+/// A batch that fails is [narrowed down](crate::MessageConsumer::run_batches) to its bad messages. A handler that knows them saves those calls
+/// with [`for_messages`](Self::for_messages).
 ///
 /// `?` converts any error, an `anyhow::Error` or a text into one with [`FailureAction::Retry`]. `Display` and the log show all causes.
 ///
@@ -39,8 +45,36 @@ type Cause = Box<dyn Error + Send + Sync>;
 #[derive(Debug)]
 #[doc(alias = "nack")]
 pub struct HandlerError {
-    action: FailureAction,
+    choice: Choice,
     cause: Cause,
+}
+
+/// What a handler has decided.
+#[derive(Clone, Debug)]
+pub(crate) struct Choice {
+    pub(crate) action: FailureAction,
+    /// The messages of a batch that have failed, if the handler has named them. Ordered by their index, and not empty.
+    pub(crate) named: Option<Arc<[NamedFailure]>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct NamedFailure {
+    pub(crate) index: usize,
+    pub(crate) action: FailureAction,
+    pub(crate) reason: String,
+}
+
+impl Choice {
+    /// That of an error which knows nothing of consumers.
+    pub(crate) const NONE: Self = Self::of(FailureAction::Retry);
+
+    pub(crate) const fn of(action: FailureAction) -> Self {
+        Self { action, named: None }
+    }
+
+    fn is_made(&self) -> bool {
+        self.action != FailureAction::Retry || self.named.is_some()
+    }
 }
 
 /// What becomes of a message whose handler has failed.
@@ -61,18 +95,59 @@ pub enum FailureAction {
 impl HandlerError {
     /// Asks for another delivery after `delay`: [`FailureAction::RetryAfter`].
     pub fn retry_after(delay: Duration, cause: impl Into<Cause>) -> Self {
-        Self { action: FailureAction::RetryAfter(delay), cause: cause.into() }
+        Self { choice: Choice::of(FailureAction::RetryAfter(delay)), cause: cause.into() }
     }
 
     /// Gives up a message that no later attempt could process: [`FailureAction::DeadLetter`].
     pub fn dead_letter(cause: impl Into<Cause>) -> Self {
-        Self { action: FailureAction::DeadLetter, cause: cause.into() }
+        Self { choice: Choice::of(FailureAction::DeadLetter), cause: cause.into() }
+    }
+
+    /// The result of a batch in which only some messages have failed: each is named by its index in the batch, with an error of its own.
+    /// **All others count as processed.** Without any failure it is `Ok`.
+    ///
+    /// An ordered consumer delivers everything after the first failed message again, so its handler should stop there.
+    ///
+    /// # Errors
+    ///
+    /// If there is a failure. Cause and action are those of the first one. If an index lies outside the batch, all of it has failed.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use rocketmq_client::{HandlerError, ReceivedMessage};
+    ///
+    /// # async fn store(_: &[String]) -> std::io::Result<()> { Ok(()) }
+    /// async fn import(batch: Vec<ReceivedMessage>) -> Result<(), HandlerError> {
+    ///     let (mut rows, mut failures) = (Vec::new(), Vec::new());
+    ///     for (index, message) in batch.iter().enumerate() {
+    ///         match str::from_utf8(message.body()) {
+    ///             Ok(row) => rows.push(row.to_owned()),
+    ///             Err(error) => failures.push((index, HandlerError::dead_letter(error))),
+    ///         }
+    ///     }
+    ///     store(&rows).await?;
+    ///     HandlerError::for_messages(failures)
+    /// }
+    /// ```
+    #[doc(alias("ackIndex", "partial", "batchItemFailures"))]
+    pub fn for_messages(failures: impl IntoIterator<Item = (usize, Self)>) -> Result<(), Self> {
+        let mut failures = Vec::from_iter(failures);
+        failures.sort_by_key(|(index, _)| *index);
+        let named = failures.iter().map(|(index, error)| NamedFailure {
+            index: *index,
+            action: error.action(),
+            reason: describe_error(error),
+        });
+        let named = Some(named.collect());
+        let Some((_, Self { choice, cause })) = failures.into_iter().next() else { return Ok(()) };
+        Err(Self { choice: Choice { named, ..choice }, cause })
     }
 
     /// What the handler has chosen.
     #[must_use]
     pub const fn action(&self) -> FailureAction {
-        self.action
+        self.choice.action
     }
 
     /// The error of the application.
@@ -87,10 +162,14 @@ impl HandlerError {
         Box::new(Boxed(self))
     }
 
+    pub(super) const fn choice(&self) -> &Choice {
+        &self.choice
+    }
+
     /// Tells [`choice_in`] of a choice that the handler has made.
     fn announce(&self) {
-        if self.action != FailureAction::Retry && ANNOUNCED.get().is_none() {
-            ANNOUNCED.set(Some(self.action));
+        if self.choice.is_made() {
+            ANNOUNCED.set(ANNOUNCED.take().or_else(|| Some(self.choice.clone())));
         }
     }
 }
@@ -98,7 +177,7 @@ impl HandlerError {
 impl<E: Into<Cause>> From<E> for HandlerError {
     fn from(cause: E) -> Self {
         let cause = cause.into();
-        Self { action: choice_in_chain(&*cause), cause }
+        Self { choice: choice_in_chain(&*cause), cause }
     }
 }
 
@@ -127,23 +206,20 @@ impl Error for Boxed {
 }
 
 /// The choice of the first [`HandlerError`] among `error` and its sources.
-pub(super) fn choice_in_chain(error: &dyn Error) -> FailureAction {
+pub(super) fn choice_in_chain(error: &dyn Error) -> Choice {
     let causes = iter::successors(Some(error), |error| (*error).source()).take(MAX_CAUSES);
-    causes
-        .map(|cause| choice_in(&cause))
-        .find(|choice| *choice != FailureAction::Retry)
-        .unwrap_or(FailureAction::Retry)
+    causes.map(|cause| choice_in(&cause)).find(Choice::is_made).unwrap_or(Choice::NONE)
 }
 
 /// The choice of the first [`HandlerError`] that is part of the text of `error`.
 ///
 /// It cannot be found by its type: `anyhow` hides it in a private wrapper, and the error of a handler only has to implement `Display`.
 /// So the error is formatted, and each `HandlerError` that takes part announces its choice.
-pub(super) fn choice_in(error: &dyn fmt::Display) -> FailureAction {
+pub(super) fn choice_in(error: &dyn fmt::Display) -> Choice {
     ANNOUNCED.set(None);
     // An error that fails to format has announced what it could.
     let _ = write!(Discard, "{error:#}");
-    ANNOUNCED.take().unwrap_or(FailureAction::Retry)
+    ANNOUNCED.take().unwrap_or(Choice::NONE)
 }
 
 struct Discard;
@@ -155,7 +231,7 @@ impl fmt::Write for Discard {
 }
 
 thread_local! {
-    static ANNOUNCED: Cell<Option<FailureAction>> = const { Cell::new(None) };
+    static ANNOUNCED: Cell<Option<Choice>> = const { Cell::new(None) };
 }
 
 /// Ends the search in a chain that has a circle.

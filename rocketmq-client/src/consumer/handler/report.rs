@@ -57,6 +57,8 @@ pub(crate) enum Handled {
     Acked,
     Failed,
     Unconfirmed,
+    /// It was given back, because an earlier message of its ordered batch has failed.
+    Postponed,
 }
 
 /// The counters of a consumer, or of one of its runs. Cheap to clone.
@@ -85,6 +87,7 @@ enum Event {
     Failed,
     Unconfirmed,
     Stopped,
+    Postponed,
     Begun,
     Returned,
     Returning,
@@ -185,8 +188,11 @@ impl Counters {
         let counts = self.snapshot();
         let mut processed = counts.ended();
         processed.unconfirmed += counts.acking();
-        processed.stopped =
-            counts.of(Event::Begun) - processed.acked - processed.failed - processed.unconfirmed;
+        processed.stopped = counts.of(Event::Begun)
+            - counts.of(Event::Postponed)
+            - processed.acked
+            - processed.failed
+            - processed.unconfirmed;
         ConsumerShutdownReport {
             processed,
             returned: counts.of(Event::Returned),
@@ -276,6 +282,7 @@ impl Drop for InProgress {
             _ if self.is_acking => Event::AckFailed,
             Some(Handled::Acked) => Event::Acked,
             Some(Handled::Unconfirmed) => Event::Unconfirmed,
+            Some(Handled::Postponed) => Event::Postponed,
             None if !thread::panicking() => Event::Stopped,
             Some(Handled::Failed) | None => Event::Failed,
         };

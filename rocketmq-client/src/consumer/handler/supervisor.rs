@@ -1,12 +1,12 @@
 //! What a kind of consumer does for its handlers, and how a handler can end.
 
-use std::{any::Any, fmt, ops::Deref};
+use std::{any::Any, fmt, ops::Deref, time::Duration};
 
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     context::HandlerContext,
-    error::{FailureAction, HandlerError, choice_in, choice_in_chain},
+    error::{Choice, FailureAction, HandlerError, choice_in, choice_in_chain},
     message_log::{as_error, describe_error},
     report::{Counters, InProgress},
     tasks::Start,
@@ -23,6 +23,18 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
 
     /// The handlers that a shutdown waits for.
     fn handlers(&self) -> &TaskTracker;
+
+    /// Cancelled when the consumer closes.
+    fn closing(&self) -> &CancellationToken;
+
+    /// Whether no message of a batch may be processed before an earlier one.
+    fn is_ordered(&self) -> bool;
+
+    /// Whether any failure makes this message a dead letter.
+    fn is_last_attempt(&self, delivery: &Self::Delivery) -> bool;
+
+    /// Takes back a message that has not failed. This consumer does not deliver it during `pause`.
+    fn take_back(&self, delivery: Self::Delivery, pause: Duration);
 
     /// Whether a handler may be called. If not, the messages have been taken back.
     fn admit(&self, _deliveries: &[Self::Delivery]) -> bool {
@@ -67,18 +79,18 @@ pub(crate) type Processed = Option<Result<(), HandlerFailure>>;
 /// Why messages were not processed.
 pub(crate) enum HandlerFailure {
     /// The text of the error with its causes.
-    Error(String, FailureAction),
+    Error(String, Choice),
     /// Its text may contain a message of a user, so only the panic hook has it.
     Panic,
 }
 
 impl HandlerFailure {
     pub(super) fn new<E: fmt::Display + 'static>(error: E) -> Self {
-        let action = match (&error as &dyn Any).downcast_ref::<HandlerError>() {
-            Some(error) => error.action(),
+        let choice = match (&error as &dyn Any).downcast_ref::<HandlerError>() {
+            Some(error) => error.choice().clone(),
             None => as_error(&error).map_or_else(|| choice_in(&error), choice_in_chain),
         };
-        Self::Error(describe_error(&error), action)
+        Self::Error(describe_error(&error), choice)
     }
 
     pub(crate) fn reason(&self) -> &str {
@@ -90,7 +102,7 @@ impl HandlerFailure {
 
     pub(crate) const fn action(&self) -> FailureAction {
         match self {
-            Self::Error(_, action) => *action,
+            Self::Error(_, choice) => choice.action,
             Self::Panic => FailureAction::Retry,
         }
     }

@@ -28,8 +28,18 @@ pub(super) struct Leased {
 pub(super) struct LeaseBuffer {
     messages: VecDeque<Leased>,
     size: Size,
-    is_paused: bool,
+    /// The number of pauses that have begun.
+    pauses: u64,
+    pause: Option<Pause>,
     is_closed: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pause {
+    /// The buffer keeps its messages.
+    Short,
+    /// They belong to other consumers.
+    Long,
 }
 
 impl Leased {
@@ -50,9 +60,9 @@ impl Leased {
 }
 
 impl LeaseBuffer {
-    /// Stores the messages of a response. Returns them if the consumer is paused or closed.
+    /// Stores the messages of a response. Returns them if the consumer is closed, or has been paused for long.
     pub(super) fn push(&mut self, messages: Vec<Leased>) -> Vec<Leased> {
-        if !self.is_open() {
+        if self.is_closed || self.pause == Some(Pause::Long) {
             return messages;
         }
         for leased in messages {
@@ -73,7 +83,7 @@ impl LeaseBuffer {
 
     /// Takes the next message if `filter` accepts it.
     pub(super) fn pop_if(&mut self, filter: impl FnOnce(&Leased) -> bool) -> Option<Leased> {
-        let leased = self.messages.pop_front_if(|next| filter(next))?;
+        let leased = self.messages.pop_front_if(|next| self.pause.is_none() && filter(next))?;
         let Size { messages, bytes } = leased.size();
         self.size = Size { messages: self.size.messages - messages, bytes: self.size.bytes - bytes };
         Some(leased)
@@ -88,10 +98,25 @@ impl LeaseBuffer {
         surplus
     }
 
-    /// Returns the messages that the buffer may not keep then.
-    pub(super) fn set_paused(&mut self, is_paused: bool) -> VecDeque<Leased> {
-        self.is_paused = is_paused;
-        if is_paused { self.take_all() } else { VecDeque::new() }
+    /// Hands out no messages until [`resume`](Self::resume). Returns the number of the pause, if it is a new one.
+    pub(super) fn pause(&mut self) -> Option<u64> {
+        self.pause.is_none().then(|| {
+            (self.pause, self.pauses) = (Some(Pause::Short), self.pauses + 1);
+            self.pauses
+        })
+    }
+
+    /// Returns the messages if the pause with this number still lasts, and stores no more during it.
+    pub(super) fn stop_keeping(&mut self, pause: u64) -> VecDeque<Leased> {
+        if self.pause.is_none() || self.pauses != pause {
+            return VecDeque::new();
+        }
+        self.pause = Some(Pause::Long);
+        self.take_all()
+    }
+
+    pub(super) const fn resume(&mut self) {
+        self.pause = None;
     }
 
     /// Returns the messages. It stores no more.
@@ -112,11 +137,11 @@ impl Buffered for LeaseBuffer {
     }
 
     fn has_ready(&self) -> bool {
-        !self.messages.is_empty()
+        self.pause.is_none() && !self.messages.is_empty()
     }
 
     fn is_open(&self) -> bool {
-        !self.is_paused && !self.is_closed
+        self.pause.is_none() && !self.is_closed
     }
 }
 

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poll::Poller};
+use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poll::Poller, source::DeliveryOrder};
 use crate::consumer::{
     handler::{
         context::HandlerContext,
@@ -23,6 +23,7 @@ pub(super) struct Handlers {
     context: HandlerContext,
     on_expired: Option<OnExpired>,
     pub(super) retry: RetryPolicy,
+    order: DeliveryOrder,
     running: TaskTracker,
     /// Cancelled when no more time is left.
     stop: CancellationToken,
@@ -41,6 +42,23 @@ impl Supervisor for Handlers {
 
     fn handlers(&self) -> &TaskTracker {
         &self.running
+    }
+
+    fn closing(&self) -> &CancellationToken {
+        &self.poller.closing
+    }
+
+    fn is_ordered(&self) -> bool {
+        self.order == DeliveryOrder::PerQueue
+    }
+
+    fn is_last_attempt(&self, delivery: &Delivery) -> bool {
+        self.poller.settler.state.attempts.is_last(delivery)
+    }
+
+    /// A closed consumer does not get the message again, so there is no need for a pause.
+    fn take_back(&self, delivery: Delivery, _: Duration) {
+        self.poller.settle(delivery.lease(), Outcome::Release);
     }
 
     fn admit(&self, deliveries: &[Delivery]) -> bool {
@@ -119,12 +137,14 @@ impl Handlers {
         context: HandlerContext,
         on_expired: Option<OnExpired>,
         retry: RetryPolicy,
+        order: DeliveryOrder,
     ) -> Self {
         Self {
             poller,
             context,
             on_expired,
             retry,
+            order,
             running: TaskTracker::new(),
             stop: CancellationToken::new(),
         }
@@ -160,9 +180,9 @@ impl Handlers {
         let (log, record) = (&self.poller.settler.log, &delivery.lease().record);
         let settled = match result {
             Ok(()) => delivery.ack().await,
-            Err(HandlerFailure::Error(error, action)) => {
+            Err(HandlerFailure::Error(error, choice)) => {
                 log.warn("the handler has failed", Some(delivery), error);
-                delivery.fail(delivery.retry_delay(&self.retry, *action), error).await
+                delivery.fail(delivery.retry_delay(&self.retry, choice.action), error).await
             }
             Err(HandlerFailure::Panic) => {
                 log.warn("the handler has failed", Some(delivery), PANICKED);

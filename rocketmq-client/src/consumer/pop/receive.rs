@@ -23,6 +23,7 @@ use crate::{
         error::ReceiveError,
         held::HeldMessages,
         source::{Batch, DeliverySource, Receiver},
+        waiting_batches::WaitingBatches,
         window::Buffered,
     },
     core::{ClientCore, registration::subscriptions::Subscription},
@@ -40,6 +41,7 @@ pub(super) struct PopShared {
     pub(super) polling: RestartableTask,
     pub(super) handlers: Arc<Handlers>,
     pub(super) held: Arc<HeldMessages>,
+    pub(super) filling: WaitingBatches<Delivery>,
     pub(super) order: DeliveryOrder,
     /// Ends the requests in flight.
     pub(super) stop: CancellationToken,
@@ -147,6 +149,10 @@ impl DeliverySource for PopShared {
 
     fn changed(&self) -> Notified<'_> {
         self.poller.window.changed()
+    }
+
+    fn waiting_batches(&self) -> &WaitingBatches<Delivery> {
+        &self.filling
     }
 
     fn put_back(&self, deliveries: Vec<Delivery>) {

@@ -35,7 +35,7 @@ pub struct PullConsumerBuilder {
 impl PullConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
         let (settings, fetch) =
-            (ConsumerSettings::new(&client, group, topic, 1_024), FetchSettings::new(Kind::Pull, u32::MAX));
+            (ConsumerSettings::new(&client, group, topic, 1_024), FetchSettings::new(Kind::Pull));
         Self { client, settings, fetch, queues: None }
     }
 

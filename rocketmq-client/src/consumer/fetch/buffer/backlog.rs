@@ -84,7 +84,7 @@ impl Backlog {
         self.ready.front()
     }
 
-    /// Adds an entry whose offset is not lower than any other.
+    /// Adds an entry whose offset is not lower than any other of its key.
     pub(super) fn push(&mut self, entry: Entry) {
         self.count(&entry);
         match entry.key.map(|key| self.keys.entry(key)) {
@@ -94,7 +94,11 @@ impl Backlog {
             }
             None => {}
         }
-        self.ready.push_back(entry);
+        if self.ready.back().is_none_or(|last| last.offset <= entry.offset) {
+            self.ready.push_back(entry);
+        } else {
+            insert(&mut self.ready, entry);
+        }
     }
 
     /// Takes the first entry that may begin. It holds its key until [`release`](Self::release).
@@ -189,6 +193,34 @@ impl Backlog {
         }
         dropped.iter().for_each(|entry| self.discount(entry));
         dropped.iter().map(|entry| entry.offset).min()
+    }
+
+    /// The number of entries whose offset is lower than `end`.
+    pub(super) fn count_below(&self, end: i64) -> u64 {
+        let delayed = self.delayed.values().filter_map(|delayed| match delayed {
+            Delayed::Entry(entry) => Some(entry),
+            Delayed::Key(_) => None,
+        });
+        let all = self.ready.iter().chain(self.keys.values().flat_map(|key| &key.waiting)).chain(delayed);
+        all.filter(|entry| entry.offset < end).count() as u64
+    }
+
+    /// Whether a message of `key` is buffered or in progress.
+    pub(super) fn has_key(&self, key: u64) -> bool {
+        self.keys.contains_key(&key)
+    }
+
+    /// Drops the entries that wait for their keys. Those that have failed stay, with their attempts. Returns the offsets for each key.
+    pub(super) fn drop_waiting(&mut self) -> Vec<(u64, Vec<i64>)> {
+        let split = |(key, held): (&u64, &mut Key)| {
+            (held.waiting.len() > held.holders).then(|| (*key, held.waiting.split_off(held.holders)))
+        };
+        let dropped = Vec::from_iter(self.keys.iter_mut().filter_map(split));
+        dropped.iter().flat_map(|(_, entries)| entries).for_each(|entry| self.discount(entry));
+        dropped
+            .into_iter()
+            .map(|(key, entries)| (key, entries.iter().map(|it| it.offset).collect()))
+            .collect()
     }
 
     /// Drops all entries. Messages in progress keep their keys.

@@ -5,54 +5,68 @@ use std::{collections::BTreeMap, ops::Range};
 /// Adjacent offsets are stored as a range, so that an application that never acks needs no memory for each message.
 #[derive(Debug, Default)]
 pub(super) struct OffsetSet {
-    /// The end of each range by its start, without the last range.
-    earlier: BTreeMap<i64, i64>,
+    /// The ranges by their start, without the last one.
+    earlier: BTreeMap<i64, RangeEnd>,
     /// The range that grows. If messages are finished in order, it is usually the only one.
     last: Range<i64>,
+    /// How many offsets were added up to the end of the last range.
+    added: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct RangeEnd {
+    offset: i64,
+    /// How many offsets were added below it.
+    added: u64,
 }
 
 impl OffsetSet {
-    /// Adds an offset that is higher than all others.
-    pub(super) fn push(&mut self, offset: i64) {
-        if self.last.end != offset {
+    /// Adds an offset that is not in the set.
+    pub(super) fn insert(&mut self, offset: i64) {
+        if offset < self.last.end {
+            return self.keep(offset..offset + 1, self.added);
+        } else if self.last.end != offset {
             let previous = std::mem::replace(&mut self.last, offset..offset);
-            self.keep(previous);
+            self.keep(previous, self.added);
         }
         self.last.end = offset.saturating_add(1);
+        self.added += 1;
     }
 
     /// Removes `offset` if it is in the set.
     pub(super) fn remove(&mut self, offset: i64) {
         if self.last.contains(&offset) {
             let start = std::mem::replace(&mut self.last.start, offset + 1);
-            self.keep(start..offset);
+            self.keep(start..offset, self.added.saturating_sub(self.last.end.abs_diff(offset)));
         } else if let Some((&start, &end)) = self.earlier.range(..=offset).next_back()
-            && offset < end
+            && offset < end.offset
         {
             self.earlier.remove(&start);
-            self.keep(start..offset);
-            self.keep(offset + 1..end);
+            self.keep(start..offset, end.added.saturating_sub(end.offset.abs_diff(offset)));
+            self.keep(offset + 1..end.offset, end.added);
         }
     }
 
-    fn keep(&mut self, range: Range<i64>) {
+    fn keep(&mut self, range: Range<i64>, added: u64) {
         if !range.is_empty() {
-            self.earlier.insert(range.start, range.end);
+            self.earlier.insert(range.start, RangeEnd { offset: range.end, added });
         }
     }
 
-    /// Removes `offset` and all higher ones.
+    /// Takes back `offset` and all higher ones, as if they had never been added. No higher one may have been removed.
     pub(super) fn truncate(&mut self, offset: i64) {
+        let before = self.len();
         self.remove(offset);
         if self.last.start >= offset {
-            self.last = 0..0;
+            self.last = offset..offset;
         }
         drop(self.earlier.split_off(&offset));
+        self.added = self.added.saturating_sub(before - self.len());
     }
 
     fn ranges(&self) -> impl DoubleEndedIterator<Item = Range<i64>> {
         let last = Some(self.last.clone()).filter(|last| !last.is_empty());
-        self.earlier.iter().map(|(start, end)| *start..*end).chain(last)
+        self.earlier.iter().map(|(start, end)| *start..end.offset).chain(last)
     }
 
     pub(super) fn first(&self) -> Option<i64> {
@@ -65,6 +79,17 @@ impl OffsetSet {
 
     pub(super) fn len(&self) -> u64 {
         self.ranges().map(|range| range.end.abs_diff(range.start)).sum()
+    }
+
+    /// How many of the offsets are lower than `end`.
+    pub(super) fn len_below(&self, end: i64) -> u64 {
+        self.ranges().map(|range| range.end.min(end).abs_diff(range.start.min(end))).sum()
+    }
+
+    /// How many offsets above the first one were removed. It is right if all from the first one on were added in their order.
+    pub(super) fn removed_after_first(&self) -> u64 {
+        let Some((start, end)) = self.earlier.first_key_value() else { return 0 };
+        (self.added.saturating_sub(end.added) + end.offset.abs_diff(*start)).saturating_sub(self.len())
     }
 }
 
@@ -86,14 +111,18 @@ mod tests {
             let mut next = 0;
             for gap in gaps {
                 next += gap;
-                set.push(next);
+                set.insert(next);
                 expected.insert(next);
             }
+            let added = expected.clone();
             for offset in removed {
                 set.remove(offset);
                 expected.remove(&offset);
                 prop_assert_eq!((set.first(), set.last()), (expected.first().copied(), expected.last().copied()));
                 prop_assert_eq!(set.len(), expected.len() as u64);
+                let passed = expected.first().map_or(0, |first| added.range(first..).count() - expected.len());
+                prop_assert_eq!(set.removed_after_first(), passed as u64);
+                prop_assert_eq!(set.len_below(offset), expected.range(..offset).count() as u64);
             }
             set.truncate(next / 2);
             prop_assert_eq!(set.len(), expected.range(..next / 2).count() as u64);
@@ -105,7 +134,7 @@ mod tests {
         let mut set = OffsetSet::default();
         for offset in 0..100_000 {
             set.remove(offset);
-            set.push(offset);
+            set.insert(offset);
         }
         assert_eq!((set.ranges().count(), set.len()), (1, 100_000));
     }

@@ -11,6 +11,7 @@ use tokio::{sync::mpsc, time::Instant};
 
 use super::{
     backlog::{Backlog, BatchKeys, Content, Entry},
+    deferred::DeferredKeys,
     lease::Lease,
     offset_set::OffsetSet,
     signals::{QueueSignals, Signal},
@@ -55,6 +56,11 @@ pub(crate) struct QueueState {
     /// Whether this epoch has ended because the queue does not have the offset.
     has_failed: bool,
     unfinished: OffsetSet,
+    deferred: DeferredKeys,
+    /// The number of messages that have finished.
+    finished: u64,
+    /// When the last one has, if the queue was draining then.
+    drained_at: Option<Instant>,
     in_progress: u64,
     /// The messages since the last seek that are in progress, or were dropped.
     unacked: u64,
@@ -94,7 +100,7 @@ pub(crate) enum Phase {
     Lost,
 }
 
-/// The time between two interruptions of the pulls, such as seeks and pauses. Later ones have higher numbers.
+/// The time between two interruptions of the pulls, such as seeks. Later ones have higher numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Epoch(u64);
 
@@ -150,6 +156,21 @@ pub(crate) struct Pulled {
     pub(crate) bounds: Option<(StoredMessage, StoredMessage)>,
 }
 
+/// The messages that a consumer leaves behind in its queues.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Leftovers {
+    /// They are in progress, or finished ones have overtaken them.
+    pub(crate) unfinished: u64,
+    /// They are finished, but come after the first one that is not.
+    pub(crate) repeated: u64,
+}
+
+impl Leftovers {
+    pub(crate) const fn add(self, other: Self) -> Self {
+        Self { unfinished: self.unfinished + other.unfinished, repeated: self.repeated + other.repeated }
+    }
+}
+
 /// Identifies an entry in progress.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ticket {
@@ -192,6 +213,9 @@ impl QueueState {
             next_pull: PullStart::Committed,
             has_failed: false,
             unfinished: OffsetSet::default(),
+            deferred: DeferredKeys::default(),
+            finished: 0,
+            drained_at: None,
             in_progress: 0,
             unacked: 0,
             begun_to: i64::MIN,
@@ -204,7 +228,7 @@ impl QueueState {
 
     /// The offset to commit. `None` until it is known.
     pub(crate) fn offset(&self) -> Option<i64> {
-        self.unfinished.first().or(self.next_offset())
+        self.unfinished.first().into_iter().chain(self.deferred.first()).min().or(self.next_offset())
     }
 
     /// The offset of the next pull, if it is known.
@@ -234,6 +258,10 @@ impl QueueState {
 
     pub(crate) const fn in_progress(&self) -> u64 {
         self.in_progress
+    }
+
+    pub(crate) const fn finished(&self) -> u64 {
+        self.finished
     }
 
     pub(crate) const fn buffered(&self) -> Size {
@@ -284,26 +312,27 @@ impl QueueState {
             if entry.offset < next && matches!(entry.content, Content::Message(_)) {
                 continue;
             }
-            if entry.offset >= next {
-                self.unfinished.push(entry.offset);
-                next = entry.offset.saturating_add(1);
-            } else {
+            if entry.offset < next {
                 // It is reported, and its end finishes no other entry.
                 entry.offset = NO_OFFSET;
+                self.backlog.put_back(entry, None);
+                continue;
             }
-            self.push(entry);
+            next = entry.offset.saturating_add(1);
+            if self.deferred.accepts(entry.key, entry.offset) {
+                self.unfinished.insert(entry.offset);
+                self.backlog.push(entry);
+            }
         }
-        self.begin_at(epoch, next.max(pulled.next_offset));
+        next = next.max(pulled.next_offset);
+        self.begin_at(epoch, next);
+        self.deferred.pulled(next);
         if let Some((first, last)) = pulled.bounds {
             self.checked_message.get_or_insert(first);
             self.last_message = Some(last);
         }
         self.stored.pulled(pulled.end, pulled.bounds.map(|(_, last)| last.offset), now);
         (self.activity.responded, self.activity.end) = (now, Some((pulled.end, now)));
-    }
-
-    fn push(&mut self, entry: Entry) {
-        if entry.offset == NO_OFFSET { self.backlog.put_back(entry, None) } else { self.backlog.push(entry) }
     }
 
     /// Ends the pulls of `epoch` with a `failure`, which comes after the buffered messages.
@@ -320,7 +349,39 @@ impl QueueState {
         self.signal(Signal::Changed);
     }
 
-    /// Ends the pull in flight, and drops the messages after those that have begun. They are pulled again.
+    /// Makes room for other keys: drops the messages that wait for theirs, and pulls them again once those are free. Returns their number.
+    pub(crate) fn defer_waiting(&mut self) -> usize {
+        let Some(next) = self.next_offset() else { return 0 };
+        let (mut continued, mut dropped) = (next, 0);
+        for (key, offsets) in self.backlog.drop_waiting() {
+            offsets.iter().for_each(|offset| self.unfinished.remove(*offset));
+            continued = self.deferred.defer(key, offsets[0], next);
+            dropped += offsets.len();
+        }
+        if continued != next {
+            self.continue_at(continued);
+        }
+        dropped
+    }
+
+    /// Goes back to the dropped messages of `key`, if it has no others left.
+    fn resume_deferred(&mut self, key: u64) {
+        if self.deferred.first().is_some()
+            && !self.backlog.has_key(key)
+            && let Some(from) = self.deferred.resume(key)
+            && self.next_offset().is_some_and(|next| from < next)
+        {
+            self.continue_at(from);
+        }
+    }
+
+    /// Moves the pulls, and keeps what is buffered.
+    fn continue_at(&mut self, offset: i64) {
+        self.interrupt();
+        self.begin_at(self.epoch, offset);
+    }
+
+    /// Ends the pull in flight, and drops the messages after those that have begun.
     fn stop_pulls(&mut self) {
         if let Some(first) = self.backlog.truncate(self.begun_to.max(NO_OFFSET + 1)) {
             self.unfinished.truncate(first);
@@ -335,6 +396,7 @@ impl QueueState {
         self.interrupt();
         self.backlog.clear();
         self.begin_times.clear();
+        self.deferred = DeferredKeys::default();
         (self.seek_epoch, self.next_pull) = (self.epoch, PullStart::At(position));
         (self.unfinished, self.begun_to, self.finished_to) = (OffsetSet::default(), i64::MIN, i64::MIN);
         (self.last_message, self.checked_message, self.dropped) = (None, None, None);
@@ -354,11 +416,10 @@ impl QueueState {
         true
     }
 
+    /// A paused queue keeps its messages, and those of its pulls in flight.
     pub(super) fn set_paused(&mut self, is_paused: bool) {
-        match (std::mem::replace(&mut self.is_paused, is_paused), is_paused) {
-            (false, true) => self.stop_pulls(),
-            (true, false) => self.signal(Signal::Changed),
-            _ => {}
+        if std::mem::replace(&mut self.is_paused, is_paused) != is_paused {
+            self.signal(Signal::Changed);
         }
     }
 }
@@ -415,7 +476,12 @@ impl QueueState {
                 self.finished_to = self.finished_to.max(ticket.offset.saturating_add(1));
             }
         }
+        self.finished += 1;
+        if self.phase == Phase::Draining {
+            self.drained_at = Some(Instant::now());
+        }
         self.backlog.release(ticket.key);
+        ticket.key.into_iter().for_each(|key| self.resume_deferred(key));
         self.end();
     }
 
@@ -459,7 +525,12 @@ impl QueueState {
 
     /// Whether the queue has not been moved, paused or given up since the message began.
     pub(crate) fn is_current(&self, ticket: Ticket) -> bool {
-        ticket.epoch == self.epoch
+        ticket.epoch == self.epoch && !self.is_paused
+    }
+
+    /// Whether the message holds the offset to commit.
+    pub(crate) fn is_first(&self, ticket: Ticket) -> bool {
+        self.offset() == Some(ticket.offset)
     }
 
     /// When the handler of a message is stopped. A reset gives it some time, but not enough to block the messages at the new offset.
@@ -503,7 +574,7 @@ impl QueueState {
 
     /// Whether the next owner would repeat no message, or waiting does not help.
     pub(crate) fn is_drained(&self) -> bool {
-        self.in_progress == 0 && (self.is_paused || !self.has_gap())
+        self.in_progress == 0 && !self.may_close_gap()
     }
 
     /// Whether the next owner would repeat finished messages, because the overtaken ones before them are paused.
@@ -515,9 +586,35 @@ impl QueueState {
         self.offset().is_some_and(|first| first < self.finished_to)
     }
 
+    /// Whether messages were overtaken, and are buffered or in progress. Deferred ones are no longer pulled.
+    fn may_close_gap(&self) -> bool {
+        !self.is_paused && self.has_gap() && self.unfinished.first() == self.offset()
+    }
+
     /// Whether a draining queue may still need a receiver.
     pub(crate) fn needs_receiver(&self) -> bool {
-        !self.is_paused && self.backlog.size().messages > 0 && (self.in_progress > 0 || self.has_gap())
+        !self.is_paused && self.backlog.size().messages > 0 && (self.in_progress > 0 || self.may_close_gap())
+    }
+
+    /// Whether a message may begin, if a receiver asks for it.
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.is_paused && self.backlog.peek().is_some()
+    }
+
+    /// When a message has last finished since the queue began to drain.
+    pub(crate) const fn last_progress(&self) -> Option<Instant> {
+        self.drained_at
+    }
+
+    /// What the next owner of the queue would get again.
+    pub(crate) fn leftovers(&self) -> Leftovers {
+        let overtaken = self.unfinished.len_below(self.finished_to);
+        let repeated = match self.offset().filter(|first| self.deferred.has_touched(*first)) {
+            // The number of dropped messages is not known.
+            Some(first) => self.finished_to.max(first).abs_diff(first).saturating_sub(overtaken),
+            None => self.unfinished.removed_after_first(),
+        };
+        Leftovers { unfinished: self.in_progress + self.backlog.count_below(self.finished_to), repeated }
     }
 
     pub(crate) fn has_lease(&self, now: Instant) -> bool {

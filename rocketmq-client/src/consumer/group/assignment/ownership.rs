@@ -6,10 +6,11 @@ use tokio::time::Instant;
 
 use crate::consumer::{
     fetch::{
-        buffer::{Phase, QueueState},
+        buffer::{Buffer, Leftovers, Phase, QueueState},
         fetcher::Queue,
     },
     group::member::Member,
+    source::RECEIVER_WAIT,
 };
 
 /// Its drop removes the queue from the buffer.
@@ -20,7 +21,9 @@ pub(super) struct QueueOwnership {
     pub(super) is_locked: bool,
     /// Whether the queue is in the share of the member.
     pub(super) is_wanted: bool,
-    stop_at: Option<Instant>,
+    given_up_at: Option<Instant>,
+    /// Since when the queue of a closed member has had a message to hand out, and the number of finished ones then.
+    untaken: Option<(Instant, u64)>,
     released_at: Option<Instant>,
     /// The offset to commit, and since when it has stood still before an unfinished message.
     standing: (Option<i64>, Instant),
@@ -40,7 +43,8 @@ impl QueueOwnership {
             queue,
             is_locked,
             is_wanted: true,
-            stop_at: None,
+            given_up_at: None,
+            untaken: None,
             released_at: None,
             standing: (None, Instant::now()),
         }
@@ -57,21 +61,40 @@ impl QueueOwnership {
 
     pub(super) fn give_up(&mut self) {
         self.is_wanted = false;
-        self.stop_at.get_or_insert_with(|| Instant::now() + self.member.settings.handover_timeout);
+        self.given_up_at.get_or_insert_with(Instant::now);
         self.queue.update(|state| state.advance(Phase::Draining));
     }
 
     pub(super) fn lose(&self, cause: &str) {
         if !self.is_lost() {
-            self.queue.update(|state| state.advance(Phase::Lost));
+            self.queue.fetcher.update(|buffer| buffer.advance(self.queue.id, Phase::Lost));
             let (group, queue) = (&self.member.group, &self.queue.name);
             tracing::warn!(%group, %queue, cause, "a member has lost a queue: the messages since its last commit are repeated");
         }
     }
 
     /// When the handlers are stopped, if the queue is being given up.
+    ///
+    /// The next owner of an ordered queue waits for the lock however long that takes, so each finished message renews the time.
     fn stop_at(&self) -> Option<Instant> {
-        self.stop_at.into_iter().chain(*self.member.stop_at.borrow()).min()
+        let progress =
+            self.queue.read(QueueState::last_progress).flatten().filter(|_| self.member.needs_locks());
+        let handover =
+            self.given_up_at.map(|at| at.max(progress.unwrap_or(at)) + self.member.settings.handover_timeout);
+        let untaken = self.untaken.map(|(since, _)| since + RECEIVER_WAIT);
+        [handover, untaken, *self.member.stop_at.borrow()].into_iter().flatten().min()
+    }
+
+    /// Notices if a closed member waits for a receiver: a message could begin, and none of any queue is in progress.
+    fn watch_receivers(&mut self, now: Instant) {
+        let finished = self.queue.fetcher.window.read(|buffer| {
+            let is_waiting =
+                buffer.get(self.queue.id)?.has_ready() && buffer.queues().all(|it| it.in_progress() == 0);
+            is_waiting.then(|| buffer.queues().map(QueueState::finished).sum())
+        });
+        self.untaken = finished.map(|finished| {
+            self.untaken.filter(|(_, before)| *before == finished).unwrap_or((now, finished))
+        });
     }
 
     /// Releases the queue if it is drained or its time is up.
@@ -81,6 +104,9 @@ impl QueueOwnership {
         }
         if self.released_at.is_some() {
             return;
+        }
+        if self.queue.fetcher.closing.is_cancelled() {
+            self.watch_receivers(now);
         }
         if let Some(stop_at) = self.stop_at() {
             self.release(now >= stop_at);
@@ -101,26 +127,18 @@ impl QueueOwnership {
     }
 
     fn release(&self, is_time_up: bool) {
-        let release = |state: &mut QueueState| {
-            let is_drained = state.is_drained();
-            (state.phase() < Phase::Released && (is_drained || is_time_up)).then(|| {
-                state.advance(Phase::Released);
-                (is_drained, state.has_paused_gap(), state.offset(), state.in_progress())
-            })
+        let release = |buffer: &mut Buffer| {
+            let state = buffer.get(self.queue.id).filter(|state| is_time_up || state.is_drained())?;
+            let (has_paused_gap, offset) = (state.is_drained() && state.has_paused_gap(), state.offset());
+            Some((has_paused_gap, offset, buffer.advance(self.queue.id, Phase::Released)?))
         };
-        // Under this lock, so that a report counts the messages once.
-        let mut member = self.member.state();
-        let Some((is_drained, has_paused_gap, offset, unfinished)) = self.queue.update(release).flatten()
-        else {
-            return;
-        };
-        member.unfinished += if self.member.stop_at.borrow().is_some() { unfinished } else { 0 };
-        drop(member);
-        let (group, queue) = (&self.member.group, &self.queue.name);
-        if !is_drained {
-            tracing::warn!(%group, %queue, offset, unfinished, "a queue is released before its messages are finished: they are repeated");
-        } else if has_paused_gap {
-            tracing::warn!(%group, %queue, "a paused queue is released: messages that have overtaken others are repeated");
+        let Some((has_paused_gap, offset, leftovers)) = self.queue.fetcher.update(release) else { return };
+        let (group, queue, Leftovers { unfinished, repeated }) =
+            (&self.member.group, &self.queue.name, leftovers);
+        if has_paused_gap {
+            tracing::warn!(%group, %queue, repeated, "a paused queue is released: messages that have overtaken others are repeated");
+        } else if unfinished + repeated > 0 {
+            tracing::warn!(%group, %queue, offset, unfinished, repeated, "a queue is released before its messages are finished: they are repeated");
         }
     }
 
@@ -141,7 +159,9 @@ impl QueueOwnership {
     }
 
     pub(super) fn next_step(&self) -> Option<Instant> {
-        if self.released_at.is_some() { Some(Instant::now() + STOP_LIMIT) } else { self.stop_at() }
+        let soon = (self.released_at.is_some() || self.queue.fetcher.closing.is_cancelled())
+            .then(|| Instant::now() + STOP_LIMIT);
+        soon.into_iter().chain(self.stop_at().filter(|_| self.released_at.is_none())).min()
     }
 }
 

@@ -50,7 +50,10 @@ impl PendingQueue {
         // The holder of an advisory lock learns of the change, finishes and commits. If no member could be the holder, it is dead.
         let has_siblings = member.state().siblings.values().any(Option::is_none);
         let (limit, effect) = match (member.needs_locks(), has_siblings) {
-            (true, _) => (LOCK_LIFE + MARGIN, "the members may have different strategies"),
+            (true, _) => (
+                LOCK_LIFE + MARGIN,
+                "it may still finish messages, or the members may have different strategies",
+            ),
             (false, true) => (settings.rebalance_interval + settings.handover_timeout + MARGIN, TAKEN),
             (false, false) => (settings.rebalance_interval + MARGIN / 4, TAKEN),
         };

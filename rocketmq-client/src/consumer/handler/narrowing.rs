@@ -1,0 +1,286 @@
+//! What becomes of a batch after its handler: a failure is narrowed down, so that good messages do not share the fate of a bad one.
+
+use std::{
+    fmt,
+    future::poll_fn,
+    iter,
+    ops::Deref,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::Poll,
+    time::Duration,
+    vec,
+};
+
+use futures_util::future::join_all;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep},
+};
+
+use super::{
+    call::{Begun, Call, Deliveries},
+    error::{Choice, FailureAction, NamedFailure},
+    report::{Handled, InProgress},
+    supervisor::{HandlerFailure, Processed, Supervisor},
+    tasks::Start,
+};
+use crate::{consumer::source::RECEIVER_WAIT, message::received::ReceivedMessage, observe::SenderContext};
+
+/// What the batches of one run share.
+pub(crate) struct Narrowing<F> {
+    /// The function of the application stays with the run, which calls it for the tasks.
+    requests: mpsc::UnboundedSender<CallRequest<F>>,
+    /// Set from a narrowing that has found no good message until the next success: when the next one may begin.
+    outage: Mutex<Option<Instant>>,
+}
+
+/// Asks for a call of the handler with a part of a batch. Each batch has at most one request at a time.
+pub(crate) struct CallRequest<F> {
+    messages: Vec<ReceivedMessage>,
+    sender: SenderContext,
+    reply: oneshot::Sender<Call<F>>,
+}
+
+/// The messages of one call of `run_batches`.
+pub(crate) struct HandledBatch<D, F> {
+    pub(crate) deliveries: Vec<D>,
+    pub(crate) narrowing: Arc<Narrowing<F>>,
+}
+
+/// A batch whose parts are processed and settled one after the other.
+struct Search<'a, S: Supervisor, F> {
+    supervisor: &'a S,
+    narrowing: &'a Narrowing<F>,
+    /// The messages without an outcome. The current part comes first.
+    rest: Vec<S::Delivery>,
+    /// The lengths of the parts after the current one, the next one last.
+    parts: Vec<usize>,
+    in_progress: InProgress,
+    /// The calls in a row that have failed, and how many are needed to find two bad messages at the beginning of the batch.
+    failures: u32,
+    max_failures: u32,
+}
+
+impl<F> Narrowing<F> {
+    pub(crate) fn new() -> (Arc<Self>, mpsc::UnboundedReceiver<CallRequest<F>>) {
+        let (requests, receiver) = mpsc::unbounded_channel();
+        (Arc::new(Self { requests, outage: Mutex::default() }), receiver)
+    }
+
+    /// Whether a failed batch is worth further calls. During an outage, one is at intervals.
+    fn may_begin(&self) -> bool {
+        let (mut outage, now) = (self.outage(), Instant::now());
+        outage.as_mut().is_none_or(|next| {
+            let is_due = *next <= now;
+            *next = if is_due { now + OUTAGE_INTERVAL } else { *next };
+            is_due
+        })
+    }
+
+    fn outage(&self) -> MutexGuard<'_, Option<Instant>> {
+        // No code that can panic runs under the lock.
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static> CallRequest<F> {
+    pub(crate) fn answer(self, process: impl FnOnce(Vec<ReceivedMessage>) -> F) {
+        let Self { messages, sender, reply } = self;
+        if !reply.is_closed() {
+            drop(reply.send(Call::in_scope_of(sender, None, || process(messages))));
+        }
+    }
+}
+
+impl<D, F> AsRef<[D]> for HandledBatch<D, F> {
+    fn as_ref(&self) -> &[D] {
+        &self.deliveries
+    }
+}
+
+impl<D, F> IntoIterator for HandledBatch<D, F> {
+    type Item = D;
+    type IntoIter = vec::IntoIter<D>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.deliveries.into_iter()
+    }
+}
+
+impl<D: Send + Sync + 'static, F, E> Deliveries<D, F> for HandledBatch<D, F>
+where
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: fmt::Display + Send + 'static,
+{
+    async fn finish<S: Supervisor<Delivery = D>>(
+        self,
+        supervisor: &S,
+        begun: Begun<F>,
+        in_progress: InProgress,
+    ) {
+        let Self { deliveries: rest, narrowing } = self;
+        let processed = begun.result(supervisor, &rest).await;
+        let max_failures = rest.len().next_power_of_two().ilog2() + 3;
+        let search = Search {
+            supervisor,
+            narrowing: &narrowing,
+            rest,
+            parts: Vec::new(),
+            in_progress,
+            failures: 0,
+            max_failures,
+        };
+        Box::pin(search.run(processed)).await;
+    }
+}
+
+impl<S: Supervisor, F, E> Search<'_, S, F>
+where
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: fmt::Display + Send + 'static,
+{
+    /// Settles all messages, after a call for the whole batch that has ended as `processed`.
+    async fn run(mut self, mut processed: Processed) {
+        let (mut len, batch) = (self.rest.len(), self.rest.len());
+        loop {
+            match &processed {
+                None => return self.conclude(self.rest.len(), &processed).await,
+                Some(Ok(())) => {
+                    (self.failures, *self.narrowing.outage()) = (0, None);
+                    self.conclude(len, &processed).await;
+                }
+                Some(Err(failure)) => match named(failure, len) {
+                    Some(named) => self.conclude_named(len, named).await,
+                    None => self.failed(len, len == batch, &processed).await,
+                },
+            }
+            let Some(next) = self.parts.pop() else { return };
+            let Some(call) = self.request(next).await else {
+                // They count as stopped. The pause keeps a closed consumer from trying them again at once.
+                return self.rest.into_iter().for_each(|it| self.supervisor.take_back(it, RECEIVER_WAIT));
+            };
+            let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+            let begun = call.begin(self.supervisor, &self.rest[..next], Start::InTask, &waker);
+            (len, processed) = (next, begun.result(self.supervisor, &self.rest).await);
+        }
+    }
+
+    /// Splits a part of `len` messages that has failed, or lets it fail.
+    async fn failed(&mut self, len: usize, is_whole_batch: bool, processed: &Processed) {
+        let Some(Err(failure)) = processed else { return };
+        self.failures += 1;
+        if is_whole_batch
+            && len > 1
+            && failure.action() == FailureAction::Retry
+            && !self.narrowing.may_begin()
+        {
+            self.failures = self.max_failures + 1;
+        } else if self.failures == self.max_failures {
+            *self.narrowing.outage() = Some(Instant::now() + OUTAGE_INTERVAL);
+        }
+        // The handler has asked for a delay, or fails whatever it gets. Then only a dead letter is a reason to go on.
+        let gives_up = self.is_outage() || matches!(failure.action(), FailureAction::RetryAfter(_));
+        let is_fatal = |part: &[S::Delivery]| {
+            failure.action() == FailureAction::DeadLetter
+                || part.iter().any(|it| self.supervisor.is_last_attempt(it))
+        };
+        if len > 1 && (!gives_up || is_fatal(&self.rest[..len])) {
+            self.split(len);
+        } else if self.is_outage() && !is_fatal(&self.rest) {
+            self.parts.clear();
+            self.conclude(self.rest.len(), processed).await;
+        } else {
+            self.conclude(len, processed).await;
+            if self.supervisor.is_ordered() {
+                self.take_back();
+            }
+        }
+    }
+
+    const fn is_outage(&self) -> bool {
+        self.failures >= self.max_failures
+    }
+
+    /// Divides the current part into halves. During an outage it is divided into single messages, since halves would only fail again.
+    fn split(&mut self, len: usize) {
+        if self.is_outage() {
+            return self.parts.extend(iter::repeat_n(1, len));
+        }
+        let first = len / 2;
+        // If bad messages at the beginning of a batch looked like an outage, its next attempt must not begin with them again.
+        if !self.supervisor.is_ordered() && self.rest[0].attempt() > 1 && fastrand::bool() {
+            self.rest[..len].rotate_right(first);
+        }
+        self.parts.extend([len - first, first]);
+    }
+
+    /// Has the run call the handler for the first `len` messages. `None` if the consumer is closed and cannot wait for that, or the messages
+    /// are no longer its own.
+    async fn request(&self, len: usize) -> Option<Call<F>> {
+        let (supervisor, part) = (self.supervisor, &self.rest[..len]);
+        let call = async {
+            if self.is_outage() {
+                supervisor.closing().run_until_cancelled(sleep(OUTAGE_PAUSE)).await?;
+            }
+            let (reply, call) = oneshot::channel();
+            let sender = supervisor.context(&part[0]).propagation.extract(part);
+            let messages = part.iter().map(Deref::deref).cloned().collect();
+            self.narrowing.requests.send(CallRequest { messages, sender, reply }).ok()?;
+            let abandoned = async {
+                supervisor.closing().cancelled().await;
+                sleep(RECEIVER_WAIT).await;
+            };
+            tokio::select! {
+                biased;
+                call = call => call.ok(),
+                () = abandoned => None,
+            }
+        };
+        supervisor.supervise(&self.rest, call).await?
+    }
+
+    /// Settles the first `len` messages with the same outcome. They are settled together, so that their acks share requests.
+    async fn conclude(&mut self, len: usize, processed: &Processed) {
+        let Self { supervisor, rest, in_progress, .. } = self;
+        let all =
+            rest.drain(..len).map(|delivery| supervisor.conclude(delivery, processed, in_progress.split()));
+        join_all(Vec::from_iter(all)).await;
+    }
+
+    /// Settles the first `len` messages, of which the handler has named those that have failed.
+    async fn conclude_named(&mut self, len: usize, named: &[NamedFailure]) {
+        let len = if self.supervisor.is_ordered() { named[0].index + 1 } else { len };
+        let mut outcomes = Vec::from_iter((0..len).map(|_| Some(Ok(()))));
+        for NamedFailure { index, action, reason } in named.iter().filter(|failure| failure.index < len) {
+            outcomes[*index] = Some(Err(HandlerFailure::Error(reason.clone(), Choice::of(*action))));
+        }
+        let Self { supervisor, rest, in_progress, .. } = self;
+        let all = rest.drain(..len).zip(&outcomes);
+        let all =
+            all.map(|(delivery, processed)| supervisor.conclude(delivery, processed, in_progress.split()));
+        join_all(Vec::from_iter(all)).await;
+        if self.supervisor.is_ordered() {
+            self.take_back();
+        }
+    }
+
+    /// Gives back the messages that have to wait for a failed one. They are counted when they are delivered again.
+    fn take_back(&mut self) {
+        self.parts.clear();
+        for delivery in self.rest.drain(..) {
+            self.in_progress.split().outcome = Some(Handled::Postponed);
+            self.supervisor.take_back(delivery, Duration::ZERO);
+        }
+    }
+}
+
+/// The failures that a handler has named, if they are among its `len` messages.
+fn named(failure: &HandlerFailure, len: usize) -> Option<&[NamedFailure]> {
+    let HandlerFailure::Error(_, choice) = failure else { return None };
+    choice.named.as_deref().filter(|named| named.iter().all(|failure| failure.index < len))
+}
+
+/// How often a batch is narrowed down while every call fails.
+const OUTAGE_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause between the calls for the single messages of a batch while every call fails.
+const OUTAGE_PAUSE: Duration = Duration::from_millis(100);
