@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 	"sync"
 	"time"
@@ -31,6 +32,7 @@ func (b *bench) consume(options map[string]string) {
 	first := sync.OnceFunc(func() { close(received) })
 	receive := func(_ context.Context, messages ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
 		for _, message := range messages {
+			runtime.Gosched()
 			if message.Body[0] != '.' {
 				// It begins with the time of the send. Messages from before the start of this process are skipped.
 				sent, err := strconv.ParseInt(string(message.Body[:16]), 10, 64)

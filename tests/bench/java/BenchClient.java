@@ -396,6 +396,7 @@ public abstract class BenchClient {
         }
 
         private void receive(byte[] body, long start, CountDownLatch received) {
+            Thread.yield();
             if (body[0] != '.') {
                 // It begins with the time of the send. Those from before the start of the consumer are skipped.
                 long sent = Long.parseLong(new String(body, 0, 16, StandardCharsets.US_ASCII));

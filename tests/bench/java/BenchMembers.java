@@ -95,7 +95,10 @@ public final class BenchMembers {
                 return ConsumeOrderlyStatus.SUCCESS;
             });
         } else {
-            listen(consumer, count);
+            listen(consumer, message -> {
+                Thread.yield();
+                count.accept(message);
+            });
         }
         consumer.start();
         long[] to = last.get(LIMIT_SECONDS, TimeUnit.SECONDS);

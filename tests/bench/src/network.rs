@@ -138,7 +138,7 @@ const JAVA_TUNED: &str = "java-tuned";
 const JUDGED: (usize, u64) = (3, 1_500);
 const INFORMATIVE: (usize, u64) = (3, 700);
 
-const BACKLOG: &str = "Times in headings are round trips. Consumers have default settings, and read 4 queues with handlers that return at once; a request is a message. \
+const BACKLOG: &str = "Times in headings are round trips. Consumers have default settings, and read 4 queues with handlers that yield once; a request is a message. \
 `group-one-pull` has `max_pulls_per_queue(1)`. The broker's CPU time is that of its whole process. It includes the work of an idle broker, which weighs more at a low rate.";
 const OLD: &str =
     "The broker applies its limits for messages from disk, so a response has 8 messages in place of 32.";

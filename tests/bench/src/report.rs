@@ -110,7 +110,7 @@ pub(crate) fn consumers(all: &[Rounds]) -> String {
     let metrics = [&[metric::RATE, metric::CPU][..], &PROCESS].concat();
     sections([
         ("Summary", summary(all, &headlines)),
-        ("Stored messages", part(all, Part::Consumers, &metrics, &[("java", metric::CPU)])),
+        ("Stored messages", noted(STORED, part(all, Part::Consumers, &metrics, &[("java", metric::CPU)]))),
         ("From send to receipt", part(all, Part::Receipts, &[metric::P50, metric::P99], &[])),
     ])
 }
@@ -246,6 +246,7 @@ const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](
 Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.
 ";
 const HALF_LOAD: &str = "Each client gets half of the rate that it has reached just before. Times are taken from when a request was due, and include the wait for one of the 256 callers; the pacing itself adds up to 0.2 ms to each.";
+const STORED: &str = "Each handler yields once, here and below. `raw-consumer` has no handlers.";
 const ORDERED: &str = "1,000 sharding keys in 4 queues. Java keeps the order with one thread per queue that sends synchronously, so it has 4 messages in flight.";
 const TRANSACTIONS: &str =
     "`Transaction::commit` waits for the broker's response. Java sends its commit one-way.";

@@ -1,4 +1,4 @@
-//! The consumers, as an application would use them: `run` with a handler that returns at once.
+//! The consumers, as an application would use them: `run` with a handler that awaits.
 
 use std::{
     mem,
@@ -15,7 +15,10 @@ use rocketmq_bench_client::{announce_first_response, measure};
 use rocketmq_client::{
     Client, ConsumerReport, MessageFilter, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
 };
-use tokio::{sync::Notify, task::JoinHandle};
+use tokio::{
+    sync::Notify,
+    task::{JoinHandle, yield_now},
+};
 
 use super::Kind;
 use crate::{
@@ -59,7 +62,10 @@ fn start(
         if options.rate.is_some() { options.timed_topic.as_deref().unwrap_or(TIMED_TOPIC) } else { TOPIC };
     let filter = options.tag.as_deref().map_or(MessageFilter::All, |tag| MessageFilter::tags([tag]));
     let handlers = NonZeroUsize::try_from(options.load.in_flight)?;
-    let process = move |message: ReceivedMessage| async move { receipts.add(message.body()) };
+    let process = move |message: ReceivedMessage| async move {
+        yield_now().await;
+        receipts.add(message.body())
+    };
     Ok(match kind {
         Kind::Consumer => {
             let consumer = client.consumer(new_group(), topic).filter(filter);

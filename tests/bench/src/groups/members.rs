@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tokio::{
     runtime::Builder,
     sync::SetOnce,
-    task::JoinHandle,
+    task::{JoinHandle, yield_now},
     time::{sleep, timeout},
 };
 
@@ -87,9 +87,11 @@ async fn concurrent(
     messages: u64,
 ) -> Result<Measurement> {
     let meter = Arc::new(Meter { messages, ..Meter::default() });
-    let member =
-        Member::start(builder, concurrency, Arc::clone(&meter), |meter, _| async move { meter.count() })?;
-    meter.measure(member).await
+    let handler = |meter: Arc<Meter>, _| async move {
+        yield_now().await;
+        meter.count();
+    };
+    meter.measure(Member::start(builder, concurrency, Arc::clone(&meter), handler)?).await
 }
 
 async fn ordered(
