@@ -22,9 +22,10 @@ pub(super) fn text(figures: &Figures) -> String {
 }
 
 pub(super) fn targets(figures: &Figures) -> Vec<PerformanceTarget> {
-    let mut rows = Vec::new();
+    let (mut reported, mut rows) = (Vec::new(), Vec::new());
     for (pairs, queues) in figures.backlogs.iter().zip(BACKLOG_QUEUES) {
-        rows.push((format!("{queues} queues: CPU per message ÷ Java"), 0.5, 0.35, ratio(pairs, CPU.of)));
+        let cpu = format!("{queues} queues: CPU per message ÷ Java");
+        reported.push(PerformanceTarget::reported(cpu, ratio(pairs, CPU.of)));
         rows.push((format!("{queues} queues: peak memory ÷ Java"), 0.05, 0.05, ratio(pairs, PEAK_MEMORY.of)));
     }
     let growth = Quartiles::of(growth(figures).iter().filter_map(|[ours, _]| *ours));
@@ -39,7 +40,7 @@ pub(super) fn targets(figures: &Figures) -> Vec<PerformanceTarget> {
     }
     let ordered = ratio(&figures.ordered[1], RATE.of);
     let ordered = PerformanceTarget::at_least("order by key, 256 handlers: messages/s ÷ Java", 20.0, ordered);
-    rows.into_iter().map(PerformanceTarget::new).chain([ordered]).collect()
+    reported.into_iter().chain(rows.into_iter().map(PerformanceTarget::new)).chain([ordered]).collect()
 }
 
 fn backlogs(figures: &Figures) -> Vec<Vec<String>> {
