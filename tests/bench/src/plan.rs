@@ -69,7 +69,7 @@ fn transports(foreign: &Foreign) -> Vec<Comparison> {
         Comparison::new(Part::Counts, few, counting.clone(), (1, 300)),
         Comparison::new(Part::Counts, MOST, counting, (1, 300)),
         Comparison::new(Part::Heap, MOST, heap, (1, 300)),
-        Comparison::new(Part::Pending, MOST, [1, MANY_PENDING].map(ours), JUDGED),
+        Comparison::new(Part::Pending, MOST, [1, MANY_PENDING].map(ours), (15, 300)),
         Comparison::new(Part::HalfLoad, MOST, ["raw-full", OURS].map(ClientProgram::find), (15, 400)),
     ]);
     comparisons

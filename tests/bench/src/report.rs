@@ -5,7 +5,7 @@ use std::{fs, process::Command, thread};
 use crate::{
     Load,
     codec::CodecOperation,
-    comparison::{Part, Rounds},
+    comparison::{Part, Rounds, with_pending},
     foreign::{self, JAVA_BATCHES, JAVA_POP},
     metric::{self, Metric},
     plan::{HANDSHAKES, OFFSET_CLIENTS, RAW_CONSUMER},
@@ -39,10 +39,15 @@ pub(crate) fn transport(all: &[Rounds], operations: &[CodecOperation]) -> String
         ("How cost grows", part(all, Part::Transports, &process, &ratios)),
         ("At half of the full rate", noted(HALF_LOAD, part(all, Part::HalfLoad, &TIMES, &[]))),
         ("Heap of pending requests", part(all, Part::Heap, &[metric::HEAP], &[])),
-        ("Requests beside pending ones", part(all, Part::Pending, &TIMES, &[])),
+        ("Requests beside pending ones", beside_pending(all)),
         ("Counts", part(all, Part::Counts, &[metric::WRITES, metric::ALLOCATIONS], &[])),
         ("Codec against code made by hand", codec(operations)),
     ])
+}
+
+/// The table has the ratio that the target judges, which the medians alone do not give.
+fn beside_pending(all: &[Rounds]) -> String {
+    noted(PENDING, part(all, Part::Pending, &TIMES, &[(&with_pending(OURS, 1), metric::CPU)]))
 }
 
 pub(crate) fn tls(all: &[Rounds]) -> String {
@@ -246,7 +251,28 @@ const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](
 Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.
 ";
 const HALF_LOAD: &str = "Each client gets half of the rate that it has reached just before. Times are taken from when a request was due, and include the wait for one of the 256 callers; the pacing itself adds up to 0.2 ms to each.";
+const PENDING: &str = "The last column is the cost of the pending requests. The speed of a shared machine changes between rounds, so the medians of the two rows can come from rounds of different speeds.";
 const STORED: &str = "Each handler yields once, here and below. `raw-consumer` has no handlers.";
 const ORDERED: &str = "1,000 sharding keys in 4 queues. Java keeps the order with one thread per queue that sends synchronously, so it has 4 messages in flight.";
 const TRANSACTIONS: &str =
     "`Transaction::commit` waits for the broker's response. Java sends its commit one-way.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Measurement, targets::MANY_PENDING};
+
+    #[test]
+    fn the_ratio_beside_pending_requests_is_shown_because_the_medians_can_mislead() {
+        let run = |cpu_ns| Some(Measurement { requests: 1, wall_ns: 1, cpu_ns, ..Measurement::default() });
+        let cpu_ns = [[3_300, 3_350], [3_320, 4_600], [3_380, 4_620], [4_500, 4_640], [4_600, 4_650]];
+        let page = beside_pending(&[Rounds {
+            part: Part::Pending,
+            load: MOST,
+            clients: [1, MANY_PENDING].map(|pending| with_pending(OURS, pending)).into(),
+            measurements: cpu_ns.map(|round| round.map(run).into()).into(),
+        }]);
+        assert!(page.contains("| 3.38 [3.32, 4.50] |") && page.contains("| 4.62 [4.60, 4.64] |"), "{page}");
+        assert!(page.ends_with("| 1.03 [1.02, 1.37] |\n"), "{page}");
+    }
+}
