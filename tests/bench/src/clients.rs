@@ -11,6 +11,7 @@ mod raw_consumer;
 mod raw_full;
 mod raw_producer;
 mod rmq;
+mod small_sends;
 mod tls;
 
 use clap::ValueEnum;
@@ -18,6 +19,9 @@ use rocketmq_bench_client::{LoadCaller, closed_loop};
 use tokio::runtime::Builder;
 
 pub(crate) use self::ours::call_future_bytes;
+use self::{
+    offsets::OffsetCaller, ping_pong::PingPong, raw_consumer::RawConsumer, raw_producer::RawProducer,
+};
 use crate::{ClientOptions, CounterProbe, Measurement, Result, open_loop, pending};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -60,6 +64,12 @@ pub(crate) enum Kind {
     GroupConsumer,
     /// The same with one pull per queue in flight.
     GroupOnePull,
+    /// The handlers of those consumers, each called again as soon as it ends, without a consumer.
+    HandlersAlone,
+    /// Small sends at a steady rate, while a `GroupConsumer` of the same client reads a backlog.
+    SharedClient,
+    /// The same with a second client for the sends.
+    OwnClient,
     /// Pulls messages from a broker and reads nothing but the next offset.
     RawConsumer,
     /// `rocketmq_client::Offsets`: one call for all queues.
@@ -108,9 +118,7 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
         Kind::Resume => {
             closed_loop(options, probe, vec![tls::Reconnecting::new(options, Some(tls::connector()?))?]).await
         }
-        Kind::PingPong => {
-            closed_loop(options, probe, vec![ping_pong::PingPong::connect(options).await?]).await
-        }
+        Kind::PingPong => closed_loop(options, probe, vec![PingPong::connect(options).await?]).await,
         Kind::Producer | Kind::BatchingProducer | Kind::CompressingProducer => {
             let producer = producer::OurProducer::new(options, kind)?;
             closed_loop(options, probe, vec![producer; in_flight]).await
@@ -121,19 +129,17 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
         Kind::Transactions => {
             closed_loop(options, probe, vec![producer::Committing::new(options)?; in_flight]).await
         }
-        Kind::RawProducer => {
-            closed_loop(options, probe, raw_producer::RawProducer::connect(options).await?).await
-        }
+        Kind::RawProducer => closed_loop(options, probe, RawProducer::connect(options).await?).await,
         Kind::Consumer | Kind::PullConsumer | Kind::GroupConsumer | Kind::GroupOnePull => {
             consumer::run(kind, options).await
         }
-        Kind::RawConsumer => {
-            closed_loop(options, probe, raw_consumer::RawConsumer::connect(options).await?).await
+        Kind::HandlersAlone => {
+            closed_loop(options, probe, vec![consumer::Work::of(options); in_flight]).await
         }
+        Kind::SharedClient | Kind::OwnClient => small_sends::run(kind, options).await,
+        Kind::RawConsumer => closed_loop(options, probe, RawConsumer::connect(options).await?).await,
         Kind::Offsets => offsets::read_all(options, probe).await,
-        Kind::OffsetCalls => {
-            closed_loop(options, probe, offsets::OffsetCaller::connect(options).await?).await
-        }
+        Kind::OffsetCalls => closed_loop(options, probe, OffsetCaller::connect(options).await?).await,
         Kind::Rmq => rmq::produce(options),
         Kind::RmqGroup => rmq::consume(options, "group"),
         Kind::RmqPull => rmq::consume(options, "pull"),

@@ -195,6 +195,10 @@ impl Comparison {
             rate,
             timed_topic,
             tag: (self.part == Part::Network(Scenario::Filtered)).then(|| messages::TAG.to_owned()),
+            handler_ms: match self.part {
+                Part::Network(scenario) => scenario.handler_ms(),
+                _ => None,
+            },
             broker_process: server.broker().ok().map(|broker| broker.cluster.process_ids()[0]),
             warm_up_ms,
             millis: self.millis,

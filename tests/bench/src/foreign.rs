@@ -21,6 +21,11 @@ pub(crate) struct Foreign {
 }
 
 impl Foreign {
+    #[cfg(test)]
+    pub(crate) fn none() -> Self {
+        Self { java: None.into(), ..Self::java_only() }
+    }
+
     pub(crate) fn java_only() -> Self {
         Self { go: None.into(), ..Self::without_published() }
     }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::{
     Load,
-    comparison::{ComparedClient, Comparison, Part, Rounds, find},
+    comparison::{ComparedClient, Comparison, Part, Rounds},
     foreign::{Foreign, JAVA_BATCHES},
     metric,
     plan::{ONE_PULL, programs},
-    report::{clients, noted, part, sections},
-    targets::{CONSUMER_LOAD, PRODUCER_LOADS, PerformanceTarget, SUBMIT_LOAD},
+    report::{clients, noted, part, sections, summary},
+    targets::{CONSUMER_LOAD, MEMORY_BOUNDS, PRODUCER_LOADS, PerformanceTarget, SUBMIT_LOAD, WAITING_LOAD},
 };
 
 /// The network, the settings of the broker, and what the clients do.
@@ -27,17 +27,32 @@ pub(crate) enum Scenario {
     TunedJava,
     /// The broker also allows larger responses.
     TunedBroker,
+    /// Consumers that pull have handlers that wait.
+    Waiting,
     /// Producers.
     Sends,
     /// Producers with automatic batches.
     Submits,
+    /// Small sends beside a backlog, in the same client or in another.
+    Shared,
     /// POP consumers read a backlog.
     Pop,
+    /// A POP consumer has handlers that wait.
+    PopWaiting,
 }
 
 impl Scenario {
     pub(crate) fn round_trip(self) -> Duration {
         Duration::from_millis(if self == Self::Near { 2 } else { 10 })
+    }
+
+    /// The milliseconds that each handler waits. `None` if it only yields.
+    pub(crate) fn handler_ms(self) -> Option<u64> {
+        matches!(self, Self::Waiting | Self::PopWaiting).then_some(10)
+    }
+
+    pub(crate) const fn has_targets(self) -> bool {
+        !matches!(self, Self::Filtered | Self::TunedJava | Self::TunedBroker | Self::Sends)
     }
 
     /// The values of all settings that any scenario changes, as a properties file. The second of each pair is Apache's default.
@@ -71,9 +86,12 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
         (Scenario::Filtered, CONSUMER_LOAD, beside_java(&[GROUP]), INFORMATIVE),
         (Scenario::TunedJava, CONSUMER_LOAD, tuned.clone(), INFORMATIVE),
         (Scenario::TunedBroker, CONSUMER_LOAD, tuned, INFORMATIVE),
+        (Scenario::Waiting, WAITING_LOAD, programs(&[GROUP, PULL, ALONE], []), JUDGED),
         (Scenario::Sends, PRODUCER_LOADS[2], single, INFORMATIVE),
         (Scenario::Submits, SUBMIT_LOAD, batches, JUDGED),
+        (Scenario::Shared, CONSUMER_LOAD, programs(&[SHARED, OWN], []), TAIL),
         (Scenario::Pop, CONSUMER_LOAD, beside_java(&[POP, RMQ_POP]), JUDGED),
+        (Scenario::PopWaiting, WAITING_LOAD, programs(&[POP, ALONE], []), JUDGED),
     ];
     let comparison = |(scenario, load, clients, effort): (_, Load, Vec<_>, _)| {
         Comparison::new(Part::Network(scenario), load, clients, effort)
@@ -89,11 +107,20 @@ pub(crate) fn text(all: &[Rounds]) -> String {
     let sends = all.iter().filter(|rounds| rounds.part == Part::Network(Scenario::Sends));
     let latencies = [metric::RATE, metric::P50, metric::P99];
     let sends = clients(sends, &latencies, &[]);
+    let beside_java = [("java", metric::RATE), ("java", metric::PEAK_MEMORY)];
+    let whole = |scenario| part(all, Part::Network(scenario), &process, &beside_java);
+    let waiting = [Scenario::Waiting, Scenario::PopWaiting].map(Part::Network);
+    let waiting = all.iter().filter(|rounds| waiting.contains(&rounds.part));
+    let waiting = clients(waiting, &process, &[(ALONE, metric::RATE)]);
+    let shared = part(all, Part::Network(Scenario::Shared), &latencies, &[(OWN, metric::P99)]);
     sections([
-        ("A backlog at 10 ms", noted(BACKLOG, table(Scenario::Backlog, &process, "java"))),
+        ("Summary", noted(SUMMARY, headlines(all))),
+        ("A backlog at 10 ms", noted(BACKLOG, whole(Scenario::Backlog))),
         ("A backlog at 2 ms", table(Scenario::Near, &rates, "java")),
         ("Old messages at 10 ms", noted(OLD, table(Scenario::Old, &rates, "java"))),
-        ("POP at 10 ms", noted(POP_NOTE, table(Scenario::Pop, &process, "java"))),
+        ("POP at 10 ms", noted(POP_NOTE, whole(Scenario::Pop))),
+        ("Handlers that wait, at 10 ms", noted(WAITING, waiting)),
+        ("Sends beside a backlog at 10 ms", noted(SHARED_NOTE, shared)),
         ("A tag filter at 10 ms", noted(FILTERED, table(Scenario::Filtered, &rates, "java"))),
         ("Java's best settings at 10 ms", noted(TUNED_JAVA, table(Scenario::TunedJava, &rates, JAVA_TUNED))),
         ("A tuned broker at 10 ms", noted(TUNED_BROKER, table(Scenario::TunedBroker, &rates, JAVA_TUNED))),
@@ -102,28 +129,43 @@ pub(crate) fn text(all: &[Rounds]) -> String {
     ])
 }
 
+fn headlines(all: &[Rounds]) -> String {
+    let ratios = [
+        (Scenario::Backlog, GROUP, "java", metric::RATE),
+        (Scenario::Pop, POP, "java", metric::RATE),
+        (Scenario::Waiting, GROUP, ALONE, metric::RATE),
+        (Scenario::PopWaiting, POP, ALONE, metric::RATE),
+        (Scenario::Shared, SHARED, OWN, metric::P99),
+        (Scenario::Backlog, GROUP, "java", metric::PEAK_MEMORY),
+    ];
+    summary(all, &ratios.map(|(scenario, client, to, metric)| (Part::Network(scenario), client, to, metric)))
+}
+
 pub(crate) fn targets(all: &[Rounds]) -> Vec<PerformanceTarget> {
     let (rate, memory) = (metric::RATE, metric::PEAK_MEMORY);
     let rows = [
-        (Scenario::Backlog, "backlog", &[GROUP, PULL, RMQ_GROUP, RMQ_PULL][..], rate, 6.0, 14.0),
-        (Scenario::Old, "old messages", &[GROUP, PULL], rate, 6.0, 14.0),
-        (Scenario::Near, "backlog", &[GROUP, PULL], rate, 2.5, 5.0),
-        (Scenario::Pop, "backlog", &[POP, RMQ_POP], rate, 1.0, 2.5),
-        (Scenario::Backlog, "backlog", &[GROUP, PULL], memory, 0.05, 0.05),
-        (Scenario::Pop, "backlog", &[POP], memory, 0.05, 0.05),
+        (Scenario::Backlog, "backlog", &[GROUP][..], "java", rate, (8.0, 14.0)),
+        (Scenario::Backlog, "backlog", &[PULL, RMQ_GROUP, RMQ_PULL], "java", rate, (6.0, 14.0)),
+        (Scenario::Old, "old messages", &[GROUP, PULL], "java", rate, (6.0, 14.0)),
+        (Scenario::Near, "backlog", &[GROUP, PULL], "java", rate, (2.5, 5.0)),
+        (Scenario::Pop, "backlog", &[POP], "java", rate, (2.5, 3.5)),
+        (Scenario::Pop, "backlog", &[RMQ_POP], "java", rate, (1.0, 2.5)),
+        (Scenario::Waiting, "handlers that wait", &[GROUP, PULL], ALONE, rate, (0.9, 0.98)),
+        (Scenario::PopWaiting, "handlers that wait", &[POP], ALONE, rate, (0.9, 0.98)),
+        (Scenario::Shared, "sends beside a backlog", &[SHARED], OWN, metric::P99, (1.5, 1.1)),
+        (Scenario::Backlog, "backlog", &[GROUP, PULL], "java", memory, MEMORY_BOUNDS),
+        (Scenario::Pop, "backlog", &[POP], "java", memory, MEMORY_BOUNDS),
+        (Scenario::Submits, "automatic batches", &[SUBMITTING], JAVA_BATCHES, rate, (1.0, 1.5)),
     ];
-    let targets = rows.into_iter().flat_map(|(scenario, name, clients, metric, must, goal)| {
-        let rounds = find(all, Part::Network(scenario), CONSUMER_LOAD);
+    let targets = rows.into_iter().flat_map(|(scenario, name, clients, to, metric, (must, goal))| {
+        let rounds = all.iter().find(|rounds| rounds.part == Part::Network(scenario));
         clients.iter().map(move |client| {
             let figure =
-                format!("{client}, {name} at {:?}: {} ÷ java", scenario.round_trip(), metric.heading);
-            (figure, must, goal, rounds.and_then(|rounds| rounds.ratio(client, "java", metric)))
+                format!("{client}, {name} at {:?}: {} ÷ {to}", scenario.round_trip(), metric.heading);
+            (figure, must, goal, rounds.and_then(|rounds| rounds.ratio(client, to, metric)))
         })
     });
-    let submits = find(all, Part::Network(Scenario::Submits), SUBMIT_LOAD);
-    let submits = submits.and_then(|rounds| rounds.ratio(SUBMITTING, JAVA_BATCHES, rate));
-    let submit = (format!("{SUBMITTING} at 10ms: {} ÷ {JAVA_BATCHES}", rate.heading), 1.0, 1.5, submits);
-    targets.chain([submit]).map(PerformanceTarget::new).collect()
+    targets.map(PerformanceTarget::new).collect()
 }
 
 const GROUP: &str = "group-consumer";
@@ -133,10 +175,15 @@ const RMQ_GROUP: &str = "rmq-group";
 const RMQ_PULL: &str = "rmq-pull";
 const RMQ_POP: &str = "rmq-pop";
 const SUBMITTING: &str = "submitting-producer";
+const ALONE: &str = "handlers-alone";
+const SHARED: &str = "shared-client";
+const OWN: &str = "own-client";
 const JAVA_TUNED: &str = "java-tuned";
 /// Rounds and milliseconds of each run if a target depends on it.
 const JUDGED: (usize, u64) = (3, 1_500);
 const INFORMATIVE: (usize, u64) = (3, 700);
+/// A p99 needs thousands of times in each run, and many rounds, because one pause of the broker can decide it.
+const TAIL: (usize, u64) = (7, 2_500);
 
 const BACKLOG: &str = "Times in headings are round trips. Consumers have default settings, and read 4 queues with handlers that yield once; a request is a message. \
 `group-one-pull` has `max_pulls_per_queue(1)`. The broker's CPU time is that of its whole process. It includes the work of an idle broker, which weighs more at a low rate.";
@@ -147,3 +194,30 @@ const FILTERED: &str = "One message in four has the tag. Only those are counted.
 const TUNED_JAVA: &str = "`java-tuned` asks for 1,024 messages per pull, passes 32 to each call of its listener, and buffers 8,192 per queue. \
 The broker has default settings, and still responds with 32.";
 const TUNED_BROKER: &str = "The same clients at a broker that allows 1,024 messages and 4 MiB per response.";
+const SUMMARY: &str = "At a round trip of 10 ms. The consumers beside `java` have handlers that yield once, and those beside `handlers-alone` have handlers that wait 10 ms. \
+The p99 is that of small sends beside a backlog.";
+const WAITING: &str = "Each handler waits 10 ms, and 256 run at a time. `handlers-alone` calls the same handlers without a consumer, so its rate is the most that they allow.";
+const SHARED_NOTE: &str = "A process sends 1,000 messages of 100 bytes per second while its `GroupConsumer` reads the backlog. The times are those of the sends, and the rate is that of the backlog. \
+In `shared-client` both use one `Client`, and in `own-client` the producer has a second one.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Measurement, plan::shorten, targets::table};
+
+    #[test]
+    fn a_quick_run_measures_every_target() {
+        let mut comparisons = plan(&Foreign::none());
+        shorten(&mut comparisons);
+        let run =
+            Measurement { requests: 1, wall_ns: 1, p99_ns: 1, peak_rss_bytes: 1, ..Measurement::default() };
+        let all =
+            Vec::from_iter(comparisons.into_iter().map(|Comparison { part, load, clients, .. }| {
+                let java = ["java", JAVA_BATCHES].map(str::to_owned);
+                let clients = Vec::from_iter(clients.into_iter().map(|client| client.name).chain(java));
+                Rounds { part, load, measurements: vec![vec![Some(run.clone()); clients.len()]], clients }
+            }));
+        let targets = table(&targets(&all));
+        assert!(!targets.contains("not measured"), "{targets}");
+    }
+}

@@ -5,7 +5,7 @@ use crate::{
     clients::offsets,
     comparison::{ComparedClient, Comparison, Part},
     foreign::{Foreign, JAVA_BATCHES, JAVA_POP},
-    network::{self, Scenario},
+    network,
     program::ClientProgram,
     server::MAX_CONNECTIONS,
     suite::Section,
@@ -35,12 +35,7 @@ pub(crate) fn shorten(comparisons: &mut Vec<Comparison>) {
         Part::Transports => LOADS.contains(&comparison.load),
         Part::Batches => comparison.load == SUBMIT_LOAD,
         Part::HalfLoad | Part::Compression | Part::EmbeddedBroker => false,
-        Part::Network(scenario) => {
-            matches!(
-                scenario,
-                Scenario::Backlog | Scenario::Near | Scenario::Old | Scenario::Submits | Scenario::Pop
-            )
-        }
+        Part::Network(scenario) => scenario.has_targets(),
         _ => true,
     });
     for comparison in comparisons {

@@ -131,7 +131,7 @@ pub(crate) fn noted(note: &str, table: String) -> String {
 }
 
 /// The ratio of a client to another under each load of a part, beside the figures that it is taken from.
-fn summary<'a>(
+pub(crate) fn summary<'a>(
     all: impl IntoIterator<Item = &'a Rounds> + Clone,
     ratios: &[(Part, &str, &str, Metric)],
 ) -> String {

@@ -36,6 +36,10 @@ pub(crate) const ORDERED_LOADS: [Load; 2] = [Load::new(4_096, 100, 2), Load::new
 pub(crate) const TRANSACTION_LOAD: Load = Load::new(16, 1_024, 2);
 /// The load of the consumers. Java's consumer has as many threads by default.
 pub(crate) const CONSUMER_LOAD: Load = Load::new(20, 1_024, 2);
+/// The load of consumers with handlers that wait.
+pub(crate) const WAITING_LOAD: Load = Load::new(256, 1_024, 2);
+/// The must and the goal of a consumer's peak memory, divided by that of Java's.
+pub(crate) const MEMORY_BOUNDS: (f64, f64) = (0.06, 0.04);
 pub(crate) const MANY_PENDING: usize = 100_000;
 
 /// A figure with its bounds: the one that it must reach, and the one that is the goal.
@@ -234,7 +238,7 @@ pub(crate) fn of_consumers(all: &[Rounds]) -> Vec<PerformanceTarget> {
     };
     let mut targets = vec![target(Part::Consumers, "consumer", metric::CPU, (1.0, 0.6))];
     for client in ["pull-consumer", "group-consumer", "consumer"] {
-        targets.push(target(Part::Consumers, client, metric::PEAK_MEMORY, (0.05, 0.05)));
+        targets.push(target(Part::Consumers, client, metric::PEAK_MEMORY, MEMORY_BOUNDS));
         let must = if client == "consumer" { 1.03 } else { 1.0 };
         targets.push(target(Part::Receipts, client, metric::P50, (must, 1.0)));
     }

@@ -50,6 +50,9 @@ pub struct ClientOptions {
     /// The tag that consumers subscribe to. By default they receive all messages.
     #[arg(long)]
     pub tag: Option<String>,
+    /// Milliseconds that each handler of our consumers waits. By default it yields once.
+    #[arg(long)]
+    pub handler_ms: Option<u64>,
     /// The process of the broker, if its processor time is to be measured.
     #[arg(long)]
     pub broker_process: Option<u32>,

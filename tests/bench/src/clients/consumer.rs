@@ -8,16 +8,17 @@ use std::{
         Mutex,
         atomic::{AtomicU64, Ordering},
     },
-    time::SystemTimeError,
+    time::{Duration, SystemTimeError},
 };
 
-use rocketmq_bench_client::{announce_first_response, measure};
+use rocketmq_bench_client::{LoadCaller, announce_first_response, measure};
 use rocketmq_client::{
     Client, ConsumerReport, MessageFilter, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
 };
 use tokio::{
     sync::Notify,
     task::{JoinHandle, yield_now},
+    time::sleep,
 };
 
 use super::Kind;
@@ -29,15 +30,26 @@ use crate::{
 
 /// Measures a consumer of a new group, from its first message on.
 pub(super) async fn run(kind: Kind, options: &ClientOptions) -> Result<Measurement> {
+    run_in(&new_client(options)?, kind, options, || ()).await
+}
+
+/// The same in a given client. Calls `on_period` when the warm-up begins, and when the measured part does.
+pub(super) async fn run_in(
+    client: &Client,
+    kind: Kind,
+    options: &ClientOptions,
+    mut on_period: impl FnMut(),
+) -> Result<Measurement> {
     // The handlers use it until the process ends.
     let receipts = &*Box::leak(Box::new(Receipts { start_us: messages::now_us()?, ..Receipts::default() }));
-    let mut running = start(kind, options, receipts)?;
+    let mut running = start(client, kind, options, receipts)?;
     tokio::select! {
         ended = &mut running => return Err(format!("the consumer has ended: {ended:?}").into()),
         () = receipts.first.notified() => announce_first_response(),
     }
     let (count, mut times) = (|| receipts.count.load(Ordering::Relaxed), Vec::new());
     let measurement = measure(options, None, count, |time| {
+        on_period();
         messages::wait_while_backlog_lasts(options, time, count);
         times = mem::take(&mut *receipts.times.lock().expect("no handler panics"));
     })?;
@@ -47,23 +59,28 @@ pub(super) async fn run(kind: Kind, options: &ClientOptions) -> Result<Measureme
     Ok(measurement.with_times(times))
 }
 
+pub(super) fn new_client(options: &ClientOptions) -> Result<Client> {
+    Ok(Client::builder().namesrv(&options.server.to_string()).build()?)
+}
+
 /// The name of a group that is new.
 pub(super) fn new_group() -> String {
     format!("bench-consumers-{}", process::id())
 }
 
 fn start(
+    client: &Client,
     kind: Kind,
     options: &ClientOptions,
     receipts: &'static Receipts,
 ) -> Result<JoinHandle<Result<ConsumerReport, ReceiveError>>> {
-    let client = Client::builder().namesrv(&options.server.to_string()).build()?;
     let topic =
         if options.rate.is_some() { options.timed_topic.as_deref().unwrap_or(TIMED_TOPIC) } else { TOPIC };
     let filter = options.tag.as_deref().map_or(MessageFilter::All, |tag| MessageFilter::tags([tag]));
     let handlers = NonZeroUsize::try_from(options.load.in_flight)?;
+    let work = Work::of(options);
     let process = move |message: ReceivedMessage| async move {
-        yield_now().await;
+        work.perform().await;
         receipts.add(message.body())
     };
     Ok(match kind {
@@ -84,6 +101,34 @@ fn start(
             tokio::spawn(async move { member.run(handlers, process).await })
         }
     })
+}
+
+/// What a handler awaits.
+#[derive(Clone, Copy)]
+pub(super) enum Work {
+    Yield,
+    Wait(Duration),
+}
+
+impl Work {
+    pub(super) fn of(options: &ClientOptions) -> Self {
+        options.handler_ms.map_or(Self::Yield, |millis| Self::Wait(Duration::from_millis(millis)))
+    }
+
+    async fn perform(self) {
+        match self {
+            Self::Yield => yield_now().await,
+            // In a box, so that the timer does not enlarge the future of a handler that only yields.
+            Self::Wait(time) => Box::pin(sleep(time)).await,
+        }
+    }
+}
+
+impl LoadCaller for Work {
+    async fn call(&mut self) -> Result<()> {
+        self.perform().await;
+        Ok(())
+    }
 }
 
 /// The handled messages, and the times from send to receipt of those that have the time when they were sent.

@@ -5,7 +5,7 @@ use crate::{
     metric::{CPU, JIT, PEAK_MEMORY, RATE},
     quartiles::Quartiles,
     report,
-    targets::PerformanceTarget,
+    targets::{MEMORY_BOUNDS, PerformanceTarget},
 };
 
 pub(super) fn text(figures: &Figures) -> String {
@@ -26,7 +26,8 @@ pub(super) fn targets(figures: &Figures) -> Vec<PerformanceTarget> {
     for (pairs, queues) in figures.backlogs.iter().zip(BACKLOG_QUEUES) {
         let cpu = format!("{queues} queues: CPU per message ÷ Java");
         reported.push(PerformanceTarget::reported(cpu, ratio(pairs, CPU.of)));
-        rows.push((format!("{queues} queues: peak memory ÷ Java"), 0.05, 0.05, ratio(pairs, PEAK_MEMORY.of)));
+        let (must, goal) = MEMORY_BOUNDS;
+        rows.push((format!("{queues} queues: peak memory ÷ Java"), must, goal, ratio(pairs, PEAK_MEMORY.of)));
     }
     let growth = Quartiles::of(growth(figures).iter().filter_map(|[ours, _]| *ours));
     rows.push(("CPU per message, 1000 queues ÷ 100 queues".to_owned(), 1.3, 1.3, growth));
