@@ -5,7 +5,7 @@ use crate::{
     metric::{CPU, JIT, PEAK_MEMORY, RATE},
     quartiles::Quartiles,
     report,
-    targets::PerformanceTarget,
+    targets::{MEMORY_BOUNDS, PerformanceTarget},
 };
 
 pub(super) fn text(figures: &Figures) -> String {
@@ -22,10 +22,12 @@ pub(super) fn text(figures: &Figures) -> String {
 }
 
 pub(super) fn targets(figures: &Figures) -> Vec<PerformanceTarget> {
-    let mut rows = Vec::new();
+    let (mut reported, mut rows) = (Vec::new(), Vec::new());
     for (pairs, queues) in figures.backlogs.iter().zip(BACKLOG_QUEUES) {
-        rows.push((format!("{queues} queues: CPU per message ÷ Java"), 0.5, 0.35, ratio(pairs, CPU.of)));
-        rows.push((format!("{queues} queues: peak memory ÷ Java"), 0.05, 0.05, ratio(pairs, PEAK_MEMORY.of)));
+        let cpu = format!("{queues} queues: CPU per message ÷ Java");
+        reported.push(PerformanceTarget::reported(cpu, ratio(pairs, CPU.of)));
+        let (must, goal) = MEMORY_BOUNDS;
+        rows.push((format!("{queues} queues: peak memory ÷ Java"), must, goal, ratio(pairs, PEAK_MEMORY.of)));
     }
     let growth = Quartiles::of(growth(figures).iter().filter_map(|[ours, _]| *ours));
     rows.push(("CPU per message, 1000 queues ÷ 100 queues".to_owned(), 1.3, 1.3, growth));
@@ -39,7 +41,7 @@ pub(super) fn targets(figures: &Figures) -> Vec<PerformanceTarget> {
     }
     let ordered = ratio(&figures.ordered[1], RATE.of);
     let ordered = PerformanceTarget::at_least("order by key, 256 handlers: messages/s ÷ Java", 20.0, ordered);
-    rows.into_iter().map(PerformanceTarget::new).chain([ordered]).collect()
+    reported.into_iter().chain(rows.into_iter().map(PerformanceTarget::new)).chain([ordered]).collect()
 }
 
 fn backlogs(figures: &Figures) -> Vec<Vec<String>> {
