@@ -56,6 +56,9 @@ pub struct TransportConfig {
     /// How long [handling](crate::PeerRequestHandler) a request of a peer may take. Default 60 s.
     pub peer_request_timeout: Duration,
     /// The largest frame written or read, including its length word. Default and maximum 16 MiB, the limit of brokers (`NettyDecoder`).
+    ///
+    /// Brokers do not limit the frames that they write. So at the maximum, [bulk connections](crate::Transport::bulk) read frames of up to
+    /// 160 MiB. A lower limit applies to them, too.
     pub max_frame_bytes: usize,
     /// The largest header written or read. Default 1 MiB, maximum 16 MiB - 1, since its length has 24 bits.
     pub max_header_bytes: usize,
@@ -84,6 +87,7 @@ pub struct TransportConfig {
     /// How long a retired connection may take to finish its requests. It is closed after that, and the remaining requests fail. Default 120 s.
     pub max_drain: Duration,
     /// How long a connection may be unused before it is replaced. Brokers close unused connections after 120 s. Default 100 s.
+    /// For [bulk connections](crate::Transport::bulk) it is at most 45 s.
     pub max_idle: Duration,
     /// How long a peer may have neither connections nor requests before all its state is released, including the pause after failed dials.
     /// Default 5 min.
@@ -140,8 +144,23 @@ impl Default for TransportConfig {
 }
 
 impl TransportConfig {
+    /// The limits of frames that are written. No broker accepts a longer one, even on a bulk connection.
     pub(crate) const fn frame_limits(&self) -> FrameLimits {
+        let max_frame_bytes =
+            if self.max_frame_bytes < MAX_FRAME_BYTES { self.max_frame_bytes } else { MAX_FRAME_BYTES };
+        FrameLimits { max_frame_bytes, max_header_bytes: self.max_header_bytes }
+    }
+
+    /// The limits of frames that are read.
+    pub(crate) const fn read_limits(&self) -> FrameLimits {
         FrameLimits { max_frame_bytes: self.max_frame_bytes, max_header_bytes: self.max_header_bytes }
+    }
+
+    /// The settings of the bulk connections of a transport that has these settings.
+    pub(crate) fn for_bulk(&self) -> Self {
+        let is_lowered = self.max_frame_bytes < MAX_FRAME_BYTES;
+        let max_frame_bytes = if is_lowered { self.max_frame_bytes } else { MAX_BULK_FRAME_BYTES };
+        Self { max_frame_bytes, max_idle: self.max_idle.min(MAX_BULK_IDLE), ..self.clone() }
     }
 
     pub(crate) const fn limits(&self) -> Limits {
@@ -273,6 +292,10 @@ impl ConfigError {
 
 /// The limit of brokers (`com.rocketmq.remoting.frameMaxLength`), including the length word.
 const MAX_FRAME_BYTES: usize = 16 << 20;
+/// A response to a POP has up to 32 messages, each of up to 4 MiB by default. The first bytes of TLS or HTTP still announce a longer frame.
+const MAX_BULK_FRAME_BYTES: usize = 160 << 20;
+/// No heartbeat keeps a bulk connection in use, and load balancers forget an idle connection after as little as 50 s.
+const MAX_BULK_IDLE: Duration = Duration::from_secs(45);
 /// The header's length has 24 bits.
 const MAX_HEADER_BYTES: usize = (1 << 24) - 1;
 /// An opaque has 32 bits.

@@ -77,7 +77,8 @@ pub struct Written {
     pub opaque: Opaque,
 }
 
-/// Requests and responses with any number of peers, each over one connection at a time.
+/// Requests and responses with any number of peers, each over one connection at a time. Requests with long responses can have a
+/// second connection: see [`bulk`](Self::bulk).
 ///
 /// Cheap to clone. Connections are opened by the first request that needs them. Dropping the last handle closes them and ends every
 /// task. A transport must be used within a tokio runtime with time and I/O enabled.
@@ -110,7 +111,10 @@ pub struct Written {
 /// ```
 #[derive(Clone)]
 pub struct Transport {
+    /// The channels that carry the requests of this handle.
     pub(crate) channels: Arc<Channels>,
+    /// The ordinary channels and the bulk ones. They share the limit of the client, the tasks, the numbering of connections and the close.
+    all: [Arc<Channels>; 2],
 }
 
 impl Transport {
@@ -126,6 +130,30 @@ impl Transport {
     /// Creates a builder, for a connector, a signer, a handler or a runtime.
     pub fn builder(config: TransportConfig) -> TransportBuilder {
         TransportBuilder { config, connector: None, signer: None, handler: None, runtime: None }
+    }
+
+    /// Returns a handle whose requests use a second connection to each peer, so that no other response waits behind their long ones.
+    ///
+    /// A bulk connection is opened by the first request that needs it, with the same connector, signer and runtime. It has its own pause after
+    /// failed dials and its own limits per peer, and shares [`client_limit`](TransportConfig::client_limit). It reads
+    /// [longer frames](TransportConfig::max_frame_bytes). A peer does not connect it with what was registered on the ordinary connection.
+    ///
+    /// [`usage`](Self::usage), [`in_flight`](Self::in_flight) and [`close`](Self::close) of either handle cover both kinds of connections. The
+    /// methods that take a peer refer to the connection of their handle. All bulk handles of a transport share their connections.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # async fn doc(transport: rocketmq_transport::Transport, pull: rocketmq_transport::Request<'_>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let pulls = transport.bulk();
+    /// let messages = pulls.call(&"127.0.0.1:10911".parse()?, pull, std::time::Duration::from_secs(30)).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn bulk(&self) -> Self {
+        let [_, bulk] = &self.all;
+        Self { channels: Arc::clone(bulk), all: self.all.clone() }
     }
 
     /// Sends `request` to `peer` and waits for its response.
@@ -311,7 +339,8 @@ impl Transport {
     /// The current usage, per level and peer.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        self.channels.usage()
+        let [ordinary, bulk] = &self.all;
+        ordinary.usage().with_bulk(bulk.usage())
     }
 
     /// A snapshot of up to `max` requests in flight and tombstones. Each is as it was when its connection was visited; no lock is held
@@ -319,7 +348,7 @@ impl Transport {
     #[must_use]
     pub fn in_flight(&self, max: usize) -> InFlight {
         let mut in_flight = InFlight::default();
-        for channel in self.channels.list() {
+        for channel in self.all.iter().flat_map(|channels| channels.list()) {
             channel.add_in_flight(&mut in_flight, max);
         }
         in_flight
@@ -336,7 +365,7 @@ impl Transport {
     ///
     /// If the future is dropped, the close continues without a bound. Call it again to wait for its end.
     pub async fn close(&self, bound: Duration) -> CloseReport {
-        close(&self.channels, RequestDeadline::after(bound).at()).await
+        close(&self.all, RequestDeadline::after(bound).at()).await
     }
 }
 
@@ -408,6 +437,9 @@ impl TransportBuilder {
             tasks: Tasks::new(self.runtime.or_else(|| Handle::try_current().ok())),
             metrics: Metrics::new(),
         };
-        Ok(Transport { channels: Arc::new(Channels::new(deps, budget)) })
+        let bulk_deps = ChannelDeps { config: Arc::new(deps.config.for_bulk()), ..deps.clone() };
+        let bulk = Arc::new(Channels::new(bulk_deps, budget.clone()));
+        let channels = Arc::new(Channels::new(deps, budget));
+        Ok(Transport { all: [Arc::clone(&channels), bulk], channels })
     }
 }

@@ -38,7 +38,7 @@ pub(super) enum ReadEnd {
 
 impl Reader {
     pub(super) fn new(shared: Arc<ConnectionShared>, io: ReadHalf, inbound: Inbound) -> Self {
-        let limits = shared.config.frame_limits();
+        let limits = shared.config.read_limits();
         Self {
             shared,
             io,

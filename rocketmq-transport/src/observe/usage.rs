@@ -1,5 +1,7 @@
 //! The usage of a transport.
 
+use std::collections::HashMap;
+
 use crate::{
     core::{budget::Used, pending::Counters},
     io::peer::Peer,
@@ -23,15 +25,29 @@ impl Usage {
     pub fn is_idle(&self) -> bool {
         self.client.is_idle() && self.peers.iter().all(PeerUsage::is_idle)
     }
+
+    /// Adds the usage of the bulk connections, so that each peer has one entry. The level of the client already covers them.
+    pub(crate) fn with_bulk(mut self, bulk: Self) -> Self {
+        self.forgotten.add(bulk.forgotten);
+        let mut bulk: HashMap<_, _> =
+            bulk.peers.into_iter().map(|usage| (usage.peer.clone(), usage)).collect();
+        for usage in &mut self.peers {
+            if let Some(of_bulk) = bulk.remove(&usage.peer) {
+                usage.add(&of_bulk);
+            }
+        }
+        self.peers.extend(bulk.into_values());
+        self
+    }
 }
 
-/// The usage of one peer.
+/// The usage of one peer, over its ordinary and its [bulk](crate::Transport::bulk) connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerUsage {
     /// The peer, as configured.
     pub peer: Peer,
-    /// Open connections: at most one accepts requests, and the others finish theirs.
+    /// Open connections: at most one of each kind accepts requests, and the others finish theirs.
     pub connections: usize,
     /// Data requests and long polls.
     pub used: Used,
@@ -66,6 +82,27 @@ impl PeerUsage {
         let Self { used, control, data, long_poll, pending, queued, tombstones, .. } = self;
         [used, control, data, long_poll].into_iter().all(Used::is_idle)
             && [pending, queued, tombstones] == [&0; 3]
+    }
+
+    #[expect(deprecated, reason = "the earlier name has the same count")]
+    fn add(&mut self, other: &Self) {
+        for (sum, used) in [
+            (&mut self.used, other.used),
+            (&mut self.control, other.control),
+            (&mut self.data, other.data),
+            (&mut self.long_poll, other.long_poll),
+        ] {
+            sum.requests += used.requests;
+            sum.bytes += used.bytes;
+        }
+        self.connections += other.connections;
+        self.pending += other.pending;
+        self.queued += other.queued;
+        self.tombstones += other.tombstones;
+        self.dropped_peer_requests += other.dropped_peer_requests;
+        self.peer_requests += other.peer_requests;
+        self.late += other.late;
+        self.unsolicited += other.unsolicited;
     }
 }
 

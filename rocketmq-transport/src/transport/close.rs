@@ -1,5 +1,7 @@
 //! The graceful close of a transport.
 
+use std::sync::Arc;
+
 use tokio::time::Instant;
 
 use super::channels::Channels;
@@ -20,11 +22,12 @@ pub struct CloseReport {
 }
 
 /// Closes all channels, and ends what is in flight at `bound`; [`Transport::close`](crate::Transport::close) documents it.
-pub(crate) async fn close(channels: &Channels, bound: Option<Instant>) -> CloseReport {
-    let ChannelDeps { closed, tasks, .. } = &channels.deps;
+pub(crate) async fn close(channels: &[Arc<Channels>; 2], bound: Option<Instant>) -> CloseReport {
+    // The ordinary and the bulk channels share both.
+    let ChannelDeps { closed, tasks, .. } = &channels[0].deps;
     // First, so that a channel which is not listed below opens nothing.
     closed.close();
-    let all = channels.list();
+    let all = Vec::from_iter(channels.iter().flat_map(|channels| channels.list()));
     let mut before = RequestCounts::default();
     for channel in &all {
         before.add(channel.counts());
