@@ -33,6 +33,7 @@ pub use self::{
     results::{OffsetResults, OffsetsError},
 };
 use crate::{
+    cluster::read_limits::Reader,
     core::ClientCore,
     message::{queue::MessageQueue, validate},
     protocol::{
@@ -73,6 +74,8 @@ use crate::{
 #[derive(Clone)]
 pub struct Offsets {
     client: Arc<ClientCore>,
+    /// The group whose consumers make the calls, if any. It has a limit of reads of its own.
+    group: Reader,
     limits: CallLimits,
     logging: Logging,
 }
@@ -95,7 +98,7 @@ impl Offsets {
             concurrency: DEFAULT_CONCURRENCY,
             read_from: Servers::Masters,
         };
-        Self { client, limits, logging: Logging::Each }
+        Self { client, group: None, limits, logging: Logging::Each }
     }
 
     /// For a caller that repeats its calls until they succeed.
@@ -112,6 +115,11 @@ impl Offsets {
     pub(crate) const fn with_replicas(mut self) -> Self {
         self.limits.read_from = Servers::MastersOrReplicas;
         self
+    }
+
+    /// Makes the calls for the consumers of `group`, so that they do not wait for the calls of other groups.
+    pub(crate) fn for_consumers_of(self, group: &Arc<str>) -> Self {
+        Self { group: Some(Arc::clone(group)), ..self }
     }
 
     /// A request without a response retires its connection only this much later. For a time limit that a healthy broker may miss.
@@ -287,7 +295,7 @@ impl Offsets {
     ) -> OffsetResults<T> {
         let name = operation.name();
         let queues: DistinctQueues = queues.into_iter().collect();
-        let outcomes = run(&self.client, self.limits, operation, queues).await;
+        let outcomes = run(&self.client, self.group.clone(), self.limits, operation, queues).await;
         let is_logged = |broker: &str| match self.logging {
             Logging::Each => true,
             Logging::Repeated => self.client.log.is_due(broker),

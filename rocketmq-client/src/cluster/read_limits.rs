@@ -14,7 +14,9 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::message::queue::MessageQueue;
 
-/// Limits the reads in flight at each broker, over all callers of a client. Cheap to clone.
+/// Limits the reads in flight at each broker. Cheap to clone.
+///
+/// The consumers of each group have limits of their own, as they would in a client of their own. All other callers of a client share one limit.
 ///
 /// At most one read of a queue is in flight. So a queue whose reads get no response uses one permit, and not all permits
 /// of its broker.
@@ -22,10 +24,13 @@ use crate::message::queue::MessageQueue;
 pub(crate) struct ReadLimits {
     max: NonZeroUsize,
     turns: Arc<AtomicUsize>,
-    brokers: Arc<Mutex<HashMap<Peer, Arc<BrokerReads>>>>,
+    brokers: Arc<Mutex<HashMap<(Peer, Reader), Arc<BrokerReads>>>>,
 }
 
-/// The reads at one broker.
+/// Whose limit a read counts toward: that of the consumers of a group, or with `None` that of all other callers.
+pub(crate) type Reader = Option<Arc<str>>;
+
+/// The reads of one [`Reader`] at one broker.
 #[derive(Debug)]
 struct BrokerReads {
     permits: Arc<Semaphore>,
@@ -40,6 +45,8 @@ struct BrokerReads {
 pub(crate) struct ReadPermit {
     _queue: ReadQueue,
     _permit: OwnedSemaphorePermit,
+    /// Keeps the limit of the permit from being forgotten.
+    _broker: Arc<BrokerReads>,
 }
 
 /// The exclusive right to read a queue.
@@ -56,12 +63,21 @@ impl ReadLimits {
     }
 
     /// Waits for a permit to read `queue` at `peer`. Permits are granted in the order of the calls. Cancel safe.
-    pub(crate) async fn acquire(&self, peer: &Peer, queue: &MessageQueue) -> ReadPermit {
-        let broker = self.broker(peer);
-        let queue = broker.lock(queue).await;
+    ///
+    /// The permit is one of `reader`. The queue is reserved among the requests of `owner`, which is the same unless requests of different
+    /// readers must not overlap.
+    pub(crate) async fn acquire(
+        &self,
+        peer: &Peer,
+        reader: &Reader,
+        owner: &Reader,
+        queue: &MessageQueue,
+    ) -> ReadPermit {
+        let queue = self.broker(peer, owner).lock(queue).await;
+        let broker = self.broker(peer, reader);
         let permit =
             Arc::clone(&broker.permits).acquire_owned().await.expect("the semaphore is never closed");
-        ReadPermit { _queue: queue, _permit: permit }
+        ReadPermit { _queue: queue, _permit: permit, _broker: broker }
     }
 
     /// A number that grows with each call, from which a call takes its starting point.
@@ -70,24 +86,26 @@ impl ReadLimits {
         self.turns.fetch_add(1, Relaxed)
     }
 
-    /// Whether a read of `queue` is in flight at `peer`.
-    pub(crate) fn is_read(&self, peer: &Peer, queue: &MessageQueue) -> bool {
-        lock(&self.brokers).get(peer).is_some_and(|broker| lock(&broker.queues).contains(queue))
+    /// Whether `reader` has a read of `queue` in flight at `peer`.
+    pub(crate) fn is_read(&self, peer: &Peer, reader: &Reader, queue: &MessageQueue) -> bool {
+        let key = (peer.clone(), reader.clone());
+        lock(&self.brokers).get(&key).is_some_and(|broker| lock(&broker.queues).contains(queue))
     }
 
-    fn broker(&self, peer: &Peer) -> Arc<BrokerReads> {
+    fn broker(&self, peer: &Peer, reader: &Reader) -> Arc<BrokerReads> {
+        let key = (peer.clone(), reader.clone());
         let mut brokers = lock(&self.brokers);
-        if let Some(broker) = brokers.get(peer) {
+        if let Some(broker) = brokers.get(&key) {
             return Arc::clone(broker);
         }
-        // Brokers that have moved are not kept.
+        // Brokers that have moved and groups that have ended are not kept.
         brokers.retain(|_, broker| Arc::strong_count(broker) > 1);
         let broker = Arc::new(BrokerReads {
             permits: Arc::new(Semaphore::new(self.max.get().min(Semaphore::MAX_PERMITS))),
             queues: Mutex::default(),
             ended: Notify::new(),
         });
-        brokers.insert(peer.clone(), Arc::clone(&broker));
+        brokers.insert(key, Arc::clone(&broker));
         broker
     }
 }

@@ -51,7 +51,7 @@ impl OffsetStore {
     pub(super) fn new(client: Arc<ClientCore>, group: Arc<str>, file: Option<Arc<OffsetFile>>) -> Self {
         let replicas = Arc::new(ReplicaCopies::new(&client, &group));
         Self {
-            offsets: Offsets::unlogged(Arc::clone(&client)).with_replicas(),
+            offsets: Offsets::unlogged(Arc::clone(&client)).with_replicas().for_consumers_of(&group),
             client,
             group,
             file,
@@ -143,7 +143,8 @@ impl OffsetStore {
     ///
     /// If the master is gone, a replica may have been elected, and have other messages before the offset.
     pub(super) async fn commit(&self, offsets: Vec<(MessageQueue, i64)>) -> OffsetResults<()> {
-        let results = Offsets::repeated(Arc::clone(&self.client)).commit(&self.group, offsets.clone()).await;
+        let calls = Offsets::repeated(Arc::clone(&self.client)).for_consumers_of(&self.group);
+        let results = calls.commit(&self.group, offsets.clone()).await;
         let confirmed = offsets.into_iter().zip(results.iter()).filter(|(_, (_, result))| result.is_ok());
         self.copy_to_replicas(confirmed.map(|(offset, _)| offset));
         results

@@ -23,7 +23,8 @@ use super::{
     read::{QueueOutcome, QueueReader},
 };
 use crate::{
-    address::AnnouncedAddress, core::ClientCore, message::queue::MessageQueue, runtime::tasks::joined,
+    address::AnnouncedAddress, cluster::read_limits::Reader, core::ClientCore, message::queue::MessageQueue,
+    runtime::tasks::joined,
 };
 
 /// The limits of one call.
@@ -53,6 +54,7 @@ pub(super) struct Outcomes {
 /// If the future is dropped, requests that were not started are withdrawn.
 pub(super) async fn run(
     client: &Arc<ClientCore>,
+    group: Reader,
     limits: CallLimits,
     operation: OffsetOperation,
     queues: DistinctQueues,
@@ -67,7 +69,8 @@ pub(super) async fn run(
     let brokers = find_brokers(&client.routes, &queues, servers, deadline, &mut outcomes).await;
     let route = began.elapsed();
     let (client, silence_grace) = (Arc::clone(client), limits.silence_grace);
-    let reader = QueueReader { client, operation, deadline, silence_grace, announced: OnceLock::new() };
+    let reader =
+        QueueReader { client, group, operation, deadline, silence_grace, announced: OnceLock::new() };
     let fan_out = Arc::new(FanOut { reader, queues, brokers: brokers.into_iter().map(Mutex::new).collect() });
     fan_out.run(limits.concurrency.get(), &mut outcomes).await;
     let not_started = || Err(OffsetError::DeadlineExpired(OffsetStage::NotStarted));
@@ -110,7 +113,7 @@ impl FanOut {
             let mut broker = broker.lock().unwrap_or_else(PoisonError::into_inner);
             let reads = &self.reader.client.reads;
             broker.arrange(turn.wrapping_mul(concurrency), |peer, index| {
-                reads.is_read(peer, &self.queues[index])
+                reads.is_read(peer, &self.reader.group, &self.queues[index])
             });
             for _ in 0..concurrency.min(broker.pending.len()) {
                 workers.spawn(Arc::clone(self).work(index, progress.clone()));

@@ -16,7 +16,7 @@ use crate::{
     address::AnnouncedAddress,
     cluster::{
         queue_offsets::QueueOffsets,
-        read_limits::ReadPermit,
+        read_limits::{ReadPermit, Reader},
         retry::{BrokerRetry, call_options},
     },
     core::ClientCore,
@@ -36,6 +36,8 @@ pub(super) type QueueOutcome = Result<Option<i64>, OffsetError>;
 #[derive(Debug)]
 pub(super) struct QueueReader {
     pub(super) client: Arc<ClientCore>,
+    /// Whose limit the requests count toward.
+    pub(super) group: Reader,
     pub(super) operation: OffsetOperation,
     pub(super) deadline: RequestDeadline,
     /// How long a missing response does not count as silence of the broker.
@@ -52,13 +54,16 @@ impl QueueReader {
     pub(super) async fn run(&self, peer: Peer, queue: &MessageQueue) -> QueueOutcome {
         let (routes, topic) = (&self.client.routes, queue.topic().into());
         let reserved = &self.operation.reserved_queue(queue);
+        let owner = &self.operation.reserved_among(&self.group);
         let mut retry = BrokerRetry::new(routes, &topic, queue.broker(), peer, self.deadline);
         if !self.operation.is_read() {
             // A repeated commit could replace a later one.
             retry = retry.at_most_once();
         }
         let request = |peer| async move {
-            match until(self.deadline.at(), self.client.reads.acquire(&peer, reserved)).await {
+            match until(self.deadline.at(), self.client.reads.acquire(&peer, &self.group, owner, reserved))
+                .await
+            {
                 Some(permit) => self.send(&peer, queue, permit).await.map(Ok),
                 None => Ok(Err(OffsetError::DeadlineExpired(OffsetStage::Queued))),
             }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     evidence::Evidence,
-    probe::{control, probe},
+    probe::{probe, probe_options},
     table::{Health, HealthTable, ProbeTarget},
 };
 use crate::{
@@ -237,7 +237,9 @@ impl HealthMonitor {
             boundary: None,
             broker: queue.broker().into(),
         };
-        operation::call(&self.0.transport, proxy, &request, Bytes::new(), control(deadline)).await.map(drop)
+        operation::call(&self.0.transport, proxy, &request, Bytes::new(), probe_options(deadline))
+            .await
+            .map(drop)
     }
 
     /// Waits for a late response of `broker`. `None` if none can come any more.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rocketmq_transport::{CallOptions, Class, Peer, RequestDeadline, Transport, TransportError};
+use rocketmq_transport::{Admission, CallOptions, Class, Peer, RequestDeadline, Transport, TransportError};
 
 use crate::protocol::operation::probe_request;
 
@@ -12,7 +12,7 @@ pub(crate) async fn probe(
     broker: &Peer,
     deadline: RequestDeadline,
 ) -> Result<(), TransportError> {
-    transport.call(broker, probe_request(), control(deadline)).await.map(drop)
+    transport.call(broker, probe_request(), probe_options(deadline)).await.map(drop)
 }
 
 /// Whether a message could be lost with the connection to `broker`: nothing was received for longer than [`MAX_SILENCE`], or the last
@@ -26,8 +26,16 @@ pub(crate) async fn check_connection(transport: &Transport, broker: &Peer, deadl
     transport.check_connection(broker, probe_request(), MAX_SILENCE, deadline).await;
 }
 
-/// The options of a request that does not wait behind messages.
+/// The options of a request that does not wait behind messages. It waits for its turn, since a client may have more groups than control
+/// requests at a time.
 pub(crate) fn control(deadline: RequestDeadline) -> CallOptions {
+    let mut options = probe_options(deadline);
+    options.admission = Admission::Wait;
+    options
+}
+
+/// The options of a probe. It does not wait for its turn, since that time would count against the broker.
+pub(super) fn probe_options(deadline: RequestDeadline) -> CallOptions {
     let mut options = CallOptions::from(deadline);
     options.class = Class::Control;
     options

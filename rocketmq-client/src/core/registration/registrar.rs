@@ -11,9 +11,7 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use rocketmq_transport::{
-    Admission, CallOptions, Code, Peer, PendingRequestOwner, RequestDeadline, Transport,
-};
+use rocketmq_transport::{CallOptions, Code, Peer, PendingRequestOwner, RequestDeadline, Transport};
 
 use super::{
     desired::{ClientGroup, Desired},
@@ -136,11 +134,9 @@ impl Registrar {
     }
 }
 
-/// The options of a request that begins now. It waits for its turn, since a client may have more groups than control requests at a time.
+/// The options of a request that begins now.
 fn options() -> CallOptions {
-    let mut options = control(RequestDeadline::after(REQUEST_TIMEOUT));
-    options.admission = Admission::Wait;
-    options
+    control(RequestDeadline::after(REQUEST_TIMEOUT))
 }
 
 /// The timeout of a request. Java clients use the same value (`mqClientApiTimeout`).
