@@ -121,12 +121,13 @@ impl ConsumerBuilder {
         let (client, common) = (&self.client, &self.common);
         let subscription = client.subscribe(common.subscription(self.order.sharing()))?;
         let context = HandlerContext::new(client, common);
+        let settler = Arc::new(self.settler(&context));
         let poller = Poller {
-            settler: Arc::new(self.settler(&context)),
+            closing: settler.closing.clone(),
+            settler,
             monitor: Monitor::consumer().topic(common.monitor_settings(client, None)),
             tasks: client.tasks.clone(),
             running: TaskTracker::new(),
-            closing: client.tasks.shutdown_token(),
             window: Arc::new(Window::new(LeaseBuffer::default(), common.limits, common.prefetch)),
             settings: Arc::new(PollSettings {
                 common: common.clone(),
@@ -185,6 +186,7 @@ impl ConsumerBuilder {
             group: Arc::clone(group),
             topic: Arc::clone(topic),
             timeout: self.ack_timeout,
+            closing: client.tasks.shutdown_token(),
             state: SettlerState {
                 attempts: AttemptLimit::new(self.max_attempts),
                 counters: Counters::default(),

@@ -116,7 +116,8 @@ impl Delivery {
 
     /// Acks the message without waiting for the broker, so that a loop does not take a round trip for each message.
     ///
-    /// The ack is sent and repeated as that of [`ack`](Self::ack). If it fails, a warning has the id of the message, which may be delivered
+    /// The ack is sent and repeated as that of [`ack`](Self::ack), and beyond its timeout while the message is invisible and the consumer is
+    /// open. If it fails, a warning has the id of the message, which may be delivered
     /// again. [`Consumer::shutdown`](crate::Consumer::shutdown) waits for these acks, and counts those that were
     /// [not confirmed](crate::ConsumerShutdownReport::unconfirmed_acks). [`Client::shutdown`](crate::Client::shutdown) waits for them, too.
     ///
@@ -279,7 +280,9 @@ impl BackgroundAck {
         let completed = async move {
             let Delivery { settler, lease, .. } = &self.delivery;
             let result = if queued.is_some() {
-                settler.complete_ack(&lease.record, &lease.record.outcome().0, self.deadline, queued).await
+                let handle = lease.record.outcome().0;
+                let result = settler.complete_ack(&lease.record, &handle, self.deadline, queued).await;
+                settler.repeat_ack(&lease.record, result).await
             } else {
                 settler.settle(lease, Outcome::Ack).await
             };

@@ -10,7 +10,7 @@ use std::{
 
 use rocketmq_transport::{Certainty, Excerpt, RequestDeadline, Transport};
 use tokio::time::{Instant, sleep};
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     ack_queues::{AckQueues, AckResult},
@@ -21,7 +21,10 @@ use super::{
 };
 use crate::{
     address::broker::BrokerAddress,
-    cluster::{retry::BrokerRetry, routes::Routes},
+    cluster::{
+        retry::{BrokerRetry, combined, retry_after},
+        routes::Routes,
+    },
     consumer::{
         error::SettleError,
         handler::{message_log::MessageLog, report::Counters},
@@ -50,6 +53,8 @@ pub(super) struct Settler {
     pub(super) group: Arc<str>,
     pub(super) topic: Arc<str>,
     pub(super) timeout: Duration,
+    /// Cancelled when the consumer closes.
+    pub(super) closing: CancellationToken,
     pub(super) state: SettlerState,
 }
 
@@ -290,6 +295,25 @@ impl Settler {
         Ok(())
     }
 
+    /// Repeats an ack that nobody awaits and that has ended with `result`, as long as its message is invisible and the consumer is open.
+    pub(super) async fn repeat_ack(
+        &self,
+        record: &LeasedRecord,
+        mut result: Result<(), SettleError>,
+    ) -> Result<(), SettleError> {
+        while let Err(error) = &result
+            && retry_after(error.error()).is_some()
+            && record.is_valid(Instant::now() + ACK_PAUSE)
+            && self.closing.run_until_cancelled(sleep(ACK_PAUSE)).await.is_some()
+        {
+            let earlier = error.certainty();
+            result = self.ack(record, &record.outcome().0).await.map_err(|error| {
+                SettleError::new(error.error().clone(), combined(earlier, error.certainty()))
+            });
+        }
+        result
+    }
+
     /// Changes the invisible time, to [`MAX_INVISIBLE_TIME`] at most. A repeated request can cause one more delivery, which is also possible without it.
     async fn change(
         &self,
@@ -339,6 +363,8 @@ fn settle_error(failure: &PeerFailure) -> SettleError {
 const MAX_COUNTED: usize = 1_024;
 /// How long the copy of a message from a batch record is repeated in the background: longer than the restart of a broker.
 const MAX_COPY_TIME: Duration = Duration::from_secs(180);
+/// The pause before an ack in the background gets another timeout.
+const ACK_PAUSE: Duration = Duration::from_millis(500);
 const COPY_PAUSE: Duration = Duration::from_secs(2);
 /// The invisible time of messages that are released.
 const RELEASE_AFTER: Duration = Duration::from_millis(1);
