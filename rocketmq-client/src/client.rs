@@ -19,7 +19,8 @@ use crate::{
 
 /// A client of one cluster. It makes producers, consumers, and the handles for offsets and administration.
 ///
-/// They share one connection to each broker, the routes and the heartbeats, so a process usually has one client. A program that only sends
+/// They share the connections, the routes and the heartbeats, so a process usually has one client. Consumers receive their messages on a
+/// second connection to each broker, so that no other response waits behind a backlog. A program that only sends
 /// can use [`Producer::builder`](crate::Producer::builder), which creates one for its producer.
 ///
 /// A handle is cheap to clone. Producers and consumers keep their client alive; the drop of the last of all these
@@ -328,7 +329,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the maximum number of offset reads in flight at each broker, over all calls of the client. Default 8.
+    /// Sets the maximum number of offset reads in flight at each broker, over all calls of [`Offsets`]. The consumers of each group have
+    /// the same number for themselves. Default 8.
     pub const fn max_reads_per_broker(mut self, max: NonZeroUsize) -> Self {
         self.0.max_reads_per_broker = max;
         self

@@ -53,6 +53,9 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct ClientCore {
     pub(crate) transport: Transport,
+    /// The same transport with a second connection to each broker, for requests whose responses have messages. So receipts, locks and
+    /// heartbeats never wait behind a backlog.
+    pub(crate) bulk: Transport,
     pub(crate) config: TransportConfig,
     pub(crate) routes: Routes,
     pub(crate) brokers: HealthMonitor,
@@ -110,6 +113,7 @@ impl ClientCore {
         let registration =
             Arc::new(Registration::new(registrar, subscriptions, brokers.clone(), tasks.clone()));
         Ok(Self {
+            bulk: transport.bulk(),
             transport,
             config,
             brokers,

@@ -62,6 +62,7 @@ mod resets;
 mod restarted;
 mod rmq;
 mod rmq_input;
+mod roles;
 mod round_trip;
 mod setup;
 mod starts;

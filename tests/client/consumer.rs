@@ -132,7 +132,7 @@ async fn an_application_that_keeps_its_messages_blocks_no_ack_and_no_send_of_its
     cluster.send(["another".into()]).await;
     assert_eq!(receive(&busy).await.body(), "another");
     let usage = cluster.client.usage();
-    assert!(usage.peers.iter().all(|peer| peer.connections <= 1), "{usage:?}");
+    assert!(usage.peers.iter().all(|peer| peer.connections <= 2), "{usage:?}");
 }
 
 #[tokio::test]

@@ -108,7 +108,7 @@ async fn a_full_window_of_batches_that_nobody_reads_blocks_no_ack_heartbeat_or_s
     let heartbeats = cluster.broker.count(HEARTBEAT);
     sleep(31 * SECOND).await;
     assert_eq!(cluster.broker.count(HEARTBEAT), heartbeats + 1);
-    assert_eq!(cluster.broker.connections(), (1, 0));
+    assert_eq!(cluster.broker.connections(), (2, 0));
 
     let requests = cluster.broker.seen(POP);
     let requests =
@@ -280,7 +280,7 @@ async fn the_drop_of_the_last_handle_returns_buffered_messages() {
     drop((consumer, client));
     // The broker ends the connection when it gives up the request that it holds.
     sleep(15 * SECOND).await;
-    assert_eq!((broker.count(CHANGE_TIME), broker.connections()), (4, (1, 1)));
+    assert_eq!((broker.count(CHANGE_TIME), broker.connections()), (4, (2, 2)));
 }
 
 #[tokio::test(start_paused = true)]

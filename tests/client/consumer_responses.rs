@@ -49,7 +49,7 @@ async fn a_consumer_of_long_messages_requests_no_more_than_fit_into_a_frame() {
     for _ in 0..100 {
         receive(&consumer).await.ack().await.unwrap();
     }
-    assert_eq!(broker.connections(), (1, 0));
+    assert_eq!(broker.connections(), (2, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,7 +58,7 @@ async fn a_response_that_is_too_long_is_followed_by_a_request_for_fewer_messages
     for _ in 0..300 {
         receive(&consumer).await.ack().await.unwrap();
     }
-    assert_eq!(broker.connections(), (2, 1));
+    assert_eq!(broker.connections(), (3, 1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,7 +70,7 @@ async fn an_idle_consumer_logs_no_failure_although_brokers_respond_later_than_re
     });
     let consumer = cluster.builder().poll_time(15 * SECOND).build().unwrap();
     let delivery = timeout(300 * SECOND, consumer.receive()).await.unwrap().unwrap();
-    assert_eq!((delivery.queue_offset(), cluster.broker.connections()), (0, (1, 0)));
+    assert_eq!((delivery.queue_offset(), cluster.broker.connections()), (0, (2, 0)));
     let failures: Vec<_> = log.lines().into_iter().filter(|line| line.level <= Level::WARN).collect();
     assert!(failures.is_empty(), "{failures:?}");
 }
@@ -125,7 +125,7 @@ async fn acks_that_wait_behind_a_broker_that_does_not_read_complete_on_the_next_
     broker.cut();
     broker.thaw();
     assert!(acks.join_all().await.into_iter().all(|acked| acked.is_ok()));
-    assert_eq!(broker.connections(), (2, 1));
+    assert_eq!(broker.connections(), (3, 2));
 }
 
 #[tokio::test(start_paused = true)]

@@ -49,7 +49,7 @@ async fn the_limit_in_bytes_is_exceeded_by_one_response_of_each_queue_at_most() 
         let builder = order.of(cluster.member()).subscribe("refunds", MessageFilter::All);
         let consumer = started(builder.max_buffered_bytes(100 * 100)).await;
         sleep(20 * SECOND).await;
-        assert!((50..=100 + 3 * 32).contains(&pulled(&cluster)), "{order:?}: {}", pulled(&cluster));
+        assert!((32..=100 + 3 * 32).contains(&pulled(&cluster)), "{order:?}: {}", pulled(&cluster));
         assert_eq!(ack_all(&consumer).await.len(), 600);
     }
 }

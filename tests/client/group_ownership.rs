@@ -210,7 +210,8 @@ async fn an_id_is_never_listed_twice_while_a_connection_drains() {
         sleep(35 * SECOND).await;
         host.heal();
         sleep(120 * SECOND).await;
-        assert_ne!(connections(), before, "{code} {fault:?}");
+        // Pulls have a connection of their own, which has no registration.
+        assert_eq!(connections() == before, code == PULL, "{code} {fault:?}");
         assert_eq!(cluster.brokers().violations, [""; 0], "{code} {fault:?}");
         assert_eq!(cluster.brokers().ids("a"), [consumer.member_id()]);
         assert_eq!(owned(&consumer), [0, 1]);

@@ -85,6 +85,7 @@ mod registration;
 mod requests;
 mod resolve;
 mod retries;
+mod roles;
 mod routing;
 mod runtimes;
 mod sends;

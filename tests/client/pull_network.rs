@@ -234,7 +234,7 @@ async fn a_consumer_that_never_received_ends_at_once_and_keeps_no_client_alive()
     drop((consumer, unused, client));
     sleep(60 * SECOND).await;
     assert_eq!(offsets(&broker, COMMIT, "commitOffset"), [1]);
-    assert_eq!(broker.connections(), (1, 1));
+    assert_eq!(broker.connections(), (2, 2));
 }
 
 #[tokio::test(start_paused = true)]

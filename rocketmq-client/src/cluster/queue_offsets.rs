@@ -231,6 +231,9 @@ impl QueueOffsets<'_> {
         operation: &O,
     ) -> Result<(O::Response, ServerVersion), OperationError> {
         let Self { transport, peer, options, .. } = *self;
+        // The response to a pull has a whole message, which no receipt may wait for.
+        let bulk = (O::CODE == PullRequest::CODE).then(|| transport.bulk());
+        let transport = bulk.as_ref().unwrap_or(transport);
         let request = operation.request(Bytes::new());
         let completed = match self.on_late {
             Some(on_late) => operation::call_keeping_late(transport, peer, request, options, on_late).await?,

@@ -1,14 +1,19 @@
 //! The lock around the buffer of a consumer: it gives requests their credit, and wakes receivers.
 
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    convert::Infallible,
+    future::pending,
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use tokio::{
     sync::{Notify, futures::Notified},
     task::yield_now,
-    time::Instant,
+    time::{Instant, sleep},
 };
 
 use super::error::ReceiveError;
@@ -19,6 +24,9 @@ use super::error::ReceiveError;
 /// response has to wait for the application.
 ///
 /// Each requester waits for the room for one request. Further requests in flight are *ahead*: they only take room that is free.
+///
+/// A request that a broker holds reserves no bytes, or idle queues would keep them from the others. So if the responses of all requesters
+/// together would exceed the limit, a requester that may have messages makes a *trial*: a request that reserves bytes and is not held.
 #[derive(Debug)]
 pub(crate) struct Window<B> {
     /// No request is made while the buffer and the expected responses have this many bytes.
@@ -85,6 +93,8 @@ struct WindowState<B> {
     expected_backlog: usize,
     /// The expected length of all responses in flight that are not held.
     expected_bytes: usize,
+    /// The length that is expected of a response if its requester has had none with messages. It begins high and follows the responses.
+    usual_bytes: usize,
     /// The number of requesters that share the room.
     requesters: usize,
     /// What a requester waits for. `None` once it is woken.
@@ -101,8 +111,51 @@ struct WindowState<B> {
 struct Demand {
     max: usize,
     may_be_held: bool,
-    /// The expected length of the response.
-    bytes: usize,
+    expected: Expected,
+}
+
+/// What a requester knows about its next response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Expected {
+    /// It has had no response with messages.
+    #[default]
+    Unknown,
+    /// Messages may be stored. Its last response with messages had this length.
+    Perhaps(usize),
+    /// Messages are stored, and the response will have about this length.
+    Backlog(usize),
+    /// Its queues have just been found empty.
+    Nothing,
+}
+
+/// The responses of one requester, as far as they say what to expect of the next.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ResponseHistory {
+    /// The length of the last response with messages.
+    pub(super) bytes: Option<usize>,
+    /// When the last response arrived, if it had no messages.
+    empty_at: Option<Instant>,
+}
+
+impl ResponseHistory {
+    /// Records a response with `bytes` of messages, here and in the `window` of the requester.
+    pub(super) fn record<B: Buffered>(&mut self, bytes: usize, window: &Window<B>) {
+        self.empty_at = (bytes == 0).then(Instant::now);
+        self.bytes = Some(bytes).filter(|bytes| *bytes > 0).or(self.bytes);
+        let mut state = window.state();
+        // An empty queue says little about the messages of other queues.
+        let decay = if bytes == 0 { state.usual_bytes / 8 } else { state.usual_bytes / 2 };
+        state.usual_bytes = bytes.max(state.usual_bytes - decay);
+        window.unlock(state, false);
+    }
+
+    /// What to expect if no backlog is known.
+    pub(super) fn expected(&self) -> Expected {
+        if self.empty_at.is_some_and(|at| at.elapsed() < EMPTY_LIFE) {
+            return Expected::Nothing;
+        }
+        self.bytes.map_or(Expected::Unknown, Expected::Perhaps)
+    }
 }
 
 /// The room for the messages that one request asks for. Its drop gives it back.
@@ -115,6 +168,12 @@ pub(crate) struct Credit<'a, B: Buffered> {
     /// Its part of [`WindowState::held`].
     held: usize,
     bytes: usize,
+    /// The bytes of a trial, until they [lapse](Self::lapse). Atomic only because a request shares its credit.
+    trial_bytes: AtomicUsize,
+    /// Whether the broker must not hold the request.
+    pub(super) is_trial: bool,
+    /// The length that the response should not exceed, so that those of all requesters fit into the window.
+    pub(super) byte_share: usize,
     is_ahead: bool,
 }
 
@@ -131,6 +190,7 @@ impl<B: Buffered> Window<B> {
                 ahead: Size::default(),
                 expected_backlog: 0,
                 expected_bytes: 0,
+                usual_bytes: LONGEST_MESSAGE,
                 requesters: 1,
                 wanted: None,
                 next_wake: None,
@@ -190,14 +250,11 @@ impl<B: Buffered> Window<B> {
     }
 
     /// Waits for room for at least half of the requester's share or of `max`, and takes up to all of it. Cancel safe.
-    pub(super) async fn reserve(&self, max: usize) -> Credit<'_, B> {
-        self.wait_for_room(Demand { max, may_be_held: true, bytes: 0 }).await
-    }
-
-    /// The same for a request that is not held, because the queue has messages, and whose response is expected to have `bytes`. It may exceed
-    /// its share, so that many queues do not mean small requests.
-    pub(super) async fn reserve_briefly(&self, max: usize, bytes: usize) -> Credit<'_, B> {
-        self.wait_for_room(Demand { max, may_be_held: false, bytes }).await
+    ///
+    /// A request for a [backlog](Expected::Backlog) is not held. It may exceed its share, so that many queues do not mean small requests.
+    pub(super) async fn reserve(&self, max: usize, expected: Expected) -> Credit<'_, B> {
+        let may_be_held = !matches!(expected, Expected::Backlog(_));
+        self.wait_for_room(Demand { max, may_be_held, expected }).await
     }
 
     /// Takes room for a request beside others of its requester, unless more than `backlog` messages wait for the application.
@@ -222,7 +279,17 @@ impl<B: Buffered> Window<B> {
         (state.ahead, state.expected_backlog) = (ahead, backlog.min(MAX_AHEAD));
         state.expected_bytes += wanted.bytes;
         let Size { messages, bytes } = wanted;
-        Some(Credit { window: self, messages, is_contended: false, held: 0, bytes, is_ahead: true })
+        Some(Credit {
+            window: self,
+            messages,
+            is_contended: false,
+            held: 0,
+            bytes,
+            trial_bytes: AtomicUsize::new(0),
+            is_trial: false,
+            byte_share: state.byte_share(limits),
+            is_ahead: true,
+        })
     }
 
     async fn wait_for_room(&self, demand: Demand) -> Credit<'_, B> {
@@ -262,16 +329,28 @@ impl<B: Buffered> Window<B> {
         needed: fn(&WindowState<B>, Size, Demand) -> usize,
     ) -> Option<Credit<'_, B>> {
         let mut state = self.state();
-        if !state.has_room(self.limits, needed(&state, self.limits, demand)) {
+        if !state.has_room(self.limits, needed(&state, self.limits, demand), demand) {
             return None;
         }
         let messages = state.free(self.limits).min(state.share(self.limits, demand));
         let held = if demand.may_be_held { messages } else { 0 };
         state.requested += messages;
         state.held += held;
-        state.expected_bytes += demand.bytes;
+        let bytes = state.bytes_for(self.limits, demand);
+        state.expected_bytes += bytes;
+        let trial_bytes = if demand.may_be_held { bytes } else { 0 };
         let is_contended = state.requesters > self.limits.messages;
-        Some(Credit { window: self, messages, is_contended, held, bytes: demand.bytes, is_ahead: false })
+        Some(Credit {
+            window: self,
+            messages,
+            is_contended,
+            held,
+            bytes: bytes - trial_bytes,
+            trial_bytes: AtomicUsize::new(trial_bytes),
+            is_trial: trial_bytes > 0,
+            byte_share: state.byte_share(self.limits),
+            is_ahead: false,
+        })
     }
 
     /// Makes one receiver fail that finds no message.
@@ -355,10 +434,28 @@ impl<B: Buffered> WindowState<B> {
         self.max_messages(limits).saturating_sub(taken + self.requested)
     }
 
-    fn has_room(&self, limits: Size, messages: usize) -> bool {
-        self.buffer.is_open()
-            && self.free(limits) >= messages
-            && self.buffer.size().bytes + self.expected_bytes < limits.bytes
+    /// The bytes that a request reserves. Without a backlog these are none, as long as every requester could have such a response.
+    fn bytes_for(&self, limits: Size, demand: Demand) -> usize {
+        let bytes = match demand.expected {
+            Expected::Backlog(bytes) => return bytes,
+            Expected::Nothing => return 0,
+            Expected::Perhaps(bytes) => bytes,
+            Expected::Unknown => self.usual_bytes,
+        };
+        if bytes > self.byte_share(limits) { bytes } else { 0 }
+    }
+
+    /// The limit by bytes, divided among the requesters. A single one has no share to keep, since one response may exceed the limit.
+    const fn byte_share(&self, limits: Size) -> usize {
+        if self.requesters > 1 { limits.bytes / self.requesters } else { usize::MAX }
+    }
+
+    fn has_room(&self, limits: Size, messages: usize, demand: Demand) -> bool {
+        let taken = self.buffer.size().bytes + self.expected_bytes;
+        // If neither a response nor a receiver can make more room, one response may exceed the limit.
+        let has_bytes = taken.saturating_add(self.bytes_for(limits, demand)) <= limits.bytes
+            || (self.expected_bytes == 0 && !self.buffer.has_ready());
+        self.buffer.is_open() && self.free(limits) >= messages && taken < limits.bytes && has_bytes
     }
 
     /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer before the one that it has
@@ -373,7 +470,7 @@ impl<B: Buffered> WindowState<B> {
 
     /// Whether a requester waits and now has its room. The caller has to wake it then.
     fn ends_wait(&mut self, limits: Size) -> bool {
-        self.wanted.is_some_and(|wanted| self.has_room(limits, self.least(limits, wanted)))
+        self.wanted.is_some_and(|wanted| self.has_room(limits, self.least(limits, wanted), wanted))
             && self.wanted.take().is_some()
     }
 }
@@ -381,6 +478,18 @@ impl<B: Buffered> WindowState<B> {
 impl<B: Buffered> Credit<'_, B> {
     pub(super) const fn size(&self) -> Size {
         Size { messages: self.messages, bytes: self.bytes }
+    }
+
+    /// Gives the bytes of a trial back after [`TRIAL_TIME`], so that a silent broker does not keep them from the others. Never ends.
+    pub(super) async fn lapse(&self) -> Infallible {
+        if self.is_trial {
+            // Boxed, so that the future of every other request stays small.
+            Box::pin(sleep(TRIAL_TIME)).await;
+            let mut state = self.window.state();
+            state.expected_bytes -= self.trial_bytes.swap(0, Relaxed);
+            self.window.unlock(state, false);
+        }
+        pending().await
     }
 
     /// Replaces the expected length of the response by the real one. Returns whether that is no longer, or within the limit.
@@ -404,11 +513,17 @@ impl<B: Buffered> Drop for Credit<'_, B> {
             state.requested -= self.messages;
         }
         state.held -= self.held;
-        state.expected_bytes -= self.bytes;
+        state.expected_bytes -= self.bytes + *self.trial_bytes.get_mut();
         self.window.unlock(state, false);
     }
 }
 
+/// The longest message that brokers accept by default (`maxMessageSize`). A response has at least one message, however long it is.
+pub(super) const LONGEST_MESSAGE: usize = 4 << 20;
+/// How long a trial keeps its bytes. The default limit of 16 MiB takes 1.3 s at 100 Mbit/s.
+const TRIAL_TIME: Duration = Duration::from_secs(2);
+/// How long a queue that had no messages counts as empty.
+const EMPTY_LIFE: Duration = Duration::from_secs(1);
 /// How many messages the requests ahead ask for at most, unless the application has set a limit.
 const MAX_AHEAD: usize = 4_096;
 /// This many requests that exceed their share fit into a window.

@@ -23,7 +23,7 @@ use crate::{
         monitor::{MAX_ABSENCE, SourceMonitor},
         position::{InvalidOffset, QueuePosition, log_move},
         start::{StartTime, after_loss},
-        window::Credit,
+        window::{Credit, Expected, ResponseHistory},
     },
     error::operation::OperationError,
     offsets::OffsetError,
@@ -65,6 +65,7 @@ struct Puller<'a> {
     filter: FilterState,
     contact: Contact,
     forecast: Forecast,
+    responses: ResponseHistory,
     pauses: Backoff,
     monitor: SourceMonitor,
     /// The id of the broker to read from: the master, or the replica that it has suggested.
@@ -102,6 +103,7 @@ impl<'a> Puller<'a> {
             filter: FilterState::new(&queue.topic().settings.filter),
             contact: Contact::default(),
             forecast: Forecast::default(),
+            responses: ResponseHistory::default(),
             pauses: POLL_PAUSES,
             monitor,
             source: BrokerData::MASTER,
@@ -200,8 +202,24 @@ impl<'a> Puller<'a> {
             messages: credit.messages,
             flight: self.forecast.depth.begin(self.last_in_route),
         };
-        let result = self.request(&target, offset, credit.messages).await;
+        let result = tokio::select! {
+            biased;
+            result = self.request(&target, offset, &credit) => result,
+            never = credit.lapse() => match never {},
+        };
         drop(in_flight);
+        self.pull_ended(&target, asked, credit, result).await;
+    }
+
+    /// Acts on the `result` of a single pull.
+    async fn pull_ended(
+        &mut self,
+        target: &PullTarget<'_>,
+        asked: Asked,
+        credit: Credit<'_, Buffer>,
+        result: Result<(PullStatus, PullResponse), OperationError>,
+    ) {
+        let queue = self.queue;
         match result {
             // A replica may lack the last messages.
             Ok((PullStatus::OffsetReset | PullStatus::OffsetInvalid, _)) if !target.is_master() => {
@@ -212,19 +230,23 @@ impl<'a> Puller<'a> {
             }
             Ok((status, response)) => {
                 self.responded(&response);
+                if credit.is_trial && status == PullStatus::NotFound {
+                    // The pull that the broker holds follows at once.
+                    self.next_request = self.last_in_route;
+                }
                 match status {
-                    PullStatus::Found(body) => self.take_in(&target, asked, body, &response),
+                    PullStatus::Found(body) => self.take_in(target, asked, body, &response),
                     PullStatus::NotFound | PullStatus::NoneMatches => {
-                        self.take_in(&target, asked, Bytes::new(), &response)
+                        self.take_in(target, asked, Bytes::new(), &response)
                     }
                     PullStatus::OffsetReset => {}
                     PullStatus::OffsetInvalid => {
                         drop(credit);
-                        Box::pin(self.leave_invalid(&target, offset, response)).await;
+                        Box::pin(self.leave_invalid(target, asked.offset, response)).await;
                     }
                 }
             }
-            Err(error) => self.pull_failed(&target, error),
+            Err(error) => self.pull_failed(target, error),
         }
     }
 
@@ -288,11 +310,13 @@ impl<'a> Puller<'a> {
                 None => signals.demand.notified().await,
             }
         };
-        if has_backlog {
-            fetcher.window.reserve_briefly(max, self.forecast.stride.map_or(0, |stride| stride.bytes)).await
+        let expected = if has_backlog {
+            let bytes = self.forecast.stride.map(|stride| stride.bytes).or(self.responses.bytes);
+            Expected::Backlog(bytes.unwrap_or(0))
         } else {
-            fetcher.window.reserve(max).await
-        }
+            self.responses.expected()
+        };
+        fetcher.window.reserve(max, expected).await
     }
 
     /// The id and the address of the server to ask.
@@ -337,7 +361,7 @@ impl<'a> Puller<'a> {
         &mut self,
         target: &PullTarget<'_>,
         offset: i64,
-        messages: usize,
+        credit: &Credit<'_, Buffer>,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
         // Also at a replica, which may have been elected since the route was read.
         if !self.contact.is_unbroken(&target.peer, target.epoch)
@@ -346,7 +370,11 @@ impl<'a> Puller<'a> {
         {
             return Ok((PullStatus::OffsetInvalid, response));
         }
-        let (status, response) = target.pull(offset, messages).await?;
+        let (status, response) = if credit.is_trial {
+            Box::pin(target.pull_stored(offset, credit.messages)).await?
+        } else {
+            target.pull(offset, credit.messages).await?
+        };
         if self.filter == FilterState::Unproven && matches!(status, PullStatus::Found(_)) {
             self.filter = Box::pin(filter_check::prove(target, offset)).await?;
         }
@@ -356,6 +384,7 @@ impl<'a> Puller<'a> {
     /// Puts the messages of the response to a single pull into the buffer, and learns from it.
     fn take_in(&mut self, target: &PullTarget<'_>, asked: Asked, body: Bytes, response: &PullResponse) {
         let (bytes, now) = (body.len(), Instant::now());
+        self.responses.record(bytes, &self.queue.fetcher.window);
         let pulled = read(self.queue, body, asked.offset, response);
         if pulled.next_offset > asked.offset || !pulled.entries.is_empty() {
             self.next_request = self.last_in_route;

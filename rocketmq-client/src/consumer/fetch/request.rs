@@ -59,7 +59,7 @@ impl<'a> PullTarget<'a> {
         self.send(request, self.options).await
     }
 
-    /// The same for an offset before the end of the queue, with a deadline of its own. The broker responds at once.
+    /// The same for messages that are already stored, with a deadline of its own. The broker responds at once.
     pub(super) async fn pull_stored(
         &self,
         offset: i64,
@@ -100,7 +100,7 @@ impl<'a> PullTarget<'a> {
         request: PullRequest<'_>,
         options: CallOptions,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
-        let (transport, request) = (&self.queue.fetcher.client.transport, request.request(Bytes::new()));
+        let (transport, request) = (&self.queue.fetcher.client.bulk, request.request(Bytes::new()));
         let on_late = |late| self.follow_late_reset(late);
         let response =
             operation::call_keeping_late(transport, &self.peer, request, options, on_late).await?.response;

@@ -105,16 +105,19 @@ impl Poller {
         credit: &Credit<'_, LeaseBuffer>,
     ) -> Result<Popped, OperationError> {
         let Poll { source, attempt_id, peer, .. } = poll;
-        let (broker, Settler { acks, transport, .. }) = (&source.broker, &*self.settler);
+        let broker = &source.broker;
+        let acks = &self.settler.acks;
+        let transport = &self.settler.transport.bulk();
         let PollSettings { common, invisible_time, batch_size, .. } = &*self.settings;
         let (expression_type, expression) = common.filter.expression();
         let options = call_options(poll.poll_time, credit);
         let poll_time = options.suspend;
+        let max_messages = credit.messages.min(batch_size.messages(credit.byte_share));
         let request = PopRequest {
             group: Cow::Borrowed(&acks.group),
             topic: Cow::Borrowed(&acks.topic),
             queue_id: source.queue_id,
-            max_messages: i32::try_from(credit.messages.min(batch_size.messages())).unwrap_or(i32::MAX),
+            max_messages: i32::try_from(max_messages).unwrap_or(i32::MAX),
             invisible_ms: millis(*invisible_time),
             poll_ms: millis(poll_time),
             born_ms: 0,

@@ -21,7 +21,7 @@ use crate::{
         error::ReceiveError,
         long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, report_failure},
         monitor::{MAX_ABSENCE, SourceMonitor},
-        window::{Buffered, Credit, Size},
+        window::{Buffered, Credit, ResponseHistory, Size},
     },
     error::operation::OperationError,
     protocol::status::StatusClass,
@@ -31,8 +31,7 @@ use crate::{
 #[derive(Default)]
 struct Backlog {
     depth: Depth,
-    /// The length of the last one that had messages.
-    bytes: usize,
+    responses: ResponseHistory,
     /// The messages that were left after the last one.
     rest: usize,
 }
@@ -46,7 +45,8 @@ impl Poller {
         let (mut pauses, mut last_in_route) = (POLL_PAUSES, Instant::now());
         let (mut attempt_id, mut unsettled) = (source.new_attempt_id(), Vec::new());
         let mut backlog = Backlog::default();
-        while let Some(credit) = self.closing.run_until_cancelled(self.reserve(&source, &mut unsettled)).await
+        while let Some(credit) =
+            self.closing.run_until_cancelled(self.reserve(&source, &backlog, &mut unsettled)).await
         {
             let Some(peer) = self.settler.routes.master(&self.settler.topic, &source.broker) else {
                 drop(credit);
@@ -60,7 +60,8 @@ impl Poller {
                 continue;
             };
             last_in_route = Instant::now();
-            let usual = if unsettled.is_empty() { self.settings.common.poll_time } else { Duration::ZERO };
+            let may_be_held = unsettled.is_empty() && !credit.is_trial;
+            let usual = if may_be_held { self.settings.common.poll_time } else { Duration::ZERO };
             let poll_time = monitor.poll_time(usual);
             let request = Poll {
                 source: &source,
@@ -101,11 +102,16 @@ impl Poller {
         unsettled: &mut Vec<LeasedRecord>,
     ) -> Result<Duration, ReceiveError> {
         let flight = backlog.depth.begin(Instant::now());
-        let popped = self.poll(poll, &credit).await?;
+        let popped = tokio::select! {
+            biased;
+            popped = self.poll(poll, &credit) => popped?,
+            never = credit.lapse() => match never {},
+        };
         poll.monitor.responded();
         self.learn(backlog, flight, &popped);
-        // A broker may respond at once that it has no message.
-        let interval = if popped.messages.is_empty() { MIN_PAUSE } else { Duration::ZERO };
+        // A broker may respond at once that it has no message. After a trial, the request that it holds follows at once.
+        let interval =
+            if popped.messages.is_empty() && !credit.is_trial { MIN_PAUSE } else { Duration::ZERO };
         self.take_in(poll.source, popped.messages, &credit, unsettled);
         drop(credit);
         if backlog.rest == 0 {
@@ -125,7 +131,12 @@ impl Poller {
     /// Waits until the next request may be made. `unsettled` are the records that an ordered queue waits for.
     ///
     /// While they are with the broker after a failure, the queue is asked now and then: a reset of the offsets only applies at a request.
-    async fn reserve(&self, source: &Source, unsettled: &mut Vec<LeasedRecord>) -> Credit<'_, LeaseBuffer> {
+    async fn reserve(
+        &self,
+        source: &Source,
+        backlog: &Backlog,
+        unsettled: &mut Vec<LeasedRecord>,
+    ) -> Credit<'_, LeaseBuffer> {
         while let Some(record) = unsettled.last() {
             if timeout(RESET_CHECK, record.ended()).await.is_ok() {
                 unsettled.pop();
@@ -137,7 +148,8 @@ impl Poller {
             }
         }
         let ordered = self.settings.ordered_messages.load(Relaxed).min(MAX_BATCH);
-        self.window.reserve(if source.is_ordered() { ordered } else { MAX_BATCH }).await
+        let max = if source.is_ordered() { ordered } else { MAX_BATCH };
+        self.window.reserve(max, backlog.responses.expected()).await
     }
 
     /// Puts the messages of a response into the buffer.
@@ -210,17 +222,20 @@ impl Poller {
         }
         // Responses can arrive together, so the buffer may have as much as is in flight.
         let buffered = (2 * depth - in_flight - 1) * MAX_BATCH;
-        self.window.reserve_ahead(Size { messages: MAX_BATCH, bytes: backlog.bytes }, buffered)
+        self.window.reserve_ahead(
+            Size { messages: MAX_BATCH, bytes: backlog.responses.bytes.unwrap_or(0) },
+            buffered,
+        )
     }
 
     /// Records a response before its messages go into the buffer. Returns the time.
     fn learn(&self, backlog: &mut Backlog, flight: Flight, popped: &Popped) -> Instant {
         let now = Instant::now();
         backlog.rest = popped.rest;
+        backlog.responses.record(popped.bytes, &self.window);
         if popped.bytes > 0 {
             backlog.depth.end(flight, self.window.read(Buffered::size).messages, MAX_BATCH, now);
             backlog.depth.add_response();
-            backlog.bytes = popped.bytes;
         }
         now
     }

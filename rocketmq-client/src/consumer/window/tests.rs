@@ -41,7 +41,8 @@ async fn receivers_that_are_ready_to_run_enlarge_a_request() {
     for more in [0, 16] {
         let window = full(32);
         take(&window, 16);
-        let (credit, ()) = tokio::join!(biased; window.reserve(32), async { take(&window, more) });
+        let (credit, ()) =
+            tokio::join!(biased; window.reserve(32, Expected::Nothing), async { take(&window, more) });
         assert_eq!(credit.messages, 16 + more);
     }
 }
@@ -73,9 +74,9 @@ async fn half_a_request_is_made_only_if_few_responses_are_on_their_way() {
     let (window, mut in_flight) = (full(1_024), Vec::new());
     take(&window, MANY_REQUESTS * 32 + 16);
     for _ in 0..MANY_REQUESTS {
-        in_flight.push(window.reserve_briefly(32, 0).await);
+        in_flight.push(window.reserve(32, Expected::Backlog(0)).await);
     }
-    let mut next = pin!(window.reserve_briefly(32, 0));
+    let mut next = pin!(window.reserve(32, Expected::Backlog(0)));
     assert!(timeout(Duration::from_secs(1), &mut next).await.is_err());
     window.update(|buffered| *buffered += 32);
     in_flight.pop();
