@@ -57,7 +57,13 @@ async fn cancelled_calls_lose_no_message() {
 async fn an_error_behind_a_batch_is_left_for_the_next_call() {
     let network = Network::default();
     network.name_server(ONE_BROKER);
-    pull_network::broker(&network, "a:1", 29, |request, _| pull(request, 20, 30));
+    // Queue 1 responds later, so that queue 0 is the first to have a message.
+    pull_network::broker(&network, "a:1", 29, |request, _| match pull(request, 20, 30) {
+        Reply::Pulled(wait, code, remark, pulled) if pulled.queue == 1 => {
+            Reply::Pulled(wait + MS, code, remark, pulled)
+        }
+        reply => reply,
+    });
     let consumer = network.client().pull_consumer("audit", "orders").queues([queue(0), queue(1)]);
     let consumer = consumer.invalid_offset(InvalidOffset::Fail).build().unwrap();
     consumer.start().await.unwrap();
