@@ -87,6 +87,7 @@ mod registration;
 mod requests;
 mod resolve;
 mod retries;
+mod roles;
 mod routing;
 mod runtimes;
 mod sends;
