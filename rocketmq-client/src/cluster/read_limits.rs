@@ -24,8 +24,10 @@ use crate::message::queue::MessageQueue;
 pub(crate) struct ReadLimits {
     max: NonZeroUsize,
     turns: Arc<AtomicUsize>,
-    brokers: Arc<Mutex<HashMap<(Peer, Reader), Arc<BrokerReads>>>>,
+    brokers: Arc<Mutex<ReadsByBroker>>,
 }
+
+type ReadsByBroker = HashMap<(Peer, Reader), Arc<BrokerReads>>;
 
 /// Whose limit a read counts toward: that of the consumers of a group, or with `None` that of all other callers.
 pub(crate) type Reader = Option<Arc<str>>;
