@@ -176,7 +176,8 @@ async fn a_shutdown_takes_back_a_batch_that_its_run_no_longer_narrows() {
         assert!(timeout(2 * SECOND, &mut run).await.is_err());
         let (began, report) = (Instant::now(), client.shutdown(20 * SECOND).await);
         assert!(began.elapsed() < 3 * SECOND, "{:?}", began.elapsed());
-        assert_eq!((report.unfinished, cluster.brokers().lent(), dead_letters(&cluster).len()), (8, 0, 0));
+        assert_eq!((report.unfinished, dead_letters(&cluster).len()), (8, 0));
+        assert_eq!(cluster.brokers().lent(), 0);
     });
 }
 

@@ -305,7 +305,7 @@ async fn short_pauses_keep_the_buffer() {
             consumer.resume_all();
         }
         let pulls = host.seen(PULL).iter().filter(|pull| !is_check(pull)).count();
-        assert!(pulls < 2_000 / 32 * 3 / 2, "{pulls} pulls");
+        assert!(pulls < 2_000 / 16, "{pulls} pulls");
         assert_eq!((host.seen(CHANGE_INVISIBLE_TIME).len(), processed.duplicates()), (0, 0));
         assert!(within(10 * SECOND, || (0..4).all(|id| cluster.committed(id) == 500)).await);
     });

@@ -317,6 +317,10 @@ impl<B: Buffered> Window<B> {
                 if state.ends_wait(self.limits) {
                     return;
                 }
+                if std::mem::take(&mut state.is_watched) {
+                    drop(state);
+                    self.changed.notify_waiters();
+                }
             }
             freed.await;
         }
@@ -375,7 +379,16 @@ impl<B: Buffered> Window<B> {
         self.state().next_wake = None;
     }
 
-    /// Waits for the next [`update`](Self::update) after this call.
+    /// Whether no stored message is on its way, and none is requested until a receiver takes buffered ones.
+    pub(super) fn is_full(&self) -> bool {
+        let state = self.state();
+        state.wanted.is_some()
+            && state.requested == state.held
+            && state.ahead.messages == 0
+            && state.buffer.has_ready()
+    }
+
+    /// Waits for the next [`update`](Self::update) after this call, or until the window may [be full](Self::is_full).
     pub(super) fn changed(&self) -> Notified<'_> {
         let changed = self.changed.notified();
         self.state().is_watched = true;

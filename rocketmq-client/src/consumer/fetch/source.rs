@@ -89,9 +89,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         drop(batch.extract(|_| current.next() == Some(&None)));
         if fetcher.settings.is_ordered() {
             while fetcher.fill_in_order(batch) {}
-            if let Some(first) = batch.iter().next()
-                && fetcher.window.read(|buffer| buffer.delays_backlog(first.ticket.queue, batch.max.get()))
-            {
+            if fetcher.delays_other_queues(batch) {
                 return false;
             }
         } else {
@@ -195,6 +193,15 @@ impl Fetcher {
             }
         }
         false
+    }
+
+    /// Whether other queues have work that would wait in vain for an ordered batch: its queue has no more messages, or theirs fill the buffer.
+    fn delays_other_queues(&self, batch: &Batch<Fetched>) -> bool {
+        let Some(id) = batch.iter().next().map(|first| first.ticket.queue) else { return false };
+        let is_idle =
+            |buffer: &Buffer| buffer.get(id).is_some_and(|queue| queue.activity.idle_since.is_some());
+        self.window.read(|buffer| buffer.delays_backlog(id, batch.max.get()))
+            || (self.window.read(is_idle) && self.window.is_full())
     }
 
     /// Whether a queue cannot be read further until a message of `batch` is finished.
