@@ -3,6 +3,8 @@
 //! - A group gets every stored message from its first start on, and with `Latest` no older one of an old queue.
 //! - A failed message comes again or becomes a dead letter, whatever the broker does with a send-back.
 //! - A reset is followed in every state of a queue.
+//! - I28: a healthy message is processed in bounded time, and never becomes a dead letter, whatever other messages do.
+//! - I29: no consumer fails or waits because of another one of its client.
 //!
 //! A seed fixes the steps. The order of simultaneous events also depends on hashes and on the runtime, so a failure shows its history.
 //! `SEEDS=17` or `SEEDS=0..500` in the environment chooses the seeds of the random schedules.
@@ -95,6 +97,24 @@ fn all_consumers_keep_the_guarantees_while_only_members_and_the_network_fail() {
 }
 
 #[test]
+fn handlers_of_batches_keep_the_guarantees_in_any_schedule() {
+    let random = |seed| Kind::ALL.map(|kind| Schedule::random(kind, seed, &[Hazard::SendBacks]));
+    check(seeds(SCHEDULES / 4).flat_map(random).map(|schedule| Schedule { has_batches: true, ..schedule }));
+}
+
+#[test]
+fn no_message_or_consumer_holds_up_the_others_in_any_schedule() {
+    check(seeds(SCHEDULES / 8).flat_map(|seed| {
+        Kind::ALL.map(|kind| {
+            let mut schedule = Schedule::random(kind, seed, &[]);
+            schedule.steps.insert(seed as usize % schedule.steps.len(), Step::Neighbour);
+            schedule.steps.push(Step::Hang);
+            schedule
+        })
+    }));
+}
+
+#[test]
 fn a_queue_that_is_added_to_a_stopped_group_begins_at_its_first_stored_message() {
     check_steps(&Kind::ALL, &[Step::Settle, Step::StopGroup, Step::AddQueue("a", Age::Expired)]);
 }
@@ -160,8 +180,18 @@ fn the_judge_finds_planted_faults_in_each_kind_of_consumer() {
         (Defect::StartAtEarliest, Step::Send(1), Violation::Old),
         (Defect::AckOfFailures, Step::Send(12), Violation::FailureLost),
         (Defect::SwallowedReset, reset(QueueState::Idle, false), Violation::ResetIgnored),
+        (Defect::DeadLettersOfSuccesses, Step::Send(1), Violation::GoodDeadLetter),
+        (Defect::OneHandler, Step::Hang, Violation::HeldUp),
+        (Defect::SharedHandlers, Step::Neighbour, Violation::Neighbour),
     ] {
-        for kind in Kind::ALL {
+        // The application of a pull consumer makes no dead letters, and an ordered queue has to wait.
+        let is_possible = |kind: &Kind| {
+            !matches!(
+                (defect, kind),
+                (Defect::DeadLettersOfSuccesses, Kind::Pull) | (Defect::OneHandler, Kind::OrderedGroup)
+            )
+        };
+        for kind in Kind::ALL.into_iter().filter(is_possible) {
             let schedule = Schedule { defect: Some(defect), ..Schedule::scripted(kind, &[step]) };
             let Outcome { violations, history } = simulate(&schedule);
             assert!(violations.keys().eq([&expected]), "{schedule:?}: {violations:?} in {history:#?}");

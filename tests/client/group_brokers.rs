@@ -35,6 +35,8 @@ use crate::{
     records::{Place, record_at},
 };
 
+/// A group whose consumers share a client with those of the one that is modelled. Its members are not listed.
+pub(crate) const NEIGHBOUR: &str = "audit";
 pub(crate) const SEND_BACK: i32 = 36;
 pub(crate) const LOCK: i32 = 41;
 pub(crate) const UNLOCK: i32 = 42;
@@ -273,6 +275,7 @@ impl Brokers {
                 return status(14, "a replica stores nothing");
             }
             HEARTBEAT => self.register(caller, request),
+            UNREGISTER if text(request, "consumerGroup") == NEIGHBOUR => {}
             UNREGISTER => self.unregister(caller.connection),
             MEMBERS if self.ids_at(server).is_empty() => return status(1, "no consumer for this group"),
             MEMBERS => return with_body(json!({"consumerIdList": self.ids_at(server)})),
@@ -401,7 +404,8 @@ impl Brokers {
 
     fn register(&mut self, caller: &Caller, request: &Command) {
         let body: Value = serde_json::from_slice(request.body()).expect("JSON");
-        let Some(group) = body["consumerDataSet"][0]["groupName"].as_str() else { return };
+        let mut groups = body["consumerDataSet"].as_array().into_iter().flatten().map(|it| &it["groupName"]);
+        let Some(group) = groups.find(|name| *name != NEIGHBOUR).and_then(Value::as_str) else { return };
         if self.broker(&caller.server.broker).lacks_group {
             return;
         }

@@ -24,11 +24,14 @@ pub(super) enum Fate {
     Fails(u32),
     /// It has to become a dead letter.
     Poison,
+    /// Its handler does not end until it gets another fate.
+    Hangs,
 }
 
 pub(super) struct Application {
     pub(super) kind: Kind,
     pub(super) defect: Option<Defect>,
+    pub(super) has_batches: bool,
     cluster: Cluster,
     judge: Mutex<Judge>,
     fates: Mutex<BTreeMap<usize, Fate>>,
@@ -40,7 +43,8 @@ impl Application {
     pub(super) fn new(schedule: &Schedule, cluster: Cluster) -> Arc<Self> {
         let (judge, fates, is_blocked) =
             (Mutex::new(Judge::new()), Mutex::default(), watch::Sender::new(false));
-        Arc::new(Self { kind: schedule.kind, defect: schedule.defect, cluster, judge, fates, is_blocked })
+        let Schedule { kind, defect, has_batches, .. } = *schedule;
+        Arc::new(Self { kind, defect, has_batches, cluster, judge, fates, is_blocked })
     }
 
     pub(super) fn judge(&self) -> MutexGuard<'_, Judge> {
@@ -68,25 +72,43 @@ impl Application {
         message
     }
 
-    pub(super) async fn process(self: Arc<Self>, member: usize, message: usize) -> Result<(), HandlerError> {
+    /// Processes all of `messages`, or none if one of them fails.
+    pub(super) async fn process(
+        self: Arc<Self>,
+        member: usize,
+        messages: Vec<usize>,
+    ) -> Result<(), HandlerError> {
         self.unblocked().await;
         sleep(fastrand::u32(..if fastrand::u8(..20) == 0 { 2_000 } else { 50 }) * MS).await;
-        let fate = lock(&self.fates).get(&message).copied().unwrap_or(Fate::Fails(0));
-        let error = match fate {
-            Fate::Fails(0) => {
-                self.judge().processed(message);
-                return Ok(());
+        while messages.iter().any(|message| matches!(self.fate(*message), Fate::Hangs)) {
+            sleep(1_000 * MS).await;
+        }
+        let Some((message, error)) = messages.iter().find_map(|it| Some((*it, self.failure(*it)?))) else {
+            if self.defect == Some(Defect::DeadLettersOfSuccesses) {
+                return Err(HandlerError::dead_letter("planted"));
             }
-            Fate::Fails(times) => {
-                self.set_fate(message, Fate::Fails(times - 1));
-                "no stock".into()
-            }
-            // Ordered members have no limit of attempts.
-            Fate::Poison if self.kind == Kind::OrderedGroup => HandlerError::dead_letter("invalid"),
-            Fate::Poison => "invalid".into(),
+            messages.iter().for_each(|message| self.judge().processed(*message));
+            return Ok(());
         };
         self.judge().note(format!("m{member} fails {message}"));
         self.judge().failed(message);
         if self.defect == Some(Defect::AckOfFailures) { Ok(()) } else { Err(error) }
+    }
+
+    fn fate(&self, message: usize) -> Fate {
+        lock(&self.fates).get(&message).copied().unwrap_or(Fate::Fails(0))
+    }
+
+    fn failure(&self, message: usize) -> Option<HandlerError> {
+        match self.fate(message) {
+            Fate::Fails(0) | Fate::Hangs => None,
+            Fate::Fails(times) => {
+                self.set_fate(message, Fate::Fails(times - 1));
+                Some("no stock".into())
+            }
+            // Ordered members have no limit of attempts.
+            Fate::Poison if self.kind == Kind::OrderedGroup => Some(HandlerError::dead_letter("invalid")),
+            Fate::Poison => Some("invalid".into()),
+        }
     }
 }

@@ -17,6 +17,12 @@ pub(super) enum Violation {
     Old,
     /// A failed message has neither come again nor become a dead letter.
     FailureLost,
+    /// I28: a message that has never failed itself has become a dead letter.
+    GoodDeadLetter,
+    /// I28: a healthy message waits for another one whose handler hangs.
+    HeldUp,
+    /// I29: a consumer fails or waits because of another one of its client.
+    Neighbour,
     ResetIgnored,
     /// A consumer has ended, has not started, or does not commit.
     NoProgress,
@@ -119,8 +125,15 @@ impl Judge {
     }
 
     pub(super) fn dead_letter(&mut self, message: usize) {
-        let message = self.message(message);
-        message.is_settled |= message.has_failed;
+        if !self.message(message).has_failed && !self.violations.contains_key(&Violation::GoodDeadLetter) {
+            self.report(Violation::GoodDeadLetter, format!("{message} is a dead letter without a failure"));
+        }
+        self.message(message).is_settled = true;
+    }
+
+    /// How many of `messages` are neither processed nor dead letters.
+    pub(super) fn unsettled(&self, messages: &[usize]) -> usize {
+        messages.iter().filter(|message| !self.messages[message].is_settled).count()
     }
 
     /// What the group still owes.

@@ -1,10 +1,10 @@
 //! A process with one consumer of any kind.
 
-use std::{num::NonZeroUsize, sync::Arc};
+use std::sync::Arc;
 
 use rocketmq_client::{
-    Consumer, GroupConsumer, MessageQueue, PullConsumer, QueuePosition, ReceiveError, ReceivedMessage,
-    StartPosition,
+    Client, Consumer, GroupConsumer, MessageConsumer, MessageQueue, PullConsumer, QueuePosition,
+    ReceiveError, ReceivedMessage, StartPosition,
 };
 use tokio::{
     sync::watch,
@@ -19,6 +19,8 @@ use super::{
 };
 use crate::{
     group_network::{GROUP, Host, member},
+    neighbours::count,
+    network::MS,
     pull_network::SECOND,
 };
 
@@ -28,6 +30,7 @@ pub(super) const SMALL_BUFFER: usize = 32;
 pub(super) struct Member {
     pub(super) number: usize,
     pub(super) host: Host,
+    pub(super) client: Client,
     consumer: AnyConsumer,
     task: AbortHandle,
 }
@@ -41,7 +44,8 @@ impl Member {
         application: Arc<Application>,
         has_started: watch::Sender<bool>,
     ) -> Self {
-        let consumer = AnyConsumer::new(&host, buffered, &application);
+        let client = host.client().build().expect("valid settings");
+        let consumer = AnyConsumer::new(&client, buffered, &application);
         let running = consumer.clone();
         let task = tokio::spawn(async move {
             while !*has_started.borrow() {
@@ -59,7 +63,7 @@ impl Member {
                 }
             }
         });
-        Self { number, host, consumer, task: task.abort_handle() }
+        Self { number, host, client, consumer, task: task.abort_handle() }
     }
 
     /// Shuts the consumer down, and exits.
@@ -97,13 +101,12 @@ enum AnyConsumer {
 }
 
 impl AnyConsumer {
-    fn new(host: &Host, buffered: usize, application: &Application) -> Self {
-        let client = host.client().build().expect("valid settings");
+    fn new(client: &Client, buffered: usize, application: &Application) -> Self {
         let (position, pop_position) = match application.defect {
             Some(Defect::StartAtEarliest) => (QueuePosition::Earliest, StartPosition::Earliest),
             _ => (QueuePosition::Latest, StartPosition::Latest),
         };
-        let group = member(&client).start(position).max_buffered(buffered);
+        let group = member(client).start(position).max_buffered(buffered);
         let pull = client.pull_consumer(GROUP, "orders").start(position).max_buffered(buffered);
         let pop = client.consumer(GROUP, "orders").start(pop_position).max_buffered(buffered);
         let pop = pop.invisible_time(10 * SECOND).retry_delays([SECOND]);
@@ -125,16 +128,33 @@ impl AnyConsumer {
     }
 
     async fn run(&self, member: usize, application: &Arc<Application>) -> Result<(), ReceiveError> {
-        let concurrency = NonZeroUsize::new(4).expect("not zero");
-        let shared = application.clone();
-        let handler = move |received: ReceivedMessage| {
-            shared.clone().process(member, shared.receive(member, &received))
-        };
         match self {
-            Self::Group(consumer) => consumer.run(concurrency, handler).await.map(drop),
+            Self::Group(consumer) => run_handlers(consumer, member, application).await,
+            Self::Pull(consumer)
+                if application.has_batches || application.defect == Some(Defect::OneHandler) =>
+            {
+                run_handlers(consumer, member, application).await
+            }
             Self::Pull(consumer) => run_pull(consumer, member, application).await,
-            Self::Pop(consumer) => consumer.run(concurrency, handler).await.map(drop),
+            Self::Pop(consumer) => run_handlers(consumer, member, application).await,
         }
+    }
+}
+
+async fn run_handlers(
+    consumer: &impl MessageConsumer,
+    member: usize,
+    application: &Arc<Application>,
+) -> Result<(), ReceiveError> {
+    let concurrency = count(if application.defect == Some(Defect::OneHandler) { 1 } else { 4 });
+    let handler = |batch: Vec<ReceivedMessage>| {
+        let messages = batch.iter().map(|received| application.receive(member, received)).collect();
+        application.clone().process(member, messages)
+    };
+    if application.has_batches {
+        consumer.run_batches(concurrency, count(8), 50 * MS, handler).await.map(drop)
+    } else {
+        consumer.run(concurrency, |received| handler(vec![received])).await.map(drop)
     }
 }
 
@@ -150,7 +170,7 @@ async fn run_pull(
         let (pulled, application) = (consumer.receive().await?, application.clone());
         let message = application.receive(member, pulled.message());
         tasks.spawn(async move {
-            while application.clone().process(member, message).await.is_err() {
+            while application.clone().process(member, vec![message]).await.is_err() {
                 sleep(SECOND).await;
             }
             pulled.ack();

@@ -19,6 +19,8 @@ pub(super) struct Schedule {
     /// The brokers at the beginning. Each has two queues and a replica.
     pub(super) brokers: &'static [&'static str],
     pub(super) has_wrong_clocks: bool,
+    /// Whether the handlers get batches, which fail as a whole.
+    pub(super) has_batches: bool,
     pub(super) start: Start,
     pub(super) steps: Vec<Step>,
     pub(super) defect: Option<Defect>,
@@ -58,6 +60,12 @@ pub(super) enum Defect {
     AckOfFailures,
     /// No member learns of a reset.
     SwallowedReset,
+    /// Members give up messages that have not failed.
+    DeadLettersOfSuccesses,
+    /// Members run one handler at a time.
+    OneHandler,
+    /// A neighbour only takes a message while the handlers of its member run.
+    SharedHandlers,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -91,6 +99,10 @@ pub(super) enum Step {
     /// The group's `retryQueueNums` at all brokers.
     RetryQueues(u32),
     Reset(Reset),
+    /// A handler hangs until more messages of its queue are processed than a buffer holds.
+    Hang,
+    /// While the handlers of the group wait, the client of a member reads a backlog of another topic. Then that consumer stays, with a full buffer.
+    Neighbour,
 }
 
 /// The state of a queue's first message.
@@ -198,7 +210,16 @@ impl Schedule {
     /// A schedule with two brokers, right clocks and a quiet start.
     pub(super) fn scripted(kind: Kind, steps: &[Step]) -> Self {
         let (brokers, start, steps) = (&["a", "b"], Start::Quiet, steps.to_vec());
-        Self { seed: 0, kind, brokers, has_wrong_clocks: false, start, steps, defect: None }
+        Self {
+            seed: 0,
+            kind,
+            brokers,
+            has_wrong_clocks: false,
+            has_batches: false,
+            start,
+            steps,
+            defect: None,
+        }
     }
 
     pub(super) fn random(kind: Kind, seed: u64, hazards: &[Hazard]) -> Self {
@@ -220,7 +241,7 @@ impl Schedule {
             _ => Start::Quiet,
         };
         let brokers = pick(&mut rng, [&["a"][..], &["a", "b"]]);
-        Self { seed, kind, brokers, has_wrong_clocks, start, steps, defect: None }
+        Self { seed, kind, brokers, has_wrong_clocks, has_batches: false, start, steps, defect: None }
     }
 }
 

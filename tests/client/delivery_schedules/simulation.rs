@@ -4,6 +4,7 @@
 //! while a master is down: a group whose only offsets are at a broker that no route shows would look new.
 
 mod elections;
+mod neighbours;
 mod resets;
 
 use std::{
@@ -182,6 +183,8 @@ impl<'a> Simulation<'a> {
             Step::RefuseSendBacks(how) => self.refuse_send_backs(how),
             Step::RetryQueues(count) => self.set_retry_queues(count).await,
             Step::Reset(reset) => self.reset(reset).await,
+            Step::Hang => self.hang().await,
+            Step::Neighbour => self.add_neighbour().await,
         }
     }
 
