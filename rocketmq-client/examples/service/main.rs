@@ -10,7 +10,6 @@ use std::{
     env, fs, io,
     num::NonZeroUsize,
     path::{Path, PathBuf},
-    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -47,11 +46,11 @@ async fn main() -> Result<()> {
     let consumer = client.group_consumer("billing").config(&config.consumer).build()?;
     let billing = Arc::new(Billing::new(config.prices, producer));
 
-    // Dropping this future would stop the handlers, so it lives until the shutdown has ended.
-    let mut running = pin!(consumer.run(config.concurrency, |order| Arc::clone(&billing).handle(order)));
+    let shared = Arc::clone(&billing);
+    let running = consumer.spawn(config.concurrency, move |order| Arc::clone(&shared).handle(order));
     let ended = tokio::select! {
         () = terminated => Ok(()),
-        ran = &mut running => ran.map(drop).context("cannot receive orders"),
+        ran = running => ran.map(drop).context("cannot receive orders"),
         Err(error) = report_readiness(&consumer, &config.ready_file) => Err(error),
     };
 

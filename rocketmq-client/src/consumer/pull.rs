@@ -330,8 +330,8 @@ impl PullConsumer {
         }
     }
 
-    /// Stops receiving messages of `queues` until [`resume`](Self::resume). Those in the buffer are requested again then. Messages that were received
-    /// can still be acked.
+    /// Stops receiving messages of `queues` until [`resume`](Self::resume). Those in the buffer stay there. Messages that were received can
+    /// still be acked.
     pub fn pause(&self, queues: impl IntoIterator<Item = MessageQueue>) {
         self.fetcher().set_paused(queues, true);
     }

@@ -100,6 +100,9 @@ impl GroupConsumerBuilder {
     /// As [`ordered`](Self::ordered), but only messages with the same sharding key wait for each other.
     ///
     /// The messages of a queue that have no such key, as those of Java's `MessageQueueSelector`, keep their order among themselves.
+    ///
+    /// If the buffer is full of messages that wait for stuck keys, and none of their queue has finished for 10 s, they are dropped from it. The
+    /// other keys go on, and the queue is read a second time for a key once that is free.
     pub fn ordered_by_key(mut self) -> Self {
         self.fetch.order = Order::ShardingKey;
         self
@@ -161,6 +164,8 @@ impl GroupConsumerBuilder {
     ///
     /// Then their handlers are stopped, and the next owner receives them again. An unordered member waits for the previous owner for this time,
     /// the [`rebalance_interval`](Self::rebalance_interval) and 2 s, so all members should have the same.
+    ///
+    /// In an ordered member the time begins anew with each message that is finished, since the next owner waits for the lock.
     pub const fn handover_timeout(mut self, timeout: Duration) -> Self {
         self.settings.handover_timeout = timeout;
         self
@@ -199,8 +204,8 @@ impl GroupConsumerBuilder {
 
     /// Sets the number of bytes from which no more messages are requested. Default 16 MiB.
     ///
-    /// It covers the buffer and the responses in flight, each expected to be as long as the last one of its queue. The first response after
-    /// a queue had no messages can exceed it.
+    /// It covers the buffer and the responses in flight, the first ones included. Responses to requests that a broker has held, or that are much
+    /// longer than the last one, can exceed it.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.common.limits.bytes = bytes;
         self

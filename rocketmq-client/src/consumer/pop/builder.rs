@@ -157,7 +157,10 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets the number of bytes from which no more messages are requested. Default 16 MiB. One response of each broker can exceed it.
+    /// Sets the number of bytes from which no more messages are requested. Default 16 MiB.
+    ///
+    /// It covers the buffer and the responses in flight, the first ones included. Responses to requests that a broker has held, or that are much
+    /// longer than the last one, can exceed it.
     ///
     /// Bodies and properties count as they are stored. A compressed body is decompressed when its message is handed out.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {

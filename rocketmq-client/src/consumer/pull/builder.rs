@@ -135,8 +135,8 @@ impl PullConsumerBuilder {
 
     /// Sets the number of bytes from which no more messages are requested. Default 16 MiB.
     ///
-    /// It covers the buffer and the responses in flight, each expected to be as long as the last one of its queue. The first response after
-    /// a queue had no messages can exceed it.
+    /// It covers the buffer and the responses in flight, the first ones included. Responses to requests that a broker has held, or that are much
+    /// longer than the last one, can exceed it.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.settings.limits.bytes = bytes;
         self
