@@ -200,6 +200,13 @@ async fn an_outage_is_no_burst_of_calls() {
             only_bad_ones_die(&cluster, &calls, &[]).await;
         }
     );
+    // Each queue is tried once a second.
+    for_each_consumer!(pulling Cluster::with(4, 250), |builder| builder.ordered(), |cluster, _, client, consumer| {
+        let calls = run(&cluster, &consumer, failing_until(20 * SECOND));
+        sleep(20 * SECOND).await;
+        assert!(calls.count() < 2 * 4 * 20, "{} calls", calls.count());
+        only_bad_ones_die(&cluster, &calls, &[]).await;
+    });
     // Each message has to be tried alone before it dies, but not at once.
     for_each_consumer!(
         Cluster::with(4, 250),

@@ -253,8 +253,7 @@ impl GroupConsumer {
     /// chooses otherwise. A future is dropped if the member loses its queue, after the [`GroupConsumerBuilder::handover_timeout`], or 5 s after a
     /// reset of the offsets.
     ///
-    /// Each future gets a task. But after 64 in a row have succeeded within 20 µs without waiting, the next ones begin in the task of this call. So a
-    /// handler that blocks its thread can delay all others: use `tokio::task::spawn_blocking`.
+    /// Each future gets a task. One that blocks its thread delays other tasks, also those that renew locks: use `tokio::task::spawn_blocking`.
     ///
     /// # Errors
     ///

@@ -7,4 +7,3 @@ pub(super) mod message_log;
 pub(super) mod narrowing;
 pub(super) mod report;
 pub(super) mod supervisor;
-pub(super) mod tasks;

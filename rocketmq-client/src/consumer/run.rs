@@ -1,24 +1,21 @@
 //! The loop that runs a handler for each message or batch, for all kinds of consumer.
 
-use std::{
-    fmt,
-    future::poll_fn,
-    num::NonZeroUsize,
-    pin::pin,
-    sync::Arc,
-    task::{Poll, Waker},
-};
+use std::{fmt, num::NonZeroUsize, pin::pin, sync::Arc};
 
-use tokio::{sync::mpsc::UnboundedReceiver, task::coop::consume_budget, time::Instant};
+use futures_util::FutureExt;
+use tokio::{
+    sync::mpsc::UnboundedReceiver,
+    task::{JoinSet, coop::consume_budget},
+};
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     error::ReceiveError,
     handler::{
-        call::{self, Call, Deliveries, HandlerFuture},
-        narrowing::{CallRequest, HandledBatch, Narrowing},
-        report::{ConsumerReport, Counters},
+        call::Call,
+        narrowing::{CallRequest, Narrowing},
+        report::{ConsumerReport, Counters, InProgress},
         supervisor::Supervisor,
-        tasks::{HandlerTasks, Start, is_quick},
     },
     source::{BatchLimit, DeliverySource, Receiver, next_batch},
 };
@@ -37,10 +34,21 @@ where
     let mut run = Run::new(source, concurrency);
     loop {
         run.wait_for_room().await;
-        match source.next(Receiver::Handler).await {
-            Ok(delivery) => run.call([delivery], |messages| process(ReceivedMessage::clone(&messages[0]))),
+        let deliveries = match source.next(Receiver::Handler).await {
+            Ok(delivery) => [delivery],
             Err(error) => return run.end(error).await,
-        }
+        };
+        let Some((call, in_progress, token)) =
+            run.call(&deliveries, || process(ReceivedMessage::clone(&deliveries[0])))
+        else {
+            continue;
+        };
+        let supervisor = Arc::clone(source.supervisor());
+        run.spawn(token, async move {
+            let processed = call.run(&*supervisor, &deliveries, 1).await;
+            let [delivery] = deliveries;
+            supervisor.conclude(delivery, &processed, in_progress).await;
+        });
     }
 }
 
@@ -65,8 +73,12 @@ where
             Ok(deliveries) => deliveries,
             Err(error) => return answering(&mut requests, &mut process, run.end(error)).await,
         };
-        let batch = HandledBatch { deliveries, narrowing: Arc::clone(&narrowing) };
-        run.call(batch, |batch| process(batch.iter().map(|it| ReceivedMessage::clone(it)).collect()));
+        let messages = || deliveries.iter().map(|it| ReceivedMessage::clone(it)).collect();
+        let Some((call, in_progress, token)) = run.call(&deliveries, || process(messages())) else {
+            continue;
+        };
+        let (supervisor, narrowing) = (Arc::clone(source.supervisor()), Arc::clone(&narrowing));
+        run.spawn(token, async move { narrowing.process(&*supervisor, call, deliveries, in_progress).await });
     }
 }
 
@@ -90,78 +102,58 @@ where
     }
 }
 
-/// The handlers of one call. Its drop stops them.
-struct Run<'a, S, F> {
+/// The handlers of one run, each in a task. Its drop stops them.
+struct Run<'a, S> {
     source: &'a S,
     concurrency: NonZeroUsize,
     counters: Counters,
-    tasks: HandlerTasks,
-    /// The memory of the last future that needed no task.
-    spare: Option<HandlerFuture<F>>,
+    tasks: JoinSet<()>,
 }
 
-impl<'a, S: DeliverySource, F, E> Run<'a, S, F>
-where
-    F: Future<Output = Result<(), E>> + Send + 'static,
-    E: fmt::Display + Send + 'static,
-{
+impl<'a, S: DeliverySource> Run<'a, S> {
     fn new(source: &'a S, concurrency: NonZeroUsize) -> Self {
-        Self {
-            source,
-            concurrency,
-            counters: source.supervisor().counters().of_run(),
-            tasks: HandlerTasks::new(),
-            spare: None,
-        }
+        Self { source, concurrency, counters: source.supervisor().counters().of_run(), tasks: JoinSet::new() }
     }
 
+    /// Waits until a further handler may run. While one may, the ends of the others wake nobody.
     async fn wait_for_room(&mut self) {
         consume_budget().await;
-        self.tasks.fewer_than(self.concurrency.get()).await;
+        while self.tasks.try_join_next().is_some() {}
+        if self.tasks.len() >= self.concurrency.get() {
+            self.tasks.join_next().await;
+        }
     }
 
-    /// Calls the function of the application, unless no handler may begin. After many quick futures, polls this one here, and gives it a task
-    /// only if something is left to wait for.
-    fn call(
-        &mut self,
-        deliveries: impl Deliveries<S::Delivery, F>,
-        process: impl FnOnce(&[S::Delivery]) -> F,
-    ) {
-        let (supervisor, messages) = (self.source.supervisor(), deliveries.as_ref());
+    /// Calls the function of the application, unless no handler may begin. A shutdown waits for the token.
+    fn call<F, E>(
+        &self,
+        messages: &[S::Delivery],
+        process: impl FnOnce() -> F,
+    ) -> Option<(Call<F>, InProgress, TaskTrackerToken)>
+    where
+        F: Future<Output = Result<(), E>> + Send,
+        E: fmt::Display + Send + 'static,
+    {
+        let supervisor = self.source.supervisor();
         // A shutdown either sees this token, or has begun before the admission.
-        let admitted = supervisor.handlers().token();
-        let Some(first) = messages.first().filter(|_| supervisor.admit(messages)) else { return };
+        let token = supervisor.handlers().token();
+        let first = messages.first().filter(|_| supervisor.admit(messages))?;
         messages.iter().for_each(|delivery| supervisor.context(delivery).operations.consumed());
         let in_progress = self.counters.begin_processing(messages.len());
-        let call = Call::new(supervisor.context(first), messages, self.spare.take(), || process(messages));
-        if self.tasks.next_start() == Start::InTask {
-            let supervisor = Arc::clone(supervisor);
-            return self.tasks.spawn(admitted, async move {
-                let (waker, began) = (poll_fn(|cx| Poll::Ready(cx.waker().clone())).await, Instant::now());
-                let begun = call.begin(&*supervisor, deliveries.as_ref(), Start::InTask, &waker);
-                let was_quick = begun.only_needs_ack(&*supervisor, deliveries.as_ref()) && is_quick(began);
-                deliveries.finish(&*supervisor, begun, in_progress).await;
-                was_quick
-            });
-        }
-        // A future that waits gets its waker from its task, which polls it again at once.
-        let (begun, was_quick) =
-            self.tasks.sampled(|| call.begin(&**supervisor, messages, Start::AtOnce, Waker::noop()));
-        if begun.only_needs_ack(&**supervisor, messages) {
-            self.tasks.count(was_quick);
-            self.spare = begun.spare;
-            return call::ack(&**supervisor, deliveries, in_progress);
-        }
-        self.tasks.count(false);
-        let supervisor = Arc::clone(supervisor);
-        self.tasks.spawn(admitted, async move {
-            deliveries.finish(&*supervisor, begun, in_progress).await;
-            false
-        });
+        Some((
+            Call::new(supervisor.context(first).propagation.extract(messages), process),
+            in_progress,
+            token,
+        ))
+    }
+
+    /// The token is dropped after `handler`, also if that is stopped.
+    fn spawn(&mut self, token: TaskTrackerToken, handler: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(handler.inspect(move |()| drop(token)));
     }
 
     async fn end(mut self, cause: ReceiveError) -> Result<ConsumerReport, ReceiveError> {
-        self.tasks.fewer_than(1).await;
+        while self.tasks.join_next().await.is_some() {}
         self.source.supervisor().counted(&self.counters).await;
         if matches!(cause, ReceiveError::Closed) { Ok(self.counters.report().processed) } else { Err(cause) }
     }

@@ -27,7 +27,6 @@ use crate::{
             context::HandlerContext,
             report::{Counters, Handled, InProgress},
             supervisor::{Processed, Supervisor},
-            tasks::Start,
         },
         source::{Batch, DeliverySource, Receiver},
         waiting_batches::WaitingBatches,
@@ -257,9 +256,8 @@ impl Supervisor for Fetcher {
     }
 
     /// The queue may have been released while the handler waited for its task, and a lock can expire at any time.
-    fn may_begin(&self, deliveries: &[Fetched], start: Start) -> bool {
-        (start == Start::AtOnce && !self.settings.needs_locks())
-            || !deliveries.iter().any(Fetched::is_revoked)
+    fn may_begin(&self, deliveries: &[Fetched]) -> bool {
+        !deliveries.iter().any(Fetched::is_revoked)
     }
 
     async fn supervise<T: Send>(
@@ -275,14 +273,14 @@ impl Supervisor for Fetcher {
         }
     }
 
-    fn ack(&self, delivery: Fetched, mut in_progress: InProgress) {
-        in_progress.outcome = Some(if delivery.ack() { Handled::Acked } else { Handled::Unconfirmed });
-    }
-
     async fn conclude(&self, delivery: Fetched, processed: &Processed, mut in_progress: InProgress) {
         let failure = match processed {
             None => return,
-            Some(Ok(())) => return self.ack(delivery, in_progress),
+            Some(Ok(())) => {
+                in_progress.outcome =
+                    Some(if delivery.ack() { Handled::Acked } else { Handled::Unconfirmed });
+                return;
+            }
             Some(Err(failure)) => failure,
         };
         in_progress.outcome = Some(Handled::Failed);

@@ -12,16 +12,13 @@ use crate::{
         trace::{MessageTrace, TracedProcessing},
     },
     message::received::ReceivedMessage,
-    observe::{
-        ConsumerObserver, ConsumerOperation, DetachedOperation, ErrorType, ObservedOperation, Propagation,
-        SenderContext,
-    },
+    observe::{ConsumerObserver, ConsumerOperation, ErrorType, Propagation, SenderContext},
 };
 
 pub(crate) struct HandlerContext {
     pub(crate) operations: ConsumerObserver,
     pub(crate) log: Arc<MessageLog>,
-    pub(super) propagation: Propagation,
+    pub(crate) propagation: Propagation,
     pub(super) timeout: Duration,
     before_process: Option<BeforeProcess>,
     trace: Option<Arc<MessageTrace>>,
@@ -42,13 +39,13 @@ impl HandlerContext {
         }
     }
 
-    /// Begins the span of a handler, which names the first of its `messages`, and their traces.
-    #[inline]
-    pub(super) fn observe(
+    /// Runs the handler `process` in its span, which names the first of its `messages`, and traces them.
+    pub(super) async fn observe<E>(
         &self,
         messages: &[impl Deref<Target = ReceivedMessage>],
         sender: SenderContext,
-    ) -> Observation<ObservedOperation<'_>> {
+        process: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
         let operation = self.operations.begin(ConsumerOperation::Process, messages.first().map(Deref::deref));
         sender.adopt(&operation.span);
         if messages.len() > 1 {
@@ -61,44 +58,11 @@ impl HandlerContext {
             |message: &_| TracedProcessing::begin(self.trace.as_ref(), &self.group, Deref::deref(message));
         let traced =
             if self.trace.is_some() { messages.iter().filter_map(trace).collect() } else { Vec::new() };
-        Observation { operation, sender, traced }
-    }
-
-    /// Runs the rest of a handler whose first poll has not ended it.
-    pub(super) async fn resume<E>(
-        &self,
-        Observation { operation, sender, traced }: Observation,
-        process: impl Future<Output = Result<(), E>>,
-    ) -> Result<(), E> {
-        let observation = Observation { operation: self.operations.resume(operation), sender, traced };
-        let mut process = pin!(process.instrument(observation.operation.span.clone()));
-        let result = poll_fn(|cx| observation.sender.in_scope(|| process.as_mut().poll(cx))).await;
-        observation.end(&result);
+        let mut process = pin!(process.instrument(operation.span.clone()));
+        let result = poll_fn(|cx| sender.in_scope(|| process.as_mut().poll(cx))).await;
+        traced.iter().for_each(|traced| traced.end(result.is_ok()));
+        operation.end(&result.as_ref().map_err(|_| ProcessFailed));
         result
-    }
-}
-
-/// What shows a handler in progress to operators.
-pub(super) struct Observation<O = DetachedOperation> {
-    operation: O,
-    sender: SenderContext,
-    traced: Vec<TracedProcessing>,
-}
-
-impl Observation<ObservedOperation<'_>> {
-    #[inline]
-    pub(super) fn in_scope<T>(&self, function: impl FnOnce() -> T) -> T {
-        self.sender.in_scope(|| self.operation.span.in_scope(function))
-    }
-
-    #[inline]
-    pub(super) fn end<E>(self, result: &Result<(), E>) {
-        self.traced.iter().for_each(|traced| traced.end(result.is_ok()));
-        self.operation.end(&result.as_ref().map_err(|_| ProcessFailed));
-    }
-
-    pub(super) fn detach(self) -> Observation {
-        Observation { operation: self.operation.detach(), sender: self.sender, traced: self.traced }
     }
 }
 

@@ -1,14 +1,10 @@
 //! What becomes of a batch after its handler: a failure is narrowed down, so that good messages do not share the fate of a bad one.
 
 use std::{
-    fmt,
-    future::poll_fn,
-    iter,
+    fmt, iter,
     ops::Deref,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::Poll,
     time::Duration,
-    vec,
 };
 
 use futures_util::future::join_all;
@@ -18,11 +14,10 @@ use tokio::{
 };
 
 use super::{
-    call::{Begun, Call, Deliveries},
+    call::Call,
     error::{Choice, FailureAction, NamedFailure},
     report::{Handled, InProgress},
     supervisor::{HandlerFailure, Processed, Supervisor},
-    tasks::Start,
 };
 use crate::{consumer::source::RECEIVER_WAIT, message::received::ReceivedMessage, observe::SenderContext};
 
@@ -39,12 +34,6 @@ pub(crate) struct CallRequest<F> {
     messages: Vec<ReceivedMessage>,
     sender: SenderContext,
     reply: oneshot::Sender<Call<F>>,
-}
-
-/// The messages of one call of `run_batches`.
-pub(crate) struct HandledBatch<D, F> {
-    pub(crate) deliveries: Vec<D>,
-    pub(crate) narrowing: Arc<Narrowing<F>>,
 }
 
 /// A batch whose parts are processed and settled one after the other.
@@ -83,54 +72,35 @@ impl<F> Narrowing<F> {
     }
 }
 
-impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static> CallRequest<F> {
-    pub(crate) fn answer(self, process: impl FnOnce(Vec<ReceivedMessage>) -> F) {
-        let Self { messages, sender, reply } = self;
-        if !reply.is_closed() {
-            drop(reply.send(Call::in_scope_of(sender, None, || process(messages))));
-        }
-    }
-}
-
-impl<D, F> AsRef<[D]> for HandledBatch<D, F> {
-    fn as_ref(&self) -> &[D] {
-        &self.deliveries
-    }
-}
-
-impl<D, F> IntoIterator for HandledBatch<D, F> {
-    type Item = D;
-    type IntoIter = vec::IntoIter<D>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.deliveries.into_iter()
-    }
-}
-
-impl<D: Send + Sync + 'static, F, E> Deliveries<D, F> for HandledBatch<D, F>
-where
-    F: Future<Output = Result<(), E>> + Send + 'static,
-    E: fmt::Display + Send + 'static,
-{
-    async fn finish<S: Supervisor<Delivery = D>>(
-        self,
+impl<F: Future<Output = Result<(), E>> + Send + 'static, E: fmt::Display + Send + 'static> Narrowing<F> {
+    /// Runs `call` for the whole `batch`, and further calls if that fails. Settles each message and counts its outcome.
+    pub(crate) async fn process<S: Supervisor>(
+        &self,
         supervisor: &S,
-        begun: Begun<F>,
+        call: Call<F>,
+        batch: Vec<S::Delivery>,
         in_progress: InProgress,
     ) {
-        let Self { deliveries: rest, narrowing } = self;
-        let processed = begun.result(supervisor, &rest).await;
-        let max_failures = rest.len().next_power_of_two().ilog2() + 3;
+        let max_failures = batch.len().next_power_of_two().ilog2() + 3;
         let search = Search {
             supervisor,
-            narrowing: &narrowing,
-            rest,
+            narrowing: self,
+            rest: batch,
             parts: Vec::new(),
             in_progress,
             failures: 0,
             max_failures,
         };
-        Box::pin(search.run(processed)).await;
+        search.run(call).await;
+    }
+}
+
+impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static> CallRequest<F> {
+    pub(crate) fn answer(self, process: impl FnOnce(Vec<ReceivedMessage>) -> F) {
+        let Self { messages, sender, reply } = self;
+        if !reply.is_closed() {
+            drop(reply.send(Call::new(sender, || process(messages))));
+        }
     }
 }
 
@@ -139,10 +109,12 @@ where
     F: Future<Output = Result<(), E>> + Send + 'static,
     E: fmt::Display + Send + 'static,
 {
-    /// Settles all messages, after a call for the whole batch that has ended as `processed`.
-    async fn run(mut self, mut processed: Processed) {
-        let (mut len, batch) = (self.rest.len(), self.rest.len());
+    /// Settles all messages. The first `call` is for the whole batch.
+    async fn run(mut self, mut call: Call<F>) {
+        let (mut len, batch, mut calls) = (self.rest.len(), self.rest.len(), 0);
         loop {
+            calls += 1;
+            let processed = call.run(self.supervisor, &self.rest, len).await;
             match &processed {
                 None => return self.conclude(self.rest.len(), &processed).await,
                 Some(Ok(())) => {
@@ -154,14 +126,17 @@ where
                     None => self.failed(len, len == batch, &processed).await,
                 },
             }
+            if self.failures == self.max_failures
+                || (self.parts.is_empty() && calls > 1 && self.failures == calls)
+            {
+                self.narrowing.outage().get_or_insert_with(|| Instant::now() + OUTAGE_INTERVAL);
+            }
             let Some(next) = self.parts.pop() else { return };
-            let Some(call) = self.request(next).await else {
+            let Some(next_call) = self.request(next).await else {
                 // They count as stopped. The pause keeps a closed consumer from trying them again at once.
                 return self.rest.into_iter().for_each(|it| self.supervisor.take_back(it, RECEIVER_WAIT));
             };
-            let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
-            let begun = call.begin(self.supervisor, &self.rest[..next], Start::InTask, &waker);
-            (len, processed) = (next, begun.result(self.supervisor, &self.rest).await);
+            (len, call) = (next, next_call);
         }
     }
 
@@ -175,8 +150,6 @@ where
             && !self.narrowing.may_begin()
         {
             self.failures = self.max_failures + 1;
-        } else if self.failures == self.max_failures {
-            *self.narrowing.outage() = Some(Instant::now() + OUTAGE_INTERVAL);
         }
         // The handler has asked for a delay, or fails whatever it gets. Then only a dead letter is a reason to go on.
         let gives_up = self.is_outage() || matches!(failure.action(), FailureAction::RetryAfter(_));

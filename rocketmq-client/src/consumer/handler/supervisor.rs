@@ -9,7 +9,6 @@ use super::{
     error::{Choice, FailureAction, HandlerError, choice_in, choice_in_chain},
     message_log::{as_error, describe_error},
     report::{Counters, InProgress},
-    tasks::Start,
 };
 use crate::message::received::ReceivedMessage;
 
@@ -42,7 +41,7 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     }
 
     /// Whether the future of a handler may get its first poll.
-    fn may_begin(&self, deliveries: &[Self::Delivery], start: Start) -> bool;
+    fn may_begin(&self, deliveries: &[Self::Delivery]) -> bool;
 
     /// Waits for `process`, and keeps the messages from other consumers meanwhile. `None` if it had to be stopped.
     fn supervise<T: Send>(
@@ -50,14 +49,6 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
         deliveries: &[Self::Delivery],
         process: impl Future<Output = T> + Send,
     ) -> impl Future<Output = Option<T>> + Send;
-
-    /// Whether [`ack`](Self::ack) is all that a processed message needs.
-    fn acks_at_once(&self, _delivery: &Self::Delivery) -> bool {
-        true
-    }
-
-    /// Acks a message without waiting, and counts its outcome.
-    fn ack(&self, delivery: Self::Delivery, in_progress: InProgress);
 
     /// Settles a message, and counts its outcome.
     fn conclude(

@@ -12,7 +12,6 @@ use crate::consumer::{
         context::HandlerContext,
         report::{Counters, Handled, InProgress},
         supervisor::{HandlerFailure, PANICKED, Processed, Supervisor},
-        tasks::Start,
     },
     retry::RetryPolicy,
 };
@@ -69,8 +68,8 @@ impl Supervisor for Handlers {
         !is_closing
     }
 
-    fn may_begin(&self, _: &[Delivery], start: Start) -> bool {
-        start == Start::AtOnce || !self.stop.is_cancelled()
+    fn may_begin(&self, _: &[Delivery]) -> bool {
+        !self.stop.is_cancelled()
     }
 
     /// The invisible time is extended each time that half of what is left has passed. So a message that has waited in the buffer is extended
@@ -102,19 +101,11 @@ impl Supervisor for Handlers {
         }
     }
 
-    fn acks_at_once(&self, delivery: &Delivery) -> bool {
-        delivery.lease().is_independent()
-    }
-
-    fn ack(&self, delivery: Delivery, in_progress: InProgress) {
-        delivery.ack_for(Some(in_progress.acking()));
-    }
-
     /// If no more time is left, the message is returned to its broker.
     async fn conclude(&self, delivery: Delivery, processed: &Processed, mut in_progress: InProgress) {
         let Some(result) = processed else { return self.poller.settle(delivery.lease(), Outcome::Release) };
-        if result.is_ok() && self.acks_at_once(&delivery) {
-            return self.ack(delivery, in_progress);
+        if result.is_ok() && delivery.lease().is_independent() {
+            return delivery.ack_for(Some(in_progress.acking()));
         }
         in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
         tokio::select! {

@@ -23,7 +23,7 @@ impl OneQueue {
         let mut buffer = Buffer::new(BufferRules {
             limits: Size { messages: 64, bytes: usize::MAX },
             prefetch: Prefetch::Fixed,
-            max_span: 1_000,
+            max_span: Some(1_000),
             has_strict_shares: false,
             fills_gaps: true,
             needs_leases: false,
