@@ -74,10 +74,7 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
         let java = foreign.java("java", role).map(|java| ComparedClient { name: name.into(), ..java.into() });
         Vec::from_iter(programs(ours, []).into_iter().chain(java))
     };
-    let all = programs(
-        &[GROUP, AT_ONCE, PULL, ONE_PULL, RMQ_GROUP, RMQ_PULL],
-        [java.clone(), foreign.go("consumer")],
-    );
+    let all = programs(&[GROUP, PULL, ONE_PULL, RMQ_GROUP, RMQ_PULL], [java.clone(), foreign.go("consumer")]);
     let tuned = beside_role(&[GROUP], JAVA_TUNED, "tuned-consumer");
     let published = foreign.published("published-producer", "producer");
     let single = programs(&["producer"], [foreign.java("java", "producer"), published]);
@@ -140,7 +137,6 @@ fn headlines(all: &[Rounds]) -> String {
         (Scenario::PopWaiting, POP, ALONE, metric::RATE),
         (Scenario::Shared, SHARED, OWN, metric::P99),
         (Scenario::Backlog, GROUP, "java", metric::PEAK_MEMORY),
-        (Scenario::Backlog, AT_ONCE, GROUP, metric::RATE),
     ];
     summary(all, &ratios.map(|(scenario, client, to, metric)| (Part::Network(scenario), client, to, metric)))
 }
@@ -173,7 +169,6 @@ pub(crate) fn targets(all: &[Rounds]) -> Vec<PerformanceTarget> {
 }
 
 const GROUP: &str = "group-consumer";
-const AT_ONCE: &str = "group-at-once";
 const PULL: &str = "pull-consumer";
 const POP: &str = "consumer";
 const RMQ_GROUP: &str = "rmq-group";
@@ -191,7 +186,7 @@ const INFORMATIVE: (usize, u64) = (3, 700);
 const TAIL: (usize, u64) = (7, 2_500);
 
 const BACKLOG: &str = "Times in headings are round trips. Consumers have default settings, and read 4 queues with handlers that yield once; a request is a message. \
-`group-one-pull` has `max_pulls_per_queue(1)`, and the handler of `group-at-once` returns at once. The broker's CPU time is that of its whole process. It includes the work of an idle broker, which weighs more at a low rate.";
+`group-one-pull` has `max_pulls_per_queue(1)`. The broker's CPU time is that of its whole process. It includes the work of an idle broker, which weighs more at a low rate.";
 const OLD: &str =
     "The broker applies its limits for messages from disk, so a response has 8 messages in place of 32.";
 const POP_NOTE: &str = "`java` is the push consumer, which pulls. Its memory is the peak of a JVM that has run all other loads of this page.";

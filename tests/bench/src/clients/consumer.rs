@@ -78,7 +78,7 @@ fn start(
         if options.rate.is_some() { options.timed_topic.as_deref().unwrap_or(TIMED_TOPIC) } else { TOPIC };
     let filter = options.tag.as_deref().map_or(MessageFilter::All, |tag| MessageFilter::tags([tag]));
     let handlers = NonZeroUsize::try_from(options.load.in_flight)?;
-    let work = if kind == Kind::GroupAtOnce { Work::Nothing } else { Work::of(options) };
+    let work = Work::of(options);
     let process = move |message: ReceivedMessage| async move {
         work.perform().await;
         receipts.add(message.body())
@@ -106,7 +106,6 @@ fn start(
 /// What a handler awaits.
 #[derive(Clone, Copy)]
 pub(super) enum Work {
-    Nothing,
     Yield,
     Wait(Duration),
 }
@@ -118,7 +117,6 @@ impl Work {
 
     async fn perform(self) {
         match self {
-            Self::Nothing => {}
             Self::Yield => yield_now().await,
             // In a box, so that the timer does not enlarge the future of a handler that only yields.
             Self::Wait(time) => Box::pin(sleep(time)).await,
