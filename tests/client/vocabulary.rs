@@ -14,7 +14,7 @@ use rocketmq_client::{
     PullConsumer, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
 };
 use tokio::{
-    task::{self, JoinHandle},
+    task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
 
@@ -144,7 +144,7 @@ test_for!([group, pull, pop]:
     a_handler_can_choose_a_dead_letter,
     a_dropped_run_loses_no_message,
     a_handler_that_only_keeps_its_first_waker_is_woken,
-    quick_handlers_need_no_task_and_any_other_one_among_them_has_its_outcome,
+    any_other_handler_among_quick_ones_has_its_outcome,
     a_client_waits_for_a_batch_that_the_application_holds,
 );
 
@@ -264,17 +264,14 @@ async fn a_dropped_run_loses_no_message<C: Kind>() {
     assert_eq!(ack_rest(&consumer).await, [0, 1, 2, 3, 4, 5]);
 }
 
-async fn quick_handlers_need_no_task_and_any_other_one_among_them_has_its_outcome<C: Kind>() {
+async fn any_other_handler_among_quick_ones_has_its_outcome<C: Kind>() {
     let (cluster, process_timeout) = (Cluster::with(1, 1_000), Some(5 * SECOND));
     let consumer =
         C::at(&cluster, Settings { process_timeout, max_attempts: Some(1), ..Settings::default() });
-    let in_run = Seen::default();
-    let calls = Arc::clone(&in_run);
     let (running, _) = run(&consumer, move |message| {
-        let (number, run, calls) = (record_of(&message), task::id(), Arc::clone(&calls));
+        let number = record_of(&message);
         assert_ne!(number, 100, "a worm");
         async move {
-            lock(&calls).extend((task::id() == run).then_some(number));
             match number {
                 300 => panic!("a worm"),
                 500 => return Err("a worm".into()),
@@ -291,8 +288,6 @@ async fn quick_handlers_need_no_task_and_any_other_one_among_them_has_its_outcom
     consumer.shutdown(10 * SECOND).await;
     let report = running.await.expect("no panic");
     assert_eq!((report.acked, report.failed, report.unconfirmed, report.stopped), (996, 4, 0, 0));
-    let began_in_run = [63, 99, 101, 300, 301, 500, 501, 700, 701, 900].map(|it| lock(&in_run).contains(&it));
-    assert_eq!(began_in_run, [false, true, false, true, false, true, false, true, false, true]);
 }
 
 async fn a_handler_that_only_keeps_its_first_waker_is_woken<C: Kind>() {

@@ -466,7 +466,7 @@ impl PopShared {
         self.stop.cancel();
         self.subscription.close();
         self.poller.release(self.poller.window.update(LeaseBuffer::close));
-        self.put_back(self.filling.close());
+        self.filling.close().into_iter().for_each(|batch| self.put_back(batch.into_deliveries()));
     }
 
     async fn shut_down(&self, bound: Duration) -> ConsumerShutdownReport {

@@ -8,7 +8,7 @@ use tracing::{Instrument, Span};
 use super::{
     error::ReceiveError,
     handler::supervisor::Supervisor,
-    waiting_batches::{BatchId, WaitingBatches},
+    waiting_batches::{BatchId, WaitingBatch, WaitingBatches},
 };
 use crate::{
     message::received::ReceivedMessage,
@@ -48,7 +48,7 @@ pub(crate) trait DeliverySource: Sync {
     /// Waits for the next change of the buffer.
     fn changed(&self) -> Notified<'_>;
 
-    fn waiting_batches(&self) -> &WaitingBatches<Self::Delivery>;
+    fn waiting_batches(&self) -> &WaitingBatches;
 
     /// Takes back messages that the application has not seen.
     fn put_back(&self, deliveries: Vec<Self::Delivery>);
@@ -130,7 +130,12 @@ impl<S: DeliverySource> Filling<'_, S> {
 
     fn withdraw(&mut self) {
         if let Some(id) = self.deposited.take() {
-            self.batch.deliveries = self.source.waiting_batches().withdraw(id);
+            self.batch.deliveries = self
+                .source
+                .waiting_batches()
+                .withdraw(id)
+                .map(WaitingBatch::into_deliveries)
+                .unwrap_or_default();
             if self.batch.deliveries.is_empty() {
                 self.batch.bytes = 0;
             }

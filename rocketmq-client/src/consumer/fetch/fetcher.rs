@@ -15,7 +15,6 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     buffer::{BrokerSignals, Buffer, Epoch, Move, Phase, QueueId, QueueSignals, QueueState},
-    delivery::Fetched,
     settings::{FetchSettings, Kind},
     statistics::TopicStatistics,
 };
@@ -51,7 +50,7 @@ pub(crate) struct Fetcher {
     pub(crate) closing: CancellationToken,
     pub(crate) handlers: TaskTracker,
     pub(crate) held: Arc<HeldMessages>,
-    pub(super) filling: WaitingBatches<Fetched>,
+    pub(super) filling: WaitingBatches,
     pub(crate) counters: Counters,
     // Counters of the report, which synchronise nothing.
     pub(crate) skipped: AtomicU64,

@@ -113,7 +113,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         self.fetcher.window.changed()
     }
 
-    fn waiting_batches(&self) -> &WaitingBatches<Fetched> {
+    fn waiting_batches(&self) -> &WaitingBatches {
         &self.fetcher.filling
     }
 

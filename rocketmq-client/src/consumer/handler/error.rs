@@ -11,8 +11,6 @@ use std::{
 
 use rocketmq_transport::ErrorChain;
 
-use super::message_log::describe_error;
-
 type Cause = Box<dyn Error + Send + Sync>;
 
 /// The failure of a handler of [`run`](crate::MessageConsumer::run), and what becomes of its message.
@@ -137,7 +135,7 @@ impl HandlerError {
         let named = failures.iter().map(|(index, error)| NamedFailure {
             index: *index,
             action: error.action(),
-            reason: describe_error(error),
+            reason: ErrorChain::new(&error.cause()).to_string(),
         });
         let named = Some(named.collect());
         let Some((_, Self { choice, cause })) = failures.into_iter().next() else { return Ok(()) };

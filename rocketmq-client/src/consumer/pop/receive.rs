@@ -41,7 +41,7 @@ pub(super) struct PopShared {
     pub(super) polling: RestartableTask,
     pub(super) handlers: Arc<Handlers>,
     pub(super) held: Arc<HeldMessages>,
-    pub(super) filling: WaitingBatches<Delivery>,
+    pub(super) filling: WaitingBatches,
     pub(super) order: DeliveryOrder,
     /// Ends the requests in flight.
     pub(super) stop: CancellationToken,
@@ -151,7 +151,7 @@ impl DeliverySource for PopShared {
         self.poller.window.changed()
     }
 
-    fn waiting_batches(&self) -> &WaitingBatches<Delivery> {
+    fn waiting_batches(&self) -> &WaitingBatches {
         &self.filling
     }
 

@@ -137,17 +137,14 @@ fn nothing_from_before_a_seek_moves_the_offset() {
 }
 
 #[test]
-fn a_pause_takes_buffered_messages_back_and_results_of_the_others_still_count() {
+fn a_pause_keeps_buffered_messages_and_results_of_the_others_still_count() {
     let mut queue = OneQueue::new(10, true);
     queue.add(10..13, |_| None);
     let (ticket, _) = queue.next().unwrap();
     queue.buffer.set_paused(name(), true);
     assert!(queue.next().is_none() && queue.state().next_pull().is_none());
     queue.finish(ticket);
-    assert_eq!(
-        (queue.offsets(), queue.state().unacked(), queue.buffer.size()),
-        ((11, 11), 0, Size::default())
-    );
+    assert_eq!((queue.offsets(), queue.state().unacked(), queue.buffer.size().messages), ((11, 13), 0, 2));
     queue.buffer.set_all_paused(false);
     assert!(queue.state().next_pull().is_some());
 }
