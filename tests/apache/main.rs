@@ -41,6 +41,7 @@ mod moved;
 mod mqadmin;
 mod name_servers;
 mod namespaces;
+mod neighbours;
 mod offsets;
 mod ordered_sends;
 mod pair;
