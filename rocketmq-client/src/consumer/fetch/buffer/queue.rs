@@ -228,7 +228,7 @@ impl QueueState {
 
     /// The offset to commit. `None` until it is known.
     pub(crate) fn offset(&self) -> Option<i64> {
-        self.unfinished.first().into_iter().chain(self.deferred.first()).min().or(self.next_offset())
+        [self.unfinished.first(), self.deferred.first(), self.next_offset()].into_iter().flatten().min()
     }
 
     /// The offset of the next pull, if it is known.

@@ -150,6 +150,17 @@ fn a_pause_keeps_buffered_messages_and_results_of_the_others_still_count() {
 }
 
 #[test]
+fn a_hand_over_passes_no_message_of_a_deferred_key() {
+    let mut queue = OneQueue::new(10, true);
+    queue.add(10..15, |_| Some(1));
+    let (ticket, _) = queue.next().unwrap();
+    assert_eq!(queue.update(QueueState::defer_waiting), 3);
+    queue.update(|state| state.advance(Phase::Draining));
+    queue.finish(ticket);
+    assert_eq!(queue.state().offset(), Some(11));
+}
+
+#[test]
 fn the_offset_passes_deleted_messages_after_those_before_are_finished() {
     let (mut queue, tickets) = OneQueue::with_three_begun();
     assert!(queue.update(|state| state.begin_at(state.epoch(), 50)));
