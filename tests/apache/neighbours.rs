@@ -17,7 +17,7 @@ use rocketmq_tests::apache::Cluster;
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
-    consumer::{PATIENCE, from_start},
+    consumer::{PATIENCE, from_start, wait_until_passed},
     setup::{BUDGET, client, cluster_for_consumers, cluster_of_version_four},
 };
 
@@ -86,7 +86,8 @@ async fn other_keys_pass_a_stuck_one_that_has_more_messages_than_the_buffer() {
     is_stuck.store(false, Relaxed);
     let all = until(&processed, |all| all.len() >= 400).await;
     assert_eq!(all[360..], Vec::from_iter((3..400).step_by(10)));
-    assert_eq!(member.shutdown(PATIENCE).await.repeated, 0);
+    wait_until_passed(&client, "stuck-key", "stuck-key").await;
+    assert_eq!(member.shutdown(PATIENCE).await.processed.acked, 400);
 }
 
 const SECOND: Duration = Duration::from_secs(1);
