@@ -1,4 +1,5 @@
-//! Background tasks, waits and pauses.
+//! Background tasks, locks, waits and pauses.
 
+pub(crate) mod sync;
 pub(crate) mod tasks;
 pub(crate) mod time;

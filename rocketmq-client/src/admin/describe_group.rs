@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -35,6 +35,7 @@ use crate::{
         offsets::committed_offset::Uncommitted,
         queue_map::QueueMap,
     },
+    runtime::sync::Mutex,
 };
 
 impl Admin {
@@ -63,7 +64,7 @@ impl Admin {
         if brokers.iter().all(|outcome| outcome.result.as_ref().is_ok_and(|found| !found.exists())) {
             return Err(AdminError::GroupNotFound(group.to_owned()));
         }
-        let members = reader.members.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let members = reader.members.into_inner();
         let members: Vec<_> = members.values().filter_map(|member| member.get().cloned()).collect();
         let mut owners = BTreeMap::<_, Vec<_>>::new();
         for member in &members {
@@ -119,7 +120,7 @@ struct GroupReader {
 type ReadOnce<T> = Mutex<BTreeMap<String, Arc<OnceCell<T>>>>;
 
 fn cell<T>(cells: &ReadOnce<T>, key: &str) -> Arc<OnceCell<T>> {
-    Arc::clone(cells.lock().unwrap_or_else(PoisonError::into_inner).entry(key.to_owned()).or_default())
+    Arc::clone(cells.lock().entry(key.to_owned()).or_default())
 }
 
 impl GroupReader {

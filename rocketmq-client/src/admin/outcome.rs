@@ -1,9 +1,6 @@
 //! Calls to several brokers, with an outcome for each.
 
-use std::{
-    ops::Range,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
@@ -19,6 +16,7 @@ use crate::{
         offsets::offset::{MaxOffset, MinOffset, OffsetResult},
         operation::{self, Operation},
     },
+    runtime::sync::Mutex,
 };
 
 /// What a call has found or done at one broker. A broker that fails does not affect the others.
@@ -122,13 +120,12 @@ impl BrokerCaller {
     }
 
     pub(super) fn deadline(&self) -> RequestDeadline {
-        *self.deadline.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.deadline.lock()
     }
 
     /// Gives the next requests the whole timeout, after a step of work that grows with the data.
     pub(super) fn renew(&self) {
-        *self.deadline.lock().unwrap_or_else(PoisonError::into_inner) =
-            RequestDeadline::after(self.admin.timeout);
+        *self.deadline.lock() = RequestDeadline::after(self.admin.timeout);
     }
 
     /// Runs `reads`, [`MAX_READS`] at a time, until one fails. The results are in their order.

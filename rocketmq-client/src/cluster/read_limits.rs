@@ -4,7 +4,7 @@ use std::{
     collections::{HashMap, HashSet},
     num::NonZeroUsize,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -12,7 +12,7 @@ use std::{
 use rocketmq_transport::Peer;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use crate::message::queue::MessageQueue;
+use crate::{message::queue::MessageQueue, runtime::sync::Mutex};
 
 /// Limits the reads in flight at each broker. Cheap to clone.
 ///
@@ -91,12 +91,12 @@ impl ReadLimits {
     /// Whether `reader` has a read of `queue` in flight at `peer`.
     pub(crate) fn is_read(&self, peer: &Peer, reader: &Reader, queue: &MessageQueue) -> bool {
         let key = (peer.clone(), reader.clone());
-        lock(&self.brokers).get(&key).is_some_and(|broker| lock(&broker.queues).contains(queue))
+        self.brokers.lock().get(&key).is_some_and(|broker| broker.queues.lock().contains(queue))
     }
 
     fn broker(&self, peer: &Peer, reader: &Reader) -> Arc<BrokerReads> {
         let key = (peer.clone(), reader.clone());
-        let mut brokers = lock(&self.brokers);
+        let mut brokers = self.brokers.lock();
         if let Some(broker) = brokers.get(&key) {
             return Arc::clone(broker);
         }
@@ -117,7 +117,7 @@ impl BrokerReads {
     async fn lock(self: &Arc<Self>, queue: &MessageQueue) -> ReadQueue {
         loop {
             let ended = self.ended.notified();
-            if lock(&self.queues).insert(queue.clone()) {
+            if self.queues.lock().insert(queue.clone()) {
                 return ReadQueue { broker: Arc::clone(self), queue: queue.clone() };
             }
             ended.await;
@@ -127,12 +127,7 @@ impl BrokerReads {
 
 impl Drop for ReadQueue {
     fn drop(&mut self) {
-        lock(&self.broker.queues).remove(&self.queue);
+        self.broker.queues.lock().remove(&self.queue);
         self.broker.ended.notify_waiters();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code that can panic runs under these locks.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -22,6 +22,7 @@ use crate::{
     error::operation::OperationError,
     observe::log::FailureLogger,
     protocol::{code, route::TopicRoute},
+    runtime::sync::Mutex,
 };
 
 /// Records the outcome of the lookups and requests for one topic of a consumer. The status and the readiness are those of all its topics.
@@ -120,7 +121,7 @@ impl ConsumerMonitor {
 
     /// Returns the state that the consumer is in then.
     fn advance(&self, to: ConsumerState) -> ConsumerState {
-        let mut progress = lock(&self.progress);
+        let mut progress = self.progress.lock();
         *progress = to.max(*progress);
         *progress
     }
@@ -152,7 +153,7 @@ impl Monitor {
     }
 
     pub(super) fn route_history(&self) -> RouteHistory {
-        *lock(&self.route_history)
+        *self.route_history.lock()
     }
 
     /// Adds a source at `broker`.
@@ -206,7 +207,7 @@ impl Monitor {
         let state = self.consumer.state.borrow();
         let topic = &state.topics[self.topic];
         if topic.route_error.is_some() && topic.listed.is_empty() {
-            let mut history = lock(&self.route_history);
+            let mut history = self.route_history.lock();
             *history = (*history).max(if topic.is_awaited() {
                 RouteHistory::Created
             } else {
@@ -352,11 +353,6 @@ impl SourceState {
     fn is_refused(&self) -> bool {
         self.error.as_ref().is_some_and(ReceiveError::is_refusal)
     }
-}
-
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code that can panic runs under the locks.
-    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn unreadable(listed: &BTreeMap<Arc<str>, bool>) -> impl Iterator<Item = (&Arc<str>, ReceiveError)> {

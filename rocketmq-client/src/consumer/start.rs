@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeMap,
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -33,6 +33,7 @@ use crate::{
         admin::runtime_info::GetRuntimeInfo, offsets::committed_offset::Uncommitted, operation,
         status::is_rejection,
     },
+    runtime::sync::Mutex,
 };
 
 /// The start of a group in one topic, as one consumer finds it.
@@ -130,7 +131,7 @@ impl GroupStart {
                 }
                 None if self.position() == QueuePosition::Latest => {
                     let start = self.find(queue, self.start_time()).await?;
-                    if !start.is_stored && self.unstored().contains_key(queue) {
+                    if !start.is_stored && self.unstored.lock().contains_key(queue) {
                         single(store.commit(vec![(queue.clone(), start.offset)]).await)?;
                     }
                 }
@@ -165,7 +166,7 @@ impl GroupStart {
         if stored.is_some() {
             // An error means that the decision is made, or is being made.
             drop(self.decision.set(Decision::HasOffsets));
-            self.unstored().remove(queue);
+            self.unstored.lock().remove(queue);
         }
         Ok(stored)
     }
@@ -179,7 +180,7 @@ impl GroupStart {
             self.second_look.get_or_init(|| self.wait_for_others()).await;
         }
         let stored = self.stored(queue).await?;
-        let position = match self.unstored().get(queue) {
+        let position = match self.unstored.lock().get(queue) {
             Some(Some(offset)) => QueuePosition::Offset(*offset),
             Some(None) => QueuePosition::Latest,
             None => QueuePosition::Earliest,
@@ -191,7 +192,7 @@ impl GroupStart {
         let found = self.start_time().find(&self.store, queue, position).await;
         let offset = self.or_young(queue, found).await?;
         tracing::info!(%queue, group = &*self.store.group, ?position, offset, "a queue without a committed offset begins");
-        let is_logged = matches!(self.unstored().get(queue), Some(Some(_)));
+        let is_logged = matches!(self.unstored.lock().get(queue), Some(Some(_)));
         if position != QueuePosition::Earliest && !is_logged {
             self.log_passed(&[(queue.clone(), offset)]).await;
         }
@@ -283,15 +284,15 @@ impl GroupStart {
             }
         }
         self.log_passed(&starts).await;
-        *self.unstored() = ends;
-        self.unstored().extend(starts.iter().map(|(queue, start)| (queue.clone(), Some(*start))));
+        *self.unstored.lock() = ends;
+        self.unstored.lock().extend(starts.iter().map(|(queue, start)| (queue.clone(), Some(*start))));
         // A broker can lose one of the first two commits of a group if it gets them at the same time, so they are read back.
         for _ in 0..if self.rule.is_stored { STORE_ATTEMPTS } else { 0 } {
             self.store.write_first(starts.clone()).await;
             let stored = self.store.read(Uncommitted::NotFound, names(&starts)).await;
             for ((queue, start), stored) in std::mem::take(&mut starts).into_iter().zip(stored) {
                 match stored {
-                    Ok(Some(_)) => _ = self.unstored().remove(&queue),
+                    Ok(Some(_)) => _ = self.unstored.lock().remove(&queue),
                     Ok(None) => starts.push((queue, start)),
                     Err(_) => {}
                 }
@@ -337,11 +338,6 @@ impl GroupStart {
     fn start_time(&self) -> StartTime {
         let has_waited = self.monitor.route_history() != RouteHistory::Found;
         StartTime { at: *self.began.get_or_init(Instant::now), has_waited }
-    }
-
-    fn unstored(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, Option<i64>>> {
-        // No code that can panic runs under the lock.
-        self.unstored.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

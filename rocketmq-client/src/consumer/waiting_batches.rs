@@ -1,11 +1,8 @@
 //! The batches that wait for more messages, where a shutdown can reach them.
 
-use std::{
-    any::Any,
-    collections::HashMap,
-    mem,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{any::Any, collections::HashMap, mem};
+
+use crate::runtime::sync::Mutex;
 
 /// An application may keep the future of a batch without polling it. So the future leaves its messages here while it waits.
 ///
@@ -29,7 +26,7 @@ pub(crate) struct WaitingBatch(Box<dyn Any + Send>);
 impl WaitingBatches {
     /// Takes the messages out of `batch`, unless the consumer is closed.
     pub(crate) fn deposit<D: Send + 'static>(&self, batch: &mut Vec<D>) -> Option<BatchId> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let id = (!state.is_closed).then_some(BatchId(state.next_id))?;
         state.next_id += 1;
         state.batches.insert(id, WaitingBatch(Box::new(mem::take(batch))));
@@ -38,19 +35,14 @@ impl WaitingBatches {
 
     /// Returns a batch, unless the consumer has taken it back.
     pub(crate) fn withdraw(&self, id: BatchId) -> Option<WaitingBatch> {
-        self.state().batches.remove(&id)
+        self.0.lock().batches.remove(&id)
     }
 
     /// Returns all batches, and takes no more.
     pub(crate) fn close(&self) -> Vec<WaitingBatch> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.is_closed = true;
         state.batches.drain().map(|(_, batch)| batch).collect()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // No code that can panic runs under the lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,10 +3,7 @@
 use std::{
     convert::Infallible,
     future::pending,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -17,6 +14,7 @@ use tokio::{
 };
 
 use super::error::ReceiveError;
+use crate::runtime::sync::{Mutex, MutexGuard};
 
 /// The buffer `B` of a consumer, with a limit by messages and by bytes.
 ///
@@ -411,8 +409,7 @@ impl<B: Buffered> Window<B> {
     }
 
     fn state(&self) -> MutexGuard<'_, WindowState<B>> {
-        // No code of the application runs under the lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -23,7 +23,7 @@ use std::{
     collections::{HashMap, HashSet},
     mem,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -44,7 +44,11 @@ use self::{
 };
 pub(crate) use self::{kept_topics::Purpose, other_members::OtherMembers, registrar::Registrar};
 use super::health::{HealthMonitor, ping_proxies};
-use crate::runtime::{tasks::BackgroundTasks, time::until};
+use crate::runtime::{
+    sync::{Mutex, MutexGuard},
+    tasks::BackgroundTasks,
+    time::until,
+};
 
 /// The registrations of a client at all brokers, under one client id.
 #[derive(Debug)]
@@ -269,8 +273,7 @@ impl Registration {
     }
 
     fn table(&self) -> MutexGuard<'_, BrokerTable> {
-        // No code that can panic runs under the lock while the table is inconsistent.
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

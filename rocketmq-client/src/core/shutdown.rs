@@ -2,7 +2,7 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -11,7 +11,7 @@ use tokio::{sync::OnceCell, task::JoinSet};
 use tokio_util::task::TaskTracker;
 
 use super::registration::members::ClientMember;
-use crate::runtime::time::until;
+use crate::runtime::{sync::Mutex, time::until};
 
 /// The result of a shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub(crate) struct ClientConsumers(Mutex<Vec<Weak<dyn DrainedConsumer>>>);
 
 impl ClientConsumers {
     pub(crate) fn add<C: DrainedConsumer + 'static>(&self, consumer: &Arc<C>) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         all.retain(|known| known.strong_count() > 0);
         all.push(Arc::<C>::downgrade(consumer));
     }
@@ -75,7 +75,7 @@ impl ClientConsumers {
         &self,
         bound: Duration,
     ) -> (JoinSet<ShutdownReport>, impl Future<Output = ()> + use<>) {
-        let all: Vec<_> = self.lock().iter().filter_map(Weak::upgrade).collect();
+        let all: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
         // Handlers are stopped early enough to return their messages.
         let bound = bound - MAX_RETURN_TIME.min(bound / 10);
         let reports = all.iter().map(|consumer| Arc::clone(consumer).drain(bound)).collect();
@@ -86,11 +86,6 @@ impl ClientConsumers {
                 handlers.wait().await;
             }
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Weak<dyn DrainedConsumer>>> {
-        // No code that can panic runs under the lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

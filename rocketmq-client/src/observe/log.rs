@@ -2,11 +2,7 @@
 
 mod repeated;
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use rocketmq_transport::{
     Certainty, Excerpt, FailureLine, LogDecision, LogThrottle, Peer, Stage, Suppressed, Transport,
@@ -18,7 +14,7 @@ use self::repeated::LoggedBrokers;
 use crate::{
     address::{AddressTranslation, AnnouncedAddress},
     compatibility::Feature,
-    runtime::tasks::BackgroundTasks,
+    runtime::{sync::Mutex, tasks::BackgroundTasks},
 };
 
 /// Logs the failed operations of one client.
@@ -115,7 +111,7 @@ impl FailureLogger {
 
     /// Whether to warn that `broker` lacks `feature`. That is so once in the life of the client.
     pub(crate) fn is_first(&self, feature: &Feature, broker: &str) -> bool {
-        self.0.lacking.lock().unwrap_or_else(PoisonError::into_inner).insert((feature.name, broker.into()))
+        self.0.lacking.lock().insert((feature.name, broker.into()))
     }
 
     /// Writes the shared lines now.

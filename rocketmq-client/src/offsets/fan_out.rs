@@ -3,7 +3,7 @@
 use std::{
     num::NonZeroUsize,
     pin::pin,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -23,8 +23,11 @@ use super::{
     read::{QueueOutcome, QueueReader},
 };
 use crate::{
-    address::AnnouncedAddress, cluster::read_limits::Reader, core::ClientCore, message::queue::MessageQueue,
-    runtime::tasks::joined,
+    address::AnnouncedAddress,
+    cluster::read_limits::Reader,
+    core::ClientCore,
+    message::queue::MessageQueue,
+    runtime::{sync::Mutex, tasks::joined},
 };
 
 /// The limits of one call.
@@ -110,7 +113,7 @@ impl FanOut {
         let mut workers = JoinSet::new();
         let turn = self.reader.client.reads.next_turn();
         for (index, broker) in self.brokers.iter().enumerate() {
-            let mut broker = broker.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut broker = broker.lock();
             let reads = &self.reader.client.reads;
             broker.arrange(turn.wrapping_mul(concurrency), |peer, index| {
                 reads.is_read(peer, &self.reader.group, &self.queues[index])
@@ -171,7 +174,7 @@ impl FanOut {
         if self.reader.deadline.is_expired(Instant::now()) {
             return None;
         }
-        let mut broker = self.brokers[broker].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut broker = self.brokers[broker].lock();
         let index = broker.pending.pop_front()?;
         Some((broker.peer.clone(), index))
     }

@@ -1,10 +1,6 @@
 //! Transactions: messages that are delivered when they are committed.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Peer, RequestDeadline, Stage, StageClock, TransportError, TransportErrorKind};
 use tokio::time::Instant;
@@ -25,7 +21,7 @@ use crate::{
     error::operation::OperationError,
     message::{Message, OffsetMessageId},
     protocol::produce::end_transaction::EndTransaction,
-    runtime::time::until,
+    runtime::{sync::Mutex, time::until},
 };
 
 /// A transaction whose half message a broker has stored, returned by
@@ -182,7 +178,7 @@ impl Transaction {
         let peer = client.routes.master(topic, broker).unwrap_or_else(|| self.peer.clone());
         // Each request continues the clock of the one before, so that an error has the time of all.
         let shared_clock = Mutex::new(StageClock::start(Stage::Admission, now));
-        let clock = || shared_clock.lock().unwrap_or_else(PoisonError::into_inner);
+        let clock = || shared_clock.lock();
         let gives_up = |error: &OperationError| {
             let OperationError::Transport(error) = error else { return member.is_stopped() };
             *clock() = *error.stage_clock();

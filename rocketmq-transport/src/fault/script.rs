@@ -1,17 +1,15 @@
 //! The faults of a server, and which of them applies next.
 
-use std::{
-    fmt, mem,
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::Waker,
-};
+use std::{fmt, mem, net::SocketAddr, sync::Arc, task::Waker};
 
 use super::{
     definition::{ConnectionFault, Fault, FaultKind, RequestFault, WrongOpaque},
     stream::{Abort, FaultyStream},
 };
-use crate::codec::{Command, command::Opaque};
+use crate::{
+    codec::{Command, command::Opaque},
+    core::sync::{Mutex, MutexGuard},
+};
 
 /// The faults of one server, in order. Cheap to clone; all clones are the same script.
 ///
@@ -133,7 +131,7 @@ impl FaultScript {
 
     /// Ignores poisoning: no change of the state can panic half done.
     fn lock(&self) -> MutexGuard<'_, ScriptState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,15 +1,10 @@
 //! Rate limit of repeated log lines: the first few are written, the others counted.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    hash::Hash,
-    mem,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, fmt, hash::Hash, mem, time::Duration};
 
 use tokio::time::Instant;
+
+use crate::core::sync::{Mutex, MutexGuard};
 
 /// Limits how many log lines similar events produce.
 ///
@@ -149,7 +144,7 @@ impl<K: Clone + Eq + Hash, S> LogThrottle<K, S> {
     }
 
     fn windows(&self) -> MutexGuard<'_, Windows<K, S>> {
-        self.windows.lock().unwrap_or_else(PoisonError::into_inner)
+        self.windows.lock()
     }
 }
 

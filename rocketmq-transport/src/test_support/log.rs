@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use tracing::{
@@ -13,6 +13,8 @@ use tracing::{
     span,
     subscriber::DefaultGuard,
 };
+
+use crate::core::sync::Mutex;
 
 /// Captures the events that are logged on the current thread, until it is dropped. Spans are ignored.
 #[derive(Debug)]
@@ -51,7 +53,7 @@ impl LogSink {
     /// The captured events, the oldest first.
     #[must_use]
     pub fn lines(&self) -> Vec<LogLine> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lines.lock().clone()
     }
 
     /// The captured events with `message`, the oldest first.
@@ -114,7 +116,7 @@ impl Subscriber for Collector {
             fields: BTreeMap::new(),
         };
         event.record(&mut line);
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+        self.lines.lock().push(line);
     }
 
     fn enter(&self, _: &span::Id) {}

@@ -3,7 +3,7 @@
 use std::{
     fmt, io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     connect::{Connecting, Connector, DialOptions},
+    core::sync::{Mutex, MutexGuard},
     io::{
         peer::Peer,
         stream::{Stream, WriteReport},
@@ -127,7 +128,7 @@ struct PipeSettings {
 
 impl PipeConnector {
     fn settings(&self) -> MutexGuard<'_, PipeSettings> {
-        self.settings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.settings.lock()
     }
 
     fn open(&self, peer: &Peer) -> Stream {

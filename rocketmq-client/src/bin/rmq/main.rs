@@ -11,7 +11,7 @@
 //! | `connect` | a client with the name servers, keys, certificates and proxies of the arguments |
 //! | `input` | values with units, times, and the bodies to be sent |
 //! | `output` | tables, JSON, plans, outcomes and the log |
-//! | `signals`, `error` | interrupts; errors and exit codes |
+//! | `signals`, `error`, `sync` | interrupts; errors and exit codes; the library's mutex |
 
 mod commands;
 mod connect;
@@ -19,6 +19,8 @@ mod error;
 mod input;
 mod output;
 mod signals;
+#[path = "../../runtime/sync.rs"]
+mod sync;
 
 use std::process::ExitCode;
 

@@ -1,19 +1,16 @@
 //! A list that is fetched again and again.
 
-use std::{
-    fmt,
-    future::Future,
-    pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{fmt, future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::future::{FutureExt, Shared, WeakShared};
 use rocketmq_transport::{Connector, Peer, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
 use super::{http, peers::NameServerPeers, url::ListUrl};
-use crate::{error::operation::OperationError, runtime::time::until};
+use crate::{
+    error::operation::OperationError,
+    runtime::{sync::Mutex, time::until},
+};
 
 /// The name servers that a URL returns. The last list is kept until there is another one.
 pub(crate) struct FetchedList {
@@ -47,7 +44,7 @@ impl FetchedList {
 
     /// The last list. Empty before the first one.
     pub(super) fn current(&self) -> Arc<NameServerPeers> {
-        Arc::clone(&self.state().peers)
+        Arc::clone(&self.state.lock().peers)
     }
 
     /// Fetches the list. Callers at the same time share one fetch, which does not end with any of them.
@@ -63,7 +60,7 @@ impl FetchedList {
 
     /// The result of a recent fetch, else the fetch in progress, else a new one.
     fn recent_or_shared(self: &Arc<Self>, now: Instant) -> Result<Fetched, Shared<Fetch>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(fetch) = state.fetch.as_ref().and_then(WeakShared::upgrade) {
             return Err(fetch);
         }
@@ -92,7 +89,7 @@ impl FetchedList {
             Some(Err(error)) => Err(OperationError::NoNameServerList { reason: Arc::new(error) }),
             None => Err(OperationError::Silent { elapsed: now.saturating_duration_since(began) }),
         };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.last = Some((now, result.clone()));
         state.fetch = None;
         drop(state);
@@ -107,7 +104,7 @@ impl FetchedList {
         }
         tracing::info!(url = ?self.url, name_servers = ?peers, "the list of name servers has changed");
         let new = Arc::new(NameServerPeers::new(peers));
-        self.state().peers = Arc::clone(&new);
+        self.state.lock().peers = Arc::clone(&new);
         new
     }
 
@@ -119,11 +116,6 @@ impl FetchedList {
             }
             sleep(INTERVAL).await;
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // No code that can panic runs under the lock while the state is inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

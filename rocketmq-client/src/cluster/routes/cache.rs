@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use rocketmq_transport::Peer;
@@ -18,7 +18,10 @@ use crate::{
     cluster::name_server_list::NameServerList,
     message::{namespace::Namespace, queue::MessageQueue},
     observe::log::FailureLogger,
-    runtime::tasks::BackgroundTasks,
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        tasks::BackgroundTasks,
+    },
 };
 
 /// The routes of a client. Cheap to clone.
@@ -210,7 +213,6 @@ impl Routes {
     }
 
     pub(super) fn topics(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, CachedTopic>> {
-        // No code that can panic runs under the lock while the map is inconsistent.
-        self.0.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.topics.lock()
     }
 }

@@ -1,9 +1,6 @@
 //! A lookup: shared by all callers that need the route of one topic.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use rocketmq_transport::{Peer, RequestDeadline};
 use tokio::{sync::watch, time::Instant};
@@ -15,6 +12,7 @@ use super::{
 use crate::{
     error::operation::{OperationError, PeerFailure},
     protocol::route::TopicRoute,
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The result of a lookup.
@@ -140,8 +138,7 @@ impl Progress {
     }
 
     fn servers(&self) -> MutexGuard<'_, Vec<AskedServer>> {
-        // No code that can panic runs under the lock while the list is inconsistent.
-        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.servers.lock()
     }
 }
 

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     error::Error,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -34,6 +34,7 @@ use crate::{
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
     protocol::offsets::committed_offset::Uncommitted,
+    runtime::sync::Mutex,
 };
 
 /// The core of a pull consumer or a group consumer. It keeps the client alive.
@@ -186,8 +187,7 @@ impl Fetcher {
     }
 
     pub(crate) fn broker(&self, name: &Arc<str>) -> Arc<BrokerSignals> {
-        // No code that can panic runs under the lock.
-        let mut brokers = self.brokers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut brokers = self.brokers.lock();
         Arc::clone(brokers.entry(Arc::clone(name)).or_default())
     }
 

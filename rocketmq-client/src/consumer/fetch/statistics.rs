@@ -2,16 +2,16 @@
 
 use std::{
     collections::VecDeque,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
 use tokio::time::Instant;
 
-use crate::protocol::admin::running_info::TopicRates;
+use crate::{
+    protocol::admin::running_info::TopicRates,
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// The totals of a topic, and what they were during the last hour.
 pub(crate) struct TopicStatistics {
@@ -86,8 +86,7 @@ fn micros(time: Duration) -> u64 {
 }
 
 fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code that can panic runs under the locks.
-    value.lock().unwrap_or_else(PoisonError::into_inner)
+    value.lock()
 }
 
 const TOTALS: usize = Total::ProcessMicros as usize + 1;

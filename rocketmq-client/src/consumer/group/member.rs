@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     fmt,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -39,6 +39,7 @@ use crate::{
         json::QueueName,
         operation,
     },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// A member of a consumer group. It keeps the client alive. The tasks that hold it end once it is closed.
@@ -227,8 +228,7 @@ impl Member {
 
     /// The lock of the buffer is taken under this one, and never the other way round.
     pub(super) fn state(&self) -> MutexGuard<'_, MemberState> {
-        // No code of the application runs under the lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,11 +1,6 @@
 //! What becomes of a batch after its handler: a failure is narrowed down, so that good messages do not share the fate of a bad one.
 
-use std::{
-    fmt, iter,
-    ops::Deref,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{fmt, iter, ops::Deref, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::{
@@ -19,7 +14,12 @@ use super::{
     report::{Handled, InProgress},
     supervisor::{HandlerFailure, Processed, Supervisor},
 };
-use crate::{consumer::source::RECEIVER_WAIT, message::received::ReceivedMessage, observe::SenderContext};
+use crate::{
+    consumer::source::RECEIVER_WAIT,
+    message::received::ReceivedMessage,
+    observe::SenderContext,
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// What the batches of one run share.
 pub(crate) struct Narrowing<F> {
@@ -67,8 +67,7 @@ impl<F> Narrowing<F> {
     }
 
     fn outage(&self) -> MutexGuard<'_, Option<Instant>> {
-        // No code that can panic runs under the lock.
-        self.outage.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outage.lock()
     }
 }
 

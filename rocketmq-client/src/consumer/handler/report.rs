@@ -2,13 +2,16 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::SeqCst},
     },
     thread,
 };
 
-use crate::core::ShutdownReport;
+use crate::{
+    core::ShutdownReport,
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// The messages that [`Consumer::run`](crate::Consumer::run) has passed to its function, by their outcome. For the other consumers, see
 /// [`GroupShutdownReport::processed`](crate::GroupShutdownReport::processed) and
@@ -228,8 +231,7 @@ impl Counts {
     }
 
     fn runs(&self) -> MutexGuard<'_, Vec<Arc<Self>>> {
-        // No code that can panic runs under the lock.
-        self.runs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.runs.lock()
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     io::{self, Read, Write},
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::SeqCst},
     },
 };
@@ -15,7 +15,11 @@ use std::{
 use rocketmq_transport::{Excerpt, text};
 use serde::{Deserialize, Serialize};
 
-use crate::{error::build::BuildError, message::queue::MessageQueue};
+use crate::{
+    error::build::BuildError,
+    message::queue::MessageQueue,
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// A file that is only ever replaced as a whole, and that one member uses at a time.
 #[derive(Debug)]
@@ -205,8 +209,7 @@ fn checksum(offsets: &[Entry]) -> serde_json::Result<u32> {
 }
 
 fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code that can panic runs under the locks.
-    value.lock().unwrap_or_else(PoisonError::into_inner)
+    value.lock()
 }
 
 const VERSION: u64 = 1;

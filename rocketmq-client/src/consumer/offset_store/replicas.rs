@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -26,7 +26,7 @@ use crate::{
         offsets::{commit_offset::CommitOffset, offset::MaxOffset},
         operation,
     },
-    runtime::tasks::BackgroundTasks,
+    runtime::{sync::Mutex, tasks::BackgroundTasks},
 };
 
 /// The copies of one group. They are made in the background, and a failure delays no commit.
@@ -58,7 +58,7 @@ impl ReplicaCopies {
 
     /// Copies each offset to all replicas of its queue, or only to the one that comes with it.
     pub(super) fn add(self: &Arc<Self>, offsets: impl Iterator<Item = (MessageQueue, i64, Option<Peer>)>) {
-        let mut pending = self.pending();
+        let mut pending = self.pending.lock();
         let has_task = !pending.is_empty() && !self.running.is_empty();
         for (queue, offset, only) in offsets {
             let replicas = self.routes.replicas(queue.topic(), queue.broker()).into_iter();
@@ -80,7 +80,7 @@ impl ReplicaCopies {
 
     async fn copy_pending(self: Arc<Self>) {
         let mut copied = self.copied.lock().await;
-        let mut pending = mem::take(&mut *self.pending());
+        let mut pending = mem::take(&mut *self.pending.lock());
         for (replica, offsets) in &mut pending {
             offsets.retain(|queue, offset| copied.get(&(replica.clone(), queue.clone())) != Some(offset));
         }
@@ -140,11 +140,6 @@ impl ReplicaCopies {
         })
         .await?;
         Ok(offset)
-    }
-
-    fn pending(&self) -> MutexGuard<'_, BTreeMap<Peer, BTreeMap<MessageQueue, i64>>> {
-        // No code that can panic runs under the lock.
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     mem,
     pin::{Pin, pin},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -30,7 +30,11 @@ use crate::{
         json::JsonBody,
         operation,
     },
-    runtime::{tasks::BackgroundTasks, time::until},
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        tasks::BackgroundTasks,
+        time::until,
+    },
 };
 
 /// Sends the acks of a consumer. Those for one broker share a request if they are ready together.
@@ -300,8 +304,7 @@ impl AckQueues {
     }
 
     fn brokers(&self) -> MutexGuard<'_, BTreeMap<BrokerAddress, AckQueue>> {
-        // No code that can panic runs under the lock while the state is inconsistent.
-        self.brokers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.brokers.lock()
     }
 }
 

@@ -3,12 +3,9 @@
 //! A broker delivers a record again by copying it to a retry topic, where its store refuses a batch (`HookUtils.checkInnerBatch`). Nobody is
 //! told. So the consumer keeps each such message until it is acked, and sends a copy if it is not.
 
-use std::{
-    fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::fmt;
 
-use crate::message::received::PackedMessage;
+use crate::{message::received::PackedMessage, runtime::sync::Mutex};
 
 /// Keeps a message until it is settled. `O` is its outcome.
 pub(super) struct BatchMessage<O> {
@@ -27,25 +24,20 @@ impl<O> BatchMessage<O> {
 
     /// The message, unless it is settled.
     pub(super) fn unsettled(&self) -> Option<PackedMessage> {
-        self.lock().clone()
+        self.unsettled.lock().clone()
     }
 
     /// Records that the message needs no copy, or has one.
     pub(super) fn settled(&self) {
-        *self.lock() = None;
+        *self.unsettled.lock() = None;
     }
 
     /// Sends a copy in the background, unless the message is settled.
     pub(super) fn send_copy(&self, outcome: Option<O>) {
-        let unsettled = self.lock().take();
+        let unsettled = self.unsettled.lock().take();
         if let Some(message) = unsettled {
             (self.send_copy)(message, outcome);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<PackedMessage>> {
-        // No code that can panic runs under the lock.
-        self.unsettled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

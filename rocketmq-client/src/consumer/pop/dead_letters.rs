@@ -6,10 +6,12 @@
 use std::{
     collections::VecDeque,
     hash::{BuildHasher, RandomState},
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use crate::message::{properties::UNIQ_KEY, received::ReceivedMessage};
+use crate::{
+    message::{properties::UNIQ_KEY, received::ReceivedMessage},
+    runtime::sync::Mutex,
+};
 
 /// A message that has failed in its last attempt, or that the application has given up.
 #[derive(Debug)]
@@ -41,7 +43,7 @@ impl AttemptLimit {
     /// Remembers a failure until the next delivery, if it was the last attempt.
     pub(super) fn remember_failure(&self, message: &ReceivedMessage) {
         if self.is_last(message) {
-            let (hash, mut exhausted) = (self.hash(message), self.exhausted());
+            let (hash, mut exhausted) = (self.hash(message), self.exhausted.lock());
             exhausted.truncate(MAX_REMEMBERED - 1);
             exhausted.push_front(hash);
         }
@@ -50,23 +52,18 @@ impl AttemptLimit {
     /// Forgets a message that was moved and acked. If it comes again, an operator has resent it.
     pub(super) fn forget(&self, message: &ReceivedMessage) {
         let hash = self.hash(message);
-        self.exhausted().retain(|known| *known != hash);
+        self.exhausted.lock().retain(|known| *known != hash);
     }
 
     /// Whether an earlier delivery of this message has failed as the last attempt.
     pub(super) fn is_exhausted(&self, message: &ReceivedMessage) -> bool {
         let hash = (message.attempt() > self.max).then(|| self.hash(message));
-        hash.is_some_and(|hash| self.exhausted().contains(&hash))
+        hash.is_some_and(|hash| self.exhausted.lock().contains(&hash))
     }
 
     /// Each delivery has other offsets, and not every message has a unique key.
     fn hash(&self, message: &ReceivedMessage) -> u64 {
         self.hasher.hash_one((message.property(UNIQ_KEY), message.born_at(), message.body()))
-    }
-
-    fn exhausted(&self) -> MutexGuard<'_, VecDeque<u64>> {
-        // No code that can panic runs under the lock.
-        self.exhausted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

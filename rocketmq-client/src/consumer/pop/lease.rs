@@ -1,11 +1,6 @@
 //! The time for which a broker keeps messages from other consumers.
 
-use std::{
-    collections::BTreeSet,
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 use rocketmq_transport::Peer;
 use tokio::{
@@ -15,8 +10,11 @@ use tokio::{
 
 use super::{batch_message::BatchMessage, dead_letters::DeadLetter, source::Source};
 use crate::{
-    address::broker::BrokerAddress, consumer::handler::report::Counters, message::received::ReceivedMessage,
+    address::broker::BrokerAddress,
+    consumer::handler::report::Counters,
+    message::received::ReceivedMessage,
     protocol::consume::receipt_handle::ReceiptHandle,
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// One message of a [`LeasedRecord`]. Cheap to clone.
@@ -145,8 +143,7 @@ impl ResponseLease {
     }
 
     fn records(&self) -> MutexGuard<'_, Vec<LeaseState>> {
-        // No code that can panic runs under the lock while the state is inconsistent.
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 }
 

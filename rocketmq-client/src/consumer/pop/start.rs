@@ -6,7 +6,7 @@
 use std::{
     borrow::Cow,
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -38,6 +38,7 @@ use crate::{
         operation,
         status::StatusClass,
     },
+    runtime::sync::Mutex,
 };
 
 /// The start of a consumer at each of its brokers. It keeps the client alive.
@@ -116,8 +117,7 @@ impl BrokerStarts {
             return Err(pop_error(&self.settler, source, peer, error).await);
         }
         let position = {
-            // No code that can panic runs under the lock.
-            let mut positions = self.positions.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut positions = self.positions.lock();
             Arc::clone(positions.entry(Arc::clone(&source.broker)).or_default())
         };
         position.get_or_try_init(|| Box::pin(self.prepare(source, peer))).await.copied()

@@ -1,16 +1,13 @@
 //! The last reading of a group's `retryQueueNums` at each broker.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use rocketmq_transport::Excerpt;
 use tokio::time::Instant;
 
 use crate::{
     cluster::retry_queues::RetryQueues, error::operation::OperationError, protocol::status::is_rejection,
+    runtime::sync::Mutex,
 };
 
 /// The readings by the name of the broker. Concurrent failures share one request.
@@ -42,14 +39,7 @@ impl GroupSettings {
         not_before: Option<Instant>,
         read: impl Future<Output = Result<RetryQueues, OperationError>>,
     ) -> RetryQueues {
-        // No code that can panic runs under the lock.
-        let slot = Arc::clone(
-            self.readings
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .entry(Arc::clone(broker))
-                .or_default(),
-        );
+        let slot = Arc::clone(self.readings.lock().entry(Arc::clone(broker)).or_default());
         let mut last = slot.lock().await;
         let now = Instant::now();
         if let Some(last) =

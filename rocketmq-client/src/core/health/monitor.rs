@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -27,7 +27,10 @@ use crate::{
         operation,
         status::{StatusClass, is_not_forwarded},
     },
-    runtime::tasks::BackgroundTasks,
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        tasks::BackgroundTasks,
+    },
 };
 
 /// The health of a client's brokers. Cheap to clone.
@@ -90,9 +93,9 @@ impl HealthMonitor {
     #[inline]
     pub(crate) fn is_unreachable(&self, route: &PublishRoute, queue: &MessageQueue, now: Instant) -> bool {
         !self.0.is_all_healthy.load(Ordering::Relaxed)
-            && route
-                .find(queue)
-                .is_some_and(|it| self.table().health(it.name(), &it.master, now) == Health::Unreachable)
+            && route.find(queue).is_some_and(|it| {
+                self.0.table.lock().health(it.name(), &it.master, now) == Health::Unreachable
+            })
     }
 
     /// Records the `evidence` of a request to `broker`, whose `late` response may still come.
@@ -108,7 +111,7 @@ impl HealthMonitor {
     #[cold]
     pub(crate) fn record_dropped(&self, broker: &PublishBroker) {
         let now = Instant::now();
-        let mut table = self.table();
+        let mut table = self.0.table.lock();
         table.record(&broker.address(), Evidence::Inconclusive, now);
         self.0.is_all_healthy.store(table.is_all_healthy(now), Ordering::Relaxed);
     }
@@ -122,13 +125,13 @@ impl HealthMonitor {
 
     /// The brokers that are not healthy.
     pub(crate) fn unhealthy(&self) -> Vec<(BrokerAddress, Health)> {
-        let table = self.table();
+        let table = self.0.table.lock();
         table.unhealthy(Instant::now()).map(|(broker, health)| (broker.clone(), health)).collect()
     }
 
     #[cold]
     fn look_up(&self, route: &PublishRoute, now: Instant) -> RouteHealth {
-        let table = self.table();
+        let table = self.0.table.lock();
         let brokers = route.brokers().iter();
         let health = brokers.map(|broker| table.health(broker.name(), &broker.master, now)).collect();
         self.start_probes(table, now, |_| None);
@@ -137,7 +140,7 @@ impl HealthMonitor {
 
     fn update(&self, broker: &BrokerAddress, evidence: Evidence, late: Option<&LateAnswer>) {
         let now = Instant::now();
-        let mut table = self.table();
+        let mut table = self.0.table.lock();
         table.record(broker, evidence, now);
         self.start_probes(table, now, |target| late.filter(|_| target == broker).cloned());
     }
@@ -164,11 +167,11 @@ impl HealthMonitor {
         let broker = &target.broker;
         let mut is_reported = false;
         loop {
-            let wait = self.table().until_probe(broker, Instant::now());
+            let wait = self.0.table.lock().until_probe(broker, Instant::now());
             match wait {
                 None => break,
                 Some(Duration::ZERO) if !self.0.routes.masters().contains(&broker.peer) => {
-                    return self.table().remove(broker);
+                    return self.0.table.lock().remove(broker);
                 }
                 Some(Duration::ZERO) => {
                     let Err(error) = self.probe(broker).await else { continue };
@@ -247,11 +250,6 @@ impl HealthMonitor {
         let response = late?.wait().await?;
         // An error may be the timeout of a proxy.
         (response.code() == Code::SUCCESS || self.0.routes.proxied_queue(broker).is_none()).then_some(())
-    }
-
-    fn table(&self) -> MutexGuard<'_, HealthTable> {
-        // No code that can panic runs under the lock while a record is inconsistent.
-        self.0.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     future::pending,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -19,6 +19,7 @@ use crate::{
         stored::StoredRecord,
     },
     protocol::{operation::DecodeHeader, produce::push_reply::PushReply},
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The requests of a client that wait for their replies. Cheap to clone.
@@ -77,7 +78,7 @@ impl PendingReplies {
 
     fn waiters(&self) -> MutexGuard<'_, HashMap<String, oneshot::Sender<Reply>>> {
         // Each change is one call on the map.
-        self.0.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.waiters.lock()
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     fmt,
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -38,6 +38,7 @@ use crate::{
             end_transaction::{AcceptedBy, EndTransaction},
         },
     },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The state of a transaction, as the application knows it.
@@ -111,7 +112,7 @@ impl TransactionCheckers {
     /// Adds a checker, which is used until the returned reference is dropped.
     pub(crate) fn add(&self, checker: TransactionChecker) -> Arc<TransactionChecker> {
         let checker = Arc::new(checker);
-        let mut checkers = self.checkers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checkers = self.checkers.lock();
         checkers.retain(|known| known.strong_count() > 0);
         checkers.push(Arc::downgrade(&checker));
         checker
@@ -195,12 +196,7 @@ impl TransactionCheckers {
     }
 
     fn all(&self) -> Vec<Arc<TransactionChecker>> {
-        self.checkers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .iter()
-            .filter_map(Weak::upgrade)
-            .collect()
+        self.checkers.lock().iter().filter_map(Weak::upgrade).collect()
     }
 }
 
@@ -326,12 +322,11 @@ impl TransactionChecker {
 
     fn open(&self) -> MutexGuard<'_, HashSet<Arc<str>>> {
         // Each change is one call on the set.
-        self.decisions.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.decisions.open.lock()
     }
 
     fn ended(&self) -> MutexGuard<'_, EndedTransactions> {
-        // No code that can panic runs under the lock while the state is inconsistent.
-        self.decisions.ended.lock().unwrap_or_else(PoisonError::into_inner)
+        self.decisions.ended.lock()
     }
 }
 

@@ -3,13 +3,7 @@
 //! It works in rounds: it unregisters the groups that have ended, and sends a heartbeat if one is needed. No round is cancelled, and one
 //! follows the other, so a heartbeat never overtakes the end of a group. Others change the desired state, and can wait for a round.
 
-use std::{
-    collections::BTreeSet,
-    future::pending,
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, future::pending, mem, sync::Arc, time::Duration};
 
 use futures_util::{
     FutureExt as _,
@@ -29,7 +23,11 @@ use crate::{
     core::health::HealthMonitor,
     error::operation::OperationError,
     protocol::status::is_rejection,
-    runtime::{tasks::RestartableTask, time::Backoff},
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        tasks::RestartableTask,
+        time::Backoff,
+    },
 };
 
 /// What the task of a broker shares with the client.
@@ -82,8 +80,7 @@ impl BrokerHandle {
     }
 
     pub(super) fn input(&self) -> MutexGuard<'_, RoundInput> {
-        // No code that can panic runs under the lock.
-        self.input.lock().unwrap_or_else(PoisonError::into_inner)
+        self.input.lock()
     }
 
     /// Returns the ticket for the next round. The caller has to wake the task.

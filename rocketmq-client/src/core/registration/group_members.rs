@@ -2,13 +2,17 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use rocketmq_transport::{Command, PeerRequestHandler};
 
 use super::subscriptions::{Subscription, Subscriptions};
-use crate::{error::build::BuildError, message::namespace::Namespace};
+use crate::{
+    error::build::BuildError,
+    message::namespace::Namespace,
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// A member, which responds to the requests of brokers about its group.
 pub(crate) trait GroupMember: PeerRequestHandler {
@@ -63,7 +67,7 @@ impl GroupMembers {
 
     fn active(&self) -> MutexGuard<'_, MemberTable> {
         // Each change is one call on the map.
-        let mut members = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut members = self.0.lock();
         members.retain(|_, member| member.upgrade().is_some_and(|member| !member.has_ended()));
         members
     }

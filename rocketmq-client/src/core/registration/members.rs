@@ -1,6 +1,6 @@
 //! The producers of a client, and their operations in progress.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio_util::{
@@ -9,6 +9,7 @@ use tokio_util::{
 };
 
 use super::kept_topics::KeptTopics;
+use crate::runtime::sync::{Mutex, MutexGuard};
 
 /// One producer of a client. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -40,8 +41,7 @@ impl ClientMember {
 
     /// The topics whose brokers have to reach this producer.
     pub(super) fn topics(&self) -> MutexGuard<'_, KeptTopics> {
-        // No code that can panic runs under the lock.
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 
     /// Whether the brokers of any topic are kept able to reach this producer.

@@ -6,14 +6,14 @@
 use std::{
     collections::{HashMap, HashSet},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use rocketmq_transport::Peer;
 use tokio::{sync::Notify, time::Instant};
 
-use crate::address::identity::takes_a_share;
+use crate::{address::identity::takes_a_share, runtime::sync::Mutex};
 
 /// The groups whose members divide the queues, and those whose members have changed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ struct GroupTable {
 impl OtherMembers {
     /// Records the `members` that a broker has listed. Returns whether members of `group` divide its queues.
     pub(super) fn record(&self, group: &Arc<str>, members: &[String]) -> bool {
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         groups.divided.retain(|_, seen| seen.elapsed() < MEMORY);
         if !members.iter().any(|id| takes_a_share(id)) {
             return groups.divided.contains_key(group);
@@ -51,19 +51,14 @@ impl OtherMembers {
 
     /// Records the notice of `broker` that the members of `group` have changed.
     pub(crate) fn notify(&self, broker: Peer, group: Arc<str>) {
-        self.groups().changed.insert((broker, group));
+        self.groups.lock().changed.insert((broker, group));
         self.changed.notify_one();
     }
 
     /// Waits for such notices. Cancel safe.
     pub(crate) async fn changes(&self) -> HashSet<(Peer, Arc<str>)> {
         self.changed.notified().await;
-        mem::take(&mut self.groups().changed)
-    }
-
-    fn groups(&self) -> MutexGuard<'_, GroupTable> {
-        // No code that can panic runs under the lock.
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        mem::take(&mut self.groups.lock().changed)
     }
 }
 

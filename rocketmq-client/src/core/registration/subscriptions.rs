@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -18,6 +18,7 @@ use crate::{
         heartbeat::{ConsumerData, SubscriptionData},
         offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The messages that a consumer receives. Heartbeats register it with the brokers.
@@ -79,8 +80,7 @@ impl Subscription {
     }
 
     fn resets(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, OffsetReset>> {
-        // No code that can panic runs under the lock.
-        self.resets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.resets.lock()
     }
 
     /// Whether two consumers share messages, but select them in different ways. Messages that one of them does not select would be lost for

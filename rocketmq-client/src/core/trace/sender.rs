@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -28,7 +28,10 @@ use crate::{
         produce::send::SendRequest,
         route::{DEFAULT_TOPIC, DEFAULT_TOPIC_QUEUES},
     },
-    runtime::tasks::{BackgroundTasks, RestartableTask},
+    runtime::{
+        sync::Mutex,
+        tasks::{BackgroundTasks, RestartableTask},
+    },
 };
 
 /// Sends records to a trace topic in the background, several in a message.
@@ -84,7 +87,7 @@ impl MessageTrace {
     /// Adds a record.
     pub(crate) fn add(self: &Arc<Self>, record: impl Into<TraceRecord>) {
         let record = record.into();
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         if waiting.len() >= MAX_WAITING {
             drop(waiting);
             self.dropped.fetch_add(1, Relaxed);
@@ -104,7 +107,7 @@ impl MessageTrace {
     async fn run(self: Arc<Self>) {
         let mut next_log = Instant::now();
         loop {
-            if self.waiting().is_empty() && self.dropped.load(Relaxed) == 0 {
+            if self.waiting.lock().is_empty() && self.dropped.load(Relaxed) == 0 {
                 self.arrived.notified().await;
             }
             // Others join meanwhile.
@@ -131,7 +134,7 @@ impl MessageTrace {
 
     /// Returns whether all waiting records were sent. After a failure it drops the rest, since it would probably fail as well.
     async fn send_waiting(&self) -> bool {
-        let mut waiting = mem::take(&mut *self.waiting());
+        let mut waiting = mem::take(&mut *self.waiting.lock());
         // They count as dropped until they are sent, also if this future is dropped.
         self.dropped.fetch_add(waiting.len() as u64, Relaxed);
         while !waiting.is_empty() {
@@ -195,16 +198,11 @@ impl MessageTrace {
         }
         false
     }
-
-    fn waiting(&self) -> MutexGuard<'_, Vec<TraceRecord>> {
-        // No code that can panic runs under the lock while the list is inconsistent.
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for MessageTrace {
     fn drop(&mut self) {
-        self.dropped.fetch_add(self.waiting().len() as u64, Relaxed);
+        self.dropped.fetch_add(self.waiting.lock().len() as u64, Relaxed);
         self.log_dropped();
     }
 }

@@ -3,12 +3,15 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use rocketmq_transport::ClientHandle;
 
-use crate::{embedded::refusal::RequestRefusal, protocol::heartbeat::SubscriptionData};
+use crate::{
+    embedded::refusal::RequestRefusal,
+    protocol::heartbeat::SubscriptionData,
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// The known clients of all brokers.
 #[derive(Debug, Default)]
@@ -189,7 +192,7 @@ impl Clients {
 
     fn lock(&self) -> MutexGuard<'_, ConnectionTable> {
         // A poisoned lock still guards a whole table: each change is one call on a map.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

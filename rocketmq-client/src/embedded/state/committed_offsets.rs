@@ -1,12 +1,11 @@
 //! The offsets that consumer groups have committed.
 
-use std::{
-    collections::BTreeMap,
-    mem,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, mem};
 
-use crate::embedded::{refusal::RequestRefusal, state::topic::QueueKey};
+use crate::{
+    embedded::{refusal::RequestRefusal, state::topic::QueueKey},
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// The committed offsets of all groups at all brokers.
 #[derive(Debug, Default)]
@@ -93,7 +92,7 @@ impl CommittedOffsets {
 
     fn lock(&self) -> MutexGuard<'_, OffsetTable> {
         // A poisoned lock still guards a whole table: each change is one call on a map.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -12,6 +12,7 @@ use super::{store::Scan, topic::QueueKey};
 use crate::{
     embedded::{refusal::RequestRefusal, unix_time::now_ms},
     protocol::consume::receipt_handle::RetryFlag,
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The messages that consumer groups have received and not acked, and the offsets at which the groups continue.
@@ -184,7 +185,7 @@ impl Deliveries {
 
     fn lock(&self) -> MutexGuard<'_, DeliveryTable> {
         // A poisoned lock still guards a whole table: a read that panics has changed nothing yet.
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

@@ -1,11 +1,12 @@
 //! The consumer groups that were created with settings.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
-use crate::{embedded::refusal::RequestRefusal, protocol::admin::group_config::SubscriptionGroup};
+use crate::{
+    embedded::refusal::RequestRefusal,
+    protocol::admin::group_config::SubscriptionGroup,
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// The settings by the index of the broker.
 #[derive(Debug, Default)]
@@ -40,7 +41,7 @@ impl GroupSettings {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, ByName>> {
         // Each change is one call on a map.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

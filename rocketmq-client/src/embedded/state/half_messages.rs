@@ -2,13 +2,13 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use tokio::{sync::Notify, time::Instant};
 
 use super::scheduled::ScheduledMessage;
+use crate::runtime::sync::Mutex;
 
 /// The half messages of all brokers. The store has their content.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl HalfMessages {
     /// Adds a message. Producers are asked about it after the interval.
     pub(crate) fn add(&self, half: HalfMessage) {
         let key = (half.message.broker, half.message.offset);
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         table.checks.push_back((Instant::now() + self.check_interval, key));
         table.messages.insert(key, half);
         drop(table);
@@ -63,14 +63,14 @@ impl HalfMessages {
         offset: i64,
         matches: impl Fn(&HalfMessage) -> bool,
     ) -> Option<HalfMessage> {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         table.messages.get(&(broker, offset)).filter(|half| matches(half))?;
         table.messages.remove(&(broker, offset))
     }
 
     /// Returns a message about which a producer has to be asked at `now`. After the last check, it is discarded.
     pub(crate) fn take_check(&self, now: Instant) -> Option<HalfMessage> {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         while let Some((_, key)) = table.checks.pop_front_if(|(due, _)| *due <= now) {
             // The others were committed or rolled back.
             let Some(half) = table.messages.get_mut(&key) else { continue };
@@ -93,17 +93,12 @@ impl HalfMessages {
 
     /// When the next check is due.
     pub(crate) fn next_check(&self) -> Option<Instant> {
-        self.lock().checks.front().map(|(due, _)| *due)
+        self.table.lock().checks.front().map(|(due, _)| *due)
     }
 
     /// Waits until a message is added. Only one task may wait.
     pub(crate) async fn added(&self) {
         self.added.notified().await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HalfMessageTable> {
-        // No code that can panic runs under the lock while the table is inconsistent.
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

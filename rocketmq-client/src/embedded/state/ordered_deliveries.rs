@@ -1,9 +1,6 @@
 //! The deliveries of ordered messages: of each queue, a consumer group has one batch at a time (`QueueLevelConsumerManager`).
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use tokio::{
     sync::{Notify, futures::Notified},
@@ -19,6 +16,7 @@ use crate::{
         },
     },
     protocol::code,
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The last batch of each queue that a consumer group reads in order. A queue is blocked while its batch has a message that is neither
@@ -143,7 +141,7 @@ impl OrderedDeliveries {
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupQueue, Batch>> {
         // A poisoned lock still guards a whole table: a read that panics has changed nothing yet.
-        self.batches.lock().unwrap_or_else(PoisonError::into_inner)
+        self.batches.lock()
     }
 }
 

@@ -1,14 +1,13 @@
 //! Locks on queues, for consumers that keep the order of messages: only one client of a group reads a queue at a time.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::protocol::json::QueueName;
+use crate::{
+    protocol::json::QueueName,
+    runtime::sync::{Mutex, MutexGuard},
+};
 
 /// The locked queues of all groups at all brokers.
 #[derive(Debug, Default)]
@@ -74,7 +73,7 @@ impl QueueLocks {
 
     fn table(&self) -> MutexGuard<'_, LockTable> {
         // A poisoned lock still guards a whole table: each change is one call on a map.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

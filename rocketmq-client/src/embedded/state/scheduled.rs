@@ -1,14 +1,11 @@
 //! Messages that are delivered later.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use tokio::{sync::Notify, time::Instant};
 
 use super::topic::{TopicConfig, TopicName};
-use crate::embedded::refusal::RequestRefusal;
+use crate::{embedded::refusal::RequestRefusal, runtime::sync::Mutex};
 
 /// The delayed messages of all brokers, by the time at which they are due. The store has their content.
 #[derive(Debug, Default)]
@@ -34,34 +31,29 @@ pub(crate) struct ScheduledMessage {
 impl ScheduledMessages {
     /// Adds a message that is due at `due`.
     pub(crate) fn add(&self, due: Instant, message: ScheduledMessage) {
-        self.lock().insert((due, message.broker, message.offset), message);
+        self.messages.lock().insert((due, message.broker, message.offset), message);
         self.added.notify_one();
     }
 
     /// Removes a message that is due at `now`.
     pub(crate) fn take_due(&self, now: Instant) -> Option<ScheduledMessage> {
-        let mut messages = self.lock();
+        let mut messages = self.messages.lock();
         let first = messages.first_entry().filter(|first| first.key().0 <= now)?;
         Some(first.remove())
     }
 
     /// Removes the message at `offset` in the queue of delayed messages of `broker`, if it was not delivered yet.
     pub(crate) fn remove(&self, broker: usize, offset: i64) {
-        self.lock().retain(|(_, kept_by, kept_at), _| (*kept_by, *kept_at) != (broker, offset));
+        self.messages.lock().retain(|(_, kept_by, kept_at), _| (*kept_by, *kept_at) != (broker, offset));
     }
 
     /// When the next message is due.
     pub(crate) fn next_due(&self) -> Option<Instant> {
-        self.lock().first_key_value().map(|((due, ..), _)| *due)
+        self.messages.lock().first_key_value().map(|((due, ..), _)| *due)
     }
 
     /// Waits until a message is added. Only one task may wait.
     pub(crate) async fn added(&self) {
         self.added.notified().await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Instant, usize, i64), ScheduledMessage>> {
-        // No code that can panic runs under the lock while the map is inconsistent.
-        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

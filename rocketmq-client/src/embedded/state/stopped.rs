@@ -1,10 +1,8 @@
 //! The brokers that are stopped.
 
-use std::{
-    collections::BTreeSet,
-    net::SocketAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, net::SocketAddr};
+
+use crate::runtime::sync::{Mutex, MutexGuard};
 
 /// The addresses of stopped masters and replicas. The name server has no routes to them.
 #[derive(Debug, Default)]
@@ -25,6 +23,6 @@ impl StoppedServers {
 
     fn lock(&self) -> MutexGuard<'_, BTreeSet<SocketAddr>> {
         // Each change is one call on the set.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

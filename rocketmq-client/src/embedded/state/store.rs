@@ -8,7 +8,7 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use tokio::sync::Notify;
@@ -18,9 +18,12 @@ pub(crate) use self::{
     retained_message::{MessageContent, MessagePosition, RetainedMessage},
     scan::Scan,
 };
-use crate::embedded::{
-    refusal::RequestRefusal,
-    state::topic::{QueueKey, TopicConfig, TopicName},
+use crate::{
+    embedded::{
+        refusal::RequestRefusal,
+        state::topic::{QueueKey, TopicConfig, TopicName},
+    },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The topics and messages of all brokers. No message expires: a full store refuses further messages.
@@ -256,7 +259,7 @@ impl Store {
 
     fn lock(&self) -> MutexGuard<'_, StoreContents> {
         // A poisoned lock still guards whole contents: no operation panics between its first change and its last.
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+        self.contents.lock()
     }
 }
 

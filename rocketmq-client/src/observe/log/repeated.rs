@@ -1,12 +1,10 @@
 //! Failures that repeat as long as their cause lasts.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
+
+use crate::runtime::sync::Mutex;
 
 /// The brokers whose failures were logged within the last [`INTERVAL`].
 #[derive(Debug, Default)]
@@ -15,7 +13,7 @@ pub(super) struct LoggedBrokers(Mutex<BTreeMap<Box<str>, Instant>>);
 impl LoggedBrokers {
     /// Whether a failure at `broker` gets a line. Then the next ones get none for [`INTERVAL`].
     pub(super) fn is_due(&self, broker: &str, now: Instant) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         logged.retain(|_, written| now.saturating_duration_since(*written) < INTERVAL);
         let is_due = !logged.contains_key(broker);
         if is_due {
@@ -37,6 +35,6 @@ mod tests {
         let due = |broker, seconds| brokers.is_due(broker, start + Duration::from_secs(seconds));
         assert_eq!([due("a", 0), due("a", 59), due("b", 59), due("a", 60)], [true, false, true, true]);
         assert!(due("c", 1_000));
-        assert_eq!(brokers.0.lock().unwrap().len(), 1);
+        assert_eq!(brokers.0.lock().len(), 1);
     }
 }

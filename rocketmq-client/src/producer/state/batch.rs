@@ -3,7 +3,7 @@
 use std::{
     fmt, mem,
     ops::RangeInclusive,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
 };
 
@@ -20,6 +20,7 @@ use crate::{
     message::{Message, UniqueKey},
     producer::outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
     protocol::{produce::batch, status::StatusClass},
+    runtime::sync::Mutex,
 };
 
 pub(crate) struct Batch {
@@ -197,7 +198,7 @@ impl Batch {
             stored: OnceLock::new(),
         });
         let (began, deadline, bytes) = (first.began, first.deadline, first.message.body().len());
-        let number = lock(&batch.gathered).add(first);
+        let number = batch.gathered.lock().add(first);
         BatchSlot { batch, number, began, deadline, bytes }
     }
 
@@ -208,7 +209,7 @@ impl Batch {
         entry: BatchEntry,
         max_bytes: usize,
     ) -> Result<BatchSlot, Box<BatchEntry>> {
-        let mut gathered = lock(&self.gathered);
+        let mut gathered = self.gathered.lock();
         if gathered.is_complete
             || gathered.bytes + entry.size > max_bytes
             || !self.deadlines.contains(&entry.deadline.at())
@@ -225,30 +226,30 @@ impl Batch {
 
     /// Accepts no more messages, and has the batch sent without a further wait.
     pub(super) fn close(&self) {
-        lock(&self.gathered).is_complete = true;
+        self.gathered.lock().is_complete = true;
         self.is_due.notify_one();
     }
 
     /// Whether the caller is the first to ask, and so has to start the task of the batch.
     pub(crate) fn needs_task(&self) -> bool {
-        !mem::replace(&mut lock(&self.gathered).has_task, true)
+        !mem::replace(&mut self.gathered.lock().has_task, true)
     }
 
     /// Whether `entry` was submitted, or its caller still waits.
     pub(crate) fn is_wanted(&self, entry: &BatchEntry) -> bool {
-        !lock(&self.gathered).slots[entry.number].has_left
+        !self.gathered.lock().slots[entry.number].has_left
     }
 
     /// Accepts no more messages, and takes out those that it has.
     pub(crate) fn take(&self) -> Vec<BatchEntry> {
-        let mut gathered = lock(&self.gathered);
+        let mut gathered = self.gathered.lock();
         gathered.is_complete = true;
         mem::take(&mut gathered.entries)
     }
 
     /// The same for the first messages that have at most `max_bytes` together, and at least one.
     pub(crate) fn take_up_to(&self, max_bytes: usize) -> Vec<BatchEntry> {
-        let mut gathered = lock(&self.gathered);
+        let mut gathered = self.gathered.lock();
         gathered.is_complete = true;
         let mut bytes = 0;
         let exceeding = gathered.entries.iter().position(|entry| {
@@ -263,14 +264,14 @@ impl Batch {
 
     /// Returns messages that were taken out to their places, unless their callers have left.
     pub(crate) fn put_back(&self, mut entries: Vec<BatchEntry>) {
-        let Gathered { entries: waiting, slots, .. } = &mut *lock(&self.gathered);
+        let Gathered { entries: waiting, slots, .. } = &mut *self.gathered.lock();
         waiting.extend(entries.extract_if(.., |entry| !slots[entry.number].has_left));
         waiting.sort_unstable_by_key(|entry| entry.number);
     }
 
     /// Takes the message out if only one has joined, and it is its turn.
     pub(crate) fn take_only(&self) -> Option<(BatchEntry, OwnedSemaphorePermit)> {
-        let mut gathered = lock(&self.gathered);
+        let mut gathered = self.gathered.lock();
         let permit = (gathered.slots.len() == 1).then(|| self.turns.clone().try_acquire_owned().ok())??;
         gathered.is_complete = true;
         gathered.entries.pop().map(|entry| (entry, permit))
@@ -278,14 +279,14 @@ impl Batch {
 
     /// Takes out the messages that `filter` accepts.
     pub(crate) fn extract(&self, mut filter: impl FnMut(&BatchEntry) -> bool) -> Vec<BatchEntry> {
-        let mut gathered = lock(&self.gathered);
+        let mut gathered = self.gathered.lock();
         let extracted = Vec::from_iter(gathered.entries.extract_if(.., |entry| filter(entry)));
         gathered.bytes -= extracted.iter().map(|entry| entry.size).sum::<usize>();
         extracted
     }
 
     pub(crate) fn has_callers(&self) -> bool {
-        lock(&self.gathered).callers > 0
+        self.gathered.lock().callers > 0
     }
 
     /// Tells the callers of `entries` that the request with them has succeeded.
@@ -322,7 +323,7 @@ impl Batch {
     }
 
     fn wake(&self, ended: impl IntoIterator<Item = (usize, OwnOutcome)>) {
-        let mut gathered = lock(&self.gathered);
+        let mut gathered = self.gathered.lock();
         let wakers = Vec::from_iter(ended.into_iter().filter_map(|(number, outcome)| {
             let slot = &mut gathered.slots[number];
             slot.outcome = outcome;
@@ -351,7 +352,7 @@ impl BatchSlot {
         let (end, index) = match self.stored() {
             Some(stored) => stored,
             None => {
-                let slot = &mut lock(&self.batch.gathered).slots[self.number];
+                let slot = &mut self.batch.gathered.lock().slots[self.number];
                 // The wakers are taken after the success is set.
                 match (slot.outcome.take(), self.stored()) {
                     (Some(outcome), _) => return Poll::Ready(*outcome),
@@ -380,7 +381,7 @@ impl Drop for BatchSlot {
         if self.batch.origin != Origin::Send || self.stored().is_some() {
             return;
         }
-        let mut gathered = lock(&self.batch.gathered);
+        let mut gathered = self.batch.gathered.lock();
         let index = gathered.entries.binary_search_by_key(&self.number, |entry| entry.number);
         let withdrawn = index.map(|index| gathered.entries.remove(index));
         gathered.bytes -= withdrawn.as_ref().map_or(0, |entry| entry.size);
@@ -399,9 +400,4 @@ impl fmt::Debug for BatchSlot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BatchSlot").field("number", &self.number).finish_non_exhaustive()
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No code that can panic runs under the locks while the state is inconsistent.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::{
-    batch::{Batch, BatchEntry, BatchSlot, Origin, lock},
+    batch::{Batch, BatchEntry, BatchSlot, Origin},
     permits::SendPermits,
     sharding_keys::{PausedKey, ShardingKeys},
     size_limit::SizeLimit,
@@ -29,6 +29,7 @@ use super::{
 use crate::{
     message::{queue::MessageQueue, validate},
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
+    runtime::sync::Mutex,
 };
 
 /// The limits of the batches that a producer makes by itself
@@ -220,7 +221,7 @@ impl Batcher {
         entry: BatchEntry,
         runtime: runtime::Id,
     ) -> Result<BatchSlot, Box<BatchEntry>> {
-        let BatcherState { topics, submitted, .. } = &mut *lock(&self.state);
+        let BatcherState { topics, submitted, .. } = &mut *self.state.lock();
         let topic = match topics.by_name.get_mut(entry.message.topic()) {
             Some(topic) => topic,
             None if validate::topic(entry.message.topic()).is_ok() => topics.add(entry.message.topic()),
@@ -237,7 +238,7 @@ impl Batcher {
         joining: Joining,
         turns: &HeldTurns,
     ) -> JoinResult {
-        let BatcherState { topics, submitted, window } = &mut *lock(&self.state);
+        let BatcherState { topics, submitted, window } = &mut *self.state.lock();
         if let Err(line) = window.admit(entry.charge.link, turns.link.as_ref(), entry.began) {
             return Err(Box::new((entry, NotJoined::Full(FullWindow::Link(line)))));
         }
@@ -289,7 +290,7 @@ impl Batcher {
         joining: Joining,
         turns: &HeldTurns,
     ) -> JoinResult {
-        let BatcherState { topics, submitted, window } = &mut *lock(&self.state);
+        let BatcherState { topics, submitted, window } = &mut *self.state.lock();
         let topic = match topics.by_name.get_mut(queue.topic()) {
             Some(topic) => topic,
             None => topics.add(queue.topic()),
@@ -371,7 +372,7 @@ impl Batcher {
                 topic.ordered.get_mut(queue).map(|it| it.batches.pop_front())
             });
         }
-        lock(&self.state).submitted.unfinished.remove(&number);
+        self.state.lock().submitted.unfinished.remove(&number);
         self.finished.notify_waiters();
     }
 
@@ -389,7 +390,7 @@ impl Batcher {
             self.last_request_us.store(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Relaxed);
         }
         let charges = entries.iter().map(|entry| entry.charge);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.window.remove(charges.clone().map(|charge| charge.link as usize).sum(), request_time, now);
         if let Some(queue) = queue
             && let Some(topic) = state.topics.by_name.get_mut(queue.topic())
@@ -406,7 +407,7 @@ impl Batcher {
 
     /// Has the open batches of submitted messages sent without their delay. Returns the number of the next batch.
     pub(crate) fn close_submitted(&self) -> u64 {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let open = state.topics.by_name.values().filter_map(|topic| topic.submitted.batch.upgrade());
         open.for_each(|open| open.close());
         state.submitted.next
@@ -414,7 +415,7 @@ impl Batcher {
 
     /// Keeps the failure of a submitted message for the next flush, unless there is an earlier one.
     pub(crate) fn failed(&self, error: &SendError) {
-        lock(&self.state).submitted.failure.get_or_insert_with(|| error.clone());
+        self.state.lock().submitted.failure.get_or_insert_with(|| error.clone());
     }
 
     /// Pauses the keys of `failed` messages. Takes the later messages of these keys out of the batches of `queue`.
@@ -442,7 +443,7 @@ impl Batcher {
         let end = self.close_submitted();
         loop {
             let finished = self.finished.notified();
-            if let submitted = &mut lock(&self.state).submitted
+            if let submitted = &mut self.state.lock().submitted
                 && submitted.unfinished.first().is_none_or(|first| *first >= end)
             {
                 return submitted.failure.take().map_or(Ok(()), Err);
@@ -453,16 +454,16 @@ impl Batcher {
 
     /// Returns whether the key was paused.
     pub(crate) fn resume(&self, topic: &str, key: &str) -> bool {
-        lock(&self.state).topics.by_name.get_mut(topic).is_some_and(|topic| topic.keys.resume(key))
+        self.state.lock().topics.by_name.get_mut(topic).is_some_and(|topic| topic.keys.resume(key))
     }
 
     pub(crate) fn resume_all(&self) {
-        lock(&self.state).topics.by_name.values_mut().for_each(|topic| topic.keys.resume_all());
+        self.state.lock().topics.by_name.values_mut().for_each(|topic| topic.keys.resume_all());
     }
 
     pub(crate) fn paused_keys(&self) -> Vec<PausedKey> {
         let mut paused = Vec::from_iter(
-            lock(&self.state).topics.by_name.iter().flat_map(|(name, topic)| topic.keys.paused(name)),
+            self.state.lock().topics.by_name.iter().flat_map(|(name, topic)| topic.keys.paused(name)),
         );
         paused.sort_unstable_by(|one, other| (&one.topic, &one.key).cmp(&(&other.topic, &other.key)));
         paused
@@ -478,7 +479,7 @@ impl Batcher {
     }
 
     fn with_topic<T>(&self, name: &str, change: impl FnOnce(&mut TopicBatches) -> T) -> T {
-        let topics = &mut lock(&self.state).topics;
+        let topics = &mut self.state.lock().topics;
         match topics.by_name.get_mut(name) {
             Some(topic) => change(topic),
             None => change(topics.add(name)),

@@ -3,11 +3,12 @@
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
-    sync::{Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, Waker},
 };
 
 use tokio::io::ReadBuf;
+
+use crate::core::sync::Mutex;
 
 /// The behaviour of a write after the pipe has accepted the allowed number of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ pub(super) enum PipeClose {
 }
 
 impl PipeBuffer {
-    pub(super) const fn new(capacity: usize) -> Self {
+    pub(super) fn new(capacity: usize) -> Self {
         Self(Mutex::new(BufferState {
             bytes: VecDeque::new(),
             capacity,
@@ -65,11 +66,11 @@ impl PipeBuffer {
     }
 
     pub(super) fn accepted(&self) -> u64 {
-        self.lock().accepted
+        self.0.lock().accepted
     }
 
     pub(super) fn accept_only(&self, bytes: u64, at_limit: AtLimit) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         (state.allowance, state.at_limit) = (bytes, at_limit);
         let writer = state.writer.take();
         drop(state);
@@ -77,11 +78,11 @@ impl PipeBuffer {
     }
 
     pub(super) fn hold_flush(&self) {
-        self.lock().flush_held = true;
+        self.0.lock().flush_held = true;
     }
 
     pub(super) fn release_flush(&self) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.flush_held = false;
         let flusher = state.flusher.take();
         drop(state);
@@ -90,7 +91,7 @@ impl PipeBuffer {
 
     /// A reset also applies after an end of stream, and is final.
     pub(super) fn close(&self, close: PipeClose) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if !matches!(state.closed, Some(PipeClose::Reset(_))) {
             state.closed = Some(close);
         }
@@ -104,7 +105,7 @@ impl PipeBuffer {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if let Some(PipeClose::Reset(kind)) = state.closed {
             return Poll::Ready(Err(kind.into()));
         }
@@ -129,7 +130,7 @@ impl PipeBuffer {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         match state.closed {
             None => {}
             Some(PipeClose::EndOfStream) => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
@@ -160,16 +161,12 @@ impl PipeBuffer {
     }
 
     pub(super) fn poll_flush(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if state.flush_held && state.closed.is_none() {
             state.flusher = Some(context.waker().clone());
             return Poll::Pending;
         }
         Poll::Ready(Ok(()))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BufferState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

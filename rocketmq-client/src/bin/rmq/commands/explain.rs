@@ -33,7 +33,7 @@ use std::{
     mem,
     path::{Path, PathBuf},
     process::ExitCode,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -51,6 +51,7 @@ use self::{
 use crate::{
     error::{CommandError, INCOMPLETE},
     output::{OutputFormat, json, stderr, stdout},
+    sync::{Mutex, MutexGuard},
 };
 
 #[derive(Debug, Args)]
@@ -205,5 +206,5 @@ fn unreadable(input: &Path, error: &io::Error) -> String {
 
 fn lock(analysis: &Mutex<Analysis>) -> MutexGuard<'_, Analysis> {
     // A panic of the reader is reported through its task.
-    analysis.lock().unwrap_or_else(PoisonError::into_inner)
+    analysis.lock()
 }

@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeSet, HashSet},
     process::ExitCode,
-    sync::{Mutex, PoisonError},
 };
 
 use rocketmq_client::{Admin, AdminError, BrokerOutcome, DeadLetterFilter, ReceivedMessage, ResendMode};
@@ -25,6 +24,7 @@ use crate::{
         progress, stderr, stdout,
         table::table,
     },
+    sync::Mutex,
 };
 
 pub(crate) async fn run(command: DlqCommand, log: StderrLog) -> Result<ExitCode, CommandError> {
@@ -135,14 +135,14 @@ async fn resend(
     let report = |letter: &ReceivedMessage, result: &Result<(), AdminError>| {
         let line = LetterReport::ended(letter, result).line(args.letters.format.output);
         if let Err(error) = bar.suspend(|| stdout::print(&line)) {
-            *printed.lock().unwrap_or_else(PoisonError::into_inner) = Err(error);
+            *printed.lock() = Err(error);
         }
         bar.inc(1);
     };
     let outcomes = admin.resend_dead_letters_with_progress(&args.letters.group, &letters, mode, report).await;
     bar.finish_and_clear();
     let outcomes = outcomes?;
-    printed.into_inner().unwrap_or_else(PoisonError::into_inner)?;
+    printed.into_inner()?;
     for BrokerOutcome { broker, result, .. } in &outcomes {
         let Err(error) = result else { continue };
         for letter in letters.iter().filter(|letter| *letter.queue().broker() == **broker) {

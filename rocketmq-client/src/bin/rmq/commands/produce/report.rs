@@ -9,11 +9,7 @@ pub(super) mod printer;
 pub(super) mod stats;
 pub(super) mod summary;
 
-use std::{
-    mem,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{mem, time::Duration};
 
 use tokio::sync::Notify;
 
@@ -22,7 +18,10 @@ use self::{
     stats::{SendMode, SendStats},
     summary::{RunEnd, RunSummary},
 };
-use crate::output::{OutputFormat, json};
+use crate::{
+    output::{OutputFormat, json},
+    sync::{Mutex, MutexGuard},
+};
 
 /// Counts the sends that have ended, and buffers the lines about them until they are written.
 #[derive(Debug)]
@@ -139,7 +138,7 @@ impl ReportBuffer {
 
     fn lock(&self) -> MutexGuard<'_, ReportContents> {
         // A poisoned lock still guards whole contents: nothing panics between two changes that belong together.
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+        self.contents.lock()
     }
 }
 
