@@ -26,7 +26,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
-/** Requests ADMIN PRODUCE PULL SQL REPLY MEMBER ORDERLY: acts out the situations of tests/apache/as_java/situations.rs, each at its name server. */
+/** Requests ADMIN PRODUCE PULL SQL REPLY MEMBER ORDERLY: acts out the situations of tests/apache/common/as_java/situations.rs, each at its name server. */
 public class Requests {
     private static final String NAME = "compared-java";
     private static final int PATIENCE_MS = 20_000;

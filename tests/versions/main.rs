@@ -7,7 +7,7 @@ mod consumers;
 mod fixture;
 mod offsets;
 mod proxy;
-#[path = "../apache/rmq.rs"]
+#[path = "../apache/support/rmq.rs"]
 mod rmq;
 mod sends;
 mod target;

@@ -1,0 +1,259 @@
+//! Brokers that require a signature and check permissions.
+
+mod group;
+
+use std::{net::SocketAddr, num::NonZeroU16, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use rocketmq_client::{BrokerSelection, Client, Message, Producer, ReceiveError, SendErrorKind};
+use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, wait_for};
+use rocketmq_transport::{
+    AclSigner, CallOptions, Certainty, Code, Fields, Header, Request, RequestDeadline, Transport,
+    TransportConfig,
+};
+
+use crate::{
+    admin::doctor::assert_access_findings,
+    pop::basics::{from_start, next, refusal},
+    pull::basics as pull,
+    support::{
+        explain::LoggedProducer,
+        setup::{BUDGET, producer, serving_consumers, start, started, wait_until_idle},
+    },
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
+    let cluster = start(ClusterSpec { brokers: with_access_control(version_five), ..ClusterSpec::default() });
+    for broker in cluster.brokers() {
+        let user =
+            r#"{"username":"alice","password":"alicesecret","userType":"Normal","userStatus":"enable"}"#;
+        call_as("root", broker, CREATE_USER, ("username", "alice"), user).await;
+        let acl = r#"{"subject":"User:alice","policies":[{"policyType":"CUSTOM","entries":[
+            {"resource":"Topic:open","actions":["PUB","SUB"],"decision":"ALLOW"},
+            {"resource":"Group:unfenced","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Group:fenced","actions":["SUB","GET"],"decision":"ALLOW"},
+            {"resource":"Group:fenced%handover","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Group:missing","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Group:readers","actions":["SUB"],"decision":"ALLOW"}]}]}"#;
+        call_as("root", broker, CREATE_ACL, ("subject", "User:alice"), acl).await;
+    }
+    assert_stored(&cluster, ("root", "rootsecret"), "closed").await;
+    assert_stored(&cluster, ("alice", "alicesecret"), "open").await;
+    // The signature includes the fields for a namespace.
+    let signer = AclSigner::new("root", "rootsecret").expect("neither is empty");
+    let producer = started(producer(cluster.namesrv()).namespace_v2("tenant").signer(Arc::new(signer))).await;
+    producer.send(Message::new("closed", "body")).await.unwrap_or_else(|error| panic!("{error}"));
+    for (who, topic, remark) in [
+        (Some(("root", "guess")), "closed", "check signature failed."),
+        (Some(("alice", "guess")), "open", "check signature failed."),
+        (Some(("nobody", "secret")), "open", "User:nobody is not found."),
+        (Some(("alice", "alicesecret")), "closed", "User:alice has no permission to access Topic:closed"),
+        (None, "open", "username cannot be null."),
+    ] {
+        assert_refused(&cluster, who, topic, (16, remark)).await;
+    }
+    let client = client_of(&cluster, ("alice", "alicesecret"));
+    assert_creates_no_topic(&client, "User:alice has no permission to access Topic:new").await;
+    let consumer = |group| from_start(&client, group, "open").build().expect("the settings are valid");
+    next(&consumer("readers")).await.ack().await.unwrap_or_else(|error| panic!("{error}"));
+    let error = refusal(&consumer("others")).await;
+    let remark = "User:alice has no permission to access Group:others";
+    assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");
+    group::on_one_thread(assert_members_of_version_five(&cluster));
+    assert_access_findings(&cluster, "root", "alice", &["forbidden"; 2]).await;
+    assert_logs_are_explained(&cluster, "root", "alice").await;
+}
+
+async fn assert_members_of_version_five(cluster: &Cluster) {
+    // Without the right `GET`, a new member starts only in queues whose first message is in memory. The system may have dropped that page.
+    let reader = pull::from_start(&client_of(cluster, ("root", "rootsecret")), "open").build();
+    pull::receive(&reader.expect("the settings are valid"), 8).await;
+    let alice = || client_of(cluster, ("alice", "alicesecret"));
+    assert_eq!(group::refused_locks(alice(), "fenced").await, [""; 0]);
+    let refused = group::refused_locks(alice(), "unfenced").await.concat();
+    assert!(refused.contains("no permission to access Group:unfenced%handover"), "{refused}");
+    let error = group::refusal(alice(), "others").await;
+    assert!(error.contains("no permission to access Group:others"), "{error}");
+    stop_creating_groups(cluster, "root").await;
+    let error = group::refusal(alice(), "missing").await;
+    assert!(error.contains("group missing"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_four_refuses_unauthorised_sends_at_once() {
+    let brokers = with_access_control(version_four);
+    let cluster = start(ClusterSpec { version: "4.9.7".to_owned(), brokers, ..ClusterSpec::default() });
+    assert_stored(&cluster, ("rootuser", "rootsecret"), "closed").await;
+    assert_stored(&cluster, ("alice01", "alicesecret"), "open").await;
+    for (who, topic, remark) in [
+        (Some(("alice01", "guess")), "open", "Check signature failed for accessKey=alice01"),
+        (Some(("nobody01", "secret")), "open", "No acl config for nobody01"),
+        (Some(("alice01", "alicesecret")), "closed", "No default permission for topic:closed"),
+        (None, "open", "No accessKey is configured"),
+    ] {
+        let remark = format!("org.apache.rocketmq.acl.common.AclException: {remark}");
+        assert_refused(&cluster, who, topic, (1, &remark)).await;
+    }
+    let client = client_of(&cluster, ("alice01", "alicesecret"));
+    assert_creates_no_topic(&client, "Need admin permission for request code=17").await;
+    group::on_one_thread(async {
+        let alice = || client_of(&cluster, ("alice01", "alicesecret"));
+        assert_eq!(group::refused_locks(alice(), "fenced").await, [""; 0]);
+        stop_creating_groups(&cluster, "rootuser").await;
+        // Version 4 stores the start all the same, so the doctor is asked about another group.
+        let error = group::refusal(alice(), "absent").await;
+        assert!(error.contains("group [absent] does not exist"), "{error}");
+    });
+    // Only a send shows the right to send.
+    assert_access_findings(&cluster, "rootuser", "alice01", &[]).await;
+    assert_logs_are_explained(&cluster, "rootuser", "alice01").await;
+}
+
+/// Checks `rmq explain` for each refusal. It leaves the brokers read-only.
+async fn assert_logs_are_explained(cluster: &Cluster, root: &str, alice: &str) {
+    let log = |who| LoggedProducer::signed(cluster, "closed", who).send_last();
+    log(None).assert_explained(&["credentials"], "credentials");
+    log(Some((root, "guess"))).assert_explained(&["credentials"], "credentials");
+    log(Some(("nobody01", "secret"))).assert_explained(&["credentials", "unknown-user"], "credentials");
+    log(Some((alice, "alicesecret"))).assert_explained(&["no-permission"], "permission");
+    for broker in cluster.brokers() {
+        call_as(root, broker, UPDATE_BROKER_CONFIG, ("", ""), "brokerPermission=4").await;
+    }
+    // The brokers store messages until the name server has the new permission.
+    let refused =
+        || Some(log(Some((root, "rootsecret")))).filter(|log| log.has_failed).ok_or("stored".to_owned());
+    let log = wait_for("a refused send", 3 * BUDGET, refused).unwrap_or_else(|error| panic!("{error}"));
+    log.assert_explained(&["read-only"], "read-only");
+}
+
+async fn stop_creating_groups(cluster: &Cluster, root: &str) {
+    for broker in cluster.brokers() {
+        call_as(root, broker, UPDATE_BROKER_CONFIG, ("", ""), "autoCreateSubscriptionGroup=false").await;
+    }
+}
+
+/// User name and secret.
+type Credentials<'a> = (&'a str, &'a str);
+
+fn client_of(cluster: &Cluster, (name, secret): Credentials<'_>) -> Client {
+    let signer = AclSigner::new(name, secret).expect("neither is empty");
+    let client = Client::builder().namesrv(&cluster.namesrv().to_string()).signer(Arc::new(signer));
+    client.build().expect("the settings are valid")
+}
+
+/// Creates a topic, which both brokers must refuse.
+async fn assert_creates_no_topic(client: &Client, remark: &str) {
+    let (admin, one) = (client.admin().timeout(BUDGET), NonZeroU16::new(1).expect("not zero"));
+    let error = admin.create_topic("new", one, &BrokerSelection::All).await.expect_err(remark).to_string();
+    assert!(error.starts_with("2 of 2 brokers have not created the topic"), "{error}");
+    assert_eq!(error.matches(remark).count(), 2, "{error}");
+}
+
+/// Sends until both brokers have stored a message.
+async fn assert_stored(cluster: &Cluster, who: Credentials<'_>, topic: &str) {
+    let producer = producer_of(cluster, Some(who)).await;
+    let mut brokers = Vec::new();
+    for _ in 0..8 {
+        let receipt =
+            producer.send(Message::new(topic, "body")).await.unwrap_or_else(|error| panic!("{error}"));
+        brokers.push(receipt.broker().to_owned());
+    }
+    brokers.sort();
+    brokers.dedup();
+    assert_eq!(brokers, ["broker-a", "broker-b"]);
+}
+
+/// Sends a message, which the first broker must refuse. There must not be a second attempt.
+async fn assert_refused(
+    cluster: &Cluster,
+    who: Option<Credentials<'_>>,
+    topic: &str,
+    (status, text): (i32, &str),
+) {
+    let producer = producer_of(cluster, who).await;
+    let message = Message::new(topic, "body").with_tag("标签").with_keys(["k1", "k2"]);
+    let error = producer.send(message).await.expect_err(text);
+    let SendErrorKind::Answer { code, remark } = error.kind() else { panic!("{error}") };
+    assert!(code.0 == status && remark.starts_with(text), "{error}");
+    let [attempt] = error.attempts() else { panic!("{error}") };
+    assert_eq!((error.certainty(), attempt.certainty()), (Certainty::Refused, Some(Certainty::Refused)));
+    let (_, secret) = who.unwrap_or(("", "no secret"));
+    assert!(!format!("{error} {error:?} {error:#?}").contains(secret));
+    wait_until_idle(&producer);
+}
+
+async fn producer_of(cluster: &Cluster, who: Option<Credentials<'_>>) -> Producer {
+    let mut builder = producer(cluster.namesrv());
+    if let Some((name, secret)) = who {
+        builder = builder.signer(Arc::new(AclSigner::new(name, secret).expect("neither is empty")));
+    }
+    started(builder).await
+}
+
+/// Sends a signed administrative request to the broker.
+async fn call_as(root: &str, broker: SocketAddr, code: Code, field: (&str, &str), body: &'static str) {
+    let signer = AclSigner::new(root, "rootsecret").expect("neither is empty");
+    let transport = Transport::builder(TransportConfig::default()).signer(Arc::new(signer));
+    let transport = transport.build().expect("the settings are valid");
+    let request =
+        Request { code, header: &Field(field.0, field.1), body: Bytes::from_static(body.as_bytes()) };
+    let options = CallOptions::from(RequestDeadline::after(BUDGET));
+    let answer = transport.call(&broker.into(), request, options).await.expect("a running broker").response;
+    assert_eq!(answer.code(), Code::SUCCESS, "{:?}", answer.remark());
+    transport.close(Duration::ZERO).await;
+}
+
+/// A header with one field.
+struct Field<'a>(&'a str, &'a str);
+
+impl Header for Field<'_> {
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.str(self.0, self.1);
+    }
+}
+
+fn with_access_control(settings: fn(BrokerSpec) -> BrokerSpec) -> Vec<BrokerSpec> {
+    ["broker-a", "broker-b"].map(|name| settings(serving_consumers(name))).into()
+}
+
+fn version_five(broker: BrokerSpec) -> BrokerSpec {
+    let provider = "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider";
+    let policies = "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
+    broker
+        .with("authenticationEnabled", "true")
+        .with("authenticationMetadataProvider", provider)
+        .with("initAuthenticationUser", r#"{"username":"root","password":"rootsecret"}"#)
+        .with("innerClientAuthenticationCredentials", r#"{"accessKey":"inner","secretKey":"innersecret"}"#)
+        .with("authorizationEnabled", "true")
+        .with("authorizationMetadataProvider", policies)
+}
+
+fn version_four(broker: BrokerSpec) -> BrokerSpec {
+    broker.with("aclEnable", "true").with_file("conf/plain_acl.yml", ACCOUNTS)
+}
+
+const ACCOUNTS: &str = "globalWhiteRemoteAddresses:
+accounts:
+  - accessKey: rootuser
+    secretKey: rootsecret
+    whiteRemoteAddress:
+    admin: true
+  - accessKey: alice01
+    secretKey: alicesecret
+    whiteRemoteAddress:
+    admin: false
+    defaultTopicPerm: DENY
+    defaultGroupPerm: DENY
+    topicPerms:
+      - open=PUB|SUB
+    groupPerms:
+      - fenced=SUB
+      - missing=SUB
+      - absent=SUB
+";
+
+// Names from Apache's `RequestCode`.
+const UPDATE_BROKER_CONFIG: Code = Code(25);
+const CREATE_USER: Code = Code(3001);
+const CREATE_ACL: Code = Code(3006);

@@ -1,0 +1,8 @@
+//! What several kinds of consumer do alike.
+
+mod failed_messages;
+mod neighbours;
+mod refusing_broker;
+mod resets;
+mod starts;
+mod status;

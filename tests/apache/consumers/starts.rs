@@ -1,0 +1,360 @@
+//! Where consumers begin in a queue: a group gets every message from its first start on, and with `Latest` no older ones.
+
+use std::sync::{Arc, OnceLock};
+
+use rocketmq_client::{AllocationStrategy, Client, MessageFilter, MessageQueue};
+use rocketmq_tests::apache::Cluster;
+use rocketmq_transport::test_support::LogSink;
+use serde_json::Value;
+use tokio::sync::OnceCell;
+use tracing::Level;
+
+use crate::support::{
+    any_consumer::{AnyConsumer, Case, Kind, cases, for_all},
+    relay::relayed_client,
+    setup::{ChangedSetting, cluster_for_consumers, cluster_of_version_four, pair},
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_queues_that_were_added_under_a_stopped_group_are_read_from_their_first_message() {
+    let cluster = cluster_for_consumers();
+    for_all(&cases(cluster, "added", 2, Kind::ALL), async |case| {
+        consume_and_stop(case, &case.client()).await;
+        cluster.create_topic(&case.name, 4).expect("a running broker");
+        let sent = case.send(10).await;
+        case.receive_all(&case.consumer(&client_with_old_queues(cluster)), &sent).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_reaches_an_empty_topic_between_the_requests_of_a_start_is_received() {
+    let cluster = cluster_for_consumers();
+    // These begin a young queue at its first message, and an empty queue becomes one. A pull consumer begins at the end in any case.
+    for_all(cases(cluster, "raced", 1, &[Kind::Group, Kind::Pop]), async |case| {
+        let shared = Arc::new((case, OnceLock::new(), OnceCell::new()));
+        let of_hook = Arc::clone(&shared);
+        // The consumer asks for the committed offset and for the end, in either order. The message comes before the second question.
+        let client = relayed_client(cluster, move |mut header| {
+            let shared = Arc::clone(&of_hook);
+            async move {
+                let ((case, first, sent), code) = (&*shared, &header["code"]);
+                if [QUERY_CONSUMER_OFFSET, SEARCH_OFFSET_BY_TIMESTAMP, GET_MAX_OFFSET]
+                    .iter()
+                    .any(|&it| code == it)
+                    && header["extFields"]["topic"] == case.name
+                    && first.get_or_init(|| code.clone()) != code
+                {
+                    sent.get_or_init(|| case.send(1)).await;
+                }
+                if code == SEARCH_OFFSET_BY_TIMESTAMP {
+                    // As from a client whose clock is ahead, so that a search for the time of the start cannot make up for the race.
+                    header["extFields"]["timestamp"] = "4000000000000".into();
+                }
+                header
+            }
+        });
+        let (case, _, sent) = &*shared;
+        let consumer = case.started(case.consumer(&client)).await;
+        case.receive_all(&consumer, sent.get_or_init(|| case.send(1)).await).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_first_consumer_of_a_group_stores_the_end_of_every_old_queue_and_says_what_it_passes() {
+    let (cluster, log) = (pair().lock().await, LogSink::install());
+    let _old =
+        [0, 1].map(|broker| ChangedSetting::new(&cluster, broker, "initPopOffsetByCheckMsgInMem", false));
+    for_all(&cases(&cluster, "first-start", 2, Kind::ALL), async |case| {
+        case.send(10).await;
+        let client = client_with_old_queues(&cluster);
+        let first = case.started(with_fewest_queues(case, &client)).await;
+        assert_eq!(case.committed().await, [Some(10); 4], "{}", case.name);
+        assert_eq!(passed(&log, case), 40, "{}", case.name);
+        first.shutdown().await;
+
+        let sent = case.send(1).await;
+        let second = case.consumer(&client_with_old_queues(&cluster));
+        assert_eq!(case.receive_all(&second, &sent).await, 0, "{}: old messages", case.name);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_created_again_and_outgrows_the_offset_of_a_held_pull_is_read_from_its_start() {
+    let clusters = [(cluster_for_consumers(), "recreated-5"), (cluster_of_version_four(), "recreated-4")];
+    for_all(clusters, async |(cluster, name)| {
+        for_all(&cases(cluster, name, 1, Kind::PULLING), async |case| {
+            let consumer = case.started(case.consumer(&case.client())).await;
+            case.receive_all(&consumer, &case.send(5).await).await;
+            cluster
+                .request(0, DELETE_TOPIC_IN_BROKER, &[("topic", &case.name)], "")
+                .expect("a running broker");
+            cluster.create_topic(&case.name, 1).expect("a running broker");
+            case.receive_all(&consumer, &case.send(8).await).await;
+        })
+        .await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_past_the_end_skips_nothing_that_the_broker_has_stored_since_its_boot() {
+    let cluster = cluster_for_consumers();
+    for_all(&cases(cluster, "past-the-end", 1, Kind::ALL), async |case| {
+        let sent = case.send(20).await;
+        commit_at(cluster, 0, case, 22);
+        case.receive_all(&case.consumer(&case.client()), &sent).await;
+    })
+    .await;
+}
+
+/// A client to which brokers answer as if no queue were young: they name no 0 for a group without an offset.
+///
+/// Version 5 does that by itself only if the first message has expired or has left the page cache, which no setting brings about at once.
+fn client_with_old_queues(cluster: &Cluster) -> Client {
+    relayed_client(cluster, async |mut header: Value| {
+        if header["code"] == QUERY_CONSUMER_OFFSET {
+            header["extFields"]["setZeroIfNotFound"] = "false".into();
+        }
+        header
+    })
+}
+
+/// Starts the group, lets it consume five messages of each queue, and stops it.
+async fn consume_and_stop(case: &Case, client: &Client) {
+    let consumer = case.started(case.consumer(client)).await;
+    case.receive_all(&consumer, &case.send(5).await).await;
+    consumer.shutdown().await;
+}
+
+/// A member gets no queue. The other consumers have all.
+fn with_fewest_queues(case: &Case, client: &Client) -> AnyConsumer {
+    let name = &*case.name;
+    match case.kind {
+        Kind::Group => {
+            let member = client.group_consumer(name).subscribe(name, MessageFilter::All);
+            AnyConsumer::Group(member.strategy(NoQueues).build().expect("valid settings"))
+        }
+        Kind::Pull | Kind::Pop => case.consumer(client),
+    }
+}
+
+struct NoQueues;
+
+impl AllocationStrategy for NoQueues {
+    fn allocate(&self, _: &str, _: &[String], _: &[MessageQueue]) -> Vec<MessageQueue> {
+        Vec::new()
+    }
+}
+
+/// The number of messages that the starts of `case` have passed, by their warnings.
+fn passed(log: &LogSink, case: &Case) -> u64 {
+    let lines = log.with_message("a start passes stored messages").into_iter();
+    lines
+        .filter(|line| line.level == Level::WARN && line.fields.values().any(|it| it.contains(&case.name)))
+        .map(|line| line.fields["passed"].parse::<u64>().expect("a number"))
+        .sum()
+}
+
+/// Commits `offset` for the first queue at one broker alone, as Java's consumers do.
+fn commit_at(cluster: &Cluster, broker: usize, case: &Case, offset: i64) {
+    let (name, offset) = (&*case.name, offset.to_string());
+    cluster.create_group(name).expect("running brokers");
+    let fields = [("consumerGroup", name), ("topic", name), ("queueId", "0"), ("commitOffset", &offset)];
+    cluster.request(broker, UPDATE_CONSUMER_OFFSET, &fields, "").expect("a running broker");
+}
+
+#[cfg(feature = "slow")]
+mod slow {
+    use std::time::Duration;
+
+    use rocketmq_client::Message;
+    use rocketmq_tests::apache::{ClusterSpec, Member, wait_for};
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+    use crate::{
+        pop::basics::{PATIENCE, send},
+        pull::basics::next,
+        support::{
+            applications::pull_from_start,
+            setup::{BUDGET, RESTART, client, cluster_of, serving_consumers, start},
+        },
+        topologies::failover::{master_and_replica, wait_for_replica},
+    };
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn added_queues_whose_first_messages_have_expired_are_read_from_their_first_stored_one() {
+        // All files of the log but the last one are deleted, from a minute after the start of the broker.
+        let hours = Vec::from_iter((0..24).map(|hour| format!("{hour:02}"))).join(";");
+        let broker = serving_consumers("broker-a").with("mappedFileSizeCommitLog", "1048576");
+        let cluster = cluster_of(broker.with("fileReservedTime", "0").with("deleteWhen", hours));
+        let cases = cases(&cluster, "expired", 2, Kind::ALL);
+        for_all(&cases, async |case| {
+            consume_and_stop(case, &case.client()).await;
+            cluster.create_topic(&case.name, 4).expect("a running broker");
+            case.send(1).await;
+        })
+        .await;
+        cluster.create_topic("filler", 1).expect("a running broker");
+        let filler = Message::new("filler", Vec::from_iter((0..600_000).map(|_| fastrand::u8(..))));
+        send(&client(&cluster), vec![filler; 2]).await;
+        for_all(&cases, async |case| {
+            timeout(RESTART, first_messages_expired(case)).await.expect("the deletion of the first file");
+            let sent = case.send(10).await;
+            case.receive_all(&case.consumer(&case.client()), &sent).await;
+        })
+        .await;
+    }
+
+    async fn first_messages_expired(case: &Case) {
+        let (offsets, queues) = (case.offsets(), case.queues().await);
+        while offsets.earliest(queues.clone()).await.iter().any(|(_, first)| !matches!(first, Ok(1..))) {
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_consumer_that_finds_no_offset_at_the_replica_waits_for_the_master_and_repeats_nothing() {
+        let (mut cluster, cases) = consumed_at_stopped_master(Kind::ALL, None).await;
+        let consumers = for_all(&cases, async |case| {
+            let (consumer, mut repeated) = (case.consumer(&case.client()), 0);
+            while let Ok(received) = timeout(Duration::from_secs(10), consumer.receive()).await {
+                received.unwrap_or_else(|error| panic!("{}: {error}", case.name));
+                repeated += 1;
+            }
+            assert_eq!(repeated, 0, "{}: repeated from the replica", case.name);
+            (case, consumer)
+        })
+        .await;
+        restart_first_broker(&mut cluster);
+        for_all(consumers, async |(case, consumer)| {
+            assert_eq!(case.receive_all(&consumer, &case.send(1).await).await, 0, "{}: repeated", case.name);
+            consumer.shutdown().await;
+            assert!(case.committed().await[0] >= Some(40), "{}", case.name);
+        })
+        .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_outdated_offset_of_the_replica_does_not_set_the_master_back() {
+        let (mut cluster, cases) = consumed_at_stopped_master(Kind::PULLING, Some(10)).await;
+        let consumers = for_all(&cases, async |case| {
+            let client = case.client();
+            let consumer = case.consumer(&client);
+            timeout(PATIENCE, consumer.receive())
+                .await
+                .expect("a message in time")
+                .expect("a running replica");
+            (case, client, consumer)
+        })
+        .await;
+        restart_first_broker(&mut cluster);
+        for_all(consumers, async |(case, client, consumer)| {
+            // After this send, the client knows that the master is back.
+            case.send_to(&client, &case.queues().await, 1).await;
+            consumer.shutdown().await;
+            assert_eq!(case.committed().await, [Some(40)], "{}", case.name);
+        })
+        .await;
+    }
+
+    /// Each group has consumed all 40 messages of its queue, which only the stopped master knows. The replica has the messages.
+    async fn consumed_at_stopped_master(kinds: &[Kind], at_replica: Option<i64>) -> (Cluster, Vec<Case>) {
+        let mut cluster = master_and_replica();
+        let cases = cases(&cluster, "masterless", 1, kinds);
+        for_all(&cases, async |case| case.send(40).await).await;
+        // A replica of version 5.5.0 cannot parse the offsets of a master that has served a pull, so it does not copy them.
+        let other =
+            pull_from_start(&client(&cluster), "other", &cases[0].name).build().expect("valid settings");
+        next(&other).await.ack();
+        other.shutdown(BUDGET).await;
+        for case in &cases {
+            // The replica drops a topic that was created while it was copying those of the master.
+            cluster.create_topic(&case.name, 1).expect("running brokers");
+            commit_at(&cluster, 0, case, 40);
+            if let Some(offset) = at_replica {
+                commit_at(&cluster, 1, case, offset);
+            }
+        }
+        wait_for_replica(&cluster);
+        cluster.terminate(Member::Broker(0)).expect("a running process");
+        (cluster, cases)
+    }
+
+    fn restart_first_broker(cluster: &mut Cluster) {
+        cluster.restart(Member::Broker(0)).unwrap_or_else(|error| panic!("{error}"));
+        cluster.wait_for_index().expect("running brokers");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_rollout_of_more_than_a_minute_that_adds_an_old_topic_delivers_only_its_new_messages() {
+        let cluster = cluster_for_consumers();
+        let case = &cases(cluster, "rollout", 4, &[Kind::Group])[0];
+        case.send(100).await;
+        cluster.create_topic("before-rollout", 4).expect("a running broker");
+        let member = |client: Client| {
+            client.group_consumer(&*case.name).subscribe("before-rollout", MessageFilter::All)
+        };
+        let old = case.started(AnyConsumer::Group(member(case.client()).build().unwrap())).await;
+        let new = member(client_with_old_queues(cluster)).subscribe(&*case.name, MessageFilter::All);
+        let new = case.started(AnyConsumer::Group(new.build().unwrap())).await;
+        // Half of the queues fall to the old member, which does not read them.
+        let sent = case.send(5).await;
+        sleep(Duration::from_secs(61)).await;
+        old.shutdown().await;
+        assert_eq!(case.receive_all(&new, &sent).await, 0, "old messages");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_stopped_group_does_not_look_new_at_the_master_that_a_controller_elects() {
+        let broker = serving_consumers("broker-a").with("allAckInSyncStateSet", "true");
+        let brokers = vec![broker.with("initPopOffsetByCheckMsgInMem", "false"); 2];
+        let mut cluster = start(ClusterSpec { has_controller: true, brokers, ..ClusterSpec::default() });
+        let master = cluster.wait_until_in_sync("broker-a").unwrap_or_else(|error| panic!("{error}"));
+        let cases = cases(&cluster, "elected", 2, Kind::ALL);
+        let backlogs = for_all(&cases, async |case| {
+            // The replica takes an offset only if it has the group and the topic. Its first copy from the master may have dropped that.
+            cluster.create_topic(&case.name, 2).expect("running brokers");
+            cluster.create_group(&case.name).expect("running brokers");
+            consume_and_stop(case, &case.client()).await;
+            (case, case.send(10).await)
+        })
+        .await;
+        cluster.kill(Member::Broker(master)).expect("a running process");
+        let elected = || match cluster.wait_for_master() {
+            Ok(elected) if elected != master => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        wait_for("another master", RESTART, elected).unwrap_or_else(|error| panic!("{error}"));
+        for_all(backlogs, async |(case, backlog)| {
+            case.receive_all(&case.consumer(&client_with_old_queues(&cluster)), &backlog).await;
+        })
+        .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn after_a_crash_that_lost_consumed_messages_a_start_gets_those_in_their_place_and_no_older_ones() {
+        let mut cluster = cluster_of(serving_consumers("broker-a"));
+        let cases = cases(&cluster, "crashed", 1, Kind::ALL);
+        for_all(&cases, async |case| case.send(40).await).await;
+        restart_first_broker(&mut cluster);
+        for_all(&cases, async |case| {
+            // As if the group had consumed eight more messages, which the crash has lost.
+            commit_at(&cluster, 0, case, 48);
+            let sent = case.send(5).await;
+            let others = case.receive_all(&case.consumer(&case.client()), &sent).await;
+            assert_eq!(others, 0, "{}: messages from before the crash", case.name);
+        })
+        .await;
+    }
+}
+
+// Names from Apache's `RequestCode`.
+const QUERY_CONSUMER_OFFSET: i32 = 14;
+const UPDATE_CONSUMER_OFFSET: i32 = 15;
+const SEARCH_OFFSET_BY_TIMESTAMP: i32 = 29;
+const GET_MAX_OFFSET: i32 = 30;
+const DELETE_TOPIC_IN_BROKER: i32 = 215;

@@ -1,0 +1,11 @@
+//! Members of consumer groups.
+
+mod allocations;
+mod broadcast;
+pub(crate) mod deployments;
+pub(crate) mod java_member;
+mod operators;
+mod replaced;
+pub(crate) mod settings;
+#[cfg(feature = "slow")]
+mod table;

@@ -1,0 +1,14 @@
+//! The POP consumer.
+
+mod acks;
+pub(crate) mod basics;
+mod dead_letters;
+mod filter;
+mod full;
+#[cfg(feature = "slow")]
+mod operators;
+mod order;
+pub(crate) mod outcomes;
+mod restart;
+#[path = "../client/pop/scenarios.rs"]
+pub(crate) mod scenarios;

@@ -1,0 +1,12 @@
+//! Sends, batches, transactions and requests.
+
+mod batches;
+mod forwarding;
+mod messages;
+mod ordered_sends;
+mod refused;
+mod requests;
+mod round_trip;
+mod topics;
+pub(crate) mod transaction_checks;
+mod transactions;

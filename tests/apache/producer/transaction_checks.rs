@@ -1,0 +1,172 @@
+//! The checks of transactions, at a broker and behind the proxy.
+
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+
+use rocketmq_client::{
+    CompressionFormat, Message, Producer, ProducerBuilder, SendOptions, Transaction, TransactionState,
+};
+use rocketmq_tests::apache::Cluster;
+use tokio::{
+    sync::watch,
+    time::{self, sleep, timeout},
+};
+
+use crate::support::{
+    applications::{pull_from_start, pulling},
+    audit::Audit,
+    setup::{
+        BUDGET, RESTART, client, client_at, cluster_for_consumers, cluster_of_version_four, pair, proxied,
+        started,
+    },
+};
+
+/// A producer whose group is named after `topic`, so that no other test gets its checks.
+pub(crate) fn producer(namesrv: SocketAddr, topic: &str) -> ProducerBuilder {
+    Producer::builder(topic).namesrv(&namesrv.to_string()).topics([topic]).timeout(BUDGET)
+}
+
+async fn begin(producer: &Producer, message: Message) -> Transaction {
+    producer.begin_transaction(message, SendOptions::default()).await.expect("a running broker")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_behind_the_proxy_are_delivered_without_a_checker() {
+    let ((cluster, proxy), topic) = (proxied(), "proxied-commits");
+    cluster.create_typed_topic(topic, 2, "TRANSACTION").expect("a running broker");
+    let (producer, audit) =
+        (started(producer(proxy, topic).compression(CompressionFormat::Zlib)).await, Audit::new(topic));
+    // No check comes before the commits are counted.
+    let message =
+        |words| Message::new(topic, "apples ".repeat(words)).with_check_immunity(Duration::from_secs(10));
+    begin(&producer, message(1)).await.rollback().await.unwrap();
+    for words in [1, 1_000] {
+        let transaction = begin(&producer, message(words)).await;
+        audit.sent([transaction.receipt().message_id()]);
+        transaction.commit().await.unwrap();
+    }
+    assert_eq!(producer.confirm_commits(Duration::ZERO).await.unwrap_err().count, 2);
+    producer.confirm_commits(RESTART).await.unwrap();
+    assert_eq!(producer.shutdown(BUDGET).await.unconfirmed_commits, 0);
+    let _consumer = pulling(pull_from_start(&client_at(proxy), topic, topic), &audit);
+    audit.assert_complete(cluster).await;
+    assert_eq!(audit.unexpected(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_of_both_versions_confirm_a_commit_at_once() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        cluster.create_topic("confirmed", 1).expect("a running broker");
+        let producer = started(producer(cluster.namesrv(), "confirmed")).await;
+        begin(&producer, Message::new("confirmed", "apples")).await.commit().await.unwrap();
+        assert_eq!(producer.confirm_commits(Duration::ZERO).await, Ok(()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_immune_transaction_is_not_checked_and_a_late_commit_is_delivered() {
+    let (cluster, topic) = (cluster_for_consumers(), "immune");
+    cluster.create_topic(topic, 1).expect("a running broker");
+    let (checks, mut checked) = watch::channel(BTreeSet::new());
+    let producer = producer(cluster.namesrv(), topic).transaction_checker(move |message| {
+        checks.send_if_modified(|ids| ids.insert(message.message_id().to_owned()));
+        async { TransactionState::Unknown }
+    });
+    let (producer, audit) = (started(producer).await, Audit::new(topic));
+    let message = |seconds| Message::new(topic, "apples").with_check_immunity(Duration::from_secs(seconds));
+    let (immune, late) = (begin(&producer, message(600)).await, begin(&producer, message(3)).await);
+    // The checker gets only dropped transactions. The last one shows that the immunity of `late` has ended.
+    drop(begin(&producer, message(600)).await);
+    let id = begin(&producer, message(3)).await.receipt().message_id().to_owned();
+    let checked = timeout(RESTART, checked.wait_for(|ids| ids.contains(&id))).await.unwrap().unwrap().len();
+    assert_eq!(checked, 1);
+    for transaction in [immune, late] {
+        audit.sent([transaction.receipt().message_id()]);
+        transaction.commit().await.unwrap();
+    }
+    producer.confirm_commits(RESTART).await.unwrap();
+    let _consumer = pulling(pull_from_start(&client(cluster), topic, topic), &audit);
+    audit.assert_complete(cluster).await;
+}
+
+/// A started producer whose checker commits everything.
+async fn committing(namesrv: SocketAddr, topic: &str) -> Producer {
+    started(producer(namesrv, topic).transaction_checker(async |_| TransactionState::Commit)).await
+}
+
+/// Begins `count` transactions with a producer that ends without a decision. Returns their audit.
+async fn leave_open(namesrv: SocketAddr, topic: &str, count: usize) -> Audit {
+    let (crashing, audit) = (started(producer(namesrv, topic)).await, Audit::new(topic));
+    for _ in 0..count {
+        audit.sent([begin(&crashing, Message::new(topic, "apples")).await.receipt().message_id()]);
+    }
+    audit
+}
+
+async fn assert_delivered(cluster: &Cluster, topic: &str, audit: &Audit) {
+    let _consumer = pulling(pull_from_start(&client(cluster), topic, topic), audit);
+    audit.assert_complete(cluster).await;
+}
+
+#[tokio::test]
+async fn a_checker_that_was_idle_for_long_decides_the_transactions_of_a_crashed_instance() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        let topic = "idle-checker";
+        cluster.create_topic(topic, 1).expect("a running broker");
+        let _idle = committing(cluster.namesrv(), topic).await;
+        sleep(Duration::from_secs(1)).await;
+        // Eleven minutes pass for the client. Its connections end as unused.
+        time::pause();
+        time::advance(Duration::from_secs(660)).await;
+        time::resume();
+        assert_delivered(cluster, topic, &leave_open(cluster.namesrv(), topic, 5).await).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_instance_decides_the_transactions_at_a_broker_that_is_closed_for_writing() {
+    let (cluster, topic) = (pair().lock().await, "closed-checker");
+    cluster.create_topic(topic, 1).expect("running brokers");
+    let audit = leave_open(cluster.namesrv(), topic, 10).await;
+    cluster.wipe_write_permission("broker-b").expect("running name servers");
+    let _new = committing(cluster.namesrv(), topic).await;
+    assert_delivered(&cluster, topic, &audit).await;
+    cluster.register_again().expect("running brokers");
+    cluster.wait_for_route(topic, |queues| queues.perm == 6).expect("running brokers");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_instance_behind_the_proxy_is_asked_before_it_has_sent_anything() {
+    let ((cluster, proxy), topic) = (proxied(), "proxied-successor");
+    cluster.create_typed_topic(topic, 1, "TRANSACTION").expect("a running broker");
+    // The proxy has seen no transaction of the group, as after its restart or that of the last producer.
+    let audit = leave_open(cluster.namesrv(), topic, 5).await;
+    let _new = committing(proxy, topic).await;
+    assert_delivered(cluster, topic, &audit).await;
+    assert_eq!(audit.unexpected(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_that_are_open_during_checks_are_delivered_behind_the_proxy() {
+    let ((cluster, proxy), topic) = (proxied(), "proxied-slow");
+    cluster.create_typed_topic(topic, 2, "TRANSACTION").expect("a running broker");
+    // It finds no row in the database.
+    let (checks, mut checked) = watch::channel(BTreeSet::new());
+    let producer = producer(proxy, topic).transaction_checker(move |message| {
+        checks.send_if_modified(|ids| ids.insert(message.message_id().to_owned()));
+        async { TransactionState::Rollback }
+    });
+    let (producer, audit) = (started(producer).await, Audit::new(topic));
+    let mut open = Vec::new();
+    for _ in 0..40 {
+        open.push(begin(&producer, Message::new(topic, "apples")).await);
+    }
+    // The broker asks in the order of the messages.
+    let last = begin(&producer, Message::new(topic, "dropped")).await.receipt().message_id().to_owned();
+    timeout(RESTART, checked.wait_for(|ids| ids.contains(&last))).await.unwrap().unwrap();
+    for transaction in open {
+        audit.sent([transaction.receipt().message_id()]);
+        transaction.commit().await.unwrap();
+    }
+    assert_eq!(*checked.borrow(), [last].into());
+    assert_delivered(cluster, topic, &audit).await;
+}

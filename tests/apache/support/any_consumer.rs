@@ -1,0 +1,224 @@
+//! One scenario for several kinds of consumer, each with a topic and a group of its own.
+
+use std::{collections::BTreeSet, net::SocketAddr, panic::AssertUnwindSafe, time::Duration};
+
+use futures_util::{FutureExt, future::join_all};
+use rocketmq_client::{
+    Client, Consumer, ConsumerStatus, GroupConsumer, Message, MessageFilter, MessageQueue, Offsets,
+    PullConsumer, ReceiveError, SendOptions,
+};
+use rocketmq_tests::apache::Cluster;
+use rocketmq_transport::Certainty;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::{
+    pop::basics::PATIENCE,
+    support::setup::{BUDGET, client_at},
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Group,
+    Pull,
+    Pop,
+}
+
+impl Kind {
+    pub(crate) const ALL: &[Self] = &[Self::Group, Self::Pull, Self::Pop];
+    /// Those that pull at an offset and commit it. With POP, the broker does both.
+    pub(crate) const PULLING: &[Self] = &[Self::Group, Self::Pull];
+}
+
+/// A kind of consumer, with its topic and group.
+#[derive(Debug)]
+pub(crate) struct Case {
+    pub(crate) kind: Kind,
+    /// The name of both the topic and the group.
+    pub(crate) name: String,
+    namesrv: SocketAddr,
+}
+
+/// Creates a topic for each of `kinds`, with `queues` queues at each broker.
+pub(crate) fn cases(cluster: &Cluster, name: &str, queues: u32, kinds: &[Kind]) -> Vec<Case> {
+    let create = |&kind| {
+        let case = Case::new(cluster, name, kind);
+        cluster.create_topic(&case.name, queues).expect("running brokers");
+        case
+    };
+    kinds.iter().map(create).collect()
+}
+
+/// Runs `step` for all items at the same time. A panic is passed on when all have ended, so that it hides no other.
+pub(crate) async fn for_all<I, T>(items: impl IntoIterator<Item = I>, step: impl AsyncFn(I) -> T) -> Vec<T> {
+    let results = join_all(items.into_iter().map(|item| AssertUnwindSafe(step(item)).catch_unwind())).await;
+    results
+        .into_iter()
+        .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        .collect()
+}
+
+impl Case {
+    /// It creates no topic.
+    pub(crate) fn new(cluster: &Cluster, name: &str, kind: Kind) -> Self {
+        Self { kind, name: format!("{name}-{kind:?}"), namesrv: cluster.namesrv() }
+    }
+
+    /// A new client, which has no outdated route.
+    pub(crate) fn client(&self) -> Client {
+        client_at(self.namesrv)
+    }
+
+    /// A consumer with default settings, so a new group begins at `Latest`.
+    pub(crate) fn consumer(&self, client: &Client) -> AnyConsumer {
+        self.filtered(client, MessageFilter::All)
+    }
+
+    pub(crate) fn filtered(&self, client: &Client, filter: MessageFilter) -> AnyConsumer {
+        let name = &*self.name;
+        let built = match self.kind {
+            Kind::Group => {
+                client.group_consumer(name).subscribe(name, filter).build().map(AnyConsumer::Group)
+            }
+            Kind::Pull => client.pull_consumer(name, name).filter(filter).build().map(AnyConsumer::Pull),
+            Kind::Pop => {
+                client.consumer(name, name).filter(filter).ack_timeout(BUDGET).build().map(AnyConsumer::Pop)
+            }
+        };
+        built.expect("the settings are valid")
+    }
+
+    pub(crate) fn offsets(&self) -> Offsets {
+        self.client().offsets().timeout(BUDGET)
+    }
+
+    pub(crate) async fn queues(&self) -> Vec<MessageQueue> {
+        self.offsets().queues(&self.name).await.expect("the topic exists")
+    }
+
+    /// The committed offset of each queue.
+    pub(crate) async fn committed(&self) -> Vec<Option<i64>> {
+        let committed = self.offsets().committed(&self.name, self.queues().await).await;
+        committed.into_complete().expect("running brokers").into_iter().map(|(_, offset)| offset).collect()
+    }
+
+    /// Sends `each` messages to every queue. Returns their ids once the ends of the queues count them.
+    pub(crate) async fn send(&self, each: usize) -> BTreeSet<String> {
+        self.send_to(&self.client(), &self.queues().await, each).await
+    }
+
+    /// The same for `queues`. It waits until the route of `client` has their masters.
+    pub(crate) async fn send_to(
+        &self,
+        client: &Client,
+        queues: &[MessageQueue],
+        each: usize,
+    ) -> BTreeSet<String> {
+        let producer = client.producer("apache-suite").timeout(BUDGET).build().expect("valid settings");
+        let (offsets, mut ids) = (client.offsets().timeout(BUDGET), BTreeSet::new());
+        let send = async {
+            for queue in queues {
+                let (mut options, mut end, all) = (SendOptions::default(), 0, ids.len() + each);
+                options.queue = Some(queue.clone());
+                while ids.len() < all {
+                    match producer.send_with(Message::new(&*self.name, "body"), options.clone()).await {
+                        Ok(receipt) => {
+                            end = receipt.queue_offset() + 1;
+                            ids.insert(receipt.message_id().to_owned());
+                        }
+                        Err(error) if error.certainty() == Certainty::NotSent => sleep(PAUSE).await,
+                        Err(error) => panic!("{error}"),
+                    }
+                }
+                while offsets.latest([queue.clone()]).await.into_complete().expect("a running broker")[0].1
+                    < end
+                {
+                    sleep(PAUSE).await;
+                }
+            }
+        };
+        timeout(PATIENCE, send).await.expect("messages that are stored in time");
+        ids
+    }
+
+    /// Receives until `consumer` has got all of `sent`, and panics if some are missing. Returns how many others have come meanwhile.
+    pub(crate) async fn receive_all(&self, consumer: &AnyConsumer, sent: &BTreeSet<String>) -> usize {
+        let (name, deadline) = (&self.name, Instant::now() + PATIENCE);
+        let (mut missing, mut others) = (sent.clone(), 0);
+        while !missing.is_empty() {
+            let Ok(received) = timeout_at(deadline, consumer.receive()).await else {
+                panic!("{name}: {} of {} are missing: {:?}", missing.len(), sent.len(), consumer.status())
+            };
+            let id = received.unwrap_or_else(|error| panic!("{name}: {error}"));
+            missing.remove(&id);
+            others += usize::from(!sent.contains(&id));
+        }
+        others
+    }
+
+    /// Starts `consumer`, and tries again after an error that may pass.
+    pub(crate) async fn started(&self, consumer: AnyConsumer) -> AnyConsumer {
+        let began = Instant::now();
+        while let Err(error) = consumer.start().await {
+            assert!(!error.is_permanent() && began.elapsed() < PATIENCE, "{}: {error}", self.name);
+            sleep(PAUSE).await;
+        }
+        consumer
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum AnyConsumer {
+    Group(GroupConsumer),
+    Pull(PullConsumer),
+    Pop(Consumer),
+}
+
+impl AnyConsumer {
+    pub(crate) async fn start(&self) -> Result<(), ReceiveError> {
+        match self {
+            Self::Group(consumer) => consumer.start().await,
+            Self::Pull(consumer) => consumer.start().await,
+            Self::Pop(consumer) => consumer.start().await,
+        }
+    }
+
+    /// Acks the next message, and returns its id.
+    pub(crate) async fn receive(&self) -> Result<String, ReceiveError> {
+        match self {
+            Self::Group(consumer) => {
+                let delivery = consumer.receive().await?;
+                let id = delivery.message_id().to_owned();
+                delivery.ack();
+                Ok(id)
+            }
+            Self::Pull(consumer) => {
+                let message = consumer.receive().await?;
+                message.ack();
+                Ok(message.message_id().to_owned())
+            }
+            Self::Pop(consumer) => {
+                let delivery = consumer.receive().await?;
+                delivery.ack().await.unwrap_or_else(|error| panic!("{error}"));
+                Ok(delivery.message_id().to_owned())
+            }
+        }
+    }
+
+    pub(crate) fn status(&self) -> ConsumerStatus {
+        match self {
+            Self::Group(consumer) => consumer.status(),
+            Self::Pull(consumer) => consumer.status(),
+            Self::Pop(consumer) => consumer.status(),
+        }
+    }
+
+    pub(crate) async fn shutdown(&self) {
+        match self {
+            Self::Group(consumer) => _ = consumer.shutdown(BUDGET).await,
+            Self::Pull(consumer) => _ = consumer.shutdown(BUDGET).await,
+            Self::Pop(consumer) => _ = consumer.shutdown(BUDGET).await,
+        }
+    }
+}
+
+const PAUSE: Duration = Duration::from_millis(20);

@@ -1,0 +1,11 @@
+//! Proxies, replicas, static topics, and servers that fail or move.
+
+mod failing;
+#[cfg(feature = "slow")]
+pub(crate) mod failover;
+mod moved;
+mod pair;
+mod proxy;
+mod proxy_limits;
+mod restarted;
+mod static_topics;

@@ -1,0 +1,12 @@
+//! What several kinds of consumer do alike.
+
+pub(crate) mod batch_limits;
+mod failed_batches;
+mod failed_messages;
+mod held_messages;
+pub(crate) mod neighbours;
+mod ordered_batches;
+mod pipelining;
+mod readiness;
+mod status;
+pub(crate) mod vocabulary;

@@ -1,0 +1,223 @@
+//! A bad message does not take the others of its batch along.
+
+use std::{
+    collections::BTreeSet,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use rocketmq_client::{HandlerError, MessageConsumer, ReceivedMessage};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    consumers::neighbours::{Processed, count, for_each_consumer},
+    pull::scripted::SECOND,
+    support::{
+        group_network::{Cluster, record_of, within},
+        network::MS,
+    },
+};
+
+/// What the handler of [`run`] has done.
+#[derive(Clone, Default)]
+struct Calls {
+    processed: Processed,
+    count: Arc<AtomicUsize>,
+    /// The calls that began with a message in its first attempt.
+    first_attempts: Arc<AtomicUsize>,
+}
+
+impl Calls {
+    fn count(&self) -> usize {
+        self.count.load(Relaxed)
+    }
+}
+
+/// Processes four batches of up to 50 at a time in a new task. Each takes 10 ms, and `verdict` gets the first records of its messages.
+fn run(
+    cluster: &Cluster,
+    consumer: &impl MessageConsumer,
+    verdict: impl Fn(&[usize]) -> Result<(), HandlerError> + Send + Sync + 'static,
+) -> Calls {
+    let (calls, cluster) = (Calls::default(), cluster.clone());
+    let (shared, verdict) = (calls.clone(), Arc::new(verdict));
+    let handler = move |batch: Vec<ReceivedMessage>| {
+        let messages = Vec::from_iter(batch.iter().map(|it| cluster.brokers().log[record_of(it)].message));
+        shared.first_attempts.fetch_add(usize::from(batch[0].attempt() == 1), Relaxed);
+        let (calls, verdict) = (shared.clone(), verdict.clone());
+        async move {
+            calls.count.fetch_add(1, Relaxed);
+            sleep(10 * MS).await;
+            verdict(&messages).map(|()| calls.processed.add(messages))
+        }
+    };
+    drop(consumer.spawn_batches(count(4), count(50), 100 * MS, handler));
+    calls
+}
+
+fn dead_letters(cluster: &Cluster) -> BTreeSet<usize> {
+    cluster.brokers().dead_letters.iter().map(|record| record.message).collect()
+}
+
+fn failing_for(
+    bad: &'static [usize],
+    failure: fn() -> HandlerError,
+) -> impl Fn(&[usize]) -> Result<(), HandlerError> {
+    move |batch| if batch.iter().any(|it| bad.contains(it)) { Err(failure()) } else { Ok(()) }
+}
+
+async fn only_bad_ones_die(cluster: &Cluster, calls: &Calls, bad: &[usize]) {
+    let has_ended = || calls.processed.len() + dead_letters(cluster).len() >= 1_000;
+    assert!(within(120 * SECOND, has_ended).await, "{} processed", calls.processed.len());
+    assert_eq!(dead_letters(cluster), BTreeSet::from_iter(bad.iter().copied()));
+    assert_eq!(calls.processed.duplicates(), 0);
+}
+
+const BAD: &[usize] = &[130, 777];
+const FAILURES: [fn() -> HandlerError; 4] = [
+    || "no stock".into(),
+    || HandlerError::dead_letter("invalid"),
+    || HandlerError::retry_after(SECOND, "later"),
+    || panic!("a bug of the handler"),
+];
+
+#[tokio::test(start_paused = true)]
+async fn only_bad_messages_become_dead_letters() {
+    for (failure, attempts) in FAILURES.into_iter().flat_map(|failure| [(failure, 1), (failure, 2)]) {
+        for_each_consumer!(
+            Cluster::with(4, 250),
+            |builder| builder.max_attempts(attempts).retry_delays([SECOND]),
+            |cluster, _, client, consumer| {
+                let calls = run(&cluster, &consumer, failing_for(BAD, failure));
+                only_bad_ones_die(&cluster, &calls, BAD).await;
+                assert!(calls.count() < 100, "{} calls", calls.count());
+            }
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_series_of_bad_messages_takes_no_good_one_along() {
+    const SERIES: &[usize] = &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19];
+    for_each_consumer!(Cluster::with(1, 1_000), |builder| builder, |cluster, _, client, consumer| {
+        let calls = run(&cluster, &consumer, failing_for(SERIES, FAILURES[1]));
+        only_bad_ones_die(&cluster, &calls, SERIES).await;
+    });
+    // Without a limit of attempts, nothing but narrowing frees the good ones.
+    for_each_consumer!(
+        Cluster::with(1, 30),
+        |builder| builder.max_attempts(1_000).retry_delays([SECOND]),
+        |cluster, _, client, consumer| {
+            let calls = run(&cluster, &consumer, failing_for(SERIES, FAILURES[0]));
+            assert!(within(120 * SECOND, || calls.processed.len() == 10).await, "{}", calls.processed.len());
+        }
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn narrowing_keeps_the_order_of_a_queue() {
+    for_each_consumer!(
+        pulling Cluster::with(4, 250),
+        |builder| builder.ordered().max_attempts(3).retry_delays([SECOND]),
+        |cluster, _, client, consumer| {
+            let calls = run(&cluster, &consumer, failing_for(BAD, FAILURES[0]));
+            assert!(within(10 * SECOND, || calls.processed.all().contains(&129)).await);
+            sleep(500 * MS).await;
+            assert!(!calls.processed.all().contains(&131));
+            only_bad_ones_die(&cluster, &calls, BAD).await;
+            let all = calls.processed.all();
+            assert!((0..4).all(|id| all.iter().filter(|message| *message / 250 == id).is_sorted()));
+        }
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn named_failures_need_no_further_calls() {
+    let name_bad_ones = |batch: &[usize]| {
+        let bad = batch.iter().enumerate().filter(|(_, message)| BAD.contains(message));
+        // The choice also counts inside another error.
+        HandlerError::for_messages(bad.map(|(index, _)| (index, FAILURES[1]())))
+            .map_err(|error| error.into_boxed().into())
+    };
+    for_each_consumer!(Cluster::with(4, 250), |builder| builder, |cluster, _, client, consumer| {
+        let calls = run(&cluster, &consumer, name_bad_ones);
+        sleep(20 * SECOND).await;
+        assert_eq!(dead_letters(&cluster), BTreeSet::from_iter(BAD.iter().copied()));
+        assert!(calls.count() < 25, "{} calls", calls.count());
+        assert!((0..4).all(|id| cluster.committed(id) == 250));
+    });
+    // The messages after a failed one come again, since they have to follow it.
+    for_each_consumer!(pulling Cluster::with(4, 250), |builder| builder.ordered(), |cluster, _, client, consumer| {
+        let calls = run(&cluster, &consumer, name_bad_ones);
+        sleep(20 * SECOND).await;
+        assert_eq!(dead_letters(&cluster), BTreeSet::from_iter(BAD.iter().copied()));
+        assert!(BAD.iter().all(|bad| calls.processed.all().contains(&(bad + 1))));
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_index_outside_the_batch_acks_nothing() {
+    for_each_consumer!(Cluster::with(4, 250), |builder| builder, |cluster, _, client, consumer| {
+        let failure = || HandlerError::for_messages([(50, FAILURES[1]())]).unwrap_err();
+        let calls = run(&cluster, &consumer, failing_for(BAD, failure));
+        only_bad_ones_die(&cluster, &calls, BAD).await;
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_takes_back_a_batch_that_its_run_no_longer_narrows() {
+    for_each_consumer!(Cluster::with(1, 8), |builder| builder, |cluster, _, client, consumer| {
+        let mut run = pin!(consumer.run_batches(count(1), count(8), SECOND, |_| async {
+            sleep(3 * SECOND).await;
+            Err(FAILURES[1]())
+        }));
+        assert!(timeout(2 * SECOND, &mut run).await.is_err());
+        let (began, report) = (Instant::now(), client.shutdown(20 * SECOND).await);
+        assert!(began.elapsed() < 3 * SECOND, "{:?}", began.elapsed());
+        assert_eq!((report.unfinished, dead_letters(&cluster).len()), (8, 0));
+        assert_eq!(cluster.brokers().lent(), 0);
+    });
+}
+
+fn failing_until(end: Duration) -> impl Fn(&[usize]) -> Result<(), HandlerError> {
+    let end = Instant::now() + end;
+    move |_| if Instant::now() < end { Err("the database is down".into()) } else { Ok(()) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_is_no_burst_of_calls() {
+    for_each_consumer!(
+        Cluster::with(4, 250),
+        |builder| builder.retry_delays([10 * SECOND]).max_attempts(1_000),
+        |cluster, _, client, consumer| {
+            let calls = run(&cluster, &consumer, failing_until(5 * SECOND));
+            sleep(5 * SECOND).await;
+            // The model repeats the messages of a member without a delay.
+            let first_attempts = calls.first_attempts.load(Relaxed);
+            assert!(first_attempts < 70, "{first_attempts} calls for 20 batches");
+            only_bad_ones_die(&cluster, &calls, &[]).await;
+        }
+    );
+    // Each queue is tried once a second.
+    for_each_consumer!(pulling Cluster::with(4, 250), |builder| builder.ordered(), |cluster, _, client, consumer| {
+        let calls = run(&cluster, &consumer, failing_until(20 * SECOND));
+        sleep(20 * SECOND).await;
+        assert!(calls.count() < 2 * 4 * 20, "{} calls", calls.count());
+        only_bad_ones_die(&cluster, &calls, &[]).await;
+    });
+    // Each message has to be tried alone before it dies, but not at once.
+    for_each_consumer!(
+        Cluster::with(4, 250),
+        |builder| builder.max_attempts(1),
+        |cluster, _, client, consumer| {
+            let calls = run(&cluster, &consumer, failing_until(SECOND));
+            sleep(SECOND).await;
+            assert!(calls.count() < 80, "{} calls", calls.count());
+            assert!(within(20 * SECOND, || calls.processed.len() > 940).await, "{}", calls.processed.len());
+        }
+    );
+}

@@ -1,0 +1,9 @@
+//! Members of consumer groups.
+
+mod broadcast;
+mod buffer;
+mod commits;
+mod failures;
+mod lifecycle;
+mod ownership;
+mod shutdown_counts;

@@ -1,0 +1,231 @@
+//! Building and ending a member of a group.
+
+use std::{future::pending, time::Duration};
+
+use rocketmq_client::{BuildError, MessageFilter, MessageQueue, QueuePosition, ReceiveError};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep},
+};
+
+use crate::{
+    pull::scripted::{SECOND, queue},
+    support::{
+        group_brokers::{UNLOCK, retry_queue},
+        group_network::{
+            ANY, Cluster, Fault, GROUP, Order, ack_all, member, receive, record_of, run, started, within,
+        },
+        network::{COMMIT, MS, UNREGISTER},
+    },
+};
+
+fn has_left(cluster: &Cluster) -> bool {
+    let brokers = cluster.brokers();
+    brokers.members.is_empty() && brokers.locks.is_empty()
+}
+
+#[test]
+fn an_invalid_setting_is_named() {
+    let client = Cluster::default().host().client().build().unwrap();
+    let valid = || member(&client);
+    for (name, builder) in [
+        ("subscribe", client.group_consumer(GROUP)),
+        ("subscribe", valid().subscribe("orders", MessageFilter::All)),
+        ("subscribe", valid().subscribe("%RETRY%billing", MessageFilter::All)),
+        ("topic", valid().subscribe("two words", MessageFilter::All)),
+        ("filter", valid().subscribe("refunds", MessageFilter::TagExpression(" ".into()))),
+        ("group", client.group_consumer("two words").subscribe("orders", MessageFilter::All)),
+        ("start", valid().start(QueuePosition::Offset(-1))),
+        ("max_attempts", valid().max_attempts(0)),
+        ("max_span", valid().max_span(0)),
+        ("max_buffered", valid().max_buffered(0)),
+        ("max_buffered_bytes", valid().max_buffered_bytes(0)),
+        ("max_body_bytes", valid().max_body_bytes(0)),
+        ("poll_time", valid().poll_time(Duration::MAX)),
+        ("retry_delay", valid().retry_delay(Duration::MAX)),
+        ("process_timeout", valid().process_timeout(Duration::ZERO)),
+        ("handover_timeout", valid().handover_timeout(31 * SECOND)),
+        ("rebalance_interval", valid().rebalance_interval(Duration::ZERO)),
+        ("commit_interval", valid().commit_interval(Duration::ZERO)),
+    ] {
+        let error = builder.build().expect_err(name).to_string();
+        assert!(error.contains(name), "{name}: {error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_smallest_and_the_largest_limits_work() {
+    for (size, count) in [(1, 1), (usize::MAX, u32::MAX)] {
+        let builder = Cluster::with(2, 3).member().max_buffered(size).max_buffered_bytes(size);
+        let consumer =
+            started(builder.max_span(count).max_attempts(count).process_timeout(Duration::MAX)).await;
+        run(&consumer, |_| async { Ok(()) });
+        sleep(30 * SECOND).await;
+        assert_eq!(consumer.shutdown(Duration::MAX).await.processed.acked, 6);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_has_one_member_of_a_group_at_a_time() {
+    let client = Cluster::with(1, 2).host().client().build().unwrap();
+    let first = started(member(&client)).await;
+    assert!(matches!(member(&client).build(), Err(BuildError::GroupMemberExists)));
+    receive(&first).await.ack();
+    first.shutdown(SECOND).await;
+    assert_eq!(ack_all(&started(member(&client)).await).await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn brokers_see_the_namespace_and_the_application_does_not() {
+    let (cluster, stored) = (Cluster::default(), MessageQueue::new("shop%orders", "a", 0));
+    cluster.fill(&stored, 1);
+    let consumer = started(member(&cluster.host().client().namespace("shop").build().unwrap())).await;
+    receive(&consumer).await.retry().await.unwrap();
+    let again = receive(&consumer).await;
+    assert_eq!((again.topic(), again.attempt()), ("orders", 2));
+    again.ack();
+    assert_eq!(consumer.assignment(), [retry_queue(GROUP, "a"), queue(0)]);
+    cluster.brokers().announce_reset(&stored, 0);
+    assert_eq!(ack_all(&consumer).await, [0]);
+    sleep(10 * SECOND).await;
+    for queue in [stored, retry_queue("shop%billing", "a")] {
+        assert_eq!(
+            cluster.brokers().lock_holder("shop%billing%handover", &queue),
+            Some(consumer.member_id())
+        );
+        assert_eq!(cluster.brokers().queue(&queue).committed, Some(1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_finishes_commits_unlocks_and_leaves_in_this_order() {
+    for (order, of_client) in Order::ALL.into_iter().flat_map(|order| [(order, false), (order, true)]) {
+        let cluster = Cluster::with(1, 100);
+        let host = cluster.host();
+        let client = host.client().build().unwrap();
+        let consumer = started(order.of(member(&client))).await;
+        let running = run(&consumer, |_| async {
+            sleep(20 * SECOND).await;
+            Ok(())
+        });
+        sleep(3 * SECOND).await;
+        let (began, begun) = (Instant::now(), if order == Order::ByQueue { 1 } else { 4 });
+        if of_client {
+            client.shutdown(60 * SECOND).await;
+        } else {
+            let report = consumer.shutdown(60 * SECOND).await;
+            assert_eq!(
+                (report.committed, report.uncommitted, report.unfinished, report.left),
+                (2, 0, 0, true)
+            );
+        }
+        assert_eq!(began.elapsed().as_secs(), 17, "{order:?} {of_client}");
+        assert_eq!((running.await.unwrap().acked, cluster.committed(0) as u64), (begun, begun));
+        let mut codes = Vec::from_iter(host.path().seen.iter().map(|request| request.code().0));
+        codes.retain(|code| [COMMIT, UNLOCK, UNREGISTER].contains(code));
+        assert!(codes.ends_with(&[COMMIT, UNLOCK, UNREGISTER]) && has_left(&cluster), "{codes:?}");
+        assert!(matches!(consumer.receive().await, Err(ReceiveError::Closed)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_fails_during_a_shutdown_is_repeated_if_others_have_overtaken_it() {
+    let cluster = Cluster::with(1, 3);
+    let consumer = started(cluster.member().ordered_by_key()).await;
+    run(&consumer, |message| async move {
+        if (record_of(&message), message.attempt()) == (0, 1) {
+            sleep(2 * SECOND).await;
+            return Err("no stock".into());
+        }
+        Ok(())
+    });
+    sleep(SECOND).await;
+    let began = Instant::now();
+    consumer.shutdown(60 * SECOND).await;
+    assert_eq!((cluster.committed(0), began.elapsed().as_secs()), (3, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_stops_a_hanging_handler_in_time_to_commit_and_leave() {
+    for (order, of_client) in Order::ALL.into_iter().flat_map(|order| [(order, false), (order, true)]) {
+        let cluster = Cluster::with(1, 3);
+        let client = cluster.host().client().build().unwrap();
+        let consumer = started(order.of(member(&client))).await;
+        run(
+            &consumer,
+            |message| async move { if record_of(&message) == 1 { pending().await } else { Ok(()) } },
+        );
+        sleep(SECOND).await;
+        let began = Instant::now();
+        if of_client {
+            client.shutdown(2 * SECOND).await;
+        }
+        let report = consumer.shutdown(2 * SECOND).await;
+        assert!(began.elapsed() <= 2 * SECOND && has_left(&cluster), "{order:?} {of_client}");
+        assert_eq!((report.unfinished, report.processed.stopped, cluster.committed(0)), (1, 1, 1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_keeps_its_bound_and_reports_what_brokers_have_not_confirmed() {
+    for (code, uncommitted) in [(ANY, 1), (COMMIT, 1), (UNREGISTER, 0)] {
+        let host = Cluster::with(1, 3).host();
+        let consumer = started(host.member()).await;
+        sleep(8 * SECOND).await;
+        receive(&consumer).await.ack();
+        host.fail(code, Fault::Lose);
+        let (began, report) = (Instant::now(), consumer.shutdown(2 * SECOND).await);
+        assert_eq!(
+            (began.elapsed(), report.uncommitted, report.left),
+            (2 * SECOND, uncommitted, false),
+            "{code}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_is_busy_once_does_not_keep_the_locks_or_the_id_of_a_member_that_leaves() {
+    for code in [COMMIT, UNLOCK, UNREGISTER] {
+        let cluster = Cluster::with(1, 3);
+        let host = cluster.host();
+        let consumer = started(host.member().ordered()).await;
+        receive(&consumer).await.ack();
+        host.fail(code, Fault::RefuseOnce(2));
+        assert!(consumer.shutdown(10 * SECOND).await.left && has_left(&cluster), "{code}");
+        assert_eq!(cluster.committed(0), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_member_commits_leaves_and_leaks_no_task() {
+    for (order, is_reachable) in Order::ALL.into_iter().flat_map(|order| [(order, true), (order, false)]) {
+        let cluster = Cluster::with(1, 10);
+        let host = cluster.host();
+        let consumer = started(order.of(host.member()).retry_delay(3_600 * SECOND)).await;
+        receive(&consumer).await.ack();
+        drop(receive(&consumer).await);
+        if !is_reachable {
+            host.fail(ANY, Fault::Lose);
+        }
+        drop(consumer);
+        sleep(100 * MS).await;
+        assert_eq!((has_left(&cluster), cluster.committed(0)), (is_reachable, usize::from(is_reachable)));
+        sleep(120 * SECOND).await;
+        assert_eq!(Handle::current().metrics().num_alive_tasks(), 0, "{order:?} {is_reachable}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_has_left_the_route_is_not_expected_to_confirm_the_end() {
+    let cluster = Cluster::with(1, 0);
+    cluster.brokers().broker_mut("a").has_replica = true;
+    let host = cluster.host();
+    let consumer = started(host.member()).await;
+    sleep(10 * SECOND).await;
+    host.fail(UNREGISTER, Fault::Refuse(1, "shutting down"));
+    cluster.brokers().broker_mut("a").has_replica = false;
+    assert!(within(60 * SECOND, || host.seen(UNREGISTER).len() == 2).await);
+    sleep(SECOND).await;
+    host.heal();
+    assert!(consumer.shutdown(10 * SECOND).await.left);
+}

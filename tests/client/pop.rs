@@ -1,0 +1,17 @@
+//! The POP consumer.
+
+mod acks;
+mod batches;
+mod choices;
+pub(crate) mod embedded;
+mod handlers;
+mod memory;
+mod order;
+mod outcomes;
+mod prefetch;
+mod responses;
+mod run;
+pub(crate) mod scenarios;
+pub(crate) mod scripted;
+mod shutdown;
+mod stream;

@@ -1,0 +1,269 @@
+//! Requests and their replies.
+
+use std::time::Duration;
+
+use rocketmq_client::{
+    Client, Consumer, Duplicates, EmbeddedBroker, FaultSite, Message, MessageError, Producer, ReplyOptions,
+    RequestError, SendErrorKind, SendOptions, StartPosition, transport::Certainty,
+};
+use rocketmq_transport::{
+    RequestDeadline,
+    test_support::{LogSink, steady_clock},
+};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::support::network::{
+    HEARTBEAT, MS, Network, ONE_BROKER, Reply, SEND, STORED, TWO_BROKERS, UNREGISTER, message,
+};
+
+const BUDGET: Duration = Duration::from_secs(20);
+
+async fn broker() -> EmbeddedBroker {
+    steady_clock();
+    EmbeddedBroker::builder().brokers(2).topic("prices", 1).start().await.expect("a free port")
+}
+
+fn client(broker: &EmbeddedBroker) -> Client {
+    Client::builder().namesrv(broker.namesrv().as_str()).build().expect("valid settings")
+}
+
+fn producer(client: &Client, group: &str) -> Producer {
+    client.producer(group).timeout(BUDGET).build().expect("valid settings")
+}
+
+fn consumer(client: &Client) -> Consumer {
+    let consumer = client.consumer("shop", "prices").start(StartPosition::Earliest);
+    consumer.build().expect("valid settings")
+}
+
+/// A consumer with a client of its own that replies to `requests` requests.
+fn replies(broker: &EmbeddedBroker, requests: usize) -> JoinHandle<()> {
+    let client = client(broker);
+    tokio::spawn(async move {
+        let (consumer, producer) = (consumer(&client), producer(&client, "repliers"));
+        for _ in 0..requests {
+            let request = consumer.receive().await.expect("the broker runs");
+            let body = [b"price of ", &request.body()[..]].concat();
+            let mut options = ReplyOptions::default();
+            options.properties.push(("currency".into(), "EUR".into()));
+            let replied = producer.reply_with(&request, body, options).await;
+            replied.unwrap_or_else(|error| panic!("{error}"));
+            request.ack().await.expect("the broker runs");
+        }
+    })
+}
+
+fn ask(about: &'static str) -> Message {
+    Message::new("prices", about).with_tag("fruit")
+}
+
+fn within(limit: Duration) -> SendOptions {
+    let mut options = SendOptions::default();
+    options.deadline = Some(RequestDeadline::after(limit));
+    options
+}
+
+#[tokio::test]
+async fn a_request_returns_the_reply_of_its_consumer() {
+    let broker = broker().await;
+    let replied = replies(&broker, 10);
+    let producer = producer(&client(&broker), "askers");
+    let asked = (0..10).map(|number| {
+        let producer = producer.clone();
+        let body = format!("apple {number}");
+        tokio::spawn(async move {
+            let reply = producer.request(Message::new("prices", body.clone()), SendOptions::default()).await;
+            let reply = reply.unwrap_or_else(|error| panic!("{error}"));
+            assert_eq!(reply.body(), format!("price of {body}").as_bytes());
+            assert_eq!(
+                (reply.topic(), reply.property("currency")),
+                ("DefaultCluster_REPLY_TOPIC", Some("EUR"))
+            );
+        })
+    });
+    for asked in asked.collect::<Vec<_>>() {
+        asked.await.expect("each request has its own reply");
+    }
+    replied.await.expect("each reply was accepted");
+    assert_eq!((broker.stored_count("prices"), producer.unexpected_replies()), (10, 0));
+}
+
+#[tokio::test]
+async fn a_reply_that_comes_too_late_is_counted_and_the_request_says_that_it_is_stored() {
+    let broker = broker().await;
+    let producer = producer(&client(&broker), "askers");
+    let began = Instant::now();
+    let error = producer.request(ask("apple"), within(SHORT_BUDGET)).await.unwrap_err();
+    assert!(began.elapsed() >= SHORT_BUDGET);
+    let RequestError::NoReply(missing) = &error else { panic!("{error}") };
+    assert_eq!((error.certainty(), error.code_id()), (Certainty::Unknown, "RMQ-C13"));
+    assert_eq!(missing.receipt().queue(), &broker.stored("prices")[0].queue);
+    assert!(missing.receipt().elapsed() >= SHORT_BUDGET, "{error}");
+
+    // The same for a request that was dropped.
+    timeout(SHORT_BUDGET, producer.request(ask("pear"), SendOptions::default())).await.unwrap_err();
+    assert_eq!(producer.unexpected_replies(), 0);
+    replies(&broker, 2).await.expect("the client of the requester still runs");
+    let counted = async {
+        while producer.unexpected_replies() < 2 {
+            sleep(5 * MS).await;
+        }
+    };
+    timeout(BUDGET, counted).await.expect("both replies are counted");
+}
+
+#[tokio::test]
+async fn a_reply_counts_although_the_response_to_its_request_is_missing() {
+    let broker = broker().await;
+    broker.set_faults(FaultSite::EveryBroker, ["code=310,never".parse().unwrap()]).unwrap();
+    let _replied = replies(&broker, 1);
+    let mut options = within(BUDGET);
+    options.duplicates = Some(Duplicates::Forbid);
+    let producer = producer(&client(&broker), "askers");
+    let reply = producer.request(ask("apple"), options).await.unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(reply.body(), "price of apple");
+
+    let error = producer.request(ask("pear"), within(SHORT_BUDGET)).await.unwrap_err();
+    assert!(
+        matches!(&error, RequestError::Send(error) if error.certainty() == Certainty::Unknown),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn a_request_that_no_broker_has_fails_at_once() {
+    let broker = broker().await;
+    let producer = producer(&client(&broker), "askers");
+    broker.set_faults(FaultSite::EveryBroker, ["code=310,answer=13:illegal".parse().unwrap()]).unwrap();
+    for (message, options, certainty) in [
+        (ask("apple"), SendOptions::default(), Certainty::Refused),
+        (Message::new("prices", ""), SendOptions::default(), Certainty::Refused),
+        (ask("apple"), within(Duration::ZERO), Certainty::NotSent),
+    ] {
+        let error = timeout(BUDGET / 2, producer.request(message, options)).await.expect("it does not wait");
+        let error = error.unwrap_err();
+        assert!(matches!(&error, RequestError::Send(_)), "{error}");
+        assert_eq!(error.certainty(), certainty, "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_message_that_is_no_request_has_no_reply() {
+    let broker = broker().await;
+    let client = client(&broker);
+    let producer = producer(&client, "repliers");
+    producer.send(ask("apple")).await.expect("the broker runs");
+    let message = consumer(&client).receive().await.expect("the broker runs");
+    let error = producer.reply(&message, "12 cents").await.unwrap_err();
+    let expected = MessageError::NoRequest { property: "REPLY_TO_CLIENT" };
+    assert!(matches!(error.kind(), SendErrorKind::InvalidMessage(error) if *error == expected), "{error}");
+    assert!(error.to_string().contains("no request"), "{error}");
+}
+
+#[tokio::test]
+async fn a_reply_to_a_client_that_has_gone_is_refused_and_its_broker_stays_healthy() {
+    let broker = broker().await;
+    let asking = client(&broker);
+    producer(&asking, "askers").request(ask("apple"), within(SHORT_BUDGET)).await.unwrap_err();
+    asking.shutdown(BUDGET).await;
+
+    let client = client(&broker);
+    let producer = client.producer("repliers").timeout(SHORT_BUDGET).build().expect("valid settings");
+    let request = consumer(&client).receive().await.expect("the broker runs");
+    let log = LogSink::install();
+    let error = producer.reply(&request, "12 cents").await.unwrap_err();
+    assert_eq!(error.certainty(), Certainty::Refused, "{error}");
+    let lines = log.lines();
+    assert!(
+        lines.iter().any(|line| line.fields.get("request").is_some_and(|code| code == "325")),
+        "{lines:?}"
+    );
+    assert!(error.to_string().contains("not found"), "{error}");
+    assert!(format!("{producer:?}").contains("asked_last: []"), "{producer:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_registers_its_client_before_it_is_sent_and_after_a_lost_connection() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let broker = network.always("a:1", STORED);
+    let producer = network.producer().timeout(5_000 * MS).build().unwrap();
+    let request = tokio::spawn({
+        let producer = producer.clone();
+        async move { producer.request(message(), SendOptions::default()).await }
+    });
+    sleep(500 * MS).await;
+    let registered = broker.count(HEARTBEAT);
+    assert!(broker.times(HEARTBEAT).last() <= broker.times(SEND).first());
+    sleep(2_000 * MS).await;
+    assert_eq!(
+        (broker.count(HEARTBEAT), broker.count(UNREGISTER)),
+        (registered, 0),
+        "it is still registered"
+    );
+
+    broker.cut();
+    sleep(150 * MS).await;
+    assert_eq!((broker.count(HEARTBEAT), broker.count(UNREGISTER)), (registered + 1, 0));
+    // The broker may have noticed the end of the old connection only after that heartbeat.
+    sleep(1_000 * MS).await;
+    assert_eq!((broker.count(HEARTBEAT), broker.count(UNREGISTER)), (registered + 2, 1));
+    let error = request.await.unwrap().unwrap_err();
+    assert!(matches!(error, RequestError::NoReply(_)), "{error}");
+    assert_eq!(broker.count(SEND), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_replies_register_the_client_again_at_most_every_five_seconds() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let broker = network.always("a:1", STORED);
+    let producer = network.producer().timeout(1_000 * MS).build().unwrap();
+    for _ in 0..25 {
+        producer.request(message(), SendOptions::default()).await.unwrap_err();
+    }
+    assert_eq!((broker.count(SEND), broker.count(UNREGISTER)), (25, 4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_reply_may_come_through_any_broker_of_the_cluster() {
+    let network = Network::default();
+    network.peer("ns:1", |request, _| {
+        let is_for_replies = request.field("topic").is_some_and(|topic| topic == "east_REPLY_TOPIC");
+        Reply::Body(Duration::ZERO, if is_for_replies { TWO_BROKERS } else { EAST })
+    });
+    let [a, b] = network.brokers([STORED]);
+    let producer = network.producer().timeout(1_000 * MS).build().unwrap();
+    producer.request(message(), SendOptions::default()).await.unwrap_err();
+    assert_eq!((a.count(SEND), b.count(SEND)), (1, 0));
+    for broker in [a, b] {
+        let heartbeat = broker.seen(HEARTBEAT).pop().unwrap();
+        assert_eq!(crate::common::clients::groups(&heartbeat), ["group", "CLIENT_INNER_PRODUCER"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_ends_a_request_that_waits_for_its_reply() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    network.always("a:1", STORED);
+    let producer = network.producer().timeout(Duration::MAX).build().unwrap();
+    let request = tokio::spawn({
+        let producer = producer.clone();
+        async move { producer.request(message(), SendOptions::default()).await }
+    });
+    sleep(1_000 * MS).await;
+    let report = producer.shutdown(1_000 * MS).await;
+    assert_eq!(report.unfinished, 1, "{report:?}");
+    assert!(matches!(request.await.unwrap(), Err(RequestError::NoReply(_))));
+}
+
+/// A route with one queue at broker a (`a:1`) of the cluster `east`.
+const EAST: &str = r#"{"brokerDatas":[{"cluster":"east","brokerName":"a","brokerAddrs":{"0":"a:1"}}],
+    "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#;
+
+/// A budget that a test waits out. It leaves a slow machine the time to store the message.
+const SHORT_BUDGET: Duration = Duration::from_secs(2);

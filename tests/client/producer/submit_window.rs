@@ -1,0 +1,152 @@
+//! `submit` accepts what the brokers can store in time.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use rocketmq_client::{AutoBatch, Delay, Message, Producer, ProducerBuilder};
+use rocketmq_transport::Certainty;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    producer::ordered_sends::{batches_of, broker},
+    support::{
+        link::Link,
+        network::{MS, Network, Reply, STORED, TWO_BROKERS},
+    },
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A route with 64 queues at broker a (`a:1`).
+const MANY_QUEUES: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"0":"a:1"}}],
+    "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":64,"writeQueueNums":64}]}"#;
+
+/// A producer behind a link to a broker with many queues.
+fn linked(round_trip: Duration) -> (Link, ProducerBuilder) {
+    let network = Network::default();
+    network.name_server(MANY_QUEUES);
+    network.always("a:1", STORED);
+    let link = Link::new(network.clone(), round_trip);
+    (link.clone(), network.producer().connector(Arc::new(link)))
+}
+
+/// Messages with one of `keys` keys each, or none.
+fn lines(count: usize, bytes: usize, keys: usize) -> impl Iterator<Item = Message> {
+    let message = Message::new("lines", vec![b'x'; bytes]);
+    (0..count).map(move |number| match number.checked_rem(keys) {
+        Some(key) => message.clone().with_sharding_key(key.to_string()).expect("a valid key"),
+        None => message.clone(),
+    })
+}
+
+/// Submits the messages as the manual's `import` does, and asserts that all are stored. Returns the time.
+async fn import(producer: &Producer, messages: impl Iterator<Item = Message>) -> Duration {
+    let began = Instant::now();
+    for message in messages {
+        drop(producer.submit(message).await.unwrap_or_else(|error| panic!("{error}")));
+    }
+    producer.flush().await.unwrap_or_else(|error| panic!("{error}"));
+    began.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_waits_for_a_slow_link_and_uses_all_of_it() {
+    for (bandwidth, count, bytes) in
+        [(1_000_000, 2_000, 10_000), (100_000, 200, 10_000), (1_000_000, 8, 2_000_000)]
+    {
+        for keys in [0, 1, 1_000] {
+            let (link, producer) = linked(10 * MS);
+            link.set_bandwidth(bandwidth);
+            let time = import(&producer.build().unwrap(), lines(count, bytes, keys)).await;
+            let least = (count * bytes) as f64 / f64::from(bandwidth);
+            assert!(time.as_secs_f64() < 1.2 * least, "{time:?} at {bandwidth} B/s with {keys} keys");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_window_follows_a_link_that_becomes_slower_and_is_small_again_after_a_pause() {
+    let (link, producer) = linked(10 * MS);
+    let producer = producer.build().unwrap();
+    link.set_bandwidth(6_000_000);
+    let slow_down = async {
+        sleep(2 * SECOND).await;
+        link.set_bandwidth(2_000_000);
+    };
+    tokio::join!(import(&producer, lines(2_500, 10_000, 0)), slow_down);
+    sleep(SECOND).await;
+    link.set_bandwidth(100_000);
+    import(&producer, lines(100, 10_000, 0)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hot_key_gets_no_more_than_its_queue_can_store_in_time() {
+    let producer = linked(100 * MS).1.build().unwrap();
+    import(&producer, lines(3_000, 10_000, 1_000).chain(lines(1_000, 10_000, 1))).await;
+    let delayed = lines(200, 10, 1).map(|message| message.with_delay(Delay::Level(1)));
+    import(&producer, delayed).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_window_doubles_with_each_round_trip_of_a_fast_link() {
+    let producer = linked(100 * MS).1.build().unwrap();
+    let time = import(&producer, lines(1_000, 10_000, 0)).await;
+    assert!(time <= 1_100 * MS, "{time:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_callers_all_get_their_turn_and_one_that_gives_up_holds_nobody() {
+    let (link, producer) = linked(10 * MS);
+    let producer = producer.build().unwrap();
+    link.set_bandwidth(1_000_000);
+    let small = join_all((0..20).map(|_| import(&producer, lines(50, 10_000, 0))));
+    let large = async {
+        sleep(SECOND).await;
+        let mut large = lines(2, 1_000_000, 0);
+        timeout(MS, producer.submit(large.next().unwrap())).await.unwrap_err();
+        import(&producer, large).await
+    };
+    let (_, waited) = tokio::join!(small, large);
+    assert!(waited < 3 * SECOND, "{waited:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_does_not_wait_for_its_delay_while_the_window_is_full() {
+    let mut limits = AutoBatch::default();
+    (limits.max_delay, limits.max_bytes) = (SECOND, 1 << 20);
+    let producer = linked(10 * MS).1.auto_batch(limits).build().unwrap();
+    let time = import(&producer, lines(500, 10_000, 0)).await;
+    assert!(time < SECOND / 2, "{time:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_keys_of_a_broker_that_is_down_do_not_hold_up_the_others() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    network.always("a:1", STORED);
+    let producer = network.producer().timeout(60 * SECOND).build().unwrap();
+    let keyed = |key| Message::new("lines", vec![0; 100_000]).with_sharding_key(key).unwrap();
+    let (healthy, stuck) = ("b", "a");
+    assert_eq!(producer.submit(keyed(healthy)).await.unwrap().await.unwrap().broker(), "a");
+    let fill = async {
+        loop {
+            drop(producer.submit(keyed(stuck)).await.unwrap());
+            sleep(10 * MS).await;
+        }
+    };
+    timeout(5 * SECOND, fill).await.unwrap_err();
+    let receipt = timeout(SECOND, async { producer.submit(keyed(healthy)).await?.await }).await;
+    receipt.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_does_not_begin_with_less_time_than_the_last_one_took() {
+    let (network, _broker) = broker(|_, _| Reply::Stored(900 * MS, 0));
+    let producer = network.producer().auto_batch(batches_of(1)).build().unwrap();
+    let mut pending = Vec::new();
+    for message in lines(4, 10, 1) {
+        pending.push(producer.submit(message).await.unwrap());
+    }
+    let outcomes = join_all(pending).await.into_iter().map(|sent| sent.err().map(|error| error.certainty()));
+    assert_eq!(Vec::from_iter(outcomes), [None, None, None, Some(Certainty::NotSent)]);
+}

@@ -1,0 +1,7 @@
+//! Guarantees of consumers under seeded schedules of faults.
+
+mod consumer_schedules;
+pub(crate) mod delivery_schedules;
+mod group_schedules;
+mod pipeline_schedules;
+mod pull_schedules;

@@ -1,0 +1,274 @@
+//! The steps of a simulation, and how a seed chooses them.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::{
+    pull::scripted::SECOND,
+    support::{
+        group_brokers::{LOCK, SEND_BACK, SendBacks},
+        group_network::{ANY, Fault},
+        network::{COMMIT, COMMITTED, HEARTBEAT, MS, POP, PULL, ROUTE},
+    },
+};
+
+#[derive(Clone, Debug)]
+pub(super) struct Schedule {
+    /// Also decides what the steps leave open, such as the member or the queue.
+    pub(super) seed: u64,
+    pub(super) kind: Kind,
+    /// The brokers at the beginning. Each has two queues and a replica.
+    pub(super) brokers: &'static [&'static str],
+    pub(super) has_wrong_clocks: bool,
+    /// Whether the handlers get batches, which fail as a whole.
+    pub(super) has_batches: bool,
+    pub(super) start: Start,
+    pub(super) steps: Vec<Step>,
+    pub(super) defect: Option<Defect>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Group,
+    OrderedGroup,
+    /// One consumer at a time.
+    Pull,
+    Pop,
+}
+
+impl Kind {
+    pub(super) const ALL: [Self; 4] = [Self::Group, Self::OrderedGroup, Self::Pull, Self::Pop];
+}
+
+/// The first start of the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    /// Of one member, with no other event for some seconds.
+    Quiet,
+    /// Of two members while messages arrive. The steps begin as soon as one has started.
+    Racing,
+    /// As `Racing`, with one member and a slow broker.
+    Slow,
+}
+
+/// A planted fault, which the judge has to find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Defect {
+    /// A group that was stopped continues at the ends of its queues.
+    RestartAtEnd,
+    StartAtEarliest,
+    /// Members report success for messages that have failed.
+    AckOfFailures,
+    /// No member learns of a reset.
+    SwallowedReset,
+    /// Members give up messages that have not failed.
+    DeadLettersOfSuccesses,
+    /// Members run one handler at a time.
+    OneHandler,
+    /// A neighbour only takes a message while the handlers of its member run.
+    SharedHandlers,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    Sleep(Duration),
+    /// This many messages to random queues. Some fail once or twice, and some always.
+    Send(usize),
+    /// A pull consumer replaces the one that runs.
+    Join,
+    Leave,
+    Crash,
+    Cut,
+    /// The requests of a member with a code fail for some time.
+    Fail(i32, Fault, Duration),
+    StopGroup,
+    /// Waits until the group owes nothing.
+    Settle,
+    /// A queue with some messages, perhaps at a new broker.
+    AddQueue(&'static str, Age),
+    /// A new broker that refuses the group for some time.
+    AddRefusingBroker(Duration),
+    /// The first messages of a queue.
+    Expire,
+    /// From each master to its replica.
+    CopyOffsets,
+    /// A master is down for some time.
+    Outage(Duration),
+    Elect(Election),
+    /// At one broker, for good.
+    RefuseSendBacks(SendBacks),
+    /// The group's `retryQueueNums` at all brokers.
+    RetryQueues(u32),
+    Reset(Reset),
+    /// A handler hangs until more messages of its queue are processed than a buffer holds.
+    Hang,
+    /// While the handlers of the group wait, the client of a member reads a backlog of another topic. Then that consumer stays, with a full buffer.
+    Neighbour,
+}
+
+/// The state of a queue's first message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Age {
+    Young,
+    OnDisk,
+    Expired,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Election {
+    /// How many of the last messages of each queue the replica lacks.
+    pub(super) lost: usize,
+    /// Whether the replica has the master's last offsets.
+    pub(super) copies_offsets: bool,
+    pub(super) stops_group: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reset {
+    pub(super) state: QueueState,
+    pub(super) is_forward: bool,
+    /// Sent to the members, as by version 4 or with `useServerSideResetOffset=false`.
+    pub(super) is_pushed: bool,
+}
+
+/// The state of a queue at a reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum QueueState {
+    Idle,
+    Busy,
+    /// At a message that always fails.
+    Stuck,
+    /// A POP consumer has no pause: its handlers wait instead.
+    Paused,
+    /// The handlers wait, so that the buffer fills.
+    Full,
+    /// The last owner has just exited, and the broker still holds its pull.
+    HandedOver,
+    Stopped,
+}
+
+/// What a schedule has besides members that come and go, failing handlers and a bad network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hazard {
+    Start,
+    Growth,
+    Expiry,
+    Outage,
+    Election,
+    SendBacks,
+    Reset,
+    Clocks,
+}
+
+impl Hazard {
+    const ALL: [Self; 8] = [
+        Self::Start,
+        Self::Growth,
+        Self::Expiry,
+        Self::Outage,
+        Self::Election,
+        Self::SendBacks,
+        Self::Reset,
+        Self::Clocks,
+    ];
+
+    /// Consecutive seeds have each hazard in turn, with some of the others.
+    pub(super) fn of(seed: u64) -> Vec<Self> {
+        let (mut rng, main) = (Rng::with_seed(!seed), Self::ALL[seed as usize % Self::ALL.len()]);
+        Self::ALL.into_iter().filter(|hazard| rng.u8(..9) == 0 || *hazard == main).collect()
+    }
+
+    fn steps(self, rng: &mut Rng) -> Vec<Step> {
+        let ages = [Age::Young, Age::OnDisk, Age::Expired];
+        let add = Step::AddQueue(pick(rng, ["a", "b", "c"]), pick(rng, ages));
+        match (self, rng.u8(..4)) {
+            (Self::Start | Self::Clocks, _) => Vec::new(),
+            (Self::Growth, 0) => vec![Step::AddRefusingBroker(50 * SECOND)],
+            (Self::Growth, 1) => vec![add],
+            (Self::Growth, _) => while_stopped(add, rng),
+            (Self::Expiry, 0..2) => vec![Step::Send(12), Step::Expire],
+            (Self::Expiry, _) => while_stopped(Step::Expire, rng),
+            (Self::Outage, 0) => vec![Step::CopyOffsets, Step::Send(8), Step::Outage(5 * SECOND)],
+            (Self::Outage, 1) => vec![Step::Outage(70 * SECOND), Step::Join],
+            (Self::Outage, _) => while_stopped(Step::Outage(40 * SECOND), rng),
+            (Self::Election, _) => {
+                let (lost, copies_offsets, stops_group) = (pick(rng, [0, 0, 1, 4]), rng.bool(), rng.bool());
+                vec![Step::Elect(Election { lost, copies_offsets, stops_group })]
+            }
+            (Self::SendBacks, 0) => vec![Step::RefuseSendBacks(SendBacks::Refused), Step::Send(24)],
+            (Self::SendBacks, 1) => vec![Step::RefuseSendBacks(SendBacks::ReadOnly), Step::Send(24)],
+            (Self::SendBacks, _) => vec![Step::RetryQueues(pick(rng, [0, 4])), Step::Send(24)],
+            (Self::Reset, style) => {
+                use QueueState::{Busy, Full, HandedOver, Idle, Paused, Stopped, Stuck};
+                let state = pick(rng, [Idle, Busy, Stuck, Paused, Full, HandedOver, Stopped]);
+                vec![Step::Reset(Reset { state, is_forward: rng.bool(), is_pushed: style == 0 })]
+            }
+        }
+    }
+}
+
+impl Schedule {
+    /// A schedule with two brokers, right clocks and a quiet start.
+    pub(super) fn scripted(kind: Kind, steps: &[Step]) -> Self {
+        let (brokers, start, steps) = (&["a", "b"], Start::Quiet, steps.to_vec());
+        Self {
+            seed: 0,
+            kind,
+            brokers,
+            has_wrong_clocks: false,
+            has_batches: false,
+            start,
+            steps,
+            defect: None,
+        }
+    }
+
+    pub(super) fn random(kind: Kind, seed: u64, hazards: &[Hazard]) -> Self {
+        let mut rng = Rng::with_seed(seed * 4 + kind as u64);
+        let mut episodes = Vec::from_iter((0..rng.u8(3..8)).map(|_| ordinary_steps(&mut rng)));
+        for hazard in hazards {
+            episodes.extend((0..rng.u8(1..3)).map(|_| hazard.steps(&mut rng)));
+        }
+        rng.shuffle(&mut episodes);
+        let mut steps = Vec::new();
+        for episode in episodes {
+            let longest = pick(&mut rng, [5, 200, 4_000, 10_000]);
+            steps.extend([Step::Send(rng.usize(..8)), Step::Sleep(rng.u32(..longest) * MS)]);
+            steps.extend(episode);
+        }
+        let has_wrong_clocks = hazards.contains(&Hazard::Clocks);
+        let start = match pick(&mut rng, [Start::Racing, Start::Racing, Start::Slow]) {
+            start if hazards.contains(&Hazard::Start) || (has_wrong_clocks && rng.bool()) => start,
+            _ => Start::Quiet,
+        };
+        let brokers = pick(&mut rng, [&["a"][..], &["a", "b"]]);
+        Self { seed, kind, brokers, has_wrong_clocks, has_batches: false, start, steps, defect: None }
+    }
+}
+
+fn ordinary_steps(rng: &mut Rng) -> Vec<Step> {
+    match rng.u8(..10) {
+        0..3 => vec![Step::Join],
+        3 => vec![Step::Join, Step::Leave],
+        4 => vec![Step::Leave, Step::Join],
+        5 => vec![Step::Crash, Step::Join],
+        6 => vec![Step::Cut],
+        7 => while_stopped(Step::Send(4), rng),
+        _ => {
+            let codes = [ANY, ROUTE, HEARTBEAT, LOCK, PULL, POP, COMMIT, COMMITTED, SEND_BACK];
+            let delay = rng.u32(..5_000) * MS;
+            let faults =
+                [Fault::Lose, Fault::Refuse(2, "busy"), Fault::Delay(delay), Fault::DelayResponse(delay)];
+            vec![Step::Fail(pick(rng, codes), pick(rng, faults), pick(rng, [1, 4, 10]) * SECOND)]
+        }
+    }
+}
+
+fn while_stopped(step: Step, rng: &mut Rng) -> Vec<Step> {
+    vec![Step::StopGroup, Step::Send(6), step, Step::Sleep(pick(rng, [0, 2, 20]) * SECOND), Step::Join]
+}
+
+pub(super) fn pick<T: Copy, const N: usize>(rng: &mut Rng, choices: [T; N]) -> T {
+    choices[rng.usize(..N)]
+}

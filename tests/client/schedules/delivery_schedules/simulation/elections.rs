@@ -1,0 +1,94 @@
+//! The steps in which a master stops.
+
+use std::time::Duration;
+
+use rocketmq_client::MessageQueue;
+use tokio::time::sleep;
+
+use super::Simulation;
+use crate::{
+    pull::scripted::SECOND,
+    schedules::delivery_schedules::schedule::{Election, Kind},
+    support::group_brokers::Queue,
+};
+
+impl Simulation<'_> {
+    pub(super) fn copy_offsets(&self) {
+        self.queues.iter().for_each(|queue| self.cluster.brokers().copy_offsets(queue.broker()));
+    }
+
+    /// The master returns with its offsets, so no old message is excused.
+    pub(super) fn outage(&mut self, time: Duration) {
+        let (cluster, broker) = (self.cluster.clone(), self.any_queue().broker().to_owned());
+        if !cluster.brokers().broker(&broker).is_master_down {
+            self.stop_master(&broker);
+            self.heal_after(time, move || cluster.brokers().restart_master(&broker));
+        }
+    }
+
+    fn stop_master(&self, broker: &str) {
+        self.application.judge().note(format!("the master of {broker} stops"));
+        self.application.judge().forget_passed();
+        self.cluster.brokers().stop_master(broker);
+    }
+
+    /// The group has run for a while before, so it has had the time to commit to the replica.
+    ///
+    /// Only the consumer that has pulled a lost message can tell that another one has its offset. So a group that runs has one member,
+    /// which stays until it has had the time to notice.
+    pub(super) async fn elect(&mut self, Election { lost, copies_offsets, stops_group }: Election) {
+        if lost > 0 {
+            self.keep_members(1).await;
+        }
+        self.settle_ownership().await;
+        if self.has_failed() {
+            return;
+        }
+        let broker = self.any_queue().broker().to_owned();
+        let queues = Vec::from_iter(self.queues.iter().filter(|it| it.broker() == broker).cloned());
+        for name in &queues {
+            self.with_queue(name, |queue| queue.replica_end = Some(queue.records.len()));
+            self.store(name, lost);
+        }
+        sleep(self.rng.u32(..12) * SECOND).await;
+        if stops_group {
+            self.stop_group().await;
+        }
+        if copies_offsets {
+            self.cluster.brokers().copy_offsets(&broker);
+        }
+        self.stop_master(&broker);
+        sleep(self.rng.u32(1..8) * SECOND).await;
+        let lost = self.cluster.brokers().elect(&broker);
+        self.application.judge().note(format!("the replica of {broker} is elected, and lacks {lost:?}"));
+        lost.into_iter().for_each(|message| self.application.judge().excuse(message));
+        queues.iter().for_each(|queue| self.continue_queue(queue, stops_group));
+        if stops_group {
+            self.join();
+        }
+        // Later messages would hide an offset past the end from a consumer that has not looked yet.
+        sleep(45 * SECOND).await;
+    }
+
+    /// Stores the first messages at the new master.
+    fn continue_queue(&mut self, name: &MessageQueue, is_stopped: bool) {
+        let (committed, records) = self.with_queue(name, |queue| (queue.committed, queue.records.clone()));
+        let count = self.rng.usize(1..7);
+        let (new, mut judge) = (self.store(name, count), self.application.judge());
+        judge.note(format!("{name} has the offset {committed:?}"));
+        // Without an offset in the queue a consumer is in doubt, and delivers.
+        if committed.is_none_or(|offset| offset > records.len()) {
+            records.iter().for_each(|message| judge.permit(*message));
+        }
+        // Messages with the offsets of lost ones are passed for good if the queue has reached the committed offset before a consumer
+        // looks. With POP it is the broker that passes them.
+        let passed = committed.unwrap_or(0).saturating_sub(records.len());
+        if self.schedule.kind == Kind::Pop || (is_stopped && count >= passed) {
+            new.into_iter().take(passed).for_each(|message| judge.excuse(message));
+        }
+    }
+
+    pub(super) fn with_queue<T>(&self, name: &MessageQueue, read: impl FnOnce(&mut Queue) -> T) -> T {
+        read(self.cluster.brokers().queue(name))
+    }
+}

@@ -1,0 +1,68 @@
+//! Messages and consumers that must not hold up the others.
+
+use std::future::pending;
+
+use rocketmq_client::{MessageQueue, QueuePosition, ReceiveError};
+use tokio::time::timeout;
+
+use super::Simulation;
+use crate::{
+    pull::scripted::SECOND,
+    schedules::delivery_schedules::{
+        application::Fate,
+        judge::Violation,
+        schedule::{Defect, Kind},
+    },
+    support::{group_brokers::NEIGHBOUR, group_network::within},
+};
+
+impl Simulation<'_> {
+    pub(super) async fn hang(&mut self) {
+        // The later messages of an ordered queue have to wait, and those of a batch share its handler.
+        if self.schedule.kind == Kind::OrderedGroup || self.schedule.has_batches {
+            return;
+        }
+        self.settle().await;
+        let queue = self.any_queue();
+        let messages = self.store(&queue, 2_200);
+        let Some((hung, healthy)) = messages.split_first() else { return };
+        self.application.set_fate(*hung, Fate::Hangs);
+        let waiting = || self.application.judge().unsettled(healthy);
+        if !within(180 * SECOND, || waiting() == 0).await {
+            let case = format!("{} messages wait for {hung}", waiting());
+            self.application.judge().report(Violation::HeldUp, case);
+        }
+        self.application.set_fate(*hung, Fate::Fails(0));
+    }
+
+    pub(super) async fn add_neighbour(&mut self) {
+        self.settle().await;
+        let topic = format!("audit{}", self.cluster.brokers().log.len());
+        self.cluster.fill(&MessageQueue::new(&*topic, "a", 0), 300);
+        let builder = self.members[0].client.pull_consumer(NEIGHBOUR, &*topic).start(QueuePosition::Earliest);
+        let (neighbour, application) =
+            (builder.max_buffered(64).build().expect("valid settings"), self.application.clone());
+        application.block(true);
+        self.send(100);
+        let reading = async {
+            for _ in 0..200 {
+                if application.defect == Some(Defect::SharedHandlers) {
+                    application.unblocked().await;
+                }
+                neighbour.receive().await?.ack();
+            }
+            Ok::<_, ReceiveError>(())
+        };
+        let result = timeout(20 * SECOND, reading).await;
+        if !matches!(result, Ok(Ok(()))) {
+            application
+                .judge()
+                .report(Violation::Neighbour, format!("a second consumer ends with {result:?}"));
+        }
+        application.block(false);
+        tokio::spawn(async move {
+            let _kept = neighbour;
+            pending::<()>().await;
+        });
+    }
+}

@@ -1,0 +1,99 @@
+//! The step in which an operator moves the group in one queue.
+
+use std::time::Duration;
+
+use rocketmq_client::MessageQueue;
+use tokio::time::sleep;
+
+use super::Simulation;
+use crate::{
+    pull::scripted::SECOND,
+    schedules::delivery_schedules::{
+        application::Fate,
+        member::SMALL_BUFFER,
+        schedule::{Defect, Kind, QueueState, Reset},
+    },
+    support::network::MS,
+};
+
+/// The time to follow a reset. A held pull takes up to 15 s of it.
+const GRACE: Duration = Duration::from_secs(20);
+
+impl Simulation<'_> {
+    /// No member comes or goes until the reset had to be followed, and a queue has its owner before: a reset that is pushed while it has
+    /// none, or to one that crashes before its commit, is lost with any client.
+    pub(super) async fn reset(&mut self, Reset { state, is_forward, is_pushed }: Reset) {
+        self.settle_ownership().await;
+        if self.has_failed() {
+            return;
+        }
+        let name = self.any_queue();
+        let settled = self.with_queue(&name, |queue| queue.records.len());
+        let backlog = self.enter(state, &name).await;
+        let (first, records) = self.with_queue(&name, |queue| (queue.first, queue.records.clone()));
+        let offset = if is_forward && !backlog.is_empty() {
+            records.len() - 3
+        } else {
+            settled.saturating_sub(self.rng.usize(1..10)).max(first)
+        };
+        let (passed, replayed) = records.split_at(offset);
+        let passed = &passed[settled.min(offset)..];
+        passed.iter().for_each(|message| self.application.judge().excuse(*message));
+        replayed.iter().for_each(|message| self.application.judge().expect_replay(*message));
+        self.move_group(&name, offset, is_pushed);
+        if state == QueueState::Stopped {
+            self.join();
+        }
+        sleep(GRACE).await;
+        self.application.judge().forbid_passed(passed);
+        // A member that is still stuck repeats its message meanwhile.
+        sleep(3 * SECOND).await;
+        self.release(&name, &backlog);
+        self.settle().await;
+    }
+
+    /// Brings a queue into `state`. Returns the messages that were stored for that.
+    async fn enter(&mut self, state: QueueState, name: &MessageQueue) -> Vec<usize> {
+        match state {
+            QueueState::Idle => return Vec::new(),
+            QueueState::HandedOver => {
+                self.restart_group().await;
+                sleep(4 * SECOND).await;
+                return Vec::new();
+            }
+            QueueState::Stopped => self.stop_group().await,
+            QueueState::Paused if self.schedule.kind != Kind::Pop => {
+                self.members.iter().for_each(|member| member.set_paused(name, true));
+            }
+            QueueState::Paused | QueueState::Full => self.application.block(true),
+            QueueState::Busy | QueueState::Stuck => {}
+        }
+        let backlog = self.store(name, 2 * SMALL_BUFFER);
+        if state == QueueState::Stuck {
+            self.application.set_fate(backlog[0], Fate::Fails(u32::MAX));
+        }
+        sleep(self.rng.u32(..if state == QueueState::Busy { 200 } else { 8_000 }) * MS).await;
+        backlog
+    }
+
+    fn release(&self, name: &MessageQueue, backlog: &[usize]) {
+        self.application.judge().note("the queue is released");
+        self.application.block(false);
+        self.members.iter().for_each(|member| member.set_paused(name, false));
+        backlog.iter().for_each(|message| self.application.set_fate(*message, Fate::Fails(0)));
+    }
+
+    /// Nothing is pushed to pull consumers, which are no members, and version 4 has no POP. For a stopped group it is the operator's tool
+    /// that stores the offset.
+    fn move_group(&self, name: &MessageQueue, offset: usize, is_pushed: bool) {
+        self.application.judge().note(format!("{name} is reset to {offset}"));
+        let mut brokers = self.cluster.brokers();
+        match self.schedule.kind {
+            _ if self.schedule.defect == Some(Defect::SwallowedReset) => {}
+            Kind::Pop => brokers.store_reset(name, offset),
+            _ if is_pushed && self.members.is_empty() => brokers.queue(name).committed = Some(offset),
+            Kind::Group | Kind::OrderedGroup if is_pushed => brokers.announce_reset(name, offset),
+            _ => brokers.store_reset(name, offset),
+        }
+    }
+}

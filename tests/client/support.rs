@@ -1,0 +1,7 @@
+//! What the tests share: networks in memory, and a model of the brokers.
+
+pub(crate) mod group_brokers;
+pub(crate) mod group_network;
+pub(crate) mod link;
+pub(crate) mod network;
+pub(crate) mod records;

@@ -1,0 +1,498 @@
+//! A model of what brokers keep for one consumer group: messages, offsets, members and locks.
+
+mod pop;
+mod retries;
+mod servers;
+mod tests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rocketmq_client::MessageQueue;
+use rocketmq_transport::{ClientHandle, Code, Command, Fields, Header, Request, Response};
+use serde_json::{Value, json};
+use tokio::{sync::Notify, time::Instant};
+
+use self::{
+    pop::Lease,
+    servers::{Broker, Created},
+};
+pub(crate) use self::{
+    retries::{SendBacks, retry_queue},
+    servers::{Server, UPTIME_MS},
+};
+use crate::{
+    pull::scripted::{is_check, number},
+    support::{
+        network::{
+            ACK, BATCH_ACK, CHANGE_TIME, COMMIT, COMMITTED, GROUP_SETTINGS, HEARTBEAT, MEMBERS, POP, PULL,
+            SEND, UNREGISTER,
+        },
+        records::{Place, record_at},
+    },
+};
+
+/// A group whose consumers share a client with those of the one that is modelled. Its members are not listed.
+pub(crate) const NEIGHBOUR: &str = "audit";
+pub(crate) const SEND_BACK: i32 = 36;
+pub(crate) const LOCK: i32 = 41;
+pub(crate) const UNLOCK: i32 = 42;
+const RUNTIME_INFO: i32 = 28;
+const OFFSET_AT_TIME: i32 = 29;
+const MAX_OFFSET: i32 = 30;
+const MIN_OFFSET: i32 = 31;
+const MEMBERS_CHANGED: i32 = 40;
+const RESET: i32 = 220;
+
+/// Its pulls are not told the resets of the modelled group.
+const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
+/// Where a record has its store time.
+const STORE_TIME: Range<usize> = 56..64;
+
+/// How long a broker keeps a lock that is not renewed.
+pub(crate) const LOCK_LIFE: Duration = Duration::from_secs(60);
+
+/// All brokers of a cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Brokers {
+    /// The index of a record is its offset in the log, and its property `RECORD`.
+    pub(crate) log: Vec<Record>,
+    pub(crate) queues: BTreeMap<MessageQueue, Queue>,
+    /// The members by their connection.
+    pub(crate) members: BTreeMap<usize, Registered>,
+    /// Members that all brokers list, and that do nothing.
+    pub(crate) other_members: Vec<String>,
+    /// The holder and the last renewal, by group and queue.
+    pub(crate) locks: BTreeMap<(String, MessageQueue), (String, Instant)>,
+    pub(crate) dead_letters: Vec<Record>,
+    pub(crate) loses_notices: bool,
+    /// What no client may cause.
+    pub(crate) violations: Vec<String>,
+    /// A commit may pass unfinished messages, as the start of a group and a reset do.
+    pub(crate) allows_skips: bool,
+    /// Offset 0 is named only for a [young](Queue::is_young) queue, as in version 5. Otherwise also for an empty one, as in version 4.
+    pub(crate) names_zero_only_if_young: bool,
+    pub(crate) responses: PullResponses,
+    /// Whether the responses to pulls have an `offsetDelta`, as those of a static topic do.
+    pub(crate) has_static_topics: bool,
+    /// Wakes the held POPs, because a message or a lease is new.
+    pub(crate) changed: Arc<Notify>,
+    /// Wakes all connections, because a server has stopped.
+    pub(crate) went_down: Arc<Notify>,
+    settings: BTreeMap<String, Broker>,
+    leases: Vec<Lease>,
+    created: Created,
+}
+
+/// How far the response to a pull reaches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum PullResponses {
+    #[default]
+    AsRequested,
+    /// Up to this many messages.
+    Limited(usize),
+    /// Up to 32 messages, and one in four has fewer.
+    Short,
+    /// Up to 32 messages, and one in four has further ones, as if the last were a batch that is stored as one record.
+    Long,
+    /// Only the messages that [pass](Self::passes), within the next 100 offsets.
+    Filtered,
+}
+
+impl PullResponses {
+    pub(crate) fn passes(self, offset: usize) -> bool {
+        self != Self::Filtered || offset % 7 < 2 && offset % 900 < 700
+    }
+
+    fn end(self, offset: usize, requested: usize) -> usize {
+        let (usual, is_unusual) =
+            (requested.min(32), matches!(self, Self::Short | Self::Long) && fastrand::u8(..4) == 0);
+        match self {
+            Self::AsRequested => offset + requested,
+            Self::Limited(limit) => offset + requested.min(limit),
+            Self::Short if is_unusual => offset + fastrand::usize(1..=usual),
+            Self::Long if is_unusual && requested > 1 => offset + usual + fastrand::usize(1..80),
+            Self::Short | Self::Long => offset + usual,
+            Self::Filtered => {
+                1 + (offset..offset + 100).filter(|at| self.passes(*at)).nth(usual - 1).unwrap_or(offset + 99)
+            }
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Record {
+    /// The index of the first record of the message. Copies have that of their original.
+    pub(crate) message: usize,
+    pub(crate) queue: MessageQueue,
+    pub(crate) key: String,
+    pub(crate) body: Bytes,
+    pub(crate) sys_flag: i32,
+    /// The topic that the message was sent to.
+    pub(crate) origin: String,
+    pub(crate) retries: i32,
+    /// Whether an offset may pass it: it was processed or sent back.
+    pub(crate) is_finished: bool,
+    /// By the clock of its broker, in milliseconds since the Unix epoch.
+    pub(crate) stored_ms: i64,
+    /// The replica lacked it at an election.
+    is_lost: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    /// Indexes into the log.
+    pub(crate) records: Vec<usize>,
+    /// The offset of the first message that has not expired.
+    pub(crate) first: usize,
+    pub(crate) committed: Option<usize>,
+    /// The end of the last response with messages.
+    pub(crate) pulled: usize,
+    /// An offset of an operator, which the next pull is told.
+    pub(crate) reset: Option<usize>,
+    /// Its first message is no longer in memory.
+    pub(crate) is_on_disk: bool,
+    pub(crate) replica_committed: Option<usize>,
+    /// The end of the queue at the replica, if replication has stalled.
+    pub(crate) replica_end: Option<usize>,
+    arrived: Arc<Notify>,
+}
+
+impl Queue {
+    /// Whether it has its first message, in memory.
+    pub(crate) fn is_young(&self) -> bool {
+        self.first == 0 && !self.records.is_empty() && !self.is_on_disk
+    }
+
+    fn end(&self, at_replica: bool) -> usize {
+        self.replica_end.filter(|_| at_replica).unwrap_or(self.records.len())
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Registered {
+    id: String,
+    group: String,
+    pub(crate) caller: Caller,
+}
+
+/// A connection to a broker.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    pub(crate) connection: usize,
+    pub(crate) server: Server,
+    pub(crate) client: ClientHandle,
+}
+
+impl Brokers {
+    pub(crate) fn queue(&mut self, queue: &MessageQueue) -> &mut Queue {
+        self.queues.get_mut(queue).expect("the queue exists")
+    }
+
+    /// Stores a message with the sharding key `key`.
+    pub(crate) fn send(&mut self, queue: &MessageQueue, key: impl ToString) -> &mut Record {
+        self.store(Record {
+            message: self.log.len(),
+            queue: queue.clone(),
+            key: key.to_string(),
+            body: Bytes::from_static(b"two apples"),
+            sys_flag: 0,
+            origin: queue.topic().to_owned(),
+            retries: 0,
+            is_finished: false,
+            stored_ms: 0,
+            is_lost: false,
+        })
+    }
+
+    fn store(&mut self, record: Record) -> &mut Record {
+        let stored_ms = self.now_ms(record.queue.broker());
+        let (index, queue) = (self.log.len(), self.queues.entry(record.queue.clone()).or_default());
+        queue.records.push(index);
+        queue.arrived.notify_waiters();
+        self.changed.notify_waiters();
+        self.log.push(Record { stored_ms, is_lost: false, ..record });
+        &mut self.log[index]
+    }
+
+    /// The ids of the members at the master of `broker`.
+    pub(crate) fn ids(&self, broker: &str) -> Vec<String> {
+        self.ids_at(&self.master(broker))
+    }
+
+    fn ids_at(&self, server: &Server) -> Vec<String> {
+        let registered = self.members_at(server).map(|member| &member.id);
+        registered.chain(&self.other_members).cloned().collect()
+    }
+
+    fn members_at(&self, server: &Server) -> impl Iterator<Item = &Registered> {
+        self.members.values().filter(move |member| member.caller.server == *server)
+    }
+
+    pub(crate) fn lock_holder(&self, group: &str, queue: &MessageQueue) -> Option<&str> {
+        let (id, renewed) = self.locks.get(&(group.to_owned(), queue.clone()))?;
+        (renewed.elapsed() <= LOCK_LIFE).then_some(id)
+    }
+
+    /// Tells the members that an operator has moved the group, as version 4 does.
+    pub(crate) fn announce_reset(&self, queue: &MessageQueue, offset: usize) {
+        let name = json!({"brokerName": queue.broker(), "queueId": queue.id(), "topic": queue.topic()});
+        let body = Bytes::from(format!(r#"{{"offsetTable":{{{name}:{offset}}}}}"#));
+        for member in self.members_at(&self.master(queue.broker())) {
+            let fields =
+                [("topic", queue.topic()), ("group", &member.group), ("timestamp", "0"), ("isForce", "true")];
+            let request = Request { code: Code(RESET), header: &header(fields), body: body.clone() };
+            member.caller.client.notify(&request);
+        }
+    }
+
+    /// Moves the group as version 5 does: the offset is stored, and told to one pull or POP.
+    pub(crate) fn store_reset(&mut self, name: &MessageQueue, offset: usize) {
+        let queue = self.queue(name);
+        (queue.committed, queue.reset) = (Some(offset), Some(offset));
+    }
+
+    /// What a pull waits for, if it is held.
+    pub(crate) fn hold(&self, server: &Server, pull: &Command) -> Option<Arc<Notify>> {
+        let (queue, at_replica) =
+            (self.queues.get(&queue_of(&server.broker, pull))?, self.is_replica(server));
+        let is_at_end =
+            size(pull, "queueOffset") == queue.end(at_replica) && (at_replica || queue.reset.is_none());
+        let may_wait = number(pull, "sysFlag") & 2 != 0 && !self.broker(&server.broker).lacks_group;
+        (is_at_end && may_wait).then(|| queue.arrived.clone())
+    }
+
+    pub(crate) fn respond(&mut self, caller: &Caller, request: &Command) -> Response {
+        let (server, broker) = (&caller.server, &*caller.server.broker);
+        match request.code().0 {
+            PULL | POP | COMMIT | SEND_BACK | SEND | GROUP_SETTINGS if self.broker(broker).lacks_group => {
+                return status(26, "subscription group [billing] does not exist");
+            }
+            POP | ACK | BATCH_ACK | CHANGE_TIME | SEND_BACK | SEND if self.is_replica(server) => {
+                return status(14, "a replica stores nothing");
+            }
+            HEARTBEAT => self.register(caller, request),
+            UNREGISTER if text(request, "consumerGroup") == NEIGHBOUR => {}
+            UNREGISTER => self.unregister(caller.connection),
+            MEMBERS if self.ids_at(server).is_empty() => return status(1, "no consumer for this group"),
+            MEMBERS => return with_body(json!({"consumerIdList": self.ids_at(server)})),
+            LOCK | UNLOCK => return self.change_locks(request),
+            SEND_BACK => return self.send_back(broker, request),
+            SEND => return self.send_copy(broker, request),
+            GROUP_SETTINGS => return self.group_settings(broker, request),
+            RUNTIME_INFO => return self.runtime_info(server),
+            POP => return self.pop(broker, request),
+            ACK => self.ack(broker, request),
+            BATCH_ACK => self.ack_batch(broker, request),
+            CHANGE_TIME => return self.change_invisible_time(broker, request),
+            PULL | COMMIT | COMMITTED | OFFSET_AT_TIME | MAX_OFFSET | MIN_OFFSET => {
+                return self.respond_for(&queue_of(broker, request), self.is_replica(server), request);
+            }
+            _ => return Response::not_supported(request.code()),
+        }
+        status(0, "")
+    }
+
+    fn respond_for(&mut self, name: &MessageQueue, at_replica: bool, request: &Command) -> Response {
+        let Some(queue) = self.queues.get(name) else {
+            let has_topic = self.queues.contains_key(&MessageQueue::new(name.topic(), name.broker(), 0));
+            return if has_topic {
+                status(29, "queueId[] is illegal")
+            } else {
+                status(17, "the topic does not exist")
+            };
+        };
+        let committed = if at_replica { queue.replica_committed } else { queue.reset.or(queue.committed) };
+        let offset = match (request.code().0, committed) {
+            (PULL, _) => return self.pull(name, at_replica, request),
+            (COMMIT, _) => return self.commit(name, at_replica, size(request, "commitOffset")),
+            (COMMITTED, Some(offset)) => offset,
+            (COMMITTED, None) if !self.names_zero(queue, request) => return status(22, "not found"),
+            (MAX_OFFSET, _) => queue.end(at_replica),
+            (OFFSET_AT_TIME, _) => self.search(queue, at_replica, request),
+            _ => queue.first,
+        };
+        Response { header: Box::new(header([("offset", offset)])), ..status(0, "") }
+    }
+
+    fn names_zero(&self, queue: &Queue, request: &Command) -> bool {
+        let is_named = queue.is_young() || (queue.records.is_empty() && !self.names_zero_only_if_young);
+        is_named && text(request, "setZeroIfNotFound") != "false"
+    }
+
+    /// The first message from a time on, or with the upper boundary the last one until then.
+    fn search(&self, queue: &Queue, at_replica: bool, request: &Command) -> usize {
+        let is_upper = text(request, "boundaryType").eq_ignore_ascii_case("upper");
+        let time = number(request, "timestamp").saturating_add(is_upper.into());
+        let stored = &queue.records[queue.first..queue.end(at_replica)];
+        let earlier = stored.partition_point(|index| self.log[*index].stored_ms < time);
+        queue.first + earlier.saturating_sub(is_upper.into())
+    }
+
+    fn commit(&mut self, name: &MessageQueue, at_replica: bool, offset: usize) -> Response {
+        let queue = self.queues.get_mut(name).expect("the queue exists");
+        let is_finished = |at: &usize| queue.records.get(*at).is_some_and(|it| self.log[*it].is_finished);
+        if !self.allows_skips
+            && let Some(at) = (queue.first..offset).find(|at| !is_finished(at))
+        {
+            self.violations.push(format!("offset {offset} of {name} passes the unfinished message {at}"));
+        }
+        if at_replica {
+            queue.replica_committed = Some(offset);
+            return status(0, "");
+        }
+        queue.committed = Some(queue.reset.unwrap_or(offset));
+        status(0, if queue.reset.is_some() { "Offset has been previously reset" } else { "" })
+    }
+
+    fn pull(&mut self, name: &MessageQueue, at_replica: bool, request: &Command) -> Response {
+        let (responses, queue) = (self.responses, self.queue(name));
+        let (offset, first, end) = (size(request, "queueOffset"), queue.first, queue.end(at_replica));
+        let reset = queue.reset.take_if(|_| !at_replica && text(request, "consumerGroup") != TOOLS_GROUP);
+        queue.committed = reset.or(queue.committed);
+        let (code, remark, next) = match reset {
+            Some(reset) => (21, "OFFSET_RESET", reset),
+            None if offset < first => (21, "OFFSET_TOO_SMALL", first),
+            None if offset > end => (21, "OFFSET_OVERFLOW_BADLY", end),
+            None if offset == end => (19, "OFFSET_OVERFLOW_ONE", end),
+            None => (0, "FOUND", end.min(responses.end(offset, size(request, "maxMsgNums")))),
+        };
+        let mut body = Vec::new();
+        if code == 0 {
+            if !is_check(request) {
+                queue.pulled = next;
+            }
+            for offset in (offset..next).filter(|offset| responses.passes(*offset)) {
+                body.extend(self.encode(name, offset, String::new()));
+            }
+        }
+        let (code, remark) =
+            if code == 0 && body.is_empty() { (20, "NO_MATCHED_MESSAGE") } else { (code, remark) };
+        let fields = [
+            ("suggestWhichBrokerId", 0),
+            ("nextBeginOffset", next),
+            ("minOffset", first),
+            ("maxOffset", end),
+            (if self.has_static_topics { "offsetDelta" } else { "topicSysFlag" }, 0),
+        ];
+        Response { header: Box::new(header(fields)), body: body.into(), ..status(code, remark) }
+    }
+
+    /// The record at `offset`, with its own properties after `properties`.
+    fn encode(&self, queue: &MessageQueue, offset: usize, mut properties: String) -> Vec<u8> {
+        let index = self.queues[queue].records[offset];
+        let Record { message, key, body, sys_flag, origin, retries, stored_ms, .. } = &self.log[index];
+        properties +=
+            &format!("RECORD\u{1}{index}\u{2}__SHARDINGKEY\u{1}{key}\u{2}UNIQ_KEY\u{1}{message:X}\u{2}");
+        if origin != queue.topic() {
+            properties += &format!("RETRY_TOPIC\u{1}{origin}\u{2}");
+        }
+        let place = Place {
+            topic: queue.topic(),
+            queue: queue.id().cast_signed(),
+            queue_offset: offset as i64,
+            log_offset: index as i64,
+            retries: *retries,
+        };
+        let mut record = record_at(place, *sys_flag, body, &properties);
+        record[STORE_TIME].copy_from_slice(&stored_ms.to_be_bytes());
+        record
+    }
+
+    fn register(&mut self, caller: &Caller, request: &Command) {
+        let body: Value = serde_json::from_slice(request.body()).expect("JSON");
+        let mut groups = body["consumerDataSet"].as_array().into_iter().flatten().map(|it| &it["groupName"]);
+        let Some(group) = groups.find(|name| *name != NEIGHBOUR).and_then(Value::as_str) else { return };
+        if self.broker(&caller.server.broker).lacks_group {
+            return;
+        }
+        self.create_retry_topic(group, &caller.server.broker);
+        let member =
+            Registered { id: string(&body["clientID"]), group: group.into(), caller: caller.clone() };
+        if self.members.insert(caller.connection, member).is_none() {
+            self.notify_at(&caller.server);
+        }
+        let ids = self.ids_at(&caller.server);
+        if BTreeSet::from_iter(&ids).len() < ids.len() {
+            self.violations.push(format!("an id is listed twice: {ids:?}"));
+        }
+    }
+
+    pub(crate) fn unregister(&mut self, connection: usize) {
+        if let Some(member) = self.members.remove(&connection) {
+            self.notify_at(&member.caller.server);
+        }
+    }
+
+    pub(crate) fn notify(&self, broker: &str) {
+        self.notify_at(&self.master(broker));
+    }
+
+    fn notify_at(&self, server: &Server) {
+        for member in self.members_at(server).filter(|_| !self.loses_notices) {
+            let header = &header([("consumerGroup", &member.group)]);
+            member.caller.client.notify(&Request { code: Code(MEMBERS_CHANGED), header, body: Bytes::new() });
+        }
+    }
+
+    fn change_locks(&mut self, request: &Command) -> Response {
+        let body: Value = serde_json::from_slice(request.body()).expect("JSON");
+        let (group, id, mut locked) = (string(&body["consumerGroup"]), string(&body["clientId"]), Vec::new());
+        for name in body["mqSet"].as_array().expect("queues") {
+            let number = name["queueId"].as_u64().expect("a number") as u32;
+            let queue = MessageQueue::new(string(&name["topic"]), string(&name["brokerName"]), number);
+            if self.lock_holder(&group, &queue).is_some_and(|holder| holder != id) {
+                continue;
+            }
+            if request.code().0 == LOCK {
+                self.locks.insert((group.clone(), queue), (id.clone(), Instant::now()));
+                locked.push(name);
+            } else {
+                self.locks.remove(&(group.clone(), queue));
+            }
+        }
+        with_body(json!({"lockOKMQSet": locked}))
+    }
+}
+
+fn queue_of(broker: &str, request: &Command) -> MessageQueue {
+    MessageQueue::new(text(request, "topic"), broker, size(request, "queueId") as u32)
+}
+
+pub(crate) fn text(request: &Command, field: &str) -> String {
+    request.field(field).unwrap_or_default().into_owned()
+}
+
+fn size(request: &Command, field: &str) -> usize {
+    usize::try_from(number(request, field)).expect("not negative")
+}
+
+fn string(value: &Value) -> String {
+    value.as_str().expect("a string").to_owned()
+}
+
+pub(crate) fn status(code: i32, remark: &'static str) -> Response {
+    let remark = (!remark.is_empty()).then_some(remark.into());
+    Response { code: Code(code), remark, header: Box::new(()), body: Bytes::new() }
+}
+
+pub(crate) fn with_body(body: impl ToString) -> Response {
+    Response { body: body.to_string().into(), ..status(0, "") }
+}
+
+fn header<const N: usize>(fields: [(&'static str, impl ToString); N]) -> TextFields<N> {
+    TextFields(fields.map(|(name, value)| (name, value.to_string())))
+}
+
+struct TextFields<const N: usize>([(&'static str, String); N]);
+
+impl<const N: usize> Header for TextFields<N> {
+    fn write(&self, fields: &mut Fields<'_>) {
+        self.0.iter().for_each(|(name, value)| fields.str(name, value));
+    }
+}

@@ -1,0 +1,181 @@
+//! Unordered POP: the committed offset passes a message at its delivery, and one that is not acked in time is copied to a retry topic.
+
+use std::time::Duration;
+
+use rocketmq_client::MessageQueue;
+use rocketmq_transport::{Command, Response};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::{Brokers, Record, header, queue_of, size, status, string, text};
+use crate::pull::scripted::number;
+
+/// A delivery that is not acked.
+#[derive(Debug)]
+pub(super) struct Lease {
+    handle: Handle,
+    record: usize,
+    until: Instant,
+    retry_queue: MessageQueue,
+    /// Whether the next delivery has a higher attempt.
+    is_counted: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Handle {
+    queue: MessageQueue,
+    offset: usize,
+    pop_time: i64,
+}
+
+impl Brokers {
+    /// The number of deliveries that are neither acked nor returned.
+    pub(crate) fn lent(&self) -> usize {
+        self.leases.iter().filter(|lease| lease.is_counted).count()
+    }
+
+    /// Until when a POP is held at most, if there is no message for it.
+    pub(crate) fn hold_pop(&mut self, broker: &str, pop: &Command, deadline: Instant) -> Option<Instant> {
+        self.revive(broker);
+        let is_empty = self.popped_queues(broker, pop).iter().all(|name| {
+            let queue = &self.queues[name];
+            queue.reset.is_none() && queue.committed == Some(queue.records.len())
+        });
+        let leases = self.leases.iter().filter(|lease| lease.handle.queue.broker() == broker);
+        let until = leases.map(|lease| lease.until).fold(deadline, Instant::min);
+        (is_empty && Instant::now() < deadline).then_some(until)
+    }
+
+    pub(super) fn pop(&mut self, broker: &str, request: &Command) -> Response {
+        self.revive(broker);
+        let names = self.popped_queues(broker, request);
+        if names.is_empty() {
+            return status(17, "the topic does not exist");
+        }
+        let (pop_time, invisible_ms) = (self.now_ms(broker), number(request, "invisibleTime"));
+        let (mut room, mut rest, mut body) = (size(request, "maxMsgNums"), 0, Vec::new());
+        for name in names {
+            let is_retry = name.topic() != text(request, "topic");
+            let start = self.pop_offset(&name, is_retry || number(request, "initMode") == 0);
+            let queue = self.queue(&name);
+            let next = queue.records.len().min(start + room);
+            queue.committed = Some(next);
+            (room, rest) = (room - (next - start), rest + queue.records.len() - next);
+            for offset in start..next {
+                let place = format!("{} {broker} {} {offset}", u8::from(is_retry), name.id());
+                let handle = format!("POP_CK\u{1}{start} {pop_time} {invisible_ms} 1 {place}\u{2}");
+                body.extend(self.encode(&name, offset, handle));
+                self.lease(Handle { queue: name.clone(), offset, pop_time }, request);
+            }
+        }
+        if body.is_empty() {
+            return status(210, "no new message");
+        }
+        Response { body: body.into(), ..leased(pop_time, invisible_ms, rest) }
+    }
+
+    /// The queues of the topic and of its retry topic, in a random order.
+    fn popped_queues(&self, broker: &str, pop: &Command) -> Vec<MessageQueue> {
+        let (topic, retry) = (text(pop, "topic"), retry_queue_of(broker, pop));
+        let is_read =
+            |name: &&MessageQueue| **name == retry || (name.topic(), name.broker()) == (&topic, broker);
+        let mut names = Vec::from_iter(self.queues.keys().filter(is_read).cloned());
+        fastrand::shuffle(&mut names);
+        names
+    }
+
+    /// Applies a reset, and corrects an offset that the queue does not have. The latest position of a broker is its last message.
+    fn pop_offset(&mut self, name: &MessageQueue, from_first: bool) -> usize {
+        let queue = self.queue(name);
+        let end = queue.records.len();
+        let initial = if from_first || queue.is_young() { 0 } else { end.saturating_sub(1) };
+        queue.reset.take().or(queue.committed).unwrap_or(initial).clamp(queue.first, end)
+    }
+
+    fn lease(&mut self, handle: Handle, request: &Command) {
+        let Some(&record) = self.queues[&handle.queue].records.get(handle.offset) else { return };
+        self.leases.push(Lease {
+            record,
+            until: Instant::now() + Duration::from_millis(number(request, "invisibleTime").cast_unsigned()),
+            retry_queue: retry_queue_of(handle.queue.broker(), request),
+            is_counted: text(request, "suspend") != "true",
+            handle,
+        });
+    }
+
+    fn revive(&mut self, broker: &str) {
+        let has_ended = |it: &mut Lease| it.handle.queue.broker() == broker && it.until <= Instant::now();
+        for lease in Vec::from_iter(self.leases.extract_if(.., has_ended)) {
+            let record = self.log[lease.record].clone();
+            if !record.is_lost {
+                let retries = record.retries + i32::from(lease.is_counted);
+                self.store(Record { queue: lease.retry_queue, retries, ..record });
+            }
+        }
+    }
+
+    pub(super) fn ack(&mut self, broker: &str, request: &Command) {
+        self.end_lease(&handle_of(broker, request));
+    }
+
+    /// Ends only one. In paused time, an extension and a POP after a reset can make the same handle.
+    fn end_lease(&mut self, handle: &Handle) {
+        if let Some(index) = self.leases.iter().position(|lease| lease.handle == *handle) {
+            self.leases.remove(index);
+        }
+    }
+
+    pub(super) fn ack_batch(&mut self, broker: &str, request: &Command) {
+        let body: Value = serde_json::from_slice(request.body()).expect("JSON");
+        for acks in body["acks"].as_array().expect("acks") {
+            let [id, start, pop_time] = ["q", "so", "pt"].map(|name| acks[name].as_i64().expect("a number"));
+            let queue = match string(&acks["t"]) {
+                topic if acks["r"] == "0" => MessageQueue::new(topic, broker, id as u32),
+                topic => retry_queue(&string(&acks["c"]), &topic, broker),
+            };
+            for bit in set_bits(&string(&acks["b"])) {
+                self.end_lease(&Handle { queue: queue.clone(), offset: start as usize + bit, pop_time });
+            }
+        }
+    }
+
+    /// Makes a new lease, also if the old one has ended.
+    pub(super) fn change_invisible_time(&mut self, broker: &str, request: &Command) -> Response {
+        self.ack(broker, request);
+        let pop_time = self.now_ms(broker);
+        self.lease(Handle { pop_time, ..handle_of(broker, request) }, request);
+        self.changed.notify_waiters();
+        leased(pop_time, number(request, "invisibleTime"), 0)
+    }
+}
+
+fn leased(pop_time: i64, invisible_ms: i64, rest: usize) -> Response {
+    let fields =
+        [("popTime", pop_time), ("invisibleTime", invisible_ms), ("reviveQid", 1), ("restNum", rest as i64)];
+    Response { header: Box::new(header(fields)), ..status(0, "") }
+}
+
+fn handle_of(broker: &str, request: &Command) -> Handle {
+    let pop_time = text(request, "extraInfo").split(' ').nth(1).and_then(|time| time.parse().ok());
+    let (queue, offset) = (queue_of(broker, request), size(request, "offset"));
+    Handle { queue, offset, pop_time: pop_time.expect("a receipt handle") }
+}
+
+fn retry_queue_of(broker: &str, request: &Command) -> MessageQueue {
+    retry_queue(&text(request, "consumerGroup"), &text(request, "topic"), broker)
+}
+
+/// A retry topic is its own retry topic.
+fn retry_queue(group: &str, topic: &str, broker: &str) -> MessageQueue {
+    let prefix = format!("%RETRY%{group}_");
+    MessageQueue::new(format!("{prefix}{}", topic.trim_start_matches(&prefix)), broker, 0)
+}
+
+/// The numbers in a bit set in Base64, where number `n` is bit `n % 8` of byte `n / 8`.
+fn set_bits(base64: &str) -> impl Iterator<Item = usize> {
+    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let digits = base64.chars().filter_map(|digit| DIGITS.find(digit));
+    let bits = digits.flat_map(|digit| (0..6).rev().map(move |bit| digit >> bit & 1 == 1));
+    // Base64 has the highest bit of each byte first.
+    bits.enumerate().filter(|(_, is_set)| *is_set).map(|(at, _)| at ^ 7)
+}

@@ -1,0 +1,129 @@
+//! What brokers do with a failed message: a send-back, or a copy that is sent to the group's retry topic or dead letters.
+//!
+//! A copy can be pulled at once, whatever its delay.
+
+use std::collections::HashMap;
+
+use rocketmq_client::MessageQueue;
+use rocketmq_transport::{Command, Response};
+use serde_json::json;
+
+use super::{Brokers, Record, header, size, status, text, with_body};
+use crate::pull::scripted::number;
+
+/// How a broker responds to send-backs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SendBacks {
+    Accepted,
+    /// Its store refuses them.
+    Refused,
+    /// `brokerPermission=4`: it refuses them, and routes show its queues as not writable. It still stores what is sent to it.
+    ReadOnly,
+}
+
+impl Brokers {
+    pub(super) fn group_settings(&self, broker: &str, request: &Command) -> Response {
+        let queues = self.broker(broker).retry_queues;
+        with_body(json!({"groupName": text(request, "group"), "retryQueueNums": queues}))
+    }
+
+    /// A retry topic that exists keeps its size.
+    pub(super) fn create_retry_topic(&mut self, group: &str, broker: &str) {
+        let first = retry_queue(group, broker);
+        if !self.queues.contains_key(&first) {
+            for id in 0..self.broker(broker).retry_queues {
+                self.queues.entry(MessageQueue::new(first.topic(), broker, id)).or_default();
+            }
+        }
+    }
+
+    pub(super) fn send_back(&mut self, broker: &str, request: &Command) -> Response {
+        let (index, group, settings) = (size(request, "offset"), text(request, "group"), self.broker(broker));
+        let record = self.log[index].clone();
+        if record.queue.broker() != broker {
+            self.violations.push(format!("a message of {} is sent back to {broker}", record.queue));
+            return status(0, "");
+        }
+        match settings.send_backs {
+            SendBacks::ReadOnly => return status(16, "the broker takes no messages"),
+            _ if settings.retry_queues == 0 => return status(0, ""),
+            SendBacks::Refused => return status(1, "MESSAGE_ILLEGAL"),
+            SendBacks::Accepted if !self.is_stored(index) => return status(1, "no message at this offset"),
+            SendBacks::Accepted => {}
+        }
+        self.create_retry_topic(&group, broker);
+        self.log[index].is_finished = true;
+        let id = fastrand::u32(..settings.retry_queues);
+        let queue = MessageQueue::new(format!("{RETRY}{group}"), broker, id);
+        let copy = Record { queue, retries: record.retries + 1, is_finished: false, ..record };
+        let max_retries = text(request, "maxReconsumeTimes").parse().unwrap_or(16);
+        if number(request, "delayLevel") < 0 || copy.retries > max_retries {
+            self.dead_letters.push(Record { queue: dead_letter_queue(&group, broker), ..copy });
+        } else if self.queues.contains_key(&copy.queue) {
+            self.store(copy);
+        }
+        // Otherwise the copy is in a queue that the topic does not have, and nobody can read it.
+        status(0, "")
+    }
+
+    /// Whether a record has neither expired nor been lost.
+    fn is_stored(&self, index: usize) -> bool {
+        let queue = &self.queues[&self.log[index].queue];
+        queue.records[queue.first..].contains(&index)
+    }
+
+    /// An ordinary send, which creates a missing topic. The property `RECORD` tells the original.
+    pub(super) fn send_copy(&mut self, broker: &str, request: &Command) -> Response {
+        let (topic, properties) = (text(request, "b"), text(request, "i"));
+        let properties: HashMap<_, _> =
+            properties.split('\u{2}').filter_map(|pair| pair.split_once('\u{1}')).collect();
+        let original = properties.get("RECORD").and_then(|index| index.parse::<usize>().ok());
+        let (Some(original), Some(group)) = (original, topic.strip_prefix(RETRY).or(topic.strip_prefix(DLQ)))
+        else {
+            self.violations.push(format!("a send to {topic} is no copy of a failed message: {properties:?}"));
+            return status(1, "unexpected");
+        };
+        let queue = MessageQueue::new(&*topic, broker, number(request, "e").max(0) as u32);
+        if queue.id() > 0 && !self.queues.contains_key(&queue) {
+            return status(29, "request queueId[] is illegal");
+        }
+        self.log[original].is_finished = true;
+        let copy = Record {
+            queue: queue.clone(),
+            body: request.body_bytes(),
+            sys_flag: number(request, "f") as i32,
+            origin: properties.get("RETRY_TOPIC").copied().unwrap_or(&topic).to_owned(),
+            retries: text(request, "j").parse().unwrap_or(0),
+            is_finished: false,
+            ..self.log[original].clone()
+        };
+        let is_exhausted = copy.retries > text(request, "l").parse().unwrap_or(16);
+        let offset = self.queues.get(&queue).map_or(0, |queue| queue.records.len());
+        if topic.starts_with(DLQ) || is_exhausted || self.has_lock(group, broker) {
+            self.dead_letters.push(Record { queue: dead_letter_queue(group, broker), ..copy });
+        } else {
+            self.store(copy);
+        }
+        let id = format!("0A00000100002A9F{:016X}", self.log.len());
+        let fields =
+            [("msgId", id), ("queueId", queue.id().to_string()), ("queueOffset", offset.to_string())];
+        Response { header: Box::new(header(fields)), ..status(0, "") }
+    }
+
+    fn has_lock(&self, group: &str, broker: &str) -> bool {
+        self.locks
+            .keys()
+            .any(|(_, queue)| queue.broker() == broker && self.lock_holder(group, queue).is_some())
+    }
+}
+
+pub(crate) fn retry_queue(group: &str, broker: &str) -> MessageQueue {
+    MessageQueue::new(format!("{RETRY}{group}"), broker, 0)
+}
+
+fn dead_letter_queue(group: &str, broker: &str) -> MessageQueue {
+    MessageQueue::new(format!("{DLQ}{group}"), broker, 0)
+}
+
+const RETRY: &str = "%RETRY%";
+const DLQ: &str = "%DLQ%";

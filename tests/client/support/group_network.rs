@@ -1,0 +1,435 @@
+//! A network in memory in which each member of a group has its own path to the brokers, with its own faults.
+
+use std::{
+    collections::HashMap,
+    future::pending,
+    io,
+    net::SocketAddr,
+    num::NonZeroUsize,
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use rocketmq_client::{
+    Client, ClientBuilder, ConsumerReport, GroupConsumer, GroupConsumerBuilder, GroupDelivery, HandlerError,
+    MessageFilter, MessageQueue, ReceivedMessage,
+};
+use rocketmq_transport::{
+    ClientHandle, Command, Connecting, Connector, DialOptions, Handler, Peer, Response, ServerConfig, Stream,
+    WriteReport, serve, test_support::LogSink,
+};
+use tokio::{
+    sync::Notify,
+    task::JoinHandle,
+    time::{Instant, sleep, timeout, timeout_at},
+};
+
+use crate::{
+    pull::scripted::{SECOND, is_check, number, queue},
+    support::{
+        group_brokers::{Brokers, Caller, Server, status, text, with_body},
+        network::{MS, POP, PULL, ROUTE, lock, seed_once},
+    },
+};
+
+pub(crate) const GROUP: &str = "billing";
+/// Stands for the codes of all requests to brokers.
+pub(crate) const ANY: i32 = -1;
+
+/// A name server at `ns:1`, and brokers at `<name>:1`. Replicas begin at `<name>:2`.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cluster {
+    brokers: Arc<Mutex<Brokers>>,
+    connections: Arc<AtomicUsize>,
+}
+
+/// The machine of a client.
+#[derive(Clone, Debug)]
+pub(crate) struct Host {
+    cluster: Cluster,
+    path: Arc<Mutex<Path>>,
+    cut: Arc<Notify>,
+}
+
+/// The path from a host to the cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Path {
+    pub(crate) refuses_connections: bool,
+    /// The name server repeats the routes that it has told this host.
+    pub(crate) has_stale_routes: bool,
+    /// Each request and each response takes a random time up to this number of milliseconds.
+    pub(crate) max_latency: u64,
+    /// Each of them takes this time in addition.
+    pub(crate) latency: Duration,
+    /// How long brokers take to notice the end of a connection.
+    pub(crate) linger: Duration,
+    /// The only broker to which the faults apply. Default: all.
+    pub(crate) faulty_broker: Option<&'static str>,
+    pub(crate) seen: Vec<Command>,
+    /// The numbers of the pulls and POPs of `orders` in flight, by their queue id, and the highest of them so far.
+    in_flight: (HashMap<i64, usize>, usize),
+    faults: HashMap<i32, Fault>,
+    routes: HashMap<String, Option<String>>,
+}
+
+/// What happens to a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fault {
+    Refuse(i32, &'static str),
+    RefuseOnce(i32),
+    Lose,
+    /// The next one is processed, and its response is lost.
+    LoseOneResponse,
+    /// It is processed after this time.
+    Delay(Duration),
+    /// It is processed at once, and its response takes this time.
+    DelayResponse(Duration),
+}
+
+/// Which messages may be processed at the same time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    Concurrent,
+    ByQueue,
+    ByKey,
+}
+
+impl Order {
+    pub(crate) const ALL: [Self; 3] = [Self::Concurrent, Self::ByQueue, Self::ByKey];
+
+    pub(crate) fn of(self, builder: GroupConsumerBuilder) -> GroupConsumerBuilder {
+        match self {
+            Self::Concurrent => builder,
+            Self::ByQueue => builder.ordered(),
+            Self::ByKey => builder.ordered_by_key(),
+        }
+    }
+}
+
+impl Cluster {
+    /// A cluster in which `orders` has `queues` queues at broker a, each with `messages` messages.
+    pub(crate) fn with(queues: u32, messages: usize) -> Self {
+        let cluster = Self::default();
+        (0..queues).for_each(|id| cluster.fill(&queue(id), messages));
+        cluster
+    }
+
+    /// Creates `queue` if it is missing, and adds messages with different keys.
+    pub(crate) fn fill(&self, queue: &MessageQueue, messages: usize) {
+        let mut brokers = self.brokers();
+        brokers.queues.entry(queue.clone()).or_default();
+        for _ in 0..messages {
+            let key = brokers.log.len();
+            brokers.send(queue, key);
+        }
+    }
+
+    pub(crate) fn brokers(&self) -> MutexGuard<'_, Brokers> {
+        lock(&self.brokers)
+    }
+
+    pub(crate) fn host(&self) -> Host {
+        Host { cluster: self.clone(), path: Arc::default(), cut: Arc::default() }
+    }
+
+    /// Waits until `server` has stopped.
+    async fn stopped(&self, server: &Server) {
+        let went_down = self.brokers().went_down.clone();
+        while !self.brokers().is_down(server) {
+            went_down.notified().await;
+        }
+    }
+
+    /// Waits until a pull is due, and runs it. A server that stops forgets it.
+    async fn hold_pull(self, caller: Caller, pull: Command, arrived: Arc<Notify>) -> Option<Response> {
+        let poll_time = Duration::from_millis(number(&pull, "suspendTimeoutMillis").cast_unsigned());
+        // The message may have arrived before this task began.
+        if self.brokers().hold(&caller.server, &pull).is_some() {
+            tokio::select! {
+                biased;
+                () = self.stopped(&caller.server) => return None,
+                _ = timeout(poll_time, arrived.notified()) => {}
+            }
+        }
+        Some(self.brokers().respond(&caller, &pull))
+    }
+
+    /// Waits until a POP is due.
+    async fn hold_pop(&self, broker: &str, pop: &Command) {
+        let deadline = Instant::now() + Duration::from_millis(number(pop, "pollTime").cast_unsigned());
+        let changed = self.brokers().changed.clone();
+        loop {
+            let Some(until) = self.brokers().hold_pop(broker, pop, deadline) else { return };
+            let _ = timeout_at(until, changed.notified()).await;
+        }
+    }
+
+    /// A host with a round trip of 10 ms.
+    pub(crate) fn distant_host(&self) -> Host {
+        let host = self.host();
+        host.path().latency = 5 * MS;
+        host
+    }
+
+    /// The settings of a member on a new host.
+    pub(crate) fn member(&self) -> GroupConsumerBuilder {
+        self.host().member()
+    }
+
+    /// The offset at which the group would continue in a queue of `orders` at broker a.
+    pub(crate) fn committed(&self, id: u32) -> usize {
+        self.brokers().queue(&queue(id)).committed.unwrap_or(0)
+    }
+}
+
+impl Host {
+    pub(crate) fn client(&self) -> ClientBuilder {
+        seed_once();
+        Client::builder().namesrv("ns:1").connector(Arc::new(self.clone()))
+    }
+
+    /// The settings of a member with a client of its own.
+    pub(crate) fn member(&self) -> GroupConsumerBuilder {
+        member(&self.client().build().expect("valid settings"))
+    }
+
+    pub(crate) fn path(&self) -> MutexGuard<'_, Path> {
+        lock(&self.path)
+    }
+
+    /// Applies `fault` to the requests with `code`.
+    pub(crate) fn fail(&self, code: i32, fault: Fault) {
+        self.path().faults.insert(code, fault);
+    }
+
+    /// Ends the faults of requests.
+    pub(crate) fn heal(&self) {
+        self.path().faults.clear();
+    }
+
+    /// Ends all connections.
+    pub(crate) fn cut(&self) {
+        self.cut.notify_waiters();
+    }
+
+    /// Ends all connections for good, which is all that brokers see of a crash.
+    pub(crate) fn crash(&self) {
+        self.path().refuses_connections = true;
+        self.cut();
+    }
+
+    /// The number of pulls of a queue that are in flight.
+    pub(crate) fn pulls_in_flight(&self, id: u32) -> usize {
+        self.path().in_flight.0.get(&id.into()).copied().unwrap_or(0)
+    }
+
+    /// The most pulls of a queue, or POPs, that were in flight together since the last call.
+    pub(crate) fn take_depth(&self) -> usize {
+        std::mem::take(&mut self.path().in_flight.1)
+    }
+
+    /// The requests with `code`, in order.
+    pub(crate) fn seen(&self, code: i32) -> Vec<Command> {
+        self.path().seen.iter().filter(|it| it.code().0 == code).cloned().collect()
+    }
+
+    async fn serve(self, server: Server, stream: Stream) {
+        let id = self.cluster.connections.fetch_add(1, Ordering::Relaxed);
+        let connection =
+            Connection { host: self.clone(), id, server: server.clone(), caller: OnceLock::new() };
+        let mut config = ServerConfig::default();
+        config.max_drain = Duration::ZERO;
+        tokio::select! {
+            biased;
+            () = self.cut.notified() => {}
+            () = self.cluster.stopped(&server) => {}
+            _ = serve(stream, SocketAddr::from(([127, 0, 0, 1], 1)), Arc::new(connection), config) => {}
+        }
+        let linger = self.path().linger;
+        wait(linger).await;
+        self.cluster.brokers().unregister(id);
+    }
+
+    fn route(&self, topic: String) -> Response {
+        let mut path = self.path();
+        if !(path.has_stale_routes && path.routes.contains_key(&topic)) {
+            path.routes.insert(topic.clone(), self.cluster.brokers().route(&topic));
+        }
+        path.routes[&topic].as_ref().map_or_else(|| status(17, "No topic route info"), with_body)
+    }
+
+    fn count_in_flight(&self, queue: Option<i64>, change: isize) {
+        let (counts, most) = &mut self.path().in_flight;
+        if let Some(count) = queue.map(|queue| counts.entry(queue).or_default()) {
+            *count = count.saturating_add_signed(change);
+            *most = (*most).max(*count);
+        }
+    }
+
+    fn latency(&self) -> Duration {
+        let path = self.path();
+        path.latency + Duration::from_millis(fastrand::u64(..=path.max_latency))
+    }
+}
+
+impl Connector for Host {
+    fn connect<'a>(&'a self, peer: &'a Peer, _: DialOptions) -> Connecting<'a> {
+        Box::pin(async move {
+            let (broker, port) = peer.as_str().split_once(':').expect("a port");
+            let server = Server { broker: broker.to_owned(), port: port.parse().expect("a number") };
+            if self.path().refuses_connections || self.cluster.brokers().is_down(&server) {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
+            let (near, far) = tokio::io::duplex(64 << 10);
+            tokio::spawn(self.clone().serve(server, Stream::new(far, WriteReport::Exact)));
+            Ok(Stream::new(near, WriteReport::Exact))
+        })
+    }
+}
+
+/// The server's side of a connection.
+struct Connection {
+    host: Host,
+    id: usize,
+    server: Server,
+    caller: OnceLock<Caller>,
+}
+
+impl Connection {
+    /// Records `request`, and returns its fault.
+    fn admit(&self, request: &Command) -> Option<Fault> {
+        let (mut path, code) = (self.host.path(), request.code().0);
+        path.seen.push(request.clone());
+        if path.faulty_broker.is_some_and(|broker| broker != self.server.broker) {
+            return None;
+        }
+        let code = if code == ROUTE || path.faults.contains_key(&code) { code } else { ANY };
+        match *path.faults.get(&code)? {
+            Fault::RefuseOnce(_) | Fault::LoseOneResponse => path.faults.remove(&code),
+            fault => Some(fault),
+        }
+    }
+
+    async fn respond(&self, request: Command) -> Option<Response> {
+        let (cluster, caller) = (&self.host.cluster, self.caller.get().expect("it has connected"));
+        match request.code().0 {
+            ROUTE => return Some(self.host.route(text(&request, "topic"))),
+            PULL => {
+                let hold = cluster.brokers().hold(&self.server, &request);
+                if let Some(arrived) = hold {
+                    // In a task, because a held pull also runs if its connection has ended.
+                    let held = cluster.clone().hold_pull(caller.clone(), request, arrived);
+                    return tokio::spawn(held).await.ok()?;
+                }
+            }
+            POP => cluster.hold_pop(&self.server.broker, &request).await,
+            _ => {}
+        }
+        Some(cluster.brokers().respond(caller, &request))
+    }
+}
+
+impl Handler for Connection {
+    async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
+        let (before, after) = match self.admit(&request) {
+            Some(Fault::Refuse(code, remark)) => return Some(status(code, remark)),
+            Some(Fault::RefuseOnce(code)) => return Some(status(code, "")),
+            Some(Fault::Lose) => pending().await,
+            Some(Fault::LoseOneResponse) => return self.respond(request).await.and(None),
+            Some(Fault::Delay(delay)) => (delay, Duration::ZERO),
+            Some(Fault::DelayResponse(delay)) => (Duration::ZERO, delay),
+            None => (self.host.latency(), self.host.latency()),
+        };
+        let has_messages = request.code().0 == POP || (request.code().0 == PULL && !is_check(&request));
+        let queue =
+            (has_messages && text(&request, "topic") == "orders").then(|| number(&request, "queueId"));
+        self.host.count_in_flight(queue, 1);
+        wait(before).await;
+        let response = self.respond(request).await;
+        wait(after).await;
+        self.host.count_in_flight(queue, -1);
+        response
+    }
+
+    fn connected(&self, _: SocketAddr, client: ClientHandle) {
+        self.caller.get_or_init(|| Caller { connection: self.id, server: self.server.clone(), client });
+    }
+}
+
+async fn wait(time: Duration) {
+    if !time.is_zero() {
+        sleep(time).await;
+    }
+}
+
+/// The settings of a member that subscribes to `orders`.
+pub(crate) fn member(client: &Client) -> GroupConsumerBuilder {
+    client.group_consumer(GROUP).subscribe("orders", MessageFilter::All)
+}
+
+pub(crate) async fn started(builder: GroupConsumerBuilder) -> GroupConsumer {
+    let consumer = builder.build().expect("valid settings");
+    timeout(60 * SECOND, consumer.start()).await.expect("a start in time").expect("a start");
+    consumer
+}
+
+/// Processes four messages at a time in a new task.
+pub(crate) fn run<F: Future<Output = Result<(), HandlerError>> + Send + 'static>(
+    consumer: &GroupConsumer,
+    handler: impl Fn(ReceivedMessage) -> F + Send + 'static,
+) -> JoinHandle<ConsumerReport> {
+    let (consumer, concurrency) = (consumer.clone(), NonZeroUsize::new(4).expect("not zero"));
+    tokio::spawn(async move { consumer.run(concurrency, handler).await.expect("no broker refuses") })
+}
+
+pub(crate) async fn receive(consumer: &GroupConsumer) -> GroupDelivery {
+    timeout(120 * SECOND, consumer.receive()).await.expect("a message in time").expect("a message")
+}
+
+/// Receives until nothing has arrived for three seconds, and settles nothing.
+pub(crate) async fn receive_all(consumer: &GroupConsumer) -> Vec<GroupDelivery> {
+    let mut deliveries = Vec::new();
+    while let Ok(delivery) = timeout(3 * SECOND, consumer.receive()).await {
+        deliveries.push(delivery.expect("a message"));
+    }
+    deliveries
+}
+
+/// Receives and acks until nothing has arrived for three seconds. Returns the indexes of the records.
+pub(crate) async fn ack_all(consumer: &GroupConsumer) -> Vec<usize> {
+    let mut records = Vec::new();
+    while let Ok(delivery) = timeout(3 * SECOND, consumer.receive()).await {
+        let delivery = delivery.expect("a message");
+        records.push(record_of(&delivery));
+        delivery.ack();
+    }
+    records
+}
+
+/// The index of a message in [`Brokers::log`].
+pub(crate) fn record_of(message: &ReceivedMessage) -> usize {
+    message.property("RECORD").and_then(|index| index.parse().ok()).expect("a message of the model")
+}
+
+/// The ids of the queues of `orders` that `consumer` has.
+pub(crate) fn owned(consumer: &GroupConsumer) -> Vec<u32> {
+    consumer.assignment().iter().filter(|queue| queue.topic() == "orders").map(MessageQueue::id).collect()
+}
+
+/// Whether `condition` comes true within `limit`.
+pub(crate) async fn within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    let reached = async {
+        while !condition() {
+            sleep((limit / 200).max(MS)).await;
+        }
+    };
+    timeout(limit, reached).await.is_ok()
+}
+
+/// Whether a warning or an error has `text` in its message or its fields.
+pub(crate) fn logged(log: &LogSink, text: &str) -> bool {
+    log.lines().iter().any(|line| line.level <= tracing::Level::WARN && format!("{line:?}").contains(text))
+}
