@@ -6,14 +6,11 @@
 
 use std::{
     collections::BTreeMap,
-    ops::Range,
     sync::{Arc, OnceLock},
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use rocketmq_transport::{Peer, RequestDeadline};
 use tokio::{
     sync::OnceCell,
     time::{Instant, sleep},
@@ -22,24 +19,19 @@ use tokio::{
 use super::{
     monitor::{Monitor, RouteHistory},
     offset_store::OffsetStore,
-    position::{QueuePosition, log_move, single},
+    position::{QueuePosition, single},
 };
 use crate::{
-    cluster::retry::call_options,
-    core::ClientCore,
     message::queue::MessageQueue,
     offsets::OffsetError,
-    protocol::{
-        admin::runtime_info::GetRuntimeInfo, offsets::committed_offset::Uncommitted, operation,
-        status::is_rejection,
-    },
+    protocol::{offsets::committed_offset::Uncommitted, status::is_rejection},
     runtime::sync::Mutex,
 };
 
 /// The start of a group in one topic, as one consumer finds it.
 #[derive(Debug)]
 pub(crate) struct GroupStart {
-    store: Arc<OffsetStore>,
+    pub(super) store: Arc<OffsetStore>,
     monitor: Monitor,
     rule: StartRule,
     began: OnceLock<Instant>,
@@ -119,9 +111,12 @@ impl GroupStart {
         Ok(Start { offset, is_stored: stored.is_some(), is_provisional })
     }
 
-    /// Stores the right offsets for `queues` of the broker at `peer`, for a consumer that leaves the reading of offsets to that broker. A queue
-    /// that has none afterwards begins at its first message.
-    pub(crate) async fn prepare(&self, peer: &Peer, queues: Vec<MessageQueue>) -> Result<(), OffsetError> {
+    /// Stores the right offsets for `queues` of one broker, for a consumer that leaves the reading of offsets to that broker. A queue
+    /// that has none afterwards begins at its first message. Returns the offsets above zero that the group already had.
+    pub(crate) async fn prepare(
+        &self,
+        queues: Vec<MessageQueue>,
+    ) -> Result<Vec<(MessageQueue, i64)>, OffsetError> {
         let (store, mut used) = (&self.store, Vec::new());
         for (queue, stored) in queues.iter().zip(store.read(Uncommitted::NotFound, queues.clone()).await) {
             match stored? {
@@ -138,19 +133,7 @@ impl GroupStart {
                 None => {}
             }
         }
-        let ends = store.offsets_for(used.len()).latest(used.iter().map(|(queue, _)| queue.clone())).await;
-        for ((queue, offset), (_, end)) in used.into_iter().zip(ends) {
-            let end = end?;
-            // The broker would skip to the end.
-            if offset > end {
-                let first = QueuePosition::Earliest.find(&store.offsets, &queue).await?;
-                let position = after_loss(&store.client, peer, offset, first..end).await;
-                let next_offset = position.find(&store.offsets, &queue).await?.min(end);
-                single(store.commit(vec![(queue.clone(), next_offset)]).await)?;
-                log_move(&queue, Some(offset), next_offset, "truncated");
-            }
-        }
-        Ok(())
+        Ok(used)
     }
 
     /// All messages of a topic that the consumer has waited for were sent after its start.
@@ -379,29 +362,6 @@ impl StartTime {
         };
         ends.into_iter().map(|(_, end)| end).collect()
     }
-}
-
-/// Where a group continues whose `offset` is past the end of a queue with the offsets `stored`, if it is not known which messages it has had.
-///
-/// A queue that lacks much is a new one. One that lacks little has lost its end in a crash or an election, and its broker at `peer` was
-/// started before any message has taken their place.
-pub(crate) async fn after_loss(
-    client: &ClientCore,
-    peer: &Peer,
-    offset: i64,
-    stored: Range<i64>,
-) -> QueuePosition {
-    let first = QueuePosition::Offset(stored.start);
-    if offset.abs_diff(stored.end) > stored.end.abs_diff(stored.start) / 5 {
-        return first;
-    }
-    let options = call_options(RequestDeadline::after(MAX_DELAY));
-    let info = operation::call(&client.transport, peer, &GetRuntimeInfo, Bytes::new(), options).await;
-    let boot_ms =
-        info.ok().and_then(Result::ok).and_then(|info| info.table.get("bootTimestamp")?.parse().ok());
-    boot_ms
-        .and_then(|boot_ms| UNIX_EPOCH.checked_add(Duration::from_millis(boot_ms)))
-        .map_or(first, QueuePosition::Time)
 }
 
 /// The time limit of one read. A broker that is first asked later has failed to respond before.

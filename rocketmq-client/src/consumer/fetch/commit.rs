@@ -12,9 +12,8 @@ use tokio::time::Instant;
 use super::{
     buffer::{Epoch, Phase, QueueState},
     fetcher::{Fetcher, Queue},
+    loss,
     request::PullTarget,
-    settings::Kind,
-    truncation,
 };
 use crate::{
     consumer::{
@@ -102,8 +101,7 @@ fn brokers(fetcher: &Fetcher) -> BTreeSet<Arc<str>> {
 
 /// Returns false if a commit has failed. The caller holds the commit lock of `broker`.
 async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
-    let scope =
-        if scope == Scope::All && fetcher.settings.kind == Kind::Broadcast { Scope::Changed } else { scope };
+    let scope = if scope == Scope::All && fetcher.store.file.is_some() { Scope::Changed } else { scope };
     let commit = Commit::begin(fetcher, |queue| queue.name.broker() == broker, scope);
     let written = fetcher.store.write(commit.offsets()).await;
     let is_complete = !written.contains(&Written::Failed) && !commit.is_postponed;
@@ -203,7 +201,7 @@ fn may_overwrite(queue: &QueueState, scope: Scope) -> bool {
 async fn check(mut queues: Vec<Queue>) {
     let Some(fetcher) = queues.first().map(|queue| Arc::clone(&queue.fetcher)) else { return };
     let store: &OffsetStore = &fetcher.store;
-    queues.retain(|queue| fetcher.settings.kind != Kind::Broadcast && !store.lacks_master(&queue.name));
+    queues.retain(|queue| store.file.is_none() && !store.lacks_master(&queue.name));
     let epochs = Vec::from_iter(queues.iter().map(|queue| queue.read(QueueState::seek_epoch)));
     let began = Instant::now();
     let stored = store.read_briefly(queues.iter().map(|queue| queue.name.clone()).collect()).await;
@@ -219,12 +217,12 @@ async fn compare(queue: &Queue, epoch: Epoch, stored: Option<i64>, read_at: Inst
     if queue.read(|state| is_foreign(state) && state.phase() == Phase::Active) == Some(true) {
         ask_for_reset(queue).await;
         // A replica that lacks messages has an earlier offset. The next pull goes back, once the buffered messages are delivered.
-        if truncation::has_lost_last(queue).await {
+        if loss::has_lost_last(queue).await {
             queue.update(QueueState::interrupt);
             return;
         }
     }
-    let may_be_shared = queue.fetcher.settings.kind == Kind::Pull;
+    let may_be_shared = queue.fetcher.settings.shares_queues();
     let follow = |state: &mut QueueState| {
         let (is_watched, was_provisional) =
             (state.stored.is_watched(), std::mem::take(&mut state.stored.is_provisional));

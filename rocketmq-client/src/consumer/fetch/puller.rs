@@ -12,10 +12,10 @@ use super::{
     fetcher::Queue,
     filter_check::{self, FilterState},
     forecast::{Asked, Forecast},
+    loss::{self, Contact, after_loss},
     pipeline::{InOrder, Pipeline},
     read::read,
     request::PullTarget,
-    truncation::{self, Contact},
 };
 use crate::{
     consumer::{
@@ -23,7 +23,7 @@ use crate::{
         long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, report_failure},
         monitor::{MAX_ABSENCE, SourceMonitor},
         position::{InvalidOffset, QueuePosition, log_move},
-        start::{StartTime, after_loss},
+        start::StartTime,
         window::{Credit, Expected, ResponseHistory},
     },
     error::operation::OperationError,
@@ -40,7 +40,7 @@ pub(crate) fn run(queue: Queue) -> impl Future<Output = ()> + Send {
     let monitor = queue.topic().monitor.source(queue.name.shared_broker());
     Box::pin(async move {
         let work = async {
-            tokio::join!(Puller::new(&queue, monitor).run(), end_delays(&queue), truncation::watch(&queue))
+            tokio::join!(Puller::new(&queue, monitor).run(), end_delays(&queue), loss::watch(&queue))
         };
         tokio::select! {
             biased;
@@ -361,7 +361,7 @@ impl<'a> Puller<'a> {
         // Also at a replica, which may have been elected since the route was read.
         if !self.contact.is_unbroken(&target.peer, target.epoch)
             && let Some(last) = self.queue.read(|state| state.last_message).flatten()
-            && let Some(response) = Box::pin(truncation::detect(target, last)).await?
+            && let Some(response) = Box::pin(loss::detect(target, last)).await?
         {
             return Ok((PullStatus::OffsetInvalid, response));
         }

@@ -83,6 +83,11 @@ impl FetchSettings {
         matches!(self.order, Order::ShardingKey | Order::Key(_))
     }
 
+    /// Whether other consumers of the group may read the same queues at the same time, and commit there.
+    pub(super) fn shares_queues(&self) -> bool {
+        self.kind == Kind::Pull
+    }
+
     /// Whether no message may begin without the lock of its queue.
     pub(crate) fn needs_locks(&self) -> bool {
         self.is_ordered() && self.kind == Kind::Member

@@ -24,6 +24,7 @@ use crate::{
     compatibility::Feature,
     consumer::{
         error::ReceiveError,
+        fetch::loss,
         filter::MessageFilter,
         long_poll::{POLL_PAUSES, millis},
         monitor::{Monitor, SourceMonitor},
@@ -130,7 +131,11 @@ impl BrokerStarts {
         // A proxy will refuse the consumer, and its group should not be left with offsets.
         queues.retain(|queue| queue.broker() == &**broker && !routes.is_proxy(peer));
         let Some(queue) = queues.first().cloned() else { return Ok(StartPosition::Earliest) };
-        let error = match self.group.prepare(peer, queues).await {
+        let prepare = async {
+            let used = self.group.prepare(queues).await?;
+            loss::commit_within_queues(&self.group.store, peer, used).await
+        };
+        let error = match prepare.await {
             Ok(()) => return Ok(StartPosition::Earliest),
             Err(OffsetError::Operation(error)) => error,
             Err(error) => return Err(ReceiveError::Position { queue, error }),

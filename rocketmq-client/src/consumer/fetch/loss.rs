@@ -3,9 +3,13 @@
 //! After a failover, a crash, or in a topic that was created again, new messages get the offsets of lost ones. A consumer that went on at its
 //! offset would skip them.
 
-use std::time::Duration;
+use std::{
+    ops::Range,
+    time::{Duration, UNIX_EPOCH},
+};
 
-use rocketmq_transport::Peer;
+use bytes::Bytes;
+use rocketmq_transport::{Peer, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -14,9 +18,21 @@ use super::{
     request::PullTarget,
 };
 use crate::{
-    consumer::filter::MessageFilter,
+    cluster::retry::call_options,
+    consumer::{
+        filter::MessageFilter,
+        offset_store::OffsetStore,
+        position::{QueuePosition, log_move, single},
+    },
+    core::ClientCore,
     error::operation::OperationError,
-    protocol::consume::pull::{PullResponse, PullStatus},
+    message::queue::MessageQueue,
+    offsets::OffsetError,
+    protocol::{
+        admin::runtime_info::GetRuntimeInfo,
+        consume::pull::{PullResponse, PullStatus},
+        operation,
+    },
 };
 
 /// The last response of a server, if no request has failed since.
@@ -114,6 +130,51 @@ async fn find_last(queue: &Queue, epoch: Epoch, offset: i64) -> Option<()> {
     })
 }
 
+/// Moves the `used` offsets of a group at `peer` back if they are past the ends of their queues.
+pub(crate) async fn commit_within_queues(
+    store: &OffsetStore,
+    peer: &Peer,
+    used: Vec<(MessageQueue, i64)>,
+) -> Result<(), OffsetError> {
+    let ends = store.offsets_for(used.len()).latest(used.iter().map(|(queue, _)| queue.clone())).await;
+    for ((queue, offset), (_, end)) in used.into_iter().zip(ends) {
+        let end = end?;
+        // The broker would skip to the end.
+        if offset > end {
+            let first = QueuePosition::Earliest.find(&store.offsets, &queue).await?;
+            let position = after_loss(&store.client, peer, offset, first..end).await;
+            let next_offset = position.find(&store.offsets, &queue).await?.min(end);
+            single(store.commit(vec![(queue.clone(), next_offset)]).await)?;
+            log_move(&queue, Some(offset), next_offset, "truncated");
+        }
+    }
+    Ok(())
+}
+
+/// Where a group continues whose `offset` is past the end of a queue with the offsets `stored`, if it is not known which messages it has had.
+///
+/// A queue that lacks much is a new one. One that lacks little has lost its end in a crash or an election, and its broker at `peer` was
+/// started before any message has taken their place.
+pub(crate) async fn after_loss(
+    client: &ClientCore,
+    peer: &Peer,
+    offset: i64,
+    stored: Range<i64>,
+) -> QueuePosition {
+    let first = QueuePosition::Offset(stored.start);
+    if offset.abs_diff(stored.end) > stored.end.abs_diff(stored.start) / 5 {
+        return first;
+    }
+    let options = call_options(RequestDeadline::after(TIMEOUT));
+    let info = operation::call(&client.transport, peer, &GetRuntimeInfo, Bytes::new(), options).await;
+    let boot_ms =
+        info.ok().and_then(Result::ok).and_then(|info| info.table.get("bootTimestamp")?.parse().ok());
+    boot_ms
+        .and_then(|boot_ms| UNIX_EPOCH.checked_add(Duration::from_millis(boot_ms)))
+        .map_or(first, QueuePosition::Time)
+}
+
+const TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// Shorter than the restart of a broker.
 const MAX_GAP: Duration = Duration::from_secs(5);
