@@ -116,9 +116,7 @@ async fn a_commit_that_was_not_written_is_an_error_and_says_so() {
     let broker = broker().await;
     let producer = shop(&broker).timeout(Duration::from_secs(2)).build().unwrap();
     let transaction = begin(&producer, "late").await;
-    broker.close().await;
-    // After this the producer knows that the connection has ended.
-    producer.send(Message::new("orders", "next")).await.unwrap_err();
+    stop(&broker, &producer).await;
     let error = transaction.commit().await.unwrap_err();
     assert_eq!(error.certainty(), Certainty::NotSent, "{error}");
     assert!(error.elapsed() > Duration::from_millis(500), "it has dialled again: {error}");
