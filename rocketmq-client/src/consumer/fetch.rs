@@ -13,6 +13,7 @@ mod pipeline;
 pub(super) mod puller;
 mod read;
 mod request;
+pub(super) mod resets;
 pub(super) mod settings;
 pub(super) mod source;
 mod statistics;

@@ -5,7 +5,7 @@ mod replicas;
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_transport::{Code, Excerpt, Peer};
+use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
 
 pub(super) use self::file::OffsetFile;
 use self::replicas::{ReplicaCopies, create_group};
@@ -34,15 +34,16 @@ pub(super) enum Written {
     Stored,
     /// The broker has a reset for the queue that no pull has been told of.
     Ignored,
-    Failed,
+    /// With the certainty of whether the broker has it all the same.
+    Failed(Certainty),
 }
 
 impl Written {
-    pub(super) const fn of(result: Result<&(), &OffsetError>) -> Self {
+    pub(super) fn of(result: Result<&(), &OffsetError>) -> Self {
         match result {
             Ok(()) => Self::Stored,
             Err(OffsetError::Operation(OperationError::Answer { code: Code::SUCCESS, .. })) => Self::Ignored,
-            Err(_) => Self::Failed,
+            Err(error) => Self::Failed(error.certainty()),
         }
     }
 }
@@ -136,7 +137,7 @@ impl OffsetStore {
                 }
             }),
         };
-        vec![if written.is_ok() { Written::Stored } else { Written::Failed }; count]
+        vec![if written.is_ok() { Written::Stored } else { Written::Failed(Certainty::Unknown) }; count]
     }
 
     /// Commits `offsets` at the masters, and copies those that are confirmed to the replicas in the background. Failures are logged.
@@ -194,6 +195,11 @@ impl OffsetStore {
             self.replicas
                 .add(offsets.into_iter().map(|(queue, offset, server)| (queue, offset, Some(server))));
         }
+    }
+
+    /// Whether a replica of `queue` was sent its own end `offset`, in place of a commit that it has lacked the messages for.
+    pub(super) fn has_copied(&self, queue: &MessageQueue, offset: i64) -> bool {
+        self.replicas.is_lowered(queue, offset)
     }
 
     /// Waits until the replicas have been asked to store their copies.

@@ -29,9 +29,9 @@ pub enum QueuePosition {
 pub enum InvalidOffset {
     /// It continues at the first message that it may not have received. Default.
     ///
-    /// Past the end of the queue, that is the first one stored after the last message that it has pulled. If it has pulled none, and the offset
-    /// is past the end by at most a fifth of the queue's length, it is the first one stored since the broker was started. In all other cases,
-    /// and if the broker does not tell when that was, it is the first message that is still stored.
+    /// Past the end of the queue, that is the first one stored after the last message that it has pulled. If it has pulled none, it is the
+    /// first one stored since the broker's last start or election. A queue that lacks more than a fifth of its length counts as new, and is
+    /// read from its first message.
     #[default]
     Earliest,
     /// It continues with new messages.

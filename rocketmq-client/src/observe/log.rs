@@ -29,8 +29,8 @@ pub(crate) struct FailureLogger(Arc<LoggerState>);
 struct LoggerState {
     throttle: LogThrottle<Key, Box<dyn FailedOperation>>,
     repeated: LoggedBrokers,
-    /// The features and brokers that were warned of.
-    lacking: Mutex<BTreeSet<(&'static str, Box<str>)>>,
+    /// The warnings that are written only once, each with its broker.
+    warned: Mutex<BTreeSet<(Box<str>, Box<str>)>>,
     transport: Transport,
     addresses: AddressTranslation,
     tasks: BackgroundTasks,
@@ -71,7 +71,7 @@ impl FailureLogger {
         Self(Arc::new(LoggerState {
             throttle,
             repeated,
-            lacking: Mutex::default(),
+            warned: Mutex::default(),
             transport,
             addresses,
             tasks,
@@ -111,7 +111,12 @@ impl FailureLogger {
 
     /// Whether to warn that `broker` lacks `feature`. That is so once in the life of the client.
     pub(crate) fn is_first(&self, feature: &Feature, broker: &str) -> bool {
-        self.0.lacking.lock().insert((feature.name, broker.into()))
+        self.is_first_of(feature.name, broker)
+    }
+
+    /// Whether to write the warning named `warning` about `broker`. That is so once in the life of the client.
+    pub(crate) fn is_first_of(&self, warning: &str, broker: &str) -> bool {
+        self.0.warned.lock().insert((warning.into(), broker.into()))
     }
 
     /// Writes the shared lines now.

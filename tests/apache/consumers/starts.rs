@@ -159,7 +159,7 @@ fn passed(log: &LogSink, case: &Case) -> u64 {
 }
 
 /// Commits `offset` for the first queue at one broker alone, as Java's consumers do.
-fn commit_at(cluster: &Cluster, broker: usize, case: &Case, offset: i64) {
+pub(super) fn commit_at(cluster: &Cluster, broker: usize, case: &Case, offset: i64) {
     let (name, offset) = (&*case.name, offset.to_string());
     cluster.create_group(name).expect("running brokers");
     let fields = [("consumerGroup", name), ("topic", name), ("queueId", "0"), ("commitOffset", &offset)];

@@ -140,11 +140,15 @@ async fn a_suggested_replica_is_read_until_it_fails() {
         offset if offset < 4 || is_check(request) => suggesting(pull(request, 0, 1_000), 1),
         4 => Reply::Cut,
         // It lacks the last messages.
-        5 => pull(request, 0, 1),
+        6 => pull(request, 0, 1),
         _ => answer(1, "went wrong"),
     });
     let consumer = builder(&network.client()).max_buffered(1).build().unwrap();
     for offset in 0..12 {
+        // After each failure, the suggestions of the master are ignored for 30 s.
+        if (4..7).contains(&offset) {
+            sleep(31 * SECOND).await;
+        }
         let began = Instant::now();
         let message = receive(&consumer).await;
         assert_eq!(message.queue_offset(), offset);
@@ -156,7 +160,7 @@ async fn a_suggested_replica_is_read_until_it_fails() {
             server.seen(PULL).iter().filter(|it| !is_check(it)).map(|it| number(it, "queueOffset")),
         )
     };
-    assert_eq!(pulled(&replica)[..6], [1, 2, 3, 4, 5, 6]);
+    assert_eq!(pulled(&replica)[..6], [1, 2, 3, 4, 6, 8]);
     assert_eq!(pulled(&master)[..4], [0, 4, 5, 6]);
     consumer.shutdown(SECOND).await;
     assert_eq!((offsets(&master, COMMIT, "commitOffset").pop(), replica.count(ACK)), (Some(12), 0));

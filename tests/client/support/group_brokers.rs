@@ -42,10 +42,10 @@ pub(crate) const NEIGHBOUR: &str = "audit";
 pub(crate) const SEND_BACK: i32 = 36;
 pub(crate) const LOCK: i32 = 41;
 pub(crate) const UNLOCK: i32 = 42;
-const RUNTIME_INFO: i32 = 28;
-const OFFSET_AT_TIME: i32 = 29;
-const MAX_OFFSET: i32 = 30;
-const MIN_OFFSET: i32 = 31;
+pub(crate) const RUNTIME_INFO: i32 = 28;
+pub(crate) const OFFSET_AT_TIME: i32 = 29;
+pub(crate) const MAX_OFFSET: i32 = 30;
+pub(crate) const MIN_OFFSET: i32 = 31;
 const MEMBERS_CHANGED: i32 = 40;
 const RESET: i32 = 220;
 
@@ -53,6 +53,8 @@ const RESET: i32 = 220;
 const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
 /// Where a record has its store time.
 const STORE_TIME: Range<usize> = 56..64;
+/// Where it has the port of the server that has stored it.
+const STORE_PORT: Range<usize> = 68..72;
 
 /// How long a broker keeps a lock that is not renewed.
 pub(crate) const LOCK_LIFE: Duration = Duration::from_secs(60);
@@ -80,6 +82,14 @@ pub(crate) struct Brokers {
     pub(crate) responses: PullResponses,
     /// Whether the responses to pulls have an `offsetDelta`, as those of a static topic do.
     pub(crate) has_static_topics: bool,
+    /// Whether masters suggest their replica to each pull, as they do for old messages with `slaveReadEnable`.
+    pub(crate) suggests_replicas: bool,
+    /// Whether a replica names its own first offset to a pull before it, as it does with `offsetCheckInSlave`.
+    pub(crate) replicas_correct_offsets: bool,
+    /// Whether pulls that only look at a message are refused, as the flow control of cold data can.
+    pub(crate) refuses_checks: bool,
+    /// The number of messages in all responses to pulls.
+    pub(crate) served: usize,
     /// Wakes the held POPs, because a message or a lease is new.
     pub(crate) changed: Arc<Notify>,
     /// Wakes all connections, because a server has stopped.
@@ -140,6 +150,8 @@ pub(crate) struct Record {
     pub(crate) is_finished: bool,
     /// By the clock of its broker, in milliseconds since the Unix epoch.
     pub(crate) stored_ms: i64,
+    /// The port of the master that has stored it.
+    stored_by: u16,
     /// The replica lacked it at an election.
     is_lost: bool,
 }
@@ -158,6 +170,8 @@ pub(crate) struct Queue {
     /// Its first message is no longer in memory.
     pub(crate) is_on_disk: bool,
     pub(crate) replica_committed: Option<usize>,
+    /// The first offset at a replica that was added later.
+    pub(crate) replica_first: Option<usize>,
     /// The end of the queue at the replica, if replication has stalled.
     pub(crate) replica_end: Option<usize>,
     arrived: Arc<Notify>,
@@ -167,6 +181,10 @@ impl Queue {
     /// Whether it has its first message, in memory.
     pub(crate) fn is_young(&self) -> bool {
         self.first == 0 && !self.records.is_empty() && !self.is_on_disk
+    }
+
+    fn first(&self, at_replica: bool) -> usize {
+        self.replica_first.filter(|_| at_replica).unwrap_or(self.first)
     }
 
     fn end(&self, at_replica: bool) -> usize {
@@ -206,17 +224,19 @@ impl Brokers {
             retries: 0,
             is_finished: false,
             stored_ms: 0,
+            stored_by: 0,
             is_lost: false,
         })
     }
 
     fn store(&mut self, record: Record) -> &mut Record {
         let stored_ms = self.now_ms(record.queue.broker());
+        let stored_by = self.master(record.queue.broker()).port;
         let (index, queue) = (self.log.len(), self.queues.entry(record.queue.clone()).or_default());
         queue.records.push(index);
         queue.arrived.notify_waiters();
         self.changed.notify_waiters();
-        self.log.push(Record { stored_ms, is_lost: false, ..record });
+        self.log.push(Record { stored_ms, stored_by, is_lost: false, ..record });
         &mut self.log[index]
     }
 
@@ -275,6 +295,9 @@ impl Brokers {
             }
             POP | ACK | BATCH_ACK | CHANGE_TIME | SEND_BACK | SEND if self.is_replica(server) => {
                 return status(14, "a replica stores nothing");
+            }
+            PULL if self.refuses_checks && is_check(request) => {
+                return status(2, "This consumer group is reading cold data. It has been flow control");
             }
             HEARTBEAT => self.register(caller, request),
             UNREGISTER if text(request, "consumerGroup") == NEIGHBOUR => {}
@@ -351,12 +374,17 @@ impl Brokers {
     }
 
     fn pull(&mut self, name: &MessageQueue, at_replica: bool, request: &Command) -> Response {
-        let (responses, queue) = (self.responses, self.queue(name));
-        let (offset, first, end) = (size(request, "queueOffset"), queue.first, queue.end(at_replica));
+        let Self { responses, suggests_replicas, replicas_correct_offsets, .. } = *self;
+        let queue = self.queue(name);
+        let (offset, first, end) =
+            (size(request, "queueOffset"), queue.first(at_replica), queue.end(at_replica));
         let reset = queue.reset.take_if(|_| !at_replica && text(request, "consumerGroup") != TOOLS_GROUP);
         queue.committed = reset.or(queue.committed);
         let (code, remark, next) = match reset {
             Some(reset) => (21, "OFFSET_RESET", reset),
+            None if (queue.first..first).contains(&offset) => {
+                (20, "OFFSET_TOO_SMALL", if replicas_correct_offsets { first } else { offset })
+            }
             None if offset < first => (21, "OFFSET_TOO_SMALL", first),
             None if offset > end => (21, "OFFSET_OVERFLOW_BADLY", end),
             None if offset == end => (19, "OFFSET_OVERFLOW_ONE", end),
@@ -369,12 +397,13 @@ impl Brokers {
             }
             for offset in (offset..next).filter(|offset| responses.passes(*offset)) {
                 body.extend(self.encode(name, offset, String::new()));
+                self.served += 1;
             }
         }
         let (code, remark) =
             if code == 0 && body.is_empty() { (20, "NO_MATCHED_MESSAGE") } else { (code, remark) };
         let fields = [
-            ("suggestWhichBrokerId", 0),
+            ("suggestWhichBrokerId", usize::from(suggests_replicas && code == 0)),
             ("nextBeginOffset", next),
             ("minOffset", first),
             ("maxOffset", end),
@@ -386,7 +415,8 @@ impl Brokers {
     /// The record at `offset`, with its own properties after `properties`.
     fn encode(&self, queue: &MessageQueue, offset: usize, mut properties: String) -> Vec<u8> {
         let index = self.queues[queue].records[offset];
-        let Record { message, key, body, sys_flag, origin, retries, stored_ms, .. } = &self.log[index];
+        let Record { message, key, body, sys_flag, origin, retries, stored_ms, stored_by, .. } =
+            &self.log[index];
         properties +=
             &format!("RECORD\u{1}{index}\u{2}__SHARDINGKEY\u{1}{key}\u{2}UNIQ_KEY\u{1}{message:X}\u{2}");
         if origin != queue.topic() {
@@ -401,6 +431,7 @@ impl Brokers {
         };
         let mut record = record_at(place, *sys_flag, body, &properties);
         record[STORE_TIME].copy_from_slice(&stored_ms.to_be_bytes());
+        record[STORE_PORT].copy_from_slice(&u32::from(*stored_by).to_be_bytes());
         record
     }
 

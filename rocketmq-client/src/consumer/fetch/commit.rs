@@ -1,4 +1,7 @@
-//! Committing the offsets of a consumer, and noticing when the broker has other ones.
+//! Committing the offsets of a consumer.
+//!
+//! Each broker has a loop and a lock, so a queue never has two commits in flight. A commit must not replace the offset of a reset that the
+//! queue has not followed yet, so [`resets::check`] runs first wherever that is possible.
 
 use std::{
     collections::BTreeSet,
@@ -7,22 +10,16 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use rocketmq_transport::Certainty;
 use tokio::time::Instant;
 
 use super::{
-    buffer::{Epoch, Phase, QueueState},
+    buffer::{Phase, QueueState},
     fetcher::{Fetcher, Queue},
-    loss,
-    request::PullTarget,
+    resets::{self, CHECK_INTERVAL},
 };
 use crate::{
-    consumer::{
-        filter::MessageFilter,
-        offset_store::{OffsetStore, Written},
-        position::{QueuePosition, log_move},
-    },
-    message::queue::MessageQueue,
-    offsets::OffsetResults,
+    consumer::offset_store::Written, message::queue::MessageQueue, offsets::OffsetResults,
     runtime::time::until,
 };
 
@@ -56,9 +53,9 @@ pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
             next_check = now + CHECK_INTERVAL;
         }
         let needs_check = |queue: &QueueState| {
-            (is_check_due && may_miss_a_reset(queue, now)) || may_overwrite(queue, scope)
+            (is_check_due && resets::needs_regular_check(queue, now)) || may_overwrite(queue, scope)
         };
-        check(fetcher.queues(|queue| *queue.name.broker() == *broker && needs_check(queue))).await;
+        resets::check(fetcher.queues(|queue| *queue.name.broker() == *broker && needs_check(queue))).await;
         if !commit(&fetcher, &broker, scope).await && fetcher.settings.commits_by_itself() {
             next_commit = Some(Instant::now() + RETRY_PAUSE);
         }
@@ -72,7 +69,7 @@ pub(crate) async fn commit_changed(fetcher: &Arc<Fetcher>) -> OffsetResults<()> 
     for broker in &signals {
         locks.push(broker.commit_lock.lock().await);
     }
-    check(fetcher.queues(|queue| may_overwrite(queue, Scope::Changed))).await;
+    resets::check(fetcher.queues(|queue| may_overwrite(queue, Scope::Changed))).await;
     let commit = Commit::begin(fetcher, |_| true, Scope::Changed);
     let results = fetcher.store.commit(commit.offsets()).await;
     commit.end(results.iter().map(|(_, result)| Written::of(result)).collect()).await;
@@ -86,7 +83,8 @@ pub(crate) async fn commit_last(fetcher: &Arc<Fetcher>) {
         let signals = fetcher.broker(&broker);
         let mut has_repeated = signals.commit_lock.lock().await;
         let scope = if std::mem::replace(&mut *has_repeated, true) { Scope::Changed } else { Scope::All };
-        check(fetcher.queues(|queue| *queue.name.broker() == *broker && may_overwrite(queue, scope))).await;
+        resets::check(fetcher.queues(|queue| *queue.name.broker() == *broker && may_overwrite(queue, scope)))
+            .await;
         commit(fetcher, &broker, scope).await;
     };
     join_all(brokers(fetcher).into_iter().map(at_broker)).await;
@@ -104,7 +102,7 @@ async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
     let scope = if scope == Scope::All && fetcher.store.file.is_some() { Scope::Changed } else { scope };
     let commit = Commit::begin(fetcher, |queue| queue.name.broker() == broker, scope);
     let written = fetcher.store.write(commit.offsets()).await;
-    let is_complete = !written.contains(&Written::Failed) && !commit.is_postponed;
+    let is_complete = !written.iter().any(|it| matches!(it, Written::Failed(_))) && !commit.is_postponed;
     commit.end(written).await;
     is_complete
 }
@@ -120,7 +118,7 @@ fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
     is_due.then_some(offset)
 }
 
-/// A commit in flight. Its drop records that it is over, also if it is cancelled.
+/// A commit in flight. Its drop leaves the outcome unknown for each queue that has not recorded another one.
 struct Commit {
     offsets: Vec<(Queue, i64)>,
     /// Whether a queue is left out, because its master has not been asked for its offset yet.
@@ -131,12 +129,16 @@ impl Commit {
     fn begin(fetcher: &Arc<Fetcher>, filter: impl Fn(&QueueState) -> bool, scope: Scope) -> Self {
         let (mut offsets, mut copies, mut is_postponed) = (Vec::new(), Vec::new(), false);
         for queue in fetcher.queues(|queue| filter(queue) && due_offset(queue, scope).is_some()) {
+            // After an outage, a commit waits longer for its connection than the read does, and would get there first.
+            let is_regular = scope == Scope::All && !fetcher.store.lacks_master(&queue.name);
             let send = |state: &mut QueueState| {
+                let may_wait = is_regular && state.phase() == Phase::Active;
                 let offset = due_offset(state, scope)?;
                 copies
                     .extend(state.activity.server.clone().map(|server| (state.name.clone(), offset, server)));
-                is_postponed |= state.stored.is_provisional;
-                (!state.stored.is_provisional).then(|| {
+                let waits = state.stored.is_provisional || (may_wait && state.stored.is_unread);
+                is_postponed |= waits;
+                (!waits).then(|| {
                     state.stored.send(offset);
                     offset
                 })
@@ -156,119 +158,43 @@ impl Commit {
     async fn end(self, written: Vec<Written>) {
         let mut ignored = Vec::new();
         for ((queue, offset), written) in self.offsets.iter().zip(written) {
-            let is_active = queue.update(|state| {
+            queue.update(|state| match written {
+                Written::Stored => state.stored.confirm(*offset),
                 // A queue that is being given up leaves a reset to its next owner.
-                if written == Written::Stored
-                    || (written == Written::Ignored && state.phase() != Phase::Active)
-                {
-                    state.stored.confirm(*offset);
+                Written::Ignored if state.phase() != Phase::Active => state.stored.confirm(*offset),
+                Written::Ignored => {
+                    state.stored.reject();
+                    // Another pull may be told of the reset first.
+                    state.stored.watch(Instant::now());
+                    ignored.push(queue.clone());
                 }
-                state.phase() == Phase::Active
+                Written::Failed(certainty) => {
+                    if certainty != Certainty::Unknown {
+                        state.stored.reject();
+                    }
+                    state.stored.doubt();
+                }
             });
-            if written == Written::Ignored && is_active == Some(true) {
-                // Another pull may be told of the reset first.
-                queue.update(|state| state.stored.watch(Instant::now()));
-                ignored.push(queue.clone());
-            }
         }
         drop(self);
-        join_all(ignored.iter().map(ask_for_reset)).await;
+        join_all(ignored.iter().map(resets::ask)).await;
     }
 }
 
 impl Drop for Commit {
     fn drop(&mut self) {
         for (queue, _) in &self.offsets {
-            queue.update(|state| state.stored.is_committing = false);
+            queue.update(|state| state.stored.abandon());
             queue.signals.broker.progress.notify_one();
         }
     }
 }
 
-/// Whether no pull of `queue` may be told of a reset: it makes none, or one of an earlier owner may be told first.
-fn may_miss_a_reset(queue: &QueueState, now: Instant) -> bool {
-    let is_idle = queue.activity.idle_since.is_some_and(|since| now - since >= MIN_IDLE);
-    let is_uncertain = queue.stored.is_watched() || queue.stored.is_provisional;
-    queue.phase() == Phase::Active && queue.offset().is_some() && (is_idle || is_uncertain)
-}
-
 /// Whether the next commit could replace an offset that the consumer has to follow.
 fn may_overwrite(queue: &QueueState, scope: Scope) -> bool {
-    (queue.stored.is_watched() || queue.stored.is_provisional) && due_offset(queue, scope).is_some()
-}
-
-/// Reads the stored offsets of `queues`, which are at one consumer, and follows those that are not its own.
-async fn check(mut queues: Vec<Queue>) {
-    let Some(fetcher) = queues.first().map(|queue| Arc::clone(&queue.fetcher)) else { return };
-    let store: &OffsetStore = &fetcher.store;
-    queues.retain(|queue| store.file.is_none() && !store.lacks_master(&queue.name));
-    let epochs = Vec::from_iter(queues.iter().map(|queue| queue.read(QueueState::seek_epoch)));
-    let began = Instant::now();
-    let stored = store.read_briefly(queues.iter().map(|queue| queue.name.clone()).collect()).await;
-    let known =
-        queues.iter().zip(epochs).zip(stored).filter(|((queue, _), _)| !store.lacks_master(&queue.name));
-    join_all(known.filter_map(|((queue, epoch), stored)| Some(compare(queue, epoch?, stored.ok()?, began))))
-        .await;
-}
-
-/// Compares a queue with the offset that its master had `read_at` that time. A seek since `epoch` makes that outdated.
-async fn compare(queue: &Queue, epoch: Epoch, stored: Option<i64>, read_at: Instant) {
-    let is_foreign = |state: &QueueState| stored.is_some_and(|stored| !state.stored.is_own(stored));
-    if queue.read(|state| is_foreign(state) && state.phase() == Phase::Active) == Some(true) {
-        ask_for_reset(queue).await;
-        // A replica that lacks messages has an earlier offset. The next pull goes back, once the buffered messages are delivered.
-        if loss::has_lost_last(queue).await {
-            queue.update(QueueState::interrupt);
-            return;
-        }
-    }
-    let may_be_shared = queue.fetcher.settings.shares_queues();
-    let follow = |state: &mut QueueState| {
-        let (is_watched, was_provisional) =
-            (state.stored.is_watched(), std::mem::take(&mut state.stored.is_provisional));
-        state.stored.looked(read_at);
-        let (stored, offset) =
-            stored.zip(state.offset()).filter(|_| state.seek_epoch() == epoch && is_foreign(state))?;
-        if was_provisional {
-            state.stored.read(stored);
-            let is_ahead = stored > offset;
-            if is_ahead {
-                state.seek(QueuePosition::Offset(stored));
-            }
-            return is_ahead.then_some((offset, stored, "master"));
-        }
-        // A later offset may be that of another consumer of the queue, or a commit from before the last reset.
-        let is_safe = stored < offset || (!may_be_shared && state.last_reset.is_none());
-        if !is_watched || !is_safe || stored == offset {
-            return None;
-        }
-        state.reset(state.epoch(), stored, Instant::now());
-        state.stored.read(stored);
-        if may_be_shared {
-            // Two consumers must not set each other back again and again.
-            state.stored.end_watch();
-        }
-        Some((offset, stored, "reset"))
-    };
-    if let Some((offset, next_offset, cause)) = queue.update(follow).flatten() {
-        log_move(&queue.name, Some(offset), next_offset, cause);
-    }
-}
-
-/// Makes a pull that the broker does not hold. If it is told of a reset, the queue follows.
-async fn ask_for_reset(queue: &Queue) {
-    if let Some(offset) = queue.read(QueueState::next_offset).flatten()
-        && let Some(master) = PullTarget::master(queue)
-    {
-        // The pulls report a broker that fails.
-        drop(master.peek(offset, &MessageFilter::All).await);
-    }
+    resets::needs_check_before_commit(queue) && due_offset(queue, scope).is_some()
 }
 
 /// The delay of the commit of a start or a reset, so that it serves many queues.
 const EARLY_COMMIT: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often the stored offset of a queue is read if its pulls may miss a reset.
-const CHECK_INTERVAL: Duration = Duration::from_secs(3);
-/// After this time without a pull, a queue counts as making none.
-const MIN_IDLE: Duration = Duration::from_secs(1);

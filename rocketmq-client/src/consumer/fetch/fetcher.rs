@@ -10,21 +10,23 @@ use std::{
     time::Duration,
 };
 
+use rocketmq_transport::Peer;
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    buffer::{BrokerSignals, Buffer, Epoch, Move, Phase, QueueId, QueueSignals, QueueState},
+    buffer::{BrokerSignals, Buffer, Phase, QueueId, QueueSignals, QueueState},
     settings::{FetchSettings, Kind},
     statistics::TopicStatistics,
 };
 use crate::{
     consumer::{
+        filter::MessageFilter,
         handler::{context::HandlerContext, report::Counters},
         held::HeldMessages,
         monitor::Monitor,
         offset_store::{OffsetFile, OffsetStore},
-        position::{QueuePosition, log_move},
+        position::QueuePosition,
         retry::RetrySender,
         settings::ConsumerSettings,
         start::{GroupStart, StartRule},
@@ -33,7 +35,7 @@ use crate::{
     },
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
-    protocol::offsets::committed_offset::Uncommitted,
+    protocol::{consume::pull::PullRequest, offsets::committed_offset::Uncommitted},
     runtime::sync::Mutex,
 };
 
@@ -191,16 +193,6 @@ impl Fetcher {
         Arc::clone(brokers.entry(Arc::clone(name)).or_default())
     }
 
-    /// Follows a reset that a broker has left to the consumers. A queue that the consumer does not have yet begins there.
-    pub(crate) fn follow_reset(&self, name: MessageQueue, next_offset: i64) {
-        let offset = self.update(|buffer| {
-            let offset = buffer.find(&name).and_then(|id| buffer.get(id)?.offset());
-            buffer.move_queue(name.clone(), Move::Reset(next_offset), Instant::now());
-            offset
-        });
-        log_move(&name, offset, next_offset, "reset");
-    }
-
     pub(crate) fn set_paused(&self, queues: impl IntoIterator<Item = MessageQueue>, is_paused: bool) {
         queues.into_iter().for_each(|queue| self.update(|buffer| buffer.set_paused(queue, is_paused)));
     }
@@ -254,6 +246,24 @@ impl Queue {
         &self.fetcher.topics[self.id.topic]
     }
 
+    /// The address of its master, if the route has one.
+    pub(super) fn master(&self) -> Option<Peer> {
+        self.fetcher.client.routes.master(self.name.topic(), self.name.broker())
+    }
+
+    /// A pull for the first message from `offset` on that passes `filter`. The broker responds at once.
+    pub(super) fn pull_request<'a>(&'a self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {
+        let namespace = self.fetcher.client.routes.namespace();
+        let group = namespace.qualify(&self.fetcher.group);
+        let topic = namespace.qualify(&self.topic().name);
+        let (expression_type, subscription) = filter.expression();
+        PullRequest {
+            subscription,
+            expression_type: expression_type.into(),
+            ..PullRequest::new(group, topic, self.name.broker(), self.name.id().cast_signed(), offset)
+        }
+    }
+
     pub(crate) fn read<T>(&self, read: impl FnOnce(&QueueState) -> T) -> Option<T> {
         self.fetcher.window.read(|buffer| buffer.get(self.id).map(read))
     }
@@ -286,17 +296,6 @@ impl Window<Buffer> {
         let (output, signals) = self.update(|buffer| (change(buffer), buffer.take_signals()));
         signals.send();
         output
-    }
-
-    /// Follows a reset that a broker has told to a pull of the epoch `asked`.
-    pub(super) fn follow_reset(&self, id: QueueId, asked: Epoch, next_offset: i64) {
-        let reset = |queue: &mut QueueState| {
-            let offset = queue.offset();
-            queue.reset(asked, next_offset, Instant::now()).then(|| (queue.name.clone(), offset))
-        };
-        if let Some((name, offset)) = self.apply(|buffer| buffer.update(id, reset)).flatten() {
-            log_move(&name, offset, next_offset, "reset");
-        }
     }
 }
 

@@ -1,11 +1,25 @@
-//! Noticing that a queue has lost messages that were pulled.
+//! How a consumer notices that a queue has lost messages, and where it continues.
 //!
-//! After a failover, a crash, or in a topic that was created again, new messages get the offsets of lost ones. A consumer that went on at its
-//! offset would skip them.
+//! After a crash or an election, and in a topic that was created again, new messages get the offsets of lost ones. A consumer that went on at
+//! its offset would skip the new ones.
+//!
+//! | evidence | when the consumer looks | where the queue continues |
+//! |---|---|---|
+//! | The offset is before the start of the queue: messages have expired. | Each response tells. | at the first stored message |
+//! | The offset is past the end of the queue. | Each response tells. | at the first new message |
+//! | Another message has the offset of the last one that was pulled. | Before a pull that follows a failure, a change of the server, or a gap: [`LossWatch::before_pull`]. | at the first new message |
+//! | The queue has no message as old as one that was pulled. | Every few seconds after new messages, if the queue begins at 0: [`LossWatch::run`]. | at the first new message |
+//!
+//! The last row is for a topic that is created again and outgrows the offset during one pull. No request fails then.
+//!
+//! *The first new message* is the first one that was stored after the message that is gone. If the consumer has pulled none, as at its start,
+//! [`first_after_outage`] decides. Both searches use only pulls, so they need no further right.
 
 use std::{
+    net::SocketAddr,
     ops::Range,
-    time::{Duration, UNIX_EPOCH},
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
@@ -13,168 +27,413 @@ use rocketmq_transport::{Peer, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    buffer::{Epoch, QueueState, StoredMessage},
+    buffer::{Content, Epoch, QueueState, StoredMessage},
     fetcher::Queue,
     request::PullTarget,
 };
 use crate::{
-    cluster::retry::call_options,
+    cluster::{queue_offsets::QueueOffsets, retry::call_options},
     consumer::{
+        error::ReceiveError,
         filter::MessageFilter,
+        long_poll::MIN_PAUSE,
         offset_store::OffsetStore,
-        position::{QueuePosition, log_move, single},
+        position::{InvalidOffset, QueuePosition, log_move, single},
     },
     core::ClientCore,
     error::operation::OperationError,
-    message::queue::MessageQueue,
+    message::{
+        queue::MessageQueue,
+        received::{DecodeLimits, decode_packed},
+    },
     offsets::OffsetError,
     protocol::{
         admin::runtime_info::GetRuntimeInfo,
-        consume::pull::{PullResponse, PullStatus},
-        operation,
+        consume::pull::{PullRequest, PullResponse, PullStatus},
+        offsets::offset::SearchOffset,
+        operation::{self, Operation},
     },
+    runtime::sync::Mutex,
 };
 
-/// The last response of a server, if no request has failed since.
-#[derive(Debug, Default)]
-pub(super) struct Contact(Option<(Peer, Epoch, Instant)>);
+/// Watches one queue for lost messages. The task of the queue owns it, and shares it between the pulls and [`run`](Self::run).
+pub(super) struct LossWatch<'a> {
+    queue: &'a Queue,
+    known: Mutex<KnownMessages>,
+}
 
-impl Contact {
-    pub(super) fn new(server: &Peer, epoch: Epoch) -> Self {
-        Self(Some((server.clone(), epoch, Instant::now())))
+/// What the pulls have seen of the queue since its last seek.
+#[derive(Clone, Debug, Default)]
+struct KnownMessages {
+    seek: Option<Epoch>,
+    /// The last message that was pulled.
+    last: Option<StoredMessage>,
+    /// The message up to which no loss is possible. If the queue still has it, the queue has lost none up to `last` either.
+    checked: Option<StoredMessage>,
+    /// Whether the broker has refused the check before a pull. Only a read of `checked` makes up for that.
+    needs_read: bool,
+    /// The server and the time of the last response, if no request has failed since.
+    contact: Option<(Peer, Instant)>,
+}
+
+/// What the pulls report and ask.
+impl<'a> LossWatch<'a> {
+    pub(super) fn new(queue: &'a Queue) -> Self {
+        Self { queue, known: Mutex::default() }
     }
 
-    /// Whether the queue was watched without a gap, so that it need not be checked.
-    pub(super) fn is_unbroken(&self, server: &Peer, epoch: Epoch) -> bool {
-        self.0.as_ref().is_some_and(|(peer, of, at)| (peer, *of) == (server, epoch) && at.elapsed() < MAX_GAP)
+    /// Forgets the known messages if the queue has been moved. Called before the first pull of each epoch.
+    pub(super) fn begin_epoch(&self) {
+        let seek = self.queue.read(QueueState::seek_epoch);
+        let mut known = self.known.lock();
+        if known.seek != seek {
+            *known = KnownMessages { seek, ..KnownMessages::default() };
+        }
+    }
+
+    /// Records a response of `server`, with the first and the last of its messages.
+    pub(super) fn pulled(
+        &self,
+        server: &Peer,
+        response: &PullResponse,
+        bounds: Option<(StoredMessage, StoredMessage)>,
+    ) {
+        let mut known = self.known.lock();
+        known.contact = Some((server.clone(), Instant::now()));
+        if let Some((first, last)) = bounds {
+            let is_new_queue_possible = response.min_offset == 0 && known.last.is_some();
+            known.checked = if is_new_queue_possible || known.needs_read {
+                known.checked.or(Some(first))
+            } else {
+                Some(last)
+            };
+            known.last = Some(last);
+        }
+    }
+
+    /// Records that a request has failed, or that the broker has left the route.
+    pub(super) fn lose_contact(&self) {
+        self.known.lock().contact = None;
+    }
+
+    /// Whether a pull at `server` would continue the pulls before it without a gap, and so needs no check.
+    pub(super) fn has_contact(&self, server: &Peer) -> bool {
+        self.known.lock().contact.as_ref().is_some_and(|(last, at)| last == server && at.elapsed() < MAX_GAP)
+    }
+
+    /// Reads the last message again if the contact was broken. Returns the response if that message is gone.
+    ///
+    /// A replica is checked, too, because it may have been elected since the route was read.
+    pub(super) async fn before_pull(
+        &self,
+        target: &PullTarget<'_>,
+    ) -> Result<Option<PullResponse>, OperationError> {
+        let last = self.known.lock().last;
+        let Some(last) = last.filter(|_| !self.has_contact(&target.peer)) else { return Ok(None) };
+        match Box::pin(is_gone(target, last)).await {
+            Err(error @ OperationError::Answer { .. }) => {
+                // The flow control of cold data refuses old messages only. New ones must not wait for that.
+                self.known.lock().needs_read = true;
+                let Queue { fetcher, name, .. } = self.queue;
+                if fetcher.client.log.is_first_of("read again", name.broker()) {
+                    tracing::warn!(group = %fetcher.group, queue = %name, %error, "a message cannot be read again: lost messages are noticed once it can");
+                }
+                Ok(None)
+            }
+            checked => checked,
+        }
+    }
+
+    /// Moves the queue away from `offset`, which is not in the range of the master's `response`, or follows a message that is gone.
+    pub(super) async fn recover(
+        &self,
+        target: &PullTarget<'_>,
+        offset: i64,
+        response: PullResponse,
+    ) -> Result<(), OperationError> {
+        let (queue, epoch) = (self.queue, target.epoch);
+        let PullResponse { min_offset: earliest, max_offset: latest, .. } = response;
+        let is_in_queue = (earliest..=latest).contains(&offset);
+        self.lose_contact();
+        queue.update(|state| state.is_truncated |= offset >= earliest);
+        let last = self.known.lock().last;
+        let read = |offset| async move { Ok(read_message(target, offset).await?.0) };
+        let next_offset = match (queue.fetcher.settings.invalid_offset, last) {
+            (InvalidOffset::Fail, _) if !is_in_queue => {
+                let error =
+                    ReceiveError::InvalidOffset { queue: queue.name.clone(), offset, earliest, latest };
+                tracing::warn!(%error, "a consumer receives no more messages of a queue");
+                queue.update(|state| state.fail(epoch, Content::Failure(Box::new(error))));
+                return Ok(());
+            }
+            (InvalidOffset::Latest, _) if !is_in_queue => latest,
+            _ if offset < earliest => earliest,
+            (_, Some(last)) => first_new(earliest..latest, read, |it| it.stored_at > last.stored_at).await?,
+            (_, None) => {
+                let booted = boot_time(&queue.fetcher.client, &target.peer, &queue.name);
+                first_after_outage(offset, earliest..latest, booted, read).await?
+            }
+        };
+        if offset < earliest {
+            self.skip(epoch, offset, next_offset);
+        } else {
+            self.rewind(epoch, offset, next_offset).await;
+        }
+        Ok(())
+    }
+
+    /// Passes the messages from `offset` on, which the broker has deleted.
+    fn skip(&self, epoch: Epoch, offset: i64, next_offset: i64) {
+        if self.queue.update(|state| state.begin_at(epoch, next_offset)) == Some(true) {
+            self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
+            log_move(&self.queue.name, Some(offset), next_offset, "deleted");
+        }
+    }
+
+    /// Goes back from `offset` to `next_offset`, or to the first unfinished message if that comes earlier.
+    async fn rewind(&self, epoch: Epoch, offset: i64, next_offset: i64) {
+        // The buffer may have the only copies of its messages.
+        while self.queue.buffered() > 0 {
+            sleep(MIN_PAUSE).await;
+        }
+        let rewind = |state: &mut QueueState| {
+            let next_offset = state.offset().filter(|_| state.epoch() == epoch)?.min(next_offset);
+            state.seek(QueuePosition::Offset(next_offset));
+            Some(next_offset)
+        };
+        if let Some(next_offset) = self.queue.update(rewind).flatten() {
+            self.queue.fetcher.truncated.fetch_add(1, Relaxed);
+            log_move(&self.queue.name, Some(offset), next_offset, "truncated");
+        }
     }
 }
 
-/// Reads `known` again. Returns the response if the queue ends before it, or has another message in its place.
-pub(super) async fn detect(
+/// The checks beside the pulls.
+impl LossWatch<'_> {
+    /// Checks the messages that were pulled since the last round. After a failure, the next round asks again. Never ends.
+    pub(super) async fn run(&self) {
+        let (mut remembered, mut next_search) = (None, Instant::now());
+        sleep(FIRST_CHECK).await;
+        loop {
+            let known = self.known.lock().clone();
+            if known.last.is_none() && known.seek != remembered {
+                remembered = Box::pin(self.remember_previous(known.seek)).await.and(known.seek);
+            } else if known.checked != known.last || known.needs_read {
+                Box::pin(self.check(known, &mut next_search)).await;
+            }
+            sleep(MAX_GAP).await;
+        }
+    }
+
+    /// Reads the message before the pull in flight, for a queue that has pulled none since its `seek`. Returns `None` to be called again.
+    async fn remember_previous(&self, seek: Option<Epoch>) -> Option<()> {
+        let pull_in_flight =
+            |state: &QueueState| state.next_offset().filter(|_| state.activity.idle_since.is_none());
+        let offset = self.queue.read(pull_in_flight)?.filter(|offset| *offset > 0)? - 1;
+        let (found, _) = read_message(&PullTarget::master(self.queue)?, offset).await.ok()?;
+        let mut known = self.known.lock();
+        if known.seek == seek && known.last.is_none() {
+            known.last = found.map(|found| StoredMessage { offset, stored_at: found.stored_at });
+            known.checked = known.last;
+        }
+        Some(())
+    }
+
+    /// Finds out whether the queue still has the message that was checked `before`. If it does not, the next pull looks for that message.
+    async fn check(&self, before: KnownMessages, next_search: &mut Instant) -> Option<()> {
+        let (checked, master) = before.checked.zip(PullTarget::master(self.queue))?;
+        let may_search = !before.needs_read && Instant::now() >= *next_search;
+        let searched = if may_search { has_older_message(&master, checked).await } else { Ok(false) };
+        // The search may have used up the time of `master`.
+        let is_lost = !matches!(searched, Ok(true))
+            && is_gone(&PullTarget::master(self.queue)?, checked).await.ok()?.is_some();
+        let Queue { fetcher, name, .. } = self.queue;
+        if let Err(error) = searched {
+            *next_search = Instant::now() + SEARCH_PAUSE;
+            if fetcher.client.log.is_first_of("search by time", name.broker()) {
+                tracing::warn!(group = %fetcher.group, queue = %name, %error, "the broker does not search by time: messages of a new topic are read twice, to notice lost ones");
+            }
+        }
+        let mut known = self.known.lock();
+        if known.seek != before.seek {
+            return None;
+        }
+        known.needs_read &= !before.needs_read;
+        if is_lost {
+            (known.last, known.checked, known.contact) = (Some(checked), Some(checked), None);
+            drop(known);
+            self.queue.update(QueueState::interrupt);
+        } else if known.checked == before.checked {
+            known.checked = before.last;
+        }
+        Some(())
+    }
+}
+
+/// Whether the master has a message from before `known` was pulled, in a queue that begins at 0. If so, the topic was not created again.
+///
+/// The search returns no message, so hosted services do not bill one. In a new queue it names offset 0, at every version.
+async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Result<bool, OperationError> {
+    let Queue { fetcher, name, .. } = master.queue;
+    let topic = fetcher.client.routes.namespace().qualify(name.topic());
+    let at = QueueOffsets {
+        // A request that gets no response retires its connection, and the first connection has the membership.
+        transport: &fetcher.client.bulk,
+        log: &fetcher.client.log,
+        peer: &master.peer,
+        broker: name.broker(),
+        topic: &topic,
+        queue_id: name.id().cast_signed(),
+        options: master.options,
+        on_late: None,
+    };
+    let stored_ms = known.stored_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let timestamp = i64::try_from(stored_ms + 1).ok();
+    let named = at.offset(&SearchOffset { timestamp, ..at.header() }).await?;
+    Ok(named > Some(0))
+}
+
+/// Reads `known` again. Returns the response if the queue ends before that message, or has another one in its place.
+async fn is_gone(
     target: &PullTarget<'_>,
     known: StoredMessage,
 ) -> Result<Option<PullResponse>, OperationError> {
-    let (found, response) = message_at(target, known.offset).await?;
-    let is_lost = found.map_or(response.max_offset <= known.offset, |found| found != known);
-    Ok(is_lost.then_some(response))
+    let (found, response) = read_message(target, known.offset).await?;
+    let is_gone = found.map_or(response.max_offset <= known.offset, |it| it.stored_at != known.stored_at);
+    Ok(is_gone.then_some(response))
 }
 
-/// Whether the master says that it no longer has the last message that was pulled.
-pub(super) async fn has_lost_last(queue: &Queue) -> bool {
-    let known = PullTarget::master(queue).zip(queue.read(|state| state.last_message).flatten());
-    let Some((master, last)) = known else { return false };
-    matches!(detect(&master, last).await, Ok(Some(_)))
+/// When and where a message was stored.
+#[derive(Clone, Copy, Debug)]
+struct Origin {
+    stored_at: SystemTime,
+    server: SocketAddr,
 }
 
-async fn message_at(
-    target: &PullTarget<'_>,
-    offset: i64,
-) -> Result<(Option<StoredMessage>, PullResponse), OperationError> {
-    let (status, response) = target.peek(offset, &MessageFilter::All).await?;
-    let PullStatus::Found(body) = status else { return Ok((None, response)) };
-    let mut messages =
-        target.queue.topic().settings.messages(body, target.queue.name.shared_broker()).flatten();
-    let found = messages
-        .find(|it| it.header.queue_offset().saturating_add(response.offset_delta.unwrap_or(0)) == offset);
-    Ok((found.map(|it| StoredMessage { offset, stored_at: it.header.stored_at() }), response))
-}
-
-/// Notices a topic that is deleted and created again between two pulls, or while one is held: no request fails then. Never ends.
-pub(super) async fn watch(queue: &Queue) {
-    let mut searched = None;
-    sleep(FIRST_CHECK).await;
-    loop {
-        let state = queue.read(|state| {
-            (state.seek_epoch(), state.checked_message.zip(state.last_message), waits_at(state))
-        });
-        // After a failure, the next check asks again.
-        match state {
-            Some((epoch, Some((checked, last)), _)) if checked != last => {
-                _ = check(queue, epoch, checked, last).await
-            }
-            Some((epoch, None, Some(offset @ 1..))) if searched != Some(epoch) => {
-                searched = find_last(queue, epoch, offset - 1).await.map(|()| epoch);
-            }
-            _ => {}
-        }
-        sleep(MAX_GAP).await;
+impl Origin {
+    /// That of the message at `offset`. `None` if the outcome of a pull does not have that message in a readable form.
+    fn of(status: PullStatus, response: &PullResponse, offset: i64) -> Option<Self> {
+        let PullStatus::Found(body) = status else { return None };
+        let offset = offset.saturating_sub(response.offset_delta.unwrap_or(0));
+        let mut messages = decode_packed(body, &"".into(), DecodeLimits::default()).flatten();
+        let message = messages.find(|it| it.header.queue_offset() == offset)?.header;
+        Some(Self { stored_at: message.stored_at(), server: message.offset_message_id().store_host })
     }
 }
 
-/// The offset of the pull in flight.
-fn waits_at(queue: &QueueState) -> Option<i64> {
-    queue.next_offset().filter(|_| queue.activity.idle_since.is_none())
+async fn read_message(
+    target: &PullTarget<'_>,
+    offset: i64,
+) -> Result<(Option<Origin>, PullResponse), OperationError> {
+    let (status, response) = target.peek(offset, &MessageFilter::All).await?;
+    Ok((Origin::of(status, &response, offset), response))
 }
 
-/// If the queue still has `checked`, it had `last` as well when that was pulled. Otherwise the next pull begins by looking for `checked`.
-async fn check(queue: &Queue, epoch: Epoch, checked: StoredMessage, last: StoredMessage) -> Option<()> {
-    let is_lost = detect(&PullTarget::master(queue)?, checked).await.ok()?.is_some();
-    queue.update(|state| match (state.seek_epoch() == epoch, is_lost) {
-        (true, true) => {
-            state.last_message = Some(checked);
-            state.interrupt();
+/// Where a group continues whose `offset` is past the end of a queue with the offsets `stored`, if it is not known which messages it has had.
+///
+/// A queue that lacks more than a fifth of its length is a new one. Any other has lost its end in an outage, and the messages since then
+/// have two things in common: one server has stored them, and it was `booted` before. The last message that differs in either marks the outage.
+///
+/// If no message differs and the boot is known, no message was stored since the outage, or the queue is new after all. A lack of a tenth
+/// then counts as a new queue.
+async fn first_after_outage<F: Future<Output = Result<Option<Origin>, OperationError>>>(
+    offset: i64,
+    stored: Range<i64>,
+    booted: impl Future<Output = Option<SystemTime>>,
+    read: impl Fn(i64) -> F,
+) -> Result<i64, OperationError> {
+    let lack = offset.abs_diff(stored.end);
+    let length = stored.end.abs_diff(stored.start);
+    if stored.is_empty() || lack > length / 5 {
+        return Ok(stored.start);
+    }
+    let booted = booted.await;
+    let Some(last) = read(stored.end - 1).await? else { return Ok(stored.start) };
+    let is_new = |it: Origin| it.server == last.server && Some(it.stored_at) >= booted;
+    let first = first_new(stored.clone(), read, is_new).await?;
+    let has_only_lost_its_end = first == stored.start && booted.is_some() && lack.saturating_mul(10) < length;
+    Ok(if has_only_lost_its_end { stored.end } else { first })
+}
+
+/// The offset from which on all `stored` messages are new. It is the end if the last one is old.
+///
+/// Reads single messages: from the end in steps that double, and then by bisection. A message that cannot be read counts as new.
+async fn first_new<F: Future<Output = Result<Option<Origin>, OperationError>>>(
+    stored: Range<i64>,
+    read: impl Fn(i64) -> F,
+    is_new: impl Fn(Origin) -> bool,
+) -> Result<i64, OperationError> {
+    // The message before `low` is old, and the one at `high` is new.
+    let Range { start: mut low, end: mut high } = stored;
+    let mut step = 1_i64;
+    while low < high {
+        let offset = high.saturating_sub(step).max(low + (high - low) / 2);
+        if read(offset).await?.is_none_or(&is_new) {
+            high = offset;
+        } else {
+            low = offset + 1;
         }
-        (true, false) => state.checked_message = Some(last),
-        (false, _) => {}
-    })
+        step = step.saturating_mul(2);
+    }
+    Ok(high)
 }
 
-/// Remembers the message before the position of a queue that has pulled none.
-async fn find_last(queue: &Queue, epoch: Epoch, offset: i64) -> Option<()> {
-    let (found, _) = message_at(&PullTarget::master(queue)?, offset).await.ok()?;
-    queue.update(|state| {
-        if state.seek_epoch() == epoch && state.last_message.is_none() {
-            (state.last_message, state.checked_message) = (found, found);
-        }
-    })
+/// When the server of `queue` at `peer` was started. Warns if it does not tell, which needs a right on the cluster.
+async fn boot_time(client: &ClientCore, peer: &Peer, queue: &MessageQueue) -> Option<SystemTime> {
+    let options = call_options(RequestDeadline::after(TIMEOUT));
+    let info = operation::call(&client.bulk, peer, &GetRuntimeInfo, Bytes::new(), options).await;
+    let table = info.as_ref().ok().and_then(|info| Some(&info.as_ref().ok()?.table));
+    let boot_ms = table.and_then(|table| table.get("bootTimestamp")?.parse().ok());
+    let booted = boot_ms.and_then(|boot_ms| UNIX_EPOCH.checked_add(Duration::from_millis(boot_ms)));
+    if booted.is_none() && client.log.is_first_of("boot time", queue.broker()) {
+        let error = info.err().map(tracing::field::display);
+        tracing::warn!(%queue, error, "the broker does not tell when it was started: a queue that has lost messages may be repeated as a whole");
+    }
+    booted
 }
 
-/// Moves the `used` offsets of a group at `peer` back if they are past the ends of their queues.
+/// Moves the `used` offsets of a POP group at `peer` back if they are past the ends of their queues. The broker would skip to the end.
 pub(crate) async fn commit_within_queues(
     store: &OffsetStore,
     peer: &Peer,
     used: Vec<(MessageQueue, i64)>,
 ) -> Result<(), OffsetError> {
+    let client = &store.client;
     let ends = store.offsets_for(used.len()).latest(used.iter().map(|(queue, _)| queue.clone())).await;
     for ((queue, offset), (_, end)) in used.into_iter().zip(ends) {
         let end = end?;
-        // The broker would skip to the end.
-        if offset > end {
-            let first = QueuePosition::Earliest.find(&store.offsets, &queue).await?;
-            let position = after_loss(&store.client, peer, offset, first..end).await;
-            let next_offset = position.find(&store.offsets, &queue).await?.min(end);
-            single(store.commit(vec![(queue.clone(), next_offset)]).await)?;
-            log_move(&queue, Some(offset), next_offset, "truncated");
+        if offset <= end {
+            continue;
         }
+        let first = QueuePosition::Earliest.find(&store.offsets, &queue).await?;
+        let namespace = client.routes.namespace();
+        let (group, topic) = (&namespace.qualify(&store.group), &namespace.qualify(queue.topic()));
+        let name = &queue;
+        let read = |offset| async move {
+            let pull = PullRequest::new(
+                group.clone(),
+                topic.clone(),
+                name.broker(),
+                name.id().cast_signed(),
+                offset,
+            );
+            let options = call_options(RequestDeadline::after(TIMEOUT));
+            let completed = client.bulk.call_with_resend(peer, pull.request(Bytes::new()), options).await?;
+            let (status, response) = PullRequest::outcome(&completed.response)?;
+            Ok(Origin::of(status, &response, offset))
+        };
+        let next_offset = first_after_outage(offset, first..end, boot_time(client, peer, name), read).await;
+        let next_offset = next_offset.map_err(OffsetError::Operation)?;
+        single(store.commit(vec![(queue.clone(), next_offset)]).await)?;
+        log_move(&queue, Some(offset), next_offset, "truncated");
     }
     Ok(())
 }
 
-/// Where a group continues whose `offset` is past the end of a queue with the offsets `stored`, if it is not known which messages it has had.
-///
-/// A queue that lacks much is a new one. One that lacks little has lost its end in a crash or an election, and its broker at `peer` was
-/// started before any message has taken their place.
-pub(crate) async fn after_loss(
-    client: &ClientCore,
-    peer: &Peer,
-    offset: i64,
-    stored: Range<i64>,
-) -> QueuePosition {
-    let first = QueuePosition::Offset(stored.start);
-    if offset.abs_diff(stored.end) > stored.end.abs_diff(stored.start) / 5 {
-        return first;
-    }
-    let options = call_options(RequestDeadline::after(TIMEOUT));
-    let info = operation::call(&client.transport, peer, &GetRuntimeInfo, Bytes::new(), options).await;
-    let boot_ms =
-        info.ok().and_then(Result::ok).and_then(|info| info.table.get("bootTimestamp")?.parse().ok());
-    boot_ms
-        .and_then(|boot_ms| UNIX_EPOCH.checked_add(Duration::from_millis(boot_ms)))
-        .map_or(first, QueuePosition::Time)
-}
-
+/// The time limit of one request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_CHECK: Duration = Duration::from_secs(1);
-/// Shorter than the restart of a broker.
+/// The interval of the checks, and the longest time without a pull that needs no check. No broker restarts that quickly.
 const MAX_GAP: Duration = Duration::from_secs(5);
+/// How long a queue reads messages again after a search by time has failed.
+const SEARCH_PAUSE: Duration = Duration::from_secs(600);

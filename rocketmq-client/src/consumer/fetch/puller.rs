@@ -1,18 +1,21 @@
-//! Pulling the messages of one queue.
+//! The task that pulls the messages of one queue.
+//!
+//! It finds the position of the queue, waits for room in the buffer, chooses between the master and a replica, and pulls. The same task ends
+//! the delays of failed messages, and runs the [`LossWatch`] of the queue.
 
-use std::{ops::Range, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::Peer;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use super::{
-    buffer::{Buffer, Content, Epoch, Phase, PullStart, Pulled, QueueState, Signal},
+    buffer::{Buffer, Epoch, Phase, PullStart, Pulled, QueueState, Signal},
     demand,
     fetcher::Queue,
     filter_check::{self, FilterState},
     forecast::{Asked, Forecast},
-    loss::{self, Contact, after_loss},
+    loss::LossWatch,
     pipeline::{InOrder, Pipeline},
     read::read,
     request::PullTarget,
@@ -22,7 +25,7 @@ use crate::{
         error::ReceiveError,
         long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, report_failure},
         monitor::{MAX_ABSENCE, SourceMonitor},
-        position::{InvalidOffset, QueuePosition, log_move},
+        position::QueuePosition,
         start::StartTime,
         window::{Credit, Expected, ResponseHistory},
     },
@@ -39,9 +42,9 @@ use crate::{
 pub(crate) fn run(queue: Queue) -> impl Future<Output = ()> + Send {
     let monitor = queue.topic().monitor.source(queue.name.shared_broker());
     Box::pin(async move {
-        let work = async {
-            tokio::join!(Puller::new(&queue, monitor).run(), end_delays(&queue), loss::watch(&queue))
-        };
+        let loss = LossWatch::new(&queue);
+        let work =
+            async { tokio::join!(Puller::new(&queue, &loss, monitor).run(), end_delays(&queue), loss.run()) };
         tokio::select! {
             biased;
             _ = queue.until(|state| (state.phase() >= Phase::Released).then_some(())) => {}
@@ -64,13 +67,15 @@ struct Puller<'a> {
     /// When the current epoch began.
     since: StartTime,
     filter: FilterState,
-    contact: Contact,
+    loss: &'a LossWatch<'a>,
     forecast: Forecast,
     responses: ResponseHistory,
     pauses: Backoff,
     monitor: SourceMonitor,
     /// The id of the broker to read from: the master, or the replica that it has suggested.
     source: i64,
+    /// Until when the suggestions of the master are ignored, because a replica has failed or lacked the messages.
+    avoids_replicas_until: Instant,
     /// The end of the queue, if the last request had a response.
     end: Option<i64>,
     /// When the broker was last in the route.
@@ -96,18 +101,19 @@ impl Drop for InFlight<'_> {
 }
 
 impl<'a> Puller<'a> {
-    fn new(queue: &'a Queue, monitor: SourceMonitor) -> Self {
+    fn new(queue: &'a Queue, loss: &'a LossWatch<'a>, monitor: SourceMonitor) -> Self {
         let now = Instant::now();
         Self {
             queue,
             since: StartTime::now(),
             filter: FilterState::new(&queue.topic().settings.filter),
-            contact: Contact::default(),
+            loss,
             forecast: Forecast::default(),
             responses: ResponseHistory::default(),
             pauses: POLL_PAUSES,
             monitor,
             source: BrokerData::MASTER,
+            avoids_replicas_until: now,
             end: None,
             last_in_route: now,
             next_request: now,
@@ -120,6 +126,7 @@ impl<'a> Puller<'a> {
         while let Some((epoch, start)) = self.monitor.paused_until(queue.until(QueueState::next_pull)).await {
             if current.replace(epoch) != Some(epoch) {
                 (self.since, self.forecast) = (StartTime::now(), Forecast::default());
+                self.loss.begin_epoch();
             }
             tokio::select! {
                 biased;
@@ -222,12 +229,19 @@ impl<'a> Puller<'a> {
     ) {
         let queue = self.queue;
         match result {
-            // A replica may lack the last messages.
             Ok((PullStatus::OffsetReset | PullStatus::OffsetInvalid, _)) if !target.is_master() => {
-                self.source = BrokerData::MASTER;
-                if queue.fetcher.client.routes.master(queue.name.topic(), queue.name.broker()).is_none() {
+                self.leave_replica();
+                if queue.master().is_none() {
                     self.absent();
                 }
+            }
+            // The replica ends at the offset, and the master may not.
+            Ok((PullStatus::NotFound | PullStatus::NoneMatches, response))
+                if !target.is_master()
+                    && response.next_offset <= asked.offset
+                    && queue.master().is_some() =>
+            {
+                self.leave_replica();
             }
             Ok((status, response)) => {
                 self.responded(&response);
@@ -243,7 +257,11 @@ impl<'a> Puller<'a> {
                     PullStatus::OffsetReset => {}
                     PullStatus::OffsetInvalid => {
                         drop(credit);
-                        Box::pin(self.leave_invalid(target, asked.offset, response)).await;
+                        match Box::pin(self.loss.recover(target, asked.offset, response)).await {
+                            // The broker may reject the next offset as well.
+                            Ok(()) => self.next_request = Instant::now() + self.pauses.next(),
+                            Err(error) => self.request_failed(error),
+                        }
                     }
                 }
             }
@@ -256,7 +274,7 @@ impl<'a> Puller<'a> {
         self.forecast.depth.requests().min(self.queue.fetcher.settings.max_pulls) > 1
             && self.forecast.stride.is_some()
             && self.filter == FilterState::Valid
-            && self.contact.is_unbroken(&target.peer, target.epoch)
+            && self.loss.has_contact(&target.peer)
     }
 
     /// Pulls with several requests in flight, until none is left, one fails, or another server is to be asked.
@@ -277,7 +295,7 @@ impl<'a> Puller<'a> {
                 };
             self.responded(&response);
             self.next_request = self.last_in_route;
-            self.add(target, pulled, round_trip);
+            self.add(target, pulled, &response, round_trip);
             drop(credit);
             if self.server().is_none_or(|(id, peer)| id != target.id || peer != target.peer) {
                 return;
@@ -287,7 +305,16 @@ impl<'a> Puller<'a> {
 
     fn responded(&mut self, response: &PullResponse) {
         self.monitor.responded();
-        (self.source, self.end) = (response.suggested_broker, Some(response.max_offset));
+        self.end = Some(response.max_offset);
+        let follows_suggestion = self.last_in_route >= self.avoids_replicas_until;
+        self.source = if follows_suggestion { response.suggested_broker } else { BrokerData::MASTER };
+    }
+
+    /// Continues at the master, at once and for some time. The master suggests a replica for all old messages, whichever the replica has.
+    fn leave_replica(&mut self) {
+        self.source = BrokerData::MASTER;
+        self.avoids_replicas_until = Instant::now() + REPLICA_PAUSE;
+        self.next_request = self.last_in_route;
     }
 
     fn pull_failed(&mut self, target: &PullTarget<'_>, error: OperationError) {
@@ -296,7 +323,7 @@ impl<'a> Puller<'a> {
         if !target.is_master() && target.id == self.source {
             let (broker, id) = (self.queue.name.broker(), target.id);
             tracing::warn!(broker, id, peer = %target.peer, %error, "a replica delivers no messages; the master is asked");
-            self.source = BrokerData::MASTER;
+            self.leave_replica();
         } else {
             self.request_failed(error);
         }
@@ -330,7 +357,8 @@ impl<'a> Puller<'a> {
         if self.last_in_route.elapsed() < MAX_ABSENCE {
             self.queue.fetcher.client.routes.request_refresh(&self.queue.topic().name);
         }
-        (self.contact, self.next_request) = (Contact::default(), Instant::now() + MAX_PAUSE);
+        self.loss.lose_contact();
+        self.next_request = Instant::now() + MAX_PAUSE;
     }
 
     fn request_failed(&mut self, error: OperationError) {
@@ -340,7 +368,8 @@ impl<'a> Puller<'a> {
         let error = ReceiveError::at(&self.monitor.broker, error);
         report_failure(error, &self.monitor, &self.queue.fetcher.window);
         self.queue.fetcher.client.routes.request_refresh(&self.queue.topic().name);
-        (self.contact, self.next_request) = (Contact::default(), Instant::now() + self.pauses.next());
+        self.loss.lose_contact();
+        self.next_request = Instant::now() + self.pauses.next();
     }
 
     async fn check_filter(&mut self) {
@@ -358,11 +387,7 @@ impl<'a> Puller<'a> {
         offset: i64,
         credit: &Credit<'_, Buffer>,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
-        // Also at a replica, which may have been elected since the route was read.
-        if !self.contact.is_unbroken(&target.peer, target.epoch)
-            && let Some(last) = self.queue.read(|state| state.last_message).flatten()
-            && let Some(response) = Box::pin(loss::detect(target, last)).await?
-        {
+        if let Some(response) = self.loss.before_pull(target).await? {
             return Ok((PullStatus::OffsetInvalid, response));
         }
         let (status, response) = if credit.is_trial {
@@ -391,76 +416,34 @@ impl<'a> Puller<'a> {
         } else {
             self.forecast.depth.rest();
         }
-        self.add(target, pulled, now - asked.flight.sent);
+        self.add(target, pulled, response, now - asked.flight.sent);
     }
 
-    fn add(&mut self, target: &PullTarget<'_>, pulled: Pulled, round_trip: Duration) {
+    fn add(
+        &mut self,
+        target: &PullTarget<'_>,
+        pulled: Pulled,
+        response: &PullResponse,
+        round_trip: Duration,
+    ) {
         if !pulled.entries.is_empty() {
             self.queue.topic().statistics.pulled(pulled.entries.len(), round_trip);
             // A failure that lasts is reported again.
             drop(self.queue.fetcher.window.take_failure());
         }
-        self.contact = Contact::new(&target.peer, target.epoch);
         self.pauses.reset();
-        self.queue.update(|state| {
+        let bounds = pulled.bounds;
+        let is_current = self.queue.update(|state| {
             state.activity.server = Some(target.peer.clone());
+            let is_current = state.epoch() == target.epoch;
             state.add(target.epoch, pulled, Instant::now());
+            is_current
         });
-    }
-
-    /// Applies the rule for an offset that the queue does not have.
-    async fn leave_invalid(&mut self, target: &PullTarget<'_>, offset: i64, response: PullResponse) {
-        let (PullResponse { min_offset: earliest, max_offset: latest, .. }, queue) = (response, self.queue);
-        let is_in_queue = (earliest..=latest).contains(&offset);
-        self.contact = Contact::default();
-        let last = queue.update(|state| {
-            state.is_truncated |= offset >= earliest;
-            state.last_message
-        });
-        let position = match (queue.fetcher.settings.invalid_offset, last.flatten()) {
-            (InvalidOffset::Fail, _) if !is_in_queue => {
-                let error =
-                    ReceiveError::InvalidOffset { queue: queue.name.clone(), offset, earliest, latest };
-                tracing::warn!(%error, "a consumer receives no more messages of a queue");
-                queue.update(|state| state.fail(target.epoch, Content::Failure(Box::new(error))));
-                return;
-            }
-            (InvalidOffset::Latest, _) if !is_in_queue => QueuePosition::Offset(latest),
-            _ if offset < earliest => QueuePosition::Offset(earliest),
-            (_, Some(last)) => QueuePosition::Time(last.stored_at + Duration::from_millis(1)),
-            (_, None) => after_loss(&queue.fetcher.client, &target.peer, offset, earliest..latest).await,
-        };
-        match position.find(&queue.fetcher.store.offsets, &queue.name).await {
-            Ok(found) if offset < earliest => self.skip(target.epoch, offset, found.min(latest)),
-            Ok(found) => self.rewind(target.epoch, offset, found.min(latest)).await,
-            Err(error) => return self.position_failed(error),
-        }
-        // The broker may reject the next offset as well.
-        self.next_request = Instant::now() + self.pauses.next();
-    }
-
-    /// Passes the messages from `offset` on, which the broker has deleted.
-    fn skip(&self, epoch: Epoch, offset: i64, next_offset: i64) {
-        if self.queue.update(|state| state.begin_at(epoch, next_offset)) == Some(true) {
-            self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
-            log_move(&self.queue.name, Some(offset), next_offset, "deleted");
-        }
-    }
-
-    /// Goes back from `offset` to `next_offset`, or to the first unfinished message if that comes earlier.
-    async fn rewind(&self, epoch: Epoch, offset: i64, next_offset: i64) {
-        // The buffer may have the only copies of its messages.
-        while self.queue.buffered() > 0 {
-            sleep(MIN_PAUSE).await;
-        }
-        let rewind = |state: &mut QueueState| {
-            let next_offset = state.offset().filter(|_| state.epoch() == epoch)?.min(next_offset);
-            state.seek(QueuePosition::Offset(next_offset));
-            Some(next_offset)
-        };
-        if let Some(next_offset) = self.queue.update(rewind).flatten() {
-            self.queue.fetcher.truncated.fetch_add(1, Relaxed);
-            log_move(&self.queue.name, Some(offset), next_offset, "truncated");
+        if is_current == Some(true) {
+            self.loss.pulled(&target.peer, response, bounds);
         }
     }
 }
+
+/// How long a queue stays at its master after a replica could not serve it. One request in this time costs hardly any rate.
+const REPLICA_PAUSE: Duration = Duration::from_secs(30);

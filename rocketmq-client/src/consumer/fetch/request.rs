@@ -1,13 +1,14 @@
 //! One pull request.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, LateAnswer, Peer, RequestDeadline};
+use rocketmq_transport::{CallOptions, Peer, RequestDeadline};
 
 use super::{
     buffer::{Epoch, QueueState},
     fetcher::Queue,
+    resets,
 };
 use crate::{
     cluster::retry::call_options,
@@ -18,7 +19,7 @@ use crate::{
     error::operation::OperationError,
     protocol::{
         consume::pull::{PullRequest, PullResponse, PullStatus},
-        operation::{self, Operation},
+        operation::Operation,
         route::BrokerData,
     },
 };
@@ -37,7 +38,7 @@ pub(super) struct PullTarget<'a> {
 impl<'a> PullTarget<'a> {
     /// The master, for requests beside the pulls. `None` if the queue has none, or was removed.
     pub(super) fn master(queue: &'a Queue) -> Option<Self> {
-        let peer = queue.fetcher.client.routes.master(queue.name.topic(), queue.name.broker())?;
+        let peer = queue.master()?;
         let (epoch, options) =
             (queue.read(QueueState::epoch)?, call_options(RequestDeadline::after(TIMEOUT)));
         Some(Self { queue, epoch, id: BrokerData::MASTER, peer, options })
@@ -74,58 +75,29 @@ impl<'a> PullTarget<'a> {
         offset: i64,
         filter: &'a MessageFilter,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
-        self.send(self.request(offset, filter), self.options).await
+        self.send(self.queue.pull_request(offset, filter), self.options).await
     }
 
     fn request_for(&self, offset: i64, messages: usize) -> PullRequest<'a> {
         let max_messages = i32::try_from(messages).unwrap_or(i32::MAX);
-        PullRequest { max_messages, ..self.request(offset, &self.queue.topic().settings.filter) }
+        PullRequest { max_messages, ..self.queue.pull_request(offset, &self.queue.topic().settings.filter) }
     }
 
-    fn request(&self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {
-        let (client, settings) = (&self.queue.fetcher.client, &self.queue.topic().settings);
-        let (expression_type, subscription) = filter.expression();
-        let (namespace, queue) = (client.routes.namespace(), &self.queue.name);
-        let (group, topic) = (namespace.qualify(&settings.group), namespace.qualify(&settings.topic));
-        PullRequest {
-            subscription,
-            expression_type: expression_type.into(),
-            ..PullRequest::new(group, topic, queue.broker(), queue.id().cast_signed(), offset)
-        }
-    }
-
-    /// A broker tells an operator's reset to one pull only. So it is followed here, even if the future is dropped or has timed out.
     async fn send(
         &self,
         request: PullRequest<'_>,
         options: CallOptions,
     ) -> Result<(PullStatus, PullResponse), OperationError> {
-        let (transport, request) = (&self.queue.fetcher.client.bulk, request.request(Bytes::new()));
-        let on_late = |late| self.follow_late_reset(late);
-        let response =
-            operation::call_keeping_late(transport, &self.peer, request, options, on_late).await?.response;
-        let (status, response) = operation::read::<PullRequest<'_>>(&response)?
-            .map_err(|error| OperationError::Unreadable { content: "response", reason: Arc::new(error) })?;
-        if status == PullStatus::OffsetReset && self.is_master() {
-            self.queue.fetcher.window.follow_reset(self.queue.id, self.epoch, response.next_offset);
+        if self.is_master() {
+            return resets::pull(self.queue, self.epoch, &self.peer, request, options).await;
         }
-        Ok((status, response))
-    }
-
-    fn follow_late_reset(&self, late: LateAnswer) {
-        if !self.is_master() {
-            return;
-        }
-        let (window, id, epoch) = (Arc::downgrade(&self.queue.fetcher.window), self.queue.id, self.epoch);
-        self.queue.fetcher.client.tasks.spawn(async move {
-            if let Some(response) = late.wait().await
-                && let Ok(Ok((PullStatus::OffsetReset, reset))) =
-                    operation::read::<PullRequest<'_>>(&response)
-                && let Some(window) = window.upgrade()
-            {
-                window.follow_reset(id, epoch, reset.next_offset);
-            }
-        });
+        let (transport, offset) = (&self.queue.fetcher.client.bulk, request.queue_offset);
+        let completed =
+            Box::pin(transport.call_with_resend(&self.peer, request.request(Bytes::new()), options)).await?;
+        let (status, response) = PullRequest::outcome(&completed.response)?;
+        // A replica may lack messages that its master has, and then names a next offset that skips them.
+        let has_offset = (response.min_offset..=response.max_offset).contains(&offset);
+        Ok((if has_offset { status } else { PullStatus::OffsetInvalid }, response))
     }
 }
 

@@ -12,6 +12,7 @@ use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Resp
 use self::running_info::{offsets, running_info};
 use super::member::Member;
 use crate::{
+    consumer::fetch::resets,
     core::registration::group_members::GroupMember,
     offsets::Offsets,
     protocol::{code, json::JsonBody, offsets::reset_offset::ResetOffsets},
@@ -71,7 +72,7 @@ impl Member {
                 Offsets::repeated(Arc::clone(&self.client)).after_resets(&self.group, own).await
             {
                 if is_own(&queue) {
-                    self.fetcher.follow_reset(queue, offset);
+                    resets::follow_pushed(&self.fetcher, queue, offset);
                 }
             }
         }

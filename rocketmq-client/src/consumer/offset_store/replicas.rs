@@ -6,7 +6,10 @@
 use std::{
     collections::{BTreeMap, HashMap},
     mem,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -24,7 +27,7 @@ use crate::{
         code,
         consume::pull::PullRequest,
         offsets::{commit_offset::CommitOffset, offset::MaxOffset},
-        operation,
+        operation::{self, Operation},
     },
     runtime::{sync::Mutex, tasks::BackgroundTasks},
 };
@@ -40,6 +43,10 @@ pub(super) struct ReplicaCopies {
     pending: Mutex<BTreeMap<Peer, BTreeMap<MessageQueue, i64>>>,
     /// What the replicas have confirmed. Held while copies are sent, so that none overtakes a later one.
     copied: tokio::sync::Mutex<HashMap<(Peer, MessageQueue), i64>>,
+    /// For each queue, the last offset that was lowered to the end of a replica.
+    lowered: Mutex<HashMap<MessageQueue, i64>>,
+    /// Whether a replica has told its end only to a pull. Later copies then pull at once.
+    pulls_for_ends: AtomicBool,
     running: TaskTracker,
 }
 
@@ -52,6 +59,8 @@ impl ReplicaCopies {
             group: Arc::clone(group),
             pending: Mutex::default(),
             copied: tokio::sync::Mutex::default(),
+            lowered: Mutex::default(),
+            pulls_for_ends: AtomicBool::new(false),
             running: TaskTracker::new(),
         }
     }
@@ -71,6 +80,10 @@ impl ReplicaCopies {
         if needs_task {
             self.tasks.spawn_to_end(self.running.track_future(Arc::clone(self).copy_pending()));
         }
+    }
+
+    pub(super) fn is_lowered(&self, queue: &MessageQueue, offset: i64) -> bool {
+        self.lowered.lock().get(queue) == Some(&offset)
     }
 
     pub(super) async fn flush(&self) {
@@ -105,12 +118,17 @@ impl ReplicaCopies {
             }
             match copied {
                 Ok(offset) => confirmed.push(((replica.clone(), queue), offset)),
-                Err(error) => {
+                // The replica may be down. Its master does not depend on it, so that is no reason for a warning.
+                Err(error @ OperationError::Transport(_)) => {
                     tracing::debug!(group = %self.group, %queue, peer = %replica, %error, "an offset was not copied to a replica");
-                    if matches!(error, OperationError::Transport(_)) {
-                        break;
-                    }
+                    break;
                 }
+                Err(error)
+                    if self.routes.log().is_first_of(&format!("copies {}", self.group), replica.as_str()) =>
+                {
+                    tracing::warn!(group = %self.group, %queue, peer = %replica, %error, "offsets are not copied to a replica: a start without the master may repeat messages");
+                }
+                Err(_) => {}
             }
         }
         confirmed
@@ -130,7 +148,12 @@ impl ReplicaCopies {
             options: call_options(RequestDeadline::after(TIMEOUT)),
             on_late: None,
         };
-        let offset = offset.min(at.offset::<MaxOffset<'_>>(&at.header()).await?.unwrap_or(0).max(0));
+        let end = self.end(&at, &group, offset).await?.max(0);
+        if end < offset {
+            self.lowered.lock().insert(queue.clone(), end);
+        }
+        let offset = offset.min(end);
+        let at = QueueOffsets { options: call_options(RequestDeadline::after(TIMEOUT)), ..at };
         at.offset(&CommitOffset {
             group,
             topic: at.topic.into(),
@@ -140,6 +163,23 @@ impl ReplicaCopies {
         })
         .await?;
         Ok(offset)
+    }
+
+    /// The end of the queue at a replica. The request for it needs the right `GET`. A pull names the end, too, but a replica serves pulls
+    /// only with `slaveReadEnable`.
+    async fn end(&self, at: &QueueOffsets<'_>, group: &str, offset: i64) -> Result<i64, OperationError> {
+        if !self.pulls_for_ends.load(Relaxed)
+            && let Ok(end) = at.offset::<MaxOffset<'_>>(&at.header()).await
+        {
+            return Ok(end.unwrap_or(0));
+        }
+        let pull = PullRequest::new(group.into(), at.topic.into(), at.broker, at.queue_id, offset);
+        let pull = PullRequest { subscription: UNUSED_TAG.into(), ..pull };
+        let options = call_options(RequestDeadline::after(TIMEOUT));
+        let response = self.transport.call_with_resend(at.peer, pull.request(Bytes::new()), options).await;
+        let end = response.map_err(OperationError::from).and_then(|it| PullRequest::outcome(&it.response));
+        self.pulls_for_ends.store(end.is_ok(), Relaxed);
+        Ok(end?.1.max_offset)
     }
 }
 
@@ -161,3 +201,5 @@ pub(super) async fn create_group(
 }
 
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// A filter with which a pull returns no message.
+const UNUSED_TAG: &str = "__END_OF_QUEUE";

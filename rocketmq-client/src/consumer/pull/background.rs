@@ -14,7 +14,7 @@ use crate::{
         fetch::{
             commit,
             fetcher::{Fetcher, Queue},
-            puller,
+            puller, resets,
         },
         route_watcher::RouteWatcher,
     },
@@ -76,7 +76,7 @@ async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
     loop {
         for (queue, offset) in offsets.after_resets(&fetcher.group, subscription.next_reset().await).await {
             if fetcher.window.read(|buffer| buffer.find(&queue).is_some()) {
-                fetcher.follow_reset(queue, offset);
+                resets::follow_pushed(fetcher, queue, offset);
             }
         }
     }

@@ -1,13 +1,16 @@
 //! Pulling the messages of a queue.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
-use crate::protocol::{
-    code,
-    operation::{DecodeHeader, Operation},
+use crate::{
+    error::operation::OperationError,
+    protocol::{
+        code,
+        operation::{self, DecodeHeader, Operation},
+    },
 };
 
 /// The header of a pull (`PullMessageRequestHeader`).
@@ -73,6 +76,14 @@ impl PullRequest<'static> {
     pub(crate) const SUSPEND: i32 = 2;
     /// The bit for a request with a filter (`PullSysFlag.FLAG_SUBSCRIPTION`).
     pub(crate) const WITH_SUBSCRIPTION: i32 = 4;
+}
+
+impl PullRequest<'_> {
+    /// Reads the response to a pull.
+    pub(crate) fn outcome(response: &Command) -> Result<(PullStatus, PullResponse), OperationError> {
+        operation::read::<Self>(response)?
+            .map_err(|error| OperationError::Unreadable { content: "response", reason: Arc::new(error) })
+    }
 }
 
 impl DecodeHeader for PullRequest<'static> {

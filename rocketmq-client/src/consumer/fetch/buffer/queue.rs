@@ -36,10 +36,6 @@ pub(crate) struct QueueState {
     /// Set if the queue only holds a message of an operator, who waits for its result.
     pub(crate) operator: Option<mpsc::UnboundedSender<Result<(), String>>>,
     pub(crate) last_reset: Option<Reset>,
-    /// The last message that was pulled since the last seek.
-    pub(crate) last_message: Option<StoredMessage>,
-    /// An earlier one. The queue still had it when it was last checked.
-    pub(crate) checked_message: Option<StoredMessage>,
     /// Whether the broker has lost messages that were pulled, and the queue has not gone back yet.
     pub(crate) is_truncated: bool,
     /// The offset of a pull that waits for demand.
@@ -59,8 +55,8 @@ pub(crate) struct QueueState {
     deferred: DeferredKeys,
     /// The number of messages that have finished.
     finished: u64,
-    /// When the last one has, if the queue was draining then.
-    drained_at: Option<Instant>,
+    /// When a message has last finished since the queue began to drain. Earlier ones record no time, since reading the clock is costly.
+    last_progress: Option<Instant>,
     in_progress: u64,
     /// The messages since the last seek that are in progress, or were dropped.
     unacked: u64,
@@ -200,8 +196,6 @@ impl QueueState {
             lease: None,
             operator: None,
             last_reset: None,
-            last_message: None,
-            checked_message: None,
             is_truncated: false,
             waiting_pull: None,
             due: Vec::new(),
@@ -215,7 +209,7 @@ impl QueueState {
             unfinished: OffsetSet::default(),
             deferred: DeferredKeys::default(),
             finished: 0,
-            drained_at: None,
+            last_progress: None,
             in_progress: 0,
             unacked: 0,
             begun_to: i64::MIN,
@@ -327,10 +321,6 @@ impl QueueState {
         next = next.max(pulled.next_offset);
         self.begin_at(epoch, next);
         self.deferred.pulled(next);
-        if let Some((first, last)) = pulled.bounds {
-            self.checked_message.get_or_insert(first);
-            self.last_message = Some(last);
-        }
         self.stored.pulled(pulled.end, pulled.bounds.map(|(_, last)| last.offset), now);
         (self.activity.responded, self.activity.end) = (now, Some((pulled.end, now)));
     }
@@ -399,7 +389,7 @@ impl QueueState {
         self.deferred = DeferredKeys::default();
         (self.seek_epoch, self.next_pull) = (self.epoch, PullStart::At(position));
         (self.unfinished, self.begun_to, self.finished_to) = (OffsetSet::default(), i64::MIN, i64::MIN);
-        (self.last_message, self.checked_message, self.dropped) = (None, None, None);
+        self.dropped = None;
         (self.has_failed, self.is_truncated, self.unacked) = (false, false, 0);
     }
 
@@ -478,7 +468,7 @@ impl QueueState {
         }
         self.finished += 1;
         if self.phase == Phase::Draining {
-            self.drained_at = Some(Instant::now());
+            self.last_progress = Some(Instant::now());
         }
         self.backlog.release(ticket.key);
         ticket.key.into_iter().for_each(|key| self.resume_deferred(key));
@@ -603,7 +593,7 @@ impl QueueState {
 
     /// When a message has last finished since the queue began to drain.
     pub(crate) const fn last_progress(&self) -> Option<Instant> {
-        self.drained_at
+        self.last_progress
     }
 
     /// What the next owner of the queue would get again.

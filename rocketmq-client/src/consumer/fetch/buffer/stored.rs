@@ -1,4 +1,7 @@
 //! What a consumer knows about the offset that the broker has stored for a queue.
+//!
+//! The commits ask whether the broker has the current offset. The check for resets asks whether an offset can be the consumer's own, and
+//! whether the queue is watched.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -6,24 +9,33 @@ use tokio::time::Instant;
 
 #[derive(Debug, Default)]
 pub(crate) struct StoredOffset {
-    /// `None` if it is not known.
+    /// The offset that the broker has. `None` if it is not known.
     confirmed: Option<i64>,
-    /// Whether the offset is committed again although it has not changed. One that was only read is not: it may be that of another member,
-    /// which has moved on since.
+    /// Whether the offset is committed again although it has not changed. An offset that was only read is not: it may be that of another
+    /// member, which has moved on since.
     is_repeated: bool,
-    /// The last offsets that the consumer has read or sent, the latest first.
-    recent: VecDeque<i64>,
-    /// How many of them the broker may have.
+    in_flight: Option<SentCommit>,
+    /// The offsets that the broker is known to have had, the latest first.
+    history: VecDeque<i64>,
+    /// How many offsets of the `history` the broker may have now. After a restart or an election it may have any.
     possible: usize,
+    /// The commits that were written and got no response, the latest first. The broker may carry them out at any time.
+    unanswered: VecDeque<i64>,
     watch: Option<Watch>,
-    /// Whether the queue has begun at a replica, and the master has not been asked yet. It may have a later offset.
+    /// Whether a pull has failed, and no read of the offset has reached the broker since.
+    pub(crate) is_unread: bool,
+    /// Whether the queue has begun at a replica, and the master has not been asked yet. The master may have a later offset.
     pub(crate) is_provisional: bool,
-    /// Whether a commit is in flight.
-    pub(crate) is_committing: bool,
 }
 
-/// A broker tells a reset to one pull only, also to one whose connection has ended. While it may still hold such a pull, a reset may only
-/// show in the stored offset.
+#[derive(Clone, Copy, Debug)]
+struct SentCommit {
+    offset: i64,
+    /// Whether the queue has followed a reset since. The broker then has either offset.
+    is_overtaken: bool,
+}
+
+/// The time in which the broker may still hold a pull whose response nobody reads.
 #[derive(Clone, Copy, Debug)]
 struct Watch {
     until: Instant,
@@ -31,11 +43,12 @@ struct Watch {
     end: Option<i64>,
 }
 
+/// Commits.
 impl StoredOffset {
     /// Records that the broker has named `offset`.
     pub(crate) fn read(&mut self, offset: i64) {
-        self.add(offset);
-        self.confirm(offset);
+        self.remember(offset);
+        (self.confirmed, self.possible) = (Some(offset), 1);
         // Version 4 may name 0 without storing it, and refuses a reset until each queue has an offset.
         self.is_repeated |= offset == 0;
     }
@@ -44,21 +57,40 @@ impl StoredOffset {
         self.confirmed == Some(offset)
     }
 
-    /// Whether `offset` is committed regularly even if the broker has confirmed it. A broker that is killed loses its last commits.
+    /// Whether the offset is committed regularly even if the broker has confirmed it. A broker that is killed loses its last commits.
     pub(crate) const fn is_repeated(&self) -> bool {
         self.is_repeated
     }
 
-    /// Records a commit of `offset`. The stored offset is not known until [`confirm`](Self::confirm).
-    pub(crate) fn send(&mut self, offset: i64) {
-        self.add(offset);
-        (self.confirmed, self.is_repeated, self.is_committing) = (None, true, true);
+    pub(crate) const fn is_committing(&self) -> bool {
+        self.in_flight.is_some()
     }
 
-    /// Records that the broker has stored the offset that was sent last. If a reset was followed meanwhile, the broker has either offset.
+    /// Records a commit of `offset`. One of the next three methods ends it.
+    pub(crate) fn send(&mut self, offset: i64) {
+        self.in_flight = Some(SentCommit { offset, is_overtaken: false });
+        self.confirmed = None;
+        self.is_repeated = true;
+    }
+
+    /// Records that the broker has stored the commit of `offset`.
     pub(crate) fn confirm(&mut self, offset: i64) {
-        if self.recent.front() == Some(&offset) {
-            (self.confirmed, self.possible) = (Some(offset), 1);
+        if self.in_flight.take().is_some_and(|commit| commit.is_overtaken) {
+            self.remember(offset);
+        } else {
+            self.read(offset);
+        }
+    }
+
+    /// Records that the commit has not reached the broker, or was not carried out.
+    pub(crate) const fn reject(&mut self) {
+        self.in_flight = None;
+    }
+
+    /// Records that the outcome of the commit will never be known. Does nothing if the commit has ended in another way.
+    pub(crate) fn abandon(&mut self) {
+        if let Some(commit) = self.in_flight.take() {
+            push_latest(&mut self.unanswered, commit.offset);
         }
     }
 
@@ -67,34 +99,50 @@ impl StoredOffset {
         self.confirmed = None;
     }
 
-    /// Records that the queue has followed a reset to `offset`. The operator's tool may have stored that too, which is no further reset.
-    pub(super) fn followed(&mut self, offset: i64) {
-        self.add(offset);
-        (self.confirmed, self.is_provisional) = (None, false);
+    /// Records that a request has failed. The broker may have been replaced since, and lack any number of commits.
+    pub(crate) fn doubt(&mut self) {
+        (self.confirmed, self.possible) = (None, self.history.len());
     }
 
-    /// Records that a pull has ended without a response at `now`. The broker may still hold it, or may have lost the last commits.
-    pub(crate) fn lose_contact(&mut self, now: Instant) {
-        (self.confirmed, self.possible) = (None, self.recent.len());
-        self.watch(now);
+    /// Records that the queue has followed a reset to `offset`. The operator's tool may have stored that too, which is no further reset.
+    pub(super) fn followed(&mut self, offset: i64) {
+        self.remember(offset);
+        self.confirmed = None;
+        self.is_provisional = false;
+        if let Some(commit) = &mut self.in_flight {
+            commit.is_overtaken = true;
+        }
     }
 
     /// Whether the broker can have `offset` from this consumer.
     pub(crate) fn is_own(&self, offset: i64) -> bool {
-        self.recent.iter().take(self.possible).any(|own| *own == offset)
+        let history = self.history.iter().take(self.possible);
+        let in_flight = self.in_flight.as_ref().map(|commit| &commit.offset);
+        history.chain(&self.unanswered).chain(in_flight).any(|own| *own == offset)
     }
 
-    fn add(&mut self, offset: i64) {
-        if self.recent.front() != Some(&offset) {
-            self.recent.truncate(MAX_RECENT - 1);
-            self.recent.push_front(offset);
-            self.possible += 1;
-        }
+    /// The last offset that the broker is known to have had.
+    pub(crate) fn last_known(&self) -> Option<i64> {
+        self.history.front().copied()
     }
 
-    /// Begins to watch for a reset that is told to a pull from before `now`.
+    fn remember(&mut self, offset: i64) {
+        self.possible += usize::from(push_latest(&mut self.history, offset));
+    }
+}
+
+/// The watch for a reset that another pull uses up.
+impl StoredOffset {
+    /// Begins a watch, because the broker may hold a pull from before `now`.
     pub(crate) fn watch(&mut self, now: Instant) {
         self.watch = Some(Watch { until: now + MAX_HOLD, end: None });
+    }
+
+    /// Records that a pull has ended without a response at `now`. The broker may still hold the pull, or may have been replaced.
+    pub(crate) fn lose_contact(&mut self, now: Instant) {
+        self.doubt();
+        self.watch(now);
+        self.is_unread = true;
     }
 
     pub(crate) const fn is_watched(&self) -> bool {
@@ -120,8 +168,19 @@ impl StoredOffset {
     }
 }
 
-/// More than the commits of a minute. A replica that becomes master may have one that is so old.
-const MAX_RECENT: usize = 16;
+/// Adds `offset` to the front of `offsets`. Returns false if it is there already.
+fn push_latest(offsets: &mut VecDeque<i64>, offset: i64) -> bool {
+    let is_new = offsets.front() != Some(&offset);
+    if is_new {
+        offsets.truncate(MAX_REMEMBERED - 1);
+        offsets.push_front(offset);
+    }
+    is_new
+}
+
+/// The different offsets that each list keeps: 85 minutes of commits at the default interval. Brokers save their offsets every 5 s, and
+/// replicas fetch them every 10 s. Commits that never reach a broker do not count, so the length of an outage does not matter.
+const MAX_REMEMBERED: usize = 1_024;
 /// The longest poll time, and the interval at which brokers check the pulls that they hold.
 const MAX_HOLD: Duration = Duration::from_secs(35);
 /// How long a broker takes to run the pulls that a message has ended.

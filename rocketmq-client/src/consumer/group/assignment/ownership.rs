@@ -151,7 +151,7 @@ impl QueueOwnership {
             let has_running_message = state.in_progress() > 0;
             let is_over =
                 (!has_running_message || waited >= STOP_LIMIT) && (!lacks_commit || waited >= COMMIT_LIMIT);
-            (is_over && !state.stored.is_committing).then(|| {
+            (is_over && !state.stored.is_committing()).then(|| {
                 buffer.remove(self.queue.id);
                 Removed { lacks_commit, has_running_message }
             })

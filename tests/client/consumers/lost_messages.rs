@@ -1,0 +1,172 @@
+//! What it costs to notice that a broker has lost messages, and where a consumer continues then.
+
+use std::time::Duration;
+
+use rocketmq_transport::test_support::LogSink;
+use tokio::time::sleep;
+
+use super::resets::Processed;
+use crate::{
+    pull::scripted::{SECOND, queue},
+    support::{
+        group_brokers::{MAX_OFFSET, MIN_OFFSET, OFFSET_AT_TIME, RUNTIME_INFO},
+        group_network::{Cluster, Fault, Host, logged},
+    },
+};
+
+/// What can become of a request that Java's consumer does not make.
+pub(super) const OPTIONAL: [Fault; 3] =
+    [Fault::Refuse(16, "User:alice has no permission"), Fault::Refuse(3, "not supported"), Fault::Lose];
+
+fn cluster(queues: u32, messages: usize) -> Cluster {
+    let cluster = Cluster::with(queues, messages);
+    cluster.brokers().allows_skips = true;
+    cluster
+}
+
+/// A host whose account has only the rights to pull and to commit.
+pub(super) fn restricted(cluster: &Cluster, fault: Fault) -> Host {
+    let host = cluster.host();
+    [OFFSET_AT_TIME, MAX_OFFSET, RUNTIME_INFO].into_iter().for_each(|code| host.fail(code, fault));
+    host
+}
+
+fn warnings(log: &LogSink, text: &str) -> usize {
+    log.lines()
+        .iter()
+        .filter(|line| line.level <= tracing::Level::WARN && line.message.contains(text))
+        .count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_messages_of_a_quiet_topic_are_fetched_once() {
+    for is_member in [true, false] {
+        let cluster = cluster(4, 0);
+        let processed = Processed::by(&cluster.host(), is_member, Duration::ZERO).await;
+        for number in 0..54 {
+            sleep(7 * SECOND).await;
+            cluster.fill(&queue(number % 4), 1);
+        }
+        sleep(60 * SECOND).await;
+        assert_eq!((processed.offsets().len(), cluster.brokers().served), (54, 54), "member: {is_member}");
+    }
+}
+
+/// A queue whose first messages have expired is not a new one.
+#[tokio::test(start_paused = true)]
+async fn an_old_queue_needs_no_request_beside_its_pulls() {
+    let cluster = cluster(1, 9);
+    cluster.brokers().queue(&queue(0)).first = 8;
+    let host = cluster.host();
+    let processed = Processed::by(&host, true, Duration::ZERO).await;
+    for _ in 0..20 {
+        sleep(7 * SECOND).await;
+        cluster.fill(&queue(0), 1);
+    }
+    sleep(60 * SECOND).await;
+    let searches = host.seen(OFFSET_AT_TIME).len();
+    assert_eq!((processed.offsets().len(), cluster.brokers().served, searches), (21, 21, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_created_again_during_one_pull_is_noticed_with_any_rights() {
+    for fault in [None].into_iter().chain(OPTIONAL.map(Some)) {
+        let (log, cluster) = (LogSink::install(), cluster(1, 0));
+        let host = fault.map_or_else(|| cluster.host(), |fault| restricted(&cluster, fault));
+        let processed = Processed::by(&host, true, Duration::ZERO).await;
+        for _ in 0..5 {
+            cluster.fill(&queue(0), 1);
+            sleep(20 * SECOND).await;
+        }
+        assert_eq!(processed.take().len(), 5);
+        cluster.brokers().queue(&queue(0)).records.clear();
+        cluster.fill(&queue(0), 8);
+        sleep(30 * SECOND).await;
+        assert!(
+            processed.offsets().ends_with(&[0, 1, 2, 3, 4, 5, 6, 7]),
+            "{fault:?}: {:?}",
+            processed.offsets()
+        );
+        assert_eq!(warnings(&log, "does not search by time"), usize::from(fault.is_some()), "{fault:?}");
+    }
+}
+
+/// A queue with 200 messages, of which the group has had 205. An election has cost the last five, and `added` ones have followed.
+///
+/// The elected replica has been running since before the first message.
+async fn after_election(added: usize) -> Cluster {
+    let cluster = cluster(1, 205);
+    sleep(SECOND).await;
+    let mut brokers = cluster.brokers();
+    (brokers.queue(&queue(0)).replica_end, brokers.queue(&queue(0)).replica_committed) =
+        (Some(200), Some(205));
+    brokers.elect("a");
+    drop(brokers);
+    cluster.fill(&queue(0), added);
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_after_an_election_gets_only_the_messages_that_have_the_offsets_of_lost_ones() {
+    for (is_member, added) in [(true, 0), (true, 3), (false, 0), (false, 3)] {
+        let cluster = after_election(added).await;
+        let processed = Processed::by(&cluster.host(), is_member, Duration::ZERO).await;
+        sleep(30 * SECOND).await;
+        cluster.fill(&queue(0), 1);
+        sleep(30 * SECOND).await;
+        assert_eq!(processed.offsets(), Vec::from_iter(200..201 + added as i64), "member: {is_member}");
+    }
+}
+
+/// Without the time of the boot, only an election shows where the new messages begin.
+#[tokio::test(start_paused = true)]
+async fn an_offset_past_the_end_skips_nothing_with_the_rights_of_java() {
+    for (fault, added, first) in OPTIONAL.into_iter().flat_map(|fault| [(fault, 3, 200), (fault, 0, 0)]) {
+        let (log, cluster) = (LogSink::install(), after_election(added).await);
+        let host = restricted(&cluster, fault);
+        host.fail(MIN_OFFSET, fault);
+        let processed = Processed::by(&host, true, Duration::ZERO).await;
+        sleep(60 * SECOND).await;
+        assert_eq!(processed.offsets(), Vec::from_iter(first..200 + added as i64), "{fault:?}");
+        assert_eq!(warnings(&log, "does not tell when it was started"), 1, "{fault:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_consumer_goes_back_after_a_crash_with_the_rights_of_java() {
+    for (fault, is_member) in OPTIONAL.into_iter().zip([true, false, true]) {
+        let cluster = cluster(1, 20);
+        let processed = Processed::by(&restricted(&cluster, fault), is_member, Duration::ZERO).await;
+        sleep(10 * SECOND).await;
+        assert_eq!(processed.take().len(), 20);
+        cluster.brokers().stop_master("a");
+        sleep(SECOND).await;
+        cluster.brokers().queue(&queue(0)).records.truncate(17);
+        cluster.fill(&queue(0), 6);
+        cluster.brokers().restart_master("a");
+        sleep(60 * SECOND).await;
+        assert_eq!(processed.offsets(), Vec::from_iter(17..23), "{fault:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_that_is_refused_holds_up_no_message_and_is_made_later() {
+    let (log, cluster) = (LogSink::install(), cluster(1, 20));
+    cluster.brokers().queue(&queue(0)).first = 1;
+    let processed = Processed::by(&cluster.host(), true, Duration::ZERO).await;
+    sleep(10 * SECOND).await;
+    processed.take();
+    cluster.brokers().refuses_checks = true;
+    cluster.brokers().stop_master("a");
+    sleep(SECOND).await;
+    cluster.brokers().queue(&queue(0)).records.truncate(19);
+    cluster.fill(&queue(0), 3);
+    cluster.brokers().restart_master("a");
+    sleep(60 * SECOND).await;
+    assert_eq!(processed.take(), [20, 21]);
+    assert_eq!(warnings(&log, "cannot be read again"), 1);
+    cluster.brokers().refuses_checks = false;
+    sleep(30 * SECOND).await;
+    assert_eq!(processed.take(), [19, 20, 21]);
+    assert!(logged(&log, "truncated"));
+}

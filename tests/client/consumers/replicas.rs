@@ -1,0 +1,92 @@
+//! Consumers at a master with a replica: reading there, and copying their offsets.
+
+use std::time::Duration;
+
+use rocketmq_transport::test_support::LogSink;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    lost_messages::{OPTIONAL, restricted},
+    resets::Processed,
+};
+use crate::{
+    pull::scripted::{SECOND, queue},
+    support::group_network::{Cluster, logged, within},
+};
+
+fn with_replica(messages: usize) -> Cluster {
+    let cluster = Cluster::with(1, messages);
+    cluster.brokers().allows_skips = true;
+    cluster.brokers().broker_mut("a").has_replica = true;
+    cluster
+}
+
+/// Reads a backlog at a distance of 10 ms, and returns how long that takes.
+async fn read_backlog(cluster: &Cluster, is_member: bool) -> Duration {
+    let processed = Processed::by(&cluster.distant_host(), is_member, Duration::ZERO).await;
+    let began = Instant::now();
+    within(2 * SECOND, || processed.offsets().last() == Some(&(BACKLOG - 1))).await;
+    let offsets = processed.offsets();
+    assert!(offsets.iter().copied().eq(0..BACKLOG), "{} messages, up to {:?}", offsets.len(), offsets.last());
+    began.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_that_the_master_suggests_neither_slows_an_old_backlog_nor_skips_it() {
+    for (is_member, corrects_offsets) in [(true, false), (false, false), (true, true), (false, true)] {
+        let [plain, suggesting] = [(); 2].map(|()| with_replica(BACKLOG as usize));
+        suggesting.brokers().suggests_replicas = true;
+        suggesting.brokers().replicas_correct_offsets = corrects_offsets;
+        suggesting.brokers().queue(&queue(0)).replica_first = Some(BACKLOG as usize - 10);
+        let without = read_backlog(&plain, is_member).await;
+        let with = read_backlog(&suggesting, is_member).await;
+        assert!(
+            with <= without + Duration::from_millis(100),
+            "{with:?}, and {without:?} without the replica"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn offsets_are_copied_to_a_replica_with_the_rights_of_java_and_not_past_its_end() {
+    for fault in OPTIONAL {
+        let cluster = with_replica(20);
+        cluster.brokers().queue(&queue(0)).replica_end = Some(15);
+        let _processed = Processed::by(&restricted(&cluster, fault), true, Duration::ZERO).await;
+        sleep(30 * SECOND).await;
+        assert_eq!(cluster.brokers().queue(&queue(0)).replica_committed, Some(15), "{fault:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_refuses_the_copies_gets_one_warning() {
+    let (log, cluster) = (LogSink::install(), with_replica(20));
+    cluster.brokers().refuses_checks = true;
+    let processed = Processed::by(&restricted(&cluster, OPTIONAL[0]), true, Duration::ZERO).await;
+    sleep(300 * SECOND).await;
+    assert_eq!((processed.offsets().len(), cluster.committed(0)), (20, 20));
+    let warnings = log
+        .lines()
+        .into_iter()
+        .filter(|line| line.message.starts_with("offsets are not copied to a replica"));
+    assert_eq!(warnings.count(), 1);
+}
+
+/// The copy is the end of the replica, which the consumer has never committed at the master.
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_an_elected_replica_names_is_no_reset() {
+    let (log, cluster) = (LogSink::install(), with_replica(20));
+    cluster.brokers().queue(&queue(0)).replica_end = Some(15);
+    let processed = Processed::by(&cluster.host(), true, Duration::ZERO).await;
+    sleep(30 * SECOND).await;
+    processed.take();
+    cluster.brokers().stop_master("a");
+    sleep(SECOND).await;
+    cluster.brokers().elect("a");
+    cluster.fill(&queue(0), 8);
+    sleep(60 * SECOND).await;
+    assert_eq!(processed.offsets(), Vec::from_iter(15..23));
+    assert!(logged(&log, "truncated") && !logged(&log, "\"reset\""));
+}
+
+const BACKLOG: i64 = 4_000;

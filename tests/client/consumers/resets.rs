@@ -1,0 +1,147 @@
+//! Which stored offsets a consumer takes for a reset, and which it knows as its own.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use rocketmq_client::{GroupConsumer, MessageConsumer, MessageDelivery, QueuePosition};
+use rocketmq_transport::test_support::LogSink;
+use tokio::time::sleep;
+
+use crate::{
+    pull::scripted::{SECOND, number, queue},
+    support::{
+        group_network::{Cluster, Fault, GROUP, Host, logged, started, within},
+        network::{COMMIT, MS, lock},
+    },
+};
+
+/// The offsets that a consumer has processed so far.
+#[derive(Clone, Default)]
+pub(super) struct Processed(Arc<Mutex<Vec<i64>>>);
+
+impl Processed {
+    /// Lets a member, or else a pull consumer, process one message after the other in a task, each for `work`.
+    pub(super) async fn by(host: &Host, is_member: bool, work: Duration) -> Self {
+        if is_member {
+            return Self::of::<GroupConsumer>(
+                started(host.member().start(QueuePosition::Earliest)).await,
+                work,
+            );
+        }
+        let builder = host.client().build().unwrap().pull_consumer(GROUP, "orders");
+        Self::of(builder.start(QueuePosition::Earliest).build().unwrap(), work)
+    }
+
+    fn of<C: MessageConsumer + 'static>(consumer: C, work: Duration) -> Self {
+        let processed = Self::default();
+        let offsets = Arc::clone(&processed.0);
+        tokio::spawn(async move {
+            loop {
+                let delivery = consumer.receive().await.expect("no broker refuses the consumer");
+                if !work.is_zero() {
+                    sleep(work).await;
+                }
+                lock(&offsets).push(delivery.queue_offset());
+                delivery.settle(Ok(())).await.expect("an ack");
+            }
+        });
+        processed
+    }
+
+    pub(super) fn offsets(&self) -> Vec<i64> {
+        lock(&self.0).clone()
+    }
+
+    /// Forgets the offsets so far, and returns them.
+    pub(super) fn take(&self) -> Vec<i64> {
+        std::mem::take(&mut lock(&self.0))
+    }
+}
+
+fn cluster(messages: usize) -> Cluster {
+    let cluster = Cluster::with(1, messages);
+    cluster.brokers().allows_skips = true;
+    cluster
+}
+
+/// The broker keeps the last commit from before the outage, and the consumer tries more than a thousand others meanwhile.
+#[tokio::test(start_paused = true)]
+async fn a_restart_of_the_broker_is_no_reset_however_long_it_takes() {
+    for (is_member, work, outage) in [(true, 100, 84), (false, 100, 84), (false, 1_500, 1_400)] {
+        let (log, cluster) = (LogSink::install(), cluster(1_000));
+        let processed = Processed::by(&cluster.host(), is_member, work * MS).await;
+        assert!(within(20 * SECOND, || cluster.committed(0) > 0).await);
+        cluster.brokers().stop_master("a");
+        sleep(outage * SECOND).await;
+        cluster.brokers().restart_master("a");
+        sleep(1_200 * work * MS).await;
+        assert!(!logged(&log, "reset"), "member: {is_member}");
+        assert_eq!(processed.offsets().len(), 1_000, "member: {is_member}");
+        assert_eq!(cluster.committed(0), 1_000);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_commit_that_the_broker_returns_to_is_no_reset_and_gets_a_warning() {
+    for is_member in [true, false] {
+        let (log, cluster) = (LogSink::install(), cluster(600));
+        let processed = Processed::by(&cluster.host(), is_member, SECOND).await;
+        assert!(within(20 * SECOND, || cluster.committed(0) > 0).await);
+        let saved = cluster.committed(0);
+        sleep(500 * SECOND).await;
+        cluster.brokers().stop_master("a");
+        sleep(SECOND).await;
+        cluster.brokers().queue(&queue(0)).committed = Some(saved);
+        cluster.brokers().restart_master("a");
+        sleep(200 * SECOND).await;
+        assert_eq!((processed.offsets().len(), cluster.committed(0)), (600, 600), "member: {is_member}");
+        assert!(logged(&log, "the broker has gone back to an earlier commit"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_that_arrives_after_later_ones_is_no_reset() {
+    for is_member in [true, false] {
+        let cluster = cluster(60);
+        let host = cluster.host();
+        let processed = Processed::by(&host, is_member, SECOND).await;
+        sleep(2 * SECOND).await;
+        let before = host.seen(COMMIT).len();
+        host.fail(COMMIT, Fault::Lose);
+        assert!(within(10 * SECOND, || host.seen(COMMIT).len() > before).await);
+        let late = number(&host.seen(COMMIT)[before], "commitOffset") as usize;
+        host.heal();
+        host.cut();
+        assert!(within(20 * SECOND, || cluster.committed(0) > late + 5).await);
+        sleep(10 * MS).await;
+        cluster.brokers().queue(&queue(0)).committed = Some(late);
+        sleep(100 * SECOND).await;
+        assert_eq!(processed.offsets(), Vec::from_iter(0..60), "member: {is_member}");
+    }
+}
+
+/// The broker tells the reset to the pull whose connection has ended, or forgets it in a restart. It only shows in the stored offset.
+#[tokio::test(start_paused = true)]
+async fn a_reset_that_no_pull_of_a_running_consumer_is_told_is_followed() {
+    for (is_member, restarts) in [(true, false), (true, true), (false, false), (false, true)] {
+        let cluster = cluster(100);
+        let host = cluster.host();
+        let processed = Processed::by(&host, is_member, Duration::ZERO).await;
+        sleep(100 * SECOND).await;
+        assert_eq!(processed.take().len(), 100);
+        host.crash();
+        cluster.brokers().store_reset(&queue(0), 90);
+        if restarts {
+            cluster.brokers().stop_master("a");
+            sleep(SECOND).await;
+            cluster.brokers().restart_master("a");
+        }
+        sleep(50 * SECOND).await;
+        assert_eq!(cluster.brokers().queue(&queue(0)).reset, None);
+        host.path().refuses_connections = false;
+        sleep(60 * SECOND).await;
+        assert_eq!(processed.offsets(), Vec::from_iter(90..100), "member: {is_member}, restart: {restarts}");
+    }
+}
