@@ -8,13 +8,13 @@ use std::{sync::Arc, time::Duration};
 use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
 
 pub(super) use self::file::OffsetFile;
-use self::replicas::{ReplicaCopies, create_group};
+use self::replicas::{ReplicaCopies, create_group, is_unknown_group};
 use crate::{
     core::ClientCore,
     error::operation::OperationError,
     message::queue::MessageQueue,
     offsets::{OffsetError, OffsetResults, Offsets},
-    protocol::{code, offsets::committed_offset::Uncommitted},
+    protocol::offsets::committed_offset::Uncommitted,
 };
 
 /// It keeps the client alive.
@@ -160,15 +160,7 @@ impl OffsetStore {
         // A broker carries out the commits one after the other, so each has the time of several reads.
         let calls = self.offsets_for(4 * offsets.len());
         let results = calls.commit(&self.group, offsets.clone()).await;
-        let is_unknown = |result: &Result<(), _>| {
-            matches!(
-                result,
-                Err(OffsetError::Operation(OperationError::Answer {
-                    code: code::SUBSCRIPTION_GROUP_NOT_EXIST,
-                    ..
-                }))
-            )
-        };
+        let is_unknown = |result: &Result<(), _>| matches!(result, Err(OffsetError::Operation(error)) if is_unknown_group(error));
         let refused = Vec::from_iter(
             offsets
                 .into_iter()

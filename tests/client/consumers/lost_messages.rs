@@ -31,7 +31,7 @@ pub(super) fn restricted(cluster: &Cluster, fault: Fault) -> Host {
     host
 }
 
-fn warnings(log: &LogSink, text: &str) -> usize {
+pub(super) fn warnings(log: &LogSink, text: &str) -> usize {
     log.lines()
         .iter()
         .filter(|line| line.level <= tracing::Level::WARN && line.message.contains(text))

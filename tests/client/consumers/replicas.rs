@@ -6,12 +6,15 @@ use rocketmq_transport::test_support::LogSink;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    lost_messages::{OPTIONAL, restricted},
+    lost_messages::{OPTIONAL, restricted, warnings},
     resets::Processed,
 };
 use crate::{
     pull::scripted::{SECOND, queue},
-    support::group_network::{Cluster, logged, within},
+    support::{
+        group_network::{Cluster, logged, within},
+        network::COMMIT,
+    },
 };
 
 fn with_replica(messages: usize) -> Cluster {
@@ -59,17 +62,27 @@ async fn offsets_are_copied_to_a_replica_with_the_rights_of_java_and_not_past_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_refuses_the_copies_gets_one_warning() {
-    let (log, cluster) = (LogSink::install(), with_replica(20));
+async fn a_replica_that_does_not_tell_its_end_gets_its_copies_and_one_warning() {
+    let (log, cluster) = (LogSink::install(), with_replica(0));
     cluster.brokers().refuses_checks = true;
-    let processed = Processed::by(&restricted(&cluster, OPTIONAL[0]), true, Duration::ZERO).await;
+    let _processed = Processed::by(&restricted(&cluster, OPTIONAL[0]), true, Duration::ZERO).await;
+    for _ in 0..3 {
+        cluster.fill(&queue(0), 5);
+        sleep(100 * SECOND).await;
+    }
+    assert_eq!(cluster.brokers().queue(&queue(0)).replica_committed, Some(15));
+    assert_eq!(warnings(&log, "a replica does not tell where its queues end"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_that_are_refused_get_one_warning() {
+    let (log, cluster) = (LogSink::install(), with_replica(20));
+    cluster.brokers().broker_mut("a").is_master_down = true;
+    let host = cluster.host();
+    host.fail(COMMIT, OPTIONAL[0]);
+    let _processed = Processed::by(&host, false, SECOND).await;
     sleep(300 * SECOND).await;
-    assert_eq!((processed.offsets().len(), cluster.committed(0)), (20, 20));
-    let warnings = log
-        .lines()
-        .into_iter()
-        .filter(|line| line.message.starts_with("offsets are not copied to a replica"));
-    assert_eq!(warnings.count(), 1);
+    assert_eq!(warnings(&log, "offsets are not copied to a replica"), 1);
 }
 
 /// The copy is the end of the replica, which the consumer has never committed at the master.

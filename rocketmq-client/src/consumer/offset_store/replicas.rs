@@ -111,8 +111,7 @@ impl ReplicaCopies {
         let mut confirmed = Vec::new();
         for (queue, offset) in offsets {
             let mut copied = self.copy(&replica, &queue, offset).await;
-            if matches!(copied, Err(OperationError::Answer { code: code::SUBSCRIPTION_GROUP_NOT_EXIST, .. }))
-            {
+            if copied.as_ref().is_err_and(is_unknown_group) {
                 create_group(&self.transport, &self.routes, &replica, &self.group, &queue).await;
                 copied = self.copy(&replica, &queue, offset).await;
             }
@@ -148,7 +147,17 @@ impl ReplicaCopies {
             options: call_options(RequestDeadline::after(TIMEOUT)),
             on_late: None,
         };
-        let end = self.end(&at, &group, offset).await?.max(0);
+        let end = match self.end(&at, &group, offset).await {
+            Ok(end) => end.max(0),
+            // Without a copy, the group could look new after an election and skip its whole backlog.
+            Err(error @ OperationError::Answer { .. }) if !is_unknown_group(&error) => {
+                if self.routes.log().is_first_of("end of a replica", replica.as_str()) {
+                    tracing::warn!(group = %self.group, %queue, peer = %replica, %error, "a replica does not tell where its queues end: it may get offsets of messages that it lacks");
+                }
+                offset
+            }
+            Err(error) => return Err(error),
+        };
         if end < offset {
             self.lowered.lock().insert(queue.clone(), end);
         }
@@ -181,6 +190,10 @@ impl ReplicaCopies {
         self.pulls_for_ends.store(end.is_ok(), Relaxed);
         Ok(end?.1.max_offset)
     }
+}
+
+pub(super) const fn is_unknown_group(error: &OperationError) -> bool {
+    matches!(error, OperationError::Answer { code: code::SUBSCRIPTION_GROUP_NOT_EXIST, .. })
 }
 
 /// Makes the server of `queue` at `peer` create `group`, if it creates groups by itself. A commit does not. A pull of a queue that cannot exist
