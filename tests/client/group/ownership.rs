@@ -3,6 +3,7 @@
 use std::{
     future::pending,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use rocketmq_client::{GroupConsumer, MessageQueue};
@@ -12,12 +13,12 @@ use tokio::time::{Instant, advance, sleep};
 use crate::{
     pull::scripted::{SECOND, queue},
     support::{
-        group_brokers::{LOCK, LOCK_LIFE, SEND_BACK},
+        group_brokers::{LOCK, LOCK_LIFE, SEND_BACK, UNLOCK},
         group_network::{
             ANY, Cluster, Fault, GROUP, Order, ack_all, logged, member, owned, receive, receive_all, run,
             started, within,
         },
-        network::{COMMIT, COMMITTED, MEMBERS, MS, PULL, lock},
+        network::{COMMIT, COMMITTED, HEARTBEAT, MEMBERS, MS, PULL, lock},
     },
 };
 
@@ -217,6 +218,55 @@ async fn an_id_is_never_listed_twice_while_a_connection_drains() {
         assert_eq!(cluster.brokers().violations, [""; 0], "{code} {fault:?}");
         assert_eq!(cluster.brokers().ids("a"), [consumer.member_id()]);
         assert_eq!(owned(&consumer), [0, 1]);
+    }
+}
+
+/// Delays after which a broker carries out a request that has timed out at 3 s.
+const LATE: [Duration; 3] = [Duration::from_millis(3_500), Duration::from_secs(5), Duration::from_secs(7)];
+
+#[tokio::test(start_paused = true)]
+async fn a_late_unlock_removes_no_lock_that_is_relied_on() {
+    for delay in LATE {
+        let cluster = Cluster::with(2, 0);
+        let host = cluster.host();
+        let consumer = started(host.member().ordered()).await;
+        sleep(SECOND).await;
+
+        // The member gives queue 0 to Java, and its unlock is stuck at the broker.
+        host.fail(UNLOCK, Fault::Delay(delay));
+        cluster.brokers().other_members.push(JAVA.into());
+        cluster.brokers().notify("a");
+        assert!(within(SECOND, || !host.seen(UNLOCK).is_empty()).await);
+        assert_eq!(owned(&consumer), [1]);
+
+        // Java leaves, and the broker serves later requests at once. So a new lock could overtake the unlock.
+        host.heal();
+        cluster.brokers().other_members.clear();
+        cluster.brokers().notify("a");
+        let has_lock = || cluster.brokers().lock_holder(GROUP, &queue(0)) == Some(consumer.member_id());
+        assert!(!within(20 * SECOND, || owned(&consumer).contains(&0) && !has_lock()).await, "{delay:?}");
+        assert_eq!(owned(&consumer), [0, 1], "{delay:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_heartbeat_does_not_list_an_id_twice() {
+    for delay in LATE {
+        let cluster = Cluster::with(2, 0);
+        let host = cluster.host();
+
+        // The first heartbeat is stuck at the broker, so the member retires its connection as silent.
+        host.fail(HEARTBEAT, Fault::Delay(delay));
+        let consumer = host.member().build().unwrap();
+        run(&consumer, |_| pending());
+        assert!(within(SECOND, || !host.seen(HEARTBEAT).is_empty()).await);
+
+        // The broker serves the next connection at once. So a new heartbeat could overtake the first one.
+        host.heal();
+        sleep(120 * SECOND).await;
+        assert_eq!(cluster.brokers().violations, [""; 0], "{delay:?}");
+        assert_eq!(cluster.brokers().ids("a"), [consumer.member_id()], "{delay:?}");
+        assert_eq!(owned(&consumer), [0, 1], "{delay:?}");
     }
 }
 

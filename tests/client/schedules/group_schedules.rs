@@ -314,14 +314,10 @@ fn simulate(schedule: Schedule) -> (Vec<String>, Vec<String>) {
 /// Runs the third of the schedules that have `order`.
 fn check(order: Order) {
     for seed in (0..SCHEDULES).filter(|seed| order_of(*seed) == order) {
-        check_seed(seed);
+        let schedule = Schedule { seed, order, is_graceful: seed % 5 < 2, defect: None };
+        let (violations, history) = simulate(schedule);
+        assert!(violations.is_empty(), "{schedule:?}: {violations:#?} in {history:#?}");
     }
-}
-
-fn check_seed(seed: u64) {
-    let schedule = Schedule { seed, order: order_of(seed), is_graceful: seed % 5 < 2, defect: None };
-    let (violations, history) = simulate(schedule);
-    assert!(violations.is_empty(), "{schedule:?}: {violations:#?} in {history:#?}");
 }
 
 const fn order_of(seed: u64) -> Order {
@@ -341,16 +337,6 @@ fn ordered_members_also_keep_the_order_of_each_queue() {
 #[test]
 fn members_ordered_by_key_also_keep_the_order_of_each_key() {
     check(Order::ByKey);
-}
-
-#[test]
-fn a_late_unlock_removes_no_lock_that_is_relied_on() {
-    check_seed(274);
-}
-
-#[test]
-fn a_late_heartbeat_does_not_list_an_id_twice() {
-    [362, 477, 518].into_iter().for_each(check_seed);
 }
 
 #[test]
