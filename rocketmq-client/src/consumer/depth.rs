@@ -16,7 +16,7 @@ pub(super) struct Depth {
     /// The shortest recent round trip, and when it was measured.
     shortest: Option<(Duration, Instant)>,
     /// At the last response.
-    last: Option<Progress>,
+    last: Option<Consumption>,
     /// Until when there is only one request, after a failure.
     single_until: Option<Instant>,
 }
@@ -25,12 +25,12 @@ pub(super) struct Depth {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flight {
     pub(super) sent: Instant,
-    before: Option<Progress>,
+    before: Option<Consumption>,
 }
 
 /// How many responses the application had taken at a time.
 #[derive(Clone, Copy, Debug)]
-struct Progress {
+struct Consumption {
     taken: f64,
     at: Instant,
 }
@@ -62,7 +62,7 @@ impl Depth {
         let round_trip = now - sent;
         self.shortest.take_if(|(shortest, at)| round_trip <= *shortest || now - *at > ROUND_TRIP_LIFE);
         let (shortest, _) = *self.shortest.get_or_insert((round_trip, now));
-        self.last = Some(Progress { taken, at: now });
+        self.last = Some(Consumption { taken, at: now });
         if let Some(before) = before.filter(|before| now > before.at && self.single_until <= Some(now)) {
             let sample = 2.0 * (taken - before.taken).max(0.0) * shortest.div_duration_f64(now - before.at);
             self.responses = sample.max(self.responses + (sample - self.responses) * DECAY);

@@ -26,13 +26,13 @@ pub use self::{
 };
 use super::{
     error::ReceiveError,
-    fetch::{delivery::Fetched, fetcher::stop_time, source::FetchSource},
+    fetch::{delivery::Fetched, fetcher::stop_time, receive::FetchSource},
     handler::report::ConsumerReport,
     long_poll::MIN_PAUSE,
     message_stream::MessageStream,
     monitor::START_TIMEOUT,
+    receive::{BatchLimit, DeliverySource, receive, receive_batch},
     run::{run, run_batches},
-    source::{BatchLimit, DeliverySource, receive, receive_batch},
     status::{ConsumerState, ConsumerStatus},
 };
 use crate::{

@@ -23,13 +23,13 @@ use super::{
         commit,
         delivery::Fetched,
         fetcher::{Fetcher, QueueSource, stop_time},
-        source::FetchSource,
+        receive::FetchSource,
     },
     handler::report::ConsumerReport,
     message_stream::MessageStream,
     position::QueuePosition,
+    receive::{BatchLimit, DeliverySource, receive, receive_batch},
     run::{run, run_batches},
-    source::{BatchLimit, DeliverySource, receive, receive_batch},
     status::{ConsumerState, ConsumerStatus},
 };
 use crate::{

@@ -17,7 +17,7 @@ use super::{
         report::{ConsumerReport, Counters, InProgress},
         supervisor::Supervisor,
     },
-    source::{BatchLimit, DeliverySource, Receiver, next_batch},
+    receive::{BatchLimit, DeliverySource, Receiver, next_batch},
 };
 use crate::message::received::ReceivedMessage;
 

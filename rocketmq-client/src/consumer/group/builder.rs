@@ -32,13 +32,13 @@ pub struct GroupConsumerBuilder {
     /// With the retry topic.
     pub(super) common: ConsumerSettings,
     pub(super) fetch: FetchSettings,
-    pub(super) settings: GroupSettings,
+    pub(super) settings: MemberSettings,
     subscriptions: Vec<(Arc<str>, MessageFilter)>,
 }
 
 /// The settings that only a group consumer has.
 #[derive(Clone)]
-pub(super) struct GroupSettings {
+pub(super) struct MemberSettings {
     pub(super) strategy: Arc<dyn AllocationStrategy>,
     /// The offsets file of a broadcasting member.
     pub(super) broadcast: Option<PathBuf>,
@@ -55,7 +55,7 @@ impl GroupConsumerBuilder {
         let retry_topic = format!("{RETRY_PREFIX}{group}").into();
         let mut common = ConsumerSettings::new(&client, group, retry_topic, 2_048);
         common.is_optional = true;
-        let settings = GroupSettings {
+        let settings = MemberSettings {
             strategy: Arc::new(Allocation::Average),
             broadcast: None,
             handover_timeout: Duration::from_secs(10),

@@ -15,7 +15,7 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use super::builder::{GroupConsumerBuilder, GroupSettings};
+use super::builder::{GroupConsumerBuilder, MemberSettings};
 use crate::{
     address::identity::member_id,
     consumer::{
@@ -47,7 +47,7 @@ pub(super) struct Member {
     pub(super) client: Arc<ClientCore>,
     pub(super) id: String,
     pub(super) group: Arc<str>,
-    pub(super) settings: GroupSettings,
+    pub(super) settings: MemberSettings,
     /// The retry topic is the last of its topics.
     pub(super) fetcher: Arc<Fetcher>,
     /// For each topic.

@@ -11,13 +11,13 @@ use crate::{message::received::ReceivedMessage, runtime::tasks::BackgroundTasks}
 /// Logs the failed messages of a consumer. After the first few, those with the same text share a line that counts them.
 #[derive(Debug)]
 pub(crate) struct MessageLog {
-    throttle: LogThrottle<&'static str, FailedMessage>,
+    throttle: LogThrottle<&'static str, Warning>,
     group: Arc<str>,
     topic: Arc<str>,
     tasks: BackgroundTasks,
 }
 
-struct FailedMessage {
+struct Warning {
     id: Option<String>,
     attempt: Option<u32>,
     error: String,
@@ -29,7 +29,7 @@ impl MessageLog {
     }
 
     pub(crate) fn warn(self: &Arc<Self>, text: &'static str, message: Option<&ReceivedMessage>, error: &str) {
-        let failed = FailedMessage {
+        let failed = Warning {
             id: message.map(|message| Excerpt::name(message.message_id()).to_string()),
             attempt: message.map(ReceivedMessage::attempt),
             error: error.into(),
@@ -47,7 +47,7 @@ impl MessageLog {
         }
     }
 
-    fn write(&self, text: &str, FailedMessage { id, attempt, error }: &FailedMessage, folded: Option<u64>) {
+    fn write(&self, text: &str, Warning { id, attempt, error }: &Warning, folded: Option<u64>) {
         let (group, topic) = (&*self.group, &*self.topic);
         tracing::warn!(group, topic, message_id = id.as_deref(), attempt, %error, folded, "{text}");
     }

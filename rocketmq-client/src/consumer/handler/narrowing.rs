@@ -15,7 +15,7 @@ use super::{
     supervisor::{HandlerFailure, Processed, Supervisor},
 };
 use crate::{
-    consumer::source::RECEIVER_WAIT,
+    consumer::receive::RECEIVER_WAIT,
     message::received::ReceivedMessage,
     observe::SenderContext,
     runtime::sync::{Mutex, MutexGuard},

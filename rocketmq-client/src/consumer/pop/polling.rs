@@ -29,7 +29,7 @@ use crate::{
 
 /// What the responses of a source say about its backlog.
 #[derive(Default)]
-struct Backlog {
+struct BacklogEstimate {
     depth: Depth,
     responses: ResponseHistory,
     /// The messages that were left after the last one.
@@ -44,7 +44,7 @@ impl Poller {
     pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
         let (mut pauses, mut last_in_route) = (POLL_PAUSES, Instant::now());
         let (mut attempt_id, mut unsettled) = (source.new_attempt_id(), Vec::new());
-        let mut backlog = Backlog::default();
+        let mut backlog = BacklogEstimate::default();
         while let Some(credit) =
             self.closing.run_until_cancelled(self.reserve(&source, &backlog, &mut unsettled)).await
         {
@@ -98,7 +98,7 @@ impl Poller {
         &self,
         poll: Poll<'_>,
         credit: Credit<'_, LeaseBuffer>,
-        backlog: &mut Backlog,
+        backlog: &mut BacklogEstimate,
         unsettled: &mut Vec<LeasedRecord>,
     ) -> Result<Duration, ReceiveError> {
         let flight = backlog.depth.begin(Instant::now());
@@ -134,7 +134,7 @@ impl Poller {
     async fn reserve(
         &self,
         source: &Source,
-        backlog: &Backlog,
+        backlog: &BacklogEstimate,
         unsettled: &mut Vec<LeasedRecord>,
     ) -> Credit<'_, LeaseBuffer> {
         while let Some(record) = unsettled.last() {
@@ -177,7 +177,7 @@ impl Poller {
     /// Keeps further requests in flight while the broker has a backlog and the application keeps up. No broker holds them.
     ///
     /// All are awaited, also after a failure, because their messages are lent to this consumer.
-    async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut Backlog) -> Result<(), ReceiveError> {
+    async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut BacklogEstimate) -> Result<(), ReceiveError> {
         let (poll, mut in_flight, mut result) =
             (Poll { poll_time: Duration::ZERO, ..poll }, FuturesUnordered::new(), Ok(()));
         loop {
@@ -205,7 +205,7 @@ impl Poller {
     fn reserve_ahead(
         &self,
         poll: Poll<'_>,
-        backlog: &Backlog,
+        backlog: &BacklogEstimate,
         in_flight: usize,
     ) -> Option<Credit<'_, LeaseBuffer>> {
         let (settler, peer) = (&self.settler, Some(poll.peer));
@@ -229,7 +229,7 @@ impl Poller {
     }
 
     /// Records a response before its messages go into the buffer. Returns the time.
-    fn learn(&self, backlog: &mut Backlog, flight: Flight, popped: &Popped) -> Instant {
+    fn learn(&self, backlog: &mut BacklogEstimate, flight: Flight, popped: &Popped) -> Instant {
         let now = Instant::now();
         backlog.rest = popped.rest;
         backlog.responses.record(popped.bytes, &self.window);

@@ -22,7 +22,7 @@ use crate::{
     consumer::{
         error::ReceiveError,
         held::HeldMessages,
-        source::{Batch, DeliverySource, Receiver},
+        receive::{Batch, DeliverySource, Receiver},
         waiting_batches::WaitingBatches,
         window::Buffered,
     },

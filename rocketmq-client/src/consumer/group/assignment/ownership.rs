@@ -10,7 +10,7 @@ use crate::consumer::{
         fetcher::Queue,
     },
     group::member::Member,
-    source::RECEIVER_WAIT,
+    receive::RECEIVER_WAIT,
 };
 
 /// Its drop removes the queue from the buffer.

@@ -28,7 +28,7 @@ use crate::{
             report::{Counters, Handled, InProgress},
             supervisor::{Processed, Supervisor},
         },
-        source::{Batch, DeliverySource, Receiver},
+        receive::{Batch, DeliverySource, Receiver},
         waiting_batches::WaitingBatches,
     },
     observe::ConsumerObserver,
