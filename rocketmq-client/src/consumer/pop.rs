@@ -143,13 +143,7 @@ impl ConsumerBuilder {
         };
         let shared = Arc::new(PopShared {
             starts: Arc::new(self.starts(&poller)),
-            handlers: Arc::new(Handlers::new(
-                poller.clone(),
-                context,
-                self.on_expired,
-                self.retry,
-                self.order,
-            )),
+            handlers: Arc::new(Handlers::new(poller.clone(), context, self.on_expired, self.order)),
             client: self.client,
             subscription,
             poller,
@@ -199,7 +193,7 @@ impl ConsumerBuilder {
             timeout: self.ack_timeout,
             closing: client.tasks.shutdown_token(),
             state: SettlerState {
-                attempts: AttemptLimit::new(self.max_attempts),
+                attempts: AttemptLimit::new(self.retry.clone()),
                 counters: Counters::default(),
                 background_acks: BackgroundAcks::default(),
                 finished: AtomicUsize::new(0),
@@ -328,10 +322,10 @@ impl Consumer {
 
     /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
     ///
-    /// A message is acked when its future returns `Ok`. After an error it is delivered again after the [`ConsumerBuilder::retry_delays`],
-    /// unless a [`HandlerError`](crate::HandlerError) chooses another delay or a dead letter.
-    /// After a panic it is delivered again when its invisible time ends. That is extended while a
-    /// message is processed, up to the [`ConsumerBuilder::process_timeout`]. [`ConsumerBuilder::on_expired`] says if that has failed.
+    /// A message is acked when its future returns `Ok`. After an error, a panic or the [`ConsumerBuilder::process_timeout`] it is delivered
+    /// again after the [`ConsumerBuilder::retry_delays`], unless a [`HandlerError`](crate::HandlerError) chooses another delay or a dead letter.
+    ///
+    /// The invisible time is extended while a message is processed. [`ConsumerBuilder::on_expired`] says if that has failed.
     ///
     /// An ack does not count toward `concurrency`: it is sent [in the background](Delivery::ack_in_background), and `run` waits for all
     /// before it returns. An ordered message, or one of a batch that is stored as one record, counts until its ack is confirmed.

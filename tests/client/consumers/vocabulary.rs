@@ -144,6 +144,7 @@ test_for!([group, pull, pop]:
     a_handler_that_hangs_fails_at_the_process_timeout,
     a_failed_settle_repeats_the_message_until_its_last_attempt,
     a_handler_can_choose_a_dead_letter,
+    a_message_whose_handler_panics_comes_again_after_the_retry_delay,
     a_dropped_run_loses_no_message,
     a_handler_that_only_keeps_its_first_waker_is_woken,
     any_other_handler_among_quick_ones_has_its_outcome,
@@ -257,6 +258,15 @@ async fn a_handler_can_choose_a_dead_letter<C: Kind>() {
     sleep(100 * SECOND).await;
     assert_eq!((attempts(&seen), cluster.committed(0)), (vec![1], 1));
     assert_eq!(cluster.brokers().dead_letters.len(), 1);
+}
+
+async fn a_message_whose_handler_panics_comes_again_after_the_retry_delay<C: Kind>() {
+    let cluster = Cluster::with(1, 1);
+    let retry_delays = Some(vec![SECOND]);
+    let consumer = C::at(&cluster, Settings { retry_delays, max_attempts: Some(3), ..Settings::default() });
+    let (_running, seen) = run(&consumer, |_| async { panic!("a worm") });
+    sleep(9 * SECOND).await;
+    assert_eq!((attempts(&seen), cluster.brokers().dead_letters.len()), (vec![1, 2, 3], 1));
 }
 
 async fn a_dropped_run_loses_no_message<C: Kind>() {

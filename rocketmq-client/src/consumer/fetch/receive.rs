@@ -287,14 +287,14 @@ impl Supervisor for Fetcher {
         delivery.topic_of_queue().context.log.warn(
             "the handler has failed",
             Some(&delivery),
-            failure.reason(),
+            &failure.reason,
         );
         let queue = queue_of(&delivery);
         // Boxed, so that the task of each message is small.
         let failed = async {
             tokio::select! {
                 biased;
-                _ = delivery.fail(failure.action(), failure.reason()) => {}
+                _ = delivery.fail(failure.action(), &failure.reason) => {}
                 () = until_released(queue) => {}
             }
         };

@@ -10,10 +10,7 @@ use std::{
 use futures_util::FutureExt;
 use tokio::time::timeout;
 
-use super::{
-    error::Choice,
-    supervisor::{HandlerFailure, Processed, Supervisor},
-};
+use super::supervisor::{HandlerFailure, PANICKED, Processed, Supervisor};
 use crate::observe::SenderContext;
 
 /// A handler before its first poll.
@@ -45,11 +42,12 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
                 Ok(result) => result.map_err(HandlerFailure::new),
                 Err(_) => {
                     let reason = format!("it was stopped after the process_timeout of {:?}", context.timeout);
-                    Err(HandlerFailure::Error(reason, Choice::NONE))
+                    Err(HandlerFailure::without_choice(reason))
                 }
             })
         };
         // A panic of a hook around the handler counts as one of the handler.
-        AssertUnwindSafe(processed).catch_unwind().await.unwrap_or(Some(Err(HandlerFailure::Panic)))
+        let caught = AssertUnwindSafe(processed).catch_unwind().await;
+        caught.unwrap_or_else(|_| Some(Err(HandlerFailure::without_choice(PANICKED))))
     }
 }

@@ -224,7 +224,8 @@ where
         let len = if self.supervisor.is_ordered() { named[0].index + 1 } else { len };
         let mut outcomes = Vec::from_iter((0..len).map(|_| Some(Ok(()))));
         for NamedFailure { index, action, reason } in named.iter().filter(|failure| failure.index < len) {
-            outcomes[*index] = Some(Err(HandlerFailure::Error(reason.clone(), Choice::of(*action))));
+            outcomes[*index] =
+                Some(Err(HandlerFailure { reason: reason.clone(), choice: Choice::of(*action) }));
         }
         let Self { supervisor, rest, in_progress, .. } = self;
         let all = rest.drain(..len).zip(&outcomes);
@@ -248,8 +249,7 @@ where
 
 /// The failures that a handler has named, if they are among its `len` messages.
 fn named(failure: &HandlerFailure, len: usize) -> Option<&[NamedFailure]> {
-    let HandlerFailure::Error(_, choice) = failure else { return None };
-    choice.named.as_deref().filter(|named| named.iter().all(|failure| failure.index < len))
+    failure.choice.named.as_deref().filter(|named| named.iter().all(|failure| failure.index < len))
 }
 
 /// How often a batch is narrowed down while every call fails.

@@ -50,7 +50,7 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
         process: impl Future<Output = T> + Send,
     ) -> impl Future<Output = Option<T>> + Send;
 
-    /// Settles a message, and counts its outcome.
+    /// Settles a message, and counts its outcome. A failed message goes where `RetryPolicy::destination` says.
     fn conclude(
         &self,
         delivery: Self::Delivery,
@@ -67,12 +67,11 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
 /// The outcome of a handler. `None` if it was stopped.
 pub(crate) type Processed = Option<Result<(), HandlerFailure>>;
 
-/// Why messages were not processed.
-pub(crate) enum HandlerFailure {
+/// Why a handler has not processed its messages. An error, a panic and a timeout differ only in these values.
+pub(crate) struct HandlerFailure {
     /// The text of the error with its causes.
-    Error(String, Choice),
-    /// Its text may contain a message of a user, so only the panic hook has it.
-    Panic,
+    pub(crate) reason: String,
+    pub(super) choice: Choice,
 }
 
 impl HandlerFailure {
@@ -81,22 +80,18 @@ impl HandlerFailure {
             Some(error) => error.choice().clone(),
             None => as_error(&error).map_or_else(|| choice_in(&error), choice_in_chain),
         };
-        Self::Error(describe_error(&error), choice)
+        Self { reason: describe_error(&error), choice }
     }
 
-    pub(crate) fn reason(&self) -> &str {
-        match self {
-            Self::Error(reason, _) => reason,
-            Self::Panic => PANICKED,
-        }
+    /// A failure for which the handler has made no choice, such as a panic.
+    pub(super) fn without_choice(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), choice: Choice::NONE }
     }
 
     pub(crate) const fn action(&self) -> FailureAction {
-        match self {
-            Self::Error(_, choice) => choice.action,
-            Self::Panic => FailureAction::Retry,
-        }
+        self.choice.action
     }
 }
 
+/// The reason after a panic. The text of the panic may contain the data of a user, so only the panic hook gets that text.
 pub(crate) const PANICKED: &str = "the handler has panicked";

@@ -41,7 +41,7 @@ impl<O> BatchMessage<O> {
     }
 }
 
-/// Covers a delivery that is dropped, a handler that panics, a message that expires in the buffer, and a copy that has failed.
+/// Covers a delivery that is dropped, a handler that is dropped with its run, a message that expires in the buffer, and a copy that has failed.
 impl<O> Drop for BatchMessage<O> {
     fn drop(&mut self) {
         self.send_copy(None);

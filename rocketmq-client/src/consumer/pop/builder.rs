@@ -32,7 +32,6 @@ pub struct ConsumerBuilder {
     pub(super) order: DeliveryOrder,
     pub(super) invisible_time: Duration,
     pub(super) ack_timeout: Duration,
-    pub(super) max_attempts: u32,
     pub(super) retry: RetryPolicy,
     pub(super) on_expired: Option<OnExpired>,
 }
@@ -53,7 +52,6 @@ impl ConsumerBuilder {
             order: DeliveryOrder::Any,
             invisible_time: Duration::from_secs(60),
             ack_timeout: Duration::from_secs(3),
-            max_attempts: 16,
             retry,
             on_expired: None,
         }
@@ -124,11 +122,11 @@ impl ConsumerBuilder {
     /// message is still handed out, so its attempt can exceed this number.
     #[doc(alias("retry", "DLQ"))]
     pub const fn max_attempts(mut self, attempts: u32) -> Self {
-        self.max_attempts = attempts;
+        self.retry.max_attempts = Some(attempts);
         self
     }
 
-    /// Sets when [`Consumer::run`](crate::Consumer::run) has a message delivered again after an error in its first attempt, its second one, and
+    /// Sets when [`Consumer::run`](crate::Consumer::run) has a message delivered again after a failure in its first attempt, its second one, and
     /// so on. The last delay repeats. 1 to 1,024 delays of at most 3 days each.
     ///
     /// Default, as in the Java client: 10 s, 30 s, 1 to 10 min in steps of one, 20 min, 30 min, 1 h, 2 h. Brokers can be some seconds late.
@@ -253,7 +251,6 @@ impl ConsumerBuilder {
         let invisible_times = Duration::from_secs(5)..=MAX_INVISIBLE_TIME;
         check("invisible_time", invisible_times.contains(&self.invisible_time), "must be 5 s to 3 days")?;
         self.retry.check()?;
-        check("max_attempts", self.max_attempts > 0, "must be at least 1")?;
         check("ack_timeout", !self.ack_timeout.is_zero(), "must be longer than zero")
     }
 }

@@ -9,6 +9,10 @@ use std::{
 };
 
 use crate::{
+    consumer::{
+        handler::error::FailureAction,
+        retry::{Destination, RetryPolicy},
+    },
     message::{properties::UNIQ_KEY, received::ReceivedMessage},
     runtime::sync::Mutex,
 };
@@ -21,23 +25,31 @@ pub(super) struct DeadLetter {
     pub(super) reason: String,
 }
 
-/// The limit of attempts, and the messages that have failed in their last one and could not be moved at that time.
+/// Applies the retry policy of a consumer. It remembers the messages that have failed in their last attempt and could not be moved at
+/// that time.
 #[derive(Debug)]
 pub(super) struct AttemptLimit {
+    policy: RetryPolicy,
     max: u32,
     hasher: RandomState,
-    /// The hashes of the last [`MAX_REMEMBERED`] of them. One that is forgotten gets another attempt.
+    /// The hashes of the last [`MAX_REMEMBERED`] such messages. A message that is forgotten gets another attempt.
     exhausted: Mutex<VecDeque<u64>>,
 }
 
 impl AttemptLimit {
-    pub(super) fn new(max: u32) -> Self {
-        Self { max, hasher: RandomState::new(), exhausted: Mutex::default() }
+    pub(super) fn new(policy: RetryPolicy) -> Self {
+        let max = policy.max_attempts.unwrap_or(DEFAULT_ATTEMPTS);
+        Self { policy, max, hasher: RandomState::new(), exhausted: Mutex::default() }
+    }
+
+    /// Where `message` goes after a failure for which the application has asked for `action`.
+    pub(super) fn destination(&self, message: &ReceivedMessage, action: FailureAction) -> Destination {
+        self.policy.destination(action, message.attempt(), self.max)
     }
 
     /// Whether a failure makes this message a dead letter.
     pub(super) fn is_last(&self, message: &ReceivedMessage) -> bool {
-        message.attempt() >= self.max
+        matches!(self.destination(message, FailureAction::Retry), Destination::DeadLetters)
     }
 
     /// Remembers a failure until the next delivery, if it was the last attempt.
@@ -67,4 +79,5 @@ impl AttemptLimit {
     }
 }
 
+const DEFAULT_ATTEMPTS: u32 = 16;
 const MAX_REMEMBERED: usize = 65_536;

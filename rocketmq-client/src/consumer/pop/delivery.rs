@@ -27,7 +27,6 @@ use crate::{
             report::{Handled, InProgress},
         },
         held::{HeldMessage, HeldMessages},
-        retry::RetryPolicy,
     },
     core::trace::{MessageTrace, TracedProcessing},
     message::received::ReceivedMessage,
@@ -48,7 +47,7 @@ pub struct Delivery {
     /// `Relaxed`, because only the drop reads it.
     fails_on_drop: AtomicBool,
     /// Set if the application has received it.
-    lent: Option<(HeldMessage, RetryPolicy)>,
+    lent: Option<HeldMessage>,
 }
 
 impl Delivery {
@@ -62,14 +61,9 @@ impl Delivery {
     }
 
     /// Passes the message to the application, which has to settle it. Its processing is recorded in a trace topic from now on.
-    pub(super) fn lend(
-        &mut self,
-        held: &Arc<HeldMessages>,
-        retry: &RetryPolicy,
-        trace: Option<&Arc<MessageTrace>>,
-    ) {
-        (self.fails_on_drop, self.lent) =
-            (AtomicBool::new(true), Some((HeldMessage::new(held), retry.clone())));
+    pub(super) fn lend(&mut self, held: &Arc<HeldMessages>, trace: Option<&Arc<MessageTrace>>) {
+        self.fails_on_drop = AtomicBool::new(true);
+        self.lent = Some(HeldMessage::new(held));
         self.traced = TracedProcessing::begin(trace, &self.settler.group, &self.message).map(Box::new);
     }
 
@@ -161,7 +155,7 @@ impl Delivery {
     /// As for [`ack`](Self::ack).
     #[doc(alias("nack", "backoff"))]
     pub async fn retry_after(self, delay: Duration) -> Result<(), SettleError> {
-        self.fail(Some(delay), "the application has asked for another attempt").await
+        self.fail(FailureAction::RetryAfter(delay), "the application has asked for another attempt").await
     }
 
     /// Copies the message to the topic `%DLQ%<group>` and acks it, whatever its attempt. `reason` is for the log; the copy does not have it.
@@ -179,7 +173,7 @@ impl Delivery {
     /// If the future is dropped, the message may be a dead letter, be delivered again, or both. It is not lost.
     pub async fn dead_letter(self, reason: &str) -> Result<(), SettleError> {
         let reason = Excerpt::message(reason).to_string();
-        self.fail(None, &reason).await
+        self.fail(FailureAction::DeadLetter, &reason).await
     }
 
     /// Returns a message that was not processed, so that a consumer of the group receives it at once.
@@ -201,21 +195,13 @@ impl Delivery {
     /// Settles the message as for a handler that has returned `result`.
     pub(crate) async fn conclude(self, result: Result<(), HandlerError>) -> Result<(), SettleError> {
         let Err(error) = result else { return self.ack().await };
-        let delay = self.lent.as_ref().and_then(|(_, retry)| self.retry_delay(retry, error.action()));
-        self.fail(delay, &Excerpt::message(&error).to_string()).await
+        self.fail(error.action(), &Excerpt::message(&error).to_string()).await
     }
 
-    /// When the message is delivered again after a failure with `action`. `None` for a dead letter.
-    pub(super) fn retry_delay(&self, retry: &RetryPolicy, action: FailureAction) -> Option<Duration> {
-        retry.delay(action, self.attempt()).filter(|_| action != FailureAction::DeadLetter)
-    }
-
-    /// Asks for another delivery after `delay`. Without one, the message is a dead letter.
-    pub(super) async fn fail(&self, delay: Option<Duration>, reason: &str) -> Result<(), SettleError> {
-        let outcome = match delay {
-            Some(delay) => self.settler.failure(&self.message, delay, reason),
-            None => Outcome::dead_letter(&self.message, reason),
-        };
+    /// Marks the message as failed: the broker delivers it again after a delay, or it becomes a dead letter.
+    pub(super) async fn fail(&self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
+        let destination = self.settler.state.attempts.destination(&self.message, action);
+        let outcome = Outcome::failed(&self.message, destination, reason);
         self.send_outcome(ConsumerOperation::RetryAfter, outcome).await
     }
 
@@ -229,7 +215,7 @@ impl Delivery {
     }
 
     fn confirmed(&self, is_ack: bool) {
-        self.lent.iter().for_each(|(held, _)| held.settle());
+        self.lent.iter().for_each(HeldMessage::settle);
         self.traced.iter().for_each(|traced| traced.end(is_ack));
     }
 

@@ -7,13 +7,10 @@ use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poll::Poller, source::DeliveryOrder};
-use crate::consumer::{
-    handler::{
-        context::HandlerContext,
-        report::{Counters, Handled, InProgress},
-        supervisor::{HandlerFailure, PANICKED, Processed, Supervisor},
-    },
-    retry::RetryPolicy,
+use crate::consumer::handler::{
+    context::HandlerContext,
+    report::{Counters, Handled, InProgress},
+    supervisor::{HandlerFailure, Processed, Supervisor},
 };
 
 /// The handlers of all calls of [`Consumer::run`](crate::Consumer::run).
@@ -21,7 +18,6 @@ pub(super) struct Handlers {
     poller: Poller,
     context: HandlerContext,
     on_expired: Option<OnExpired>,
-    pub(super) retry: RetryPolicy,
     order: DeliveryOrder,
     running: TaskTracker,
     /// Cancelled when no more time is left.
@@ -127,14 +123,12 @@ impl Handlers {
         poller: Poller,
         context: HandlerContext,
         on_expired: Option<OnExpired>,
-        retry: RetryPolicy,
         order: DeliveryOrder,
     ) -> Self {
         Self {
             poller,
             context,
             on_expired,
-            retry,
             order,
             running: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -168,20 +162,12 @@ impl Handlers {
         result: &Result<(), HandlerFailure>,
         mut in_progress: InProgress,
     ) {
-        let (log, record) = (&self.poller.settler.log, &delivery.lease().record);
+        let record = &delivery.lease().record;
         let settled = match result {
             Ok(()) => delivery.ack().await,
-            Err(HandlerFailure::Error(error, choice)) => {
-                log.warn("the handler has failed", Some(delivery), error);
-                delivery.fail(delivery.retry_delay(&self.retry, choice.action), error).await
-            }
-            Err(HandlerFailure::Panic) => {
-                log.warn("the handler has failed", Some(delivery), PANICKED);
-                if !self.poller.settler.state.attempts.is_last(delivery) {
-                    // It is delivered again when its invisible time ends.
-                    return;
-                }
-                delivery.fail(None, PANICKED).await
+            Err(failure) => {
+                self.context.log.warn("the handler has failed", Some(delivery), &failure.reason);
+                delivery.fail(failure.action(), &failure.reason).await
             }
         };
         match settled {

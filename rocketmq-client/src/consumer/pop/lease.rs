@@ -11,7 +11,7 @@ use tokio::{
 use super::{batch_message::BatchMessage, dead_letters::DeadLetter, source::Source};
 use crate::{
     address::broker::BrokerAddress,
-    consumer::handler::report::Counters,
+    consumer::{handler::report::Counters, retry::Destination},
     message::received::ReceivedMessage,
     protocol::consume::receipt_handle::ReceiptHandle,
     runtime::sync::{Mutex, MutexGuard},
@@ -82,6 +82,15 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
+    /// The outcome of a `message` that has failed for `reason`, and goes to `destination`.
+    pub(super) fn failed(message: &ReceivedMessage, destination: Destination, reason: &str) -> Self {
+        match destination {
+            // The builder always sets delays, since brokers have none of their own for POP.
+            Destination::Retry { delay, .. } => Self::Retry(delay.unwrap_or_default()),
+            Destination::DeadLetters => Self::dead_letter(message, reason),
+        }
+    }
+
     pub(super) fn dead_letter(message: &ReceivedMessage, reason: &str) -> Self {
         Self::DeadLetter(vec![Arc::new(DeadLetter { message: message.clone(), reason: reason.into() })])
     }

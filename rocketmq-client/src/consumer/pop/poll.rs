@@ -24,6 +24,7 @@ use super::{
 use crate::{
     consumer::{
         error::ReceiveError,
+        handler::error::FailureAction,
         long_poll::{MAX_BATCH, call_options, millis},
         monitor::{Monitor, SourceMonitor},
         settings::ConsumerSettings,
@@ -211,12 +212,14 @@ impl Poller {
         let settler = &self.settler;
         let outcome = match message.unpack() {
             Ok(message) if settler.state.attempts.is_exhausted(&message) => {
-                settler.failure(&message, Duration::ZERO, "the application has not acked its last attempt")
+                Outcome::dead_letter(&message, "the application has not acked its last attempt")
             }
             Ok(message) => return Some(Delivery::new(message, lease, Arc::clone(settler))),
             Err(error) => {
                 let reason = self.report_unreadable(&error);
-                settler.failure(error.header()?, UNREADABLE_DELAY, &reason)
+                let header = error.header()?;
+                let action = FailureAction::RetryAfter(UNREADABLE_DELAY);
+                Outcome::failed(header, settler.state.attempts.destination(header, action), &reason)
             }
         };
         self.settle(&lease, outcome);

@@ -164,7 +164,7 @@ impl DeliverySource for PopShared {
     }
 
     fn lend(&self, delivery: &mut Delivery) {
-        delivery.lend(&self.held, &self.handlers.retry, self.client.trace.as_ref());
+        delivery.lend(&self.held, self.client.trace.as_ref());
     }
 
     fn observer(&self) -> Option<&ConsumerObserver> {

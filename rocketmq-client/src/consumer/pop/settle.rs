@@ -31,7 +31,7 @@ use crate::{
         retry::{Destination, FailedMessage, RetrySender},
     },
     error::operation::{OperationError, PeerFailure},
-    message::received::{PackedMessage, ReceivedMessage, Storage},
+    message::received::{PackedMessage, Storage},
     observe::ConsumerObserver,
     protocol::{
         consume::{ack::AckMessage, invisible_time::ChangeInvisibleTime, receipt_handle::ReceiptHandle},
@@ -79,15 +79,6 @@ impl SettlerState {
 }
 
 impl Settler {
-    /// The outcome of a message that has failed: another delivery after `delay`, or a dead letter.
-    pub(super) fn failure(&self, message: &ReceivedMessage, delay: Duration, reason: &str) -> Outcome {
-        if self.state.attempts.is_last(message) {
-            Outcome::dead_letter(message, reason)
-        } else {
-            Outcome::Retry(delay)
-        }
-    }
-
     /// Settles a message. The request is sent with the last message of the record.
     pub(super) async fn settle(&self, lease: &Lease, mut outcome: Outcome) -> Result<(), SettleError> {
         if !matches!(outcome, Outcome::Ack)

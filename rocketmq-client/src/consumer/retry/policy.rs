@@ -1,4 +1,7 @@
 //! When a failed message is delivered again, and when it becomes a dead letter.
+//!
+//! [`RetryPolicy::destination`] decides that for all consumers and for every failure: an error, a panic, a timeout, or a call of the
+//! application. The consumers only differ in their defaults, and in how they bring the message there.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,7 +11,7 @@ use crate::{
     error::build::BuildError,
 };
 
-/// What the application has chosen. Each kind of consumer has its own defaults.
+/// The settings for retries that the application has chosen. Each kind of consumer has its own defaults.
 #[derive(Clone, Debug)]
 pub(crate) struct RetryPolicy {
     pub(crate) max_attempts: Option<u32>,
@@ -36,7 +39,8 @@ impl RetryPolicy {
 
     pub(crate) fn set_delays(&mut self, delays: impl IntoIterator<Item = Duration>) {
         // An endless iterator becomes an error of the check.
-        (self.delay, self.delays) = (None, Some(delays.into_iter().take(MAX_DELAYS + 1).collect()));
+        self.delays = Some(delays.into_iter().take(MAX_DELAYS + 1).collect());
+        self.delay = None;
     }
 
     pub(crate) fn check(&self) -> Result<(), BuildError> {
@@ -68,8 +72,8 @@ impl RetryPolicy {
         })
     }
 
-    /// The delay after a failure in `attempt`, for which the application has asked for `action`. `None` if it has chosen none.
-    pub(crate) fn delay(&self, action: FailureAction, attempt: u32) -> Option<Duration> {
+    /// The delay after a failure in `attempt`, for which the application has asked for `action`. `None` if no delay is set.
+    fn delay(&self, action: FailureAction, attempt: u32) -> Option<Duration> {
         let index = usize::try_from(attempt.saturating_sub(1)).unwrap_or(usize::MAX);
         match action {
             FailureAction::RetryAfter(delay) => Some(delay.min(self.max_delay())),
