@@ -32,6 +32,7 @@ mod run_handle;
 mod settings;
 mod start;
 mod status;
+mod unreadable;
 mod waiting_batches;
 mod window;
 

@@ -156,15 +156,6 @@ impl ConsumerSettings {
     pub(super) fn accepts(&self, message: &PackedMessage) -> bool {
         message.is_corrupt() || self.filter.accepts(|| message.header.tag())
     }
-
-    /// Calls the function of the application. Its panic does not reach the caller, which has other messages to deliver.
-    pub(super) fn report_unreadable(&self, error: &CorruptMessage) {
-        if let Some(hook) = &self.on_unreadable
-            && catch_unwind(AssertUnwindSafe(|| hook(error))).is_err()
-        {
-            tracing::error!(%error, "the function for unreadable messages has panicked");
-        }
-    }
 }
 
 impl fmt::Debug for ConsumerSettings {

@@ -13,6 +13,7 @@ use rocketmq_client::{
     Client, ConsumerReport, GroupConsumer, HandlerError, MessageConsumer, MessageDelivery, PopConsumer,
     PullConsumer, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
 };
+use rocketmq_transport::test_support::LogSink;
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep, timeout},
@@ -35,6 +36,8 @@ pub(crate) struct Settings {
     pub(crate) max_attempts: Option<u32>,
     pub(crate) process_timeout: Option<Duration>,
     pub(crate) max_buffered: Option<usize>,
+    /// Gets the queue offsets of the messages that cannot be read.
+    pub(crate) unreadable: Seen<Option<i64>>,
 }
 
 /// A consumer that a generic test can build.
@@ -65,6 +68,8 @@ macro_rules! kind {
                 if let Some(messages) = settings.max_buffered {
                     builder = builder.max_buffered(messages);
                 }
+                let unreadable = settings.unreadable;
+                builder = builder.on_unreadable(move |error| lock(&unreadable).push(error.queue_offset()));
                 builder.build().expect("valid settings")
             }
         }
@@ -145,6 +150,7 @@ test_for!([group, pull, pop]:
     a_failed_settle_repeats_the_message_until_its_last_attempt,
     a_handler_can_choose_a_dead_letter,
     a_message_whose_handler_panics_comes_again_after_the_retry_delay,
+    many_unreadable_messages_share_a_line_and_each_is_reported,
     a_dropped_run_loses_no_message,
     a_handler_that_only_keeps_its_first_waker_is_woken,
     any_other_handler_among_quick_ones_has_its_outcome,
@@ -267,6 +273,26 @@ async fn a_message_whose_handler_panics_comes_again_after_the_retry_delay<C: Kin
     let (_running, seen) = run(&consumer, |_| async { panic!("a worm") });
     sleep(9 * SECOND).await;
     assert_eq!((attempts(&seen), cluster.brokers().dead_letters.len()), (vec![1, 2, 3], 1));
+}
+
+async fn many_unreadable_messages_share_a_line_and_each_is_reported<C: Kind>() {
+    let log = LogSink::install();
+    let cluster = Cluster::with(1, 100);
+    // The flag says that the plain bodies are compressed.
+    cluster.brokers().log.iter_mut().for_each(|record| record.sys_flag = 1);
+    let reported = Seen::default();
+    let settings =
+        Settings { max_attempts: Some(1), unreadable: Arc::clone(&reported), ..Settings::default() };
+    let _running = run(&C::at(&cluster, settings), |_| ready(Ok(())));
+    sleep(10 * SECOND).await;
+    assert_eq!(*lock(&reported), Vec::from_iter((0..100).map(Some)));
+    let mut lines = log.lines();
+    lines.retain(|line| line.message.starts_with("a message cannot be read"));
+    let folded = Vec::from_iter(lines.iter().map(|line| line.fields.get("folded").map(String::as_str)));
+    assert_eq!(folded, [None, None, None, Some("97")]);
+    for field in ["group", "topic", "message_id", "error", "cause"] {
+        assert!(lines.iter().all(|line| line.fields.contains_key(field)), "{field}");
+    }
 }
 
 async fn a_dropped_run_loses_no_message<C: Kind>() {

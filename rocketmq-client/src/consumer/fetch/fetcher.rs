@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    error::Error,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -30,6 +29,7 @@ use crate::{
         retry::RetrySender,
         settings::ConsumerSettings,
         start::{GroupStart, StartRule},
+        unreadable,
         waiting_batches::WaitingBatches,
         window::Window,
     },
@@ -230,10 +230,9 @@ impl Fetcher {
     }
 
     pub(super) fn report_unreadable(&self, topic: usize, error: &CorruptMessage) {
-        let (group, Topic { name, settings, .. }, cause) = (&self.group, &self.topics[topic], error.source());
-        tracing::warn!(%group, topic = %name, %error, cause, "a message cannot be read and is skipped");
-        self.counters.add_unreadable();
-        settings.report_unreadable(error);
+        let Topic { context, settings, .. } = &self.topics[topic];
+        let text = "a message cannot be read and is skipped";
+        unreadable::report(error, text, &context.log, &self.counters, settings);
     }
 
     pub(crate) fn skipped_and_truncated(&self) -> (u64, u64) {

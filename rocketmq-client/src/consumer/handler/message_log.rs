@@ -6,7 +6,10 @@ use rocketmq_transport::{ErrorChain, Excerpt, LogDecision, LogThrottle, Suppress
 use tokio::time::{Instant, sleep_until};
 
 use super::error::HandlerError;
-use crate::{message::received::ReceivedMessage, runtime::tasks::BackgroundTasks};
+use crate::{
+    message::received::{CorruptMessage, ReceivedMessage},
+    runtime::tasks::BackgroundTasks,
+};
 
 /// Logs the failed messages of a consumer. After the first few, those with the same text share a line that counts them.
 #[derive(Debug)]
@@ -17,10 +20,21 @@ pub(crate) struct MessageLog {
     tasks: BackgroundTasks,
 }
 
+/// The fields of one log line.
 struct Warning {
     id: Option<String>,
     attempt: Option<u32>,
+    /// The text of the error with its causes.
     error: String,
+    /// The first cause alone. Only the line about an unreadable message has this field.
+    cause: Option<String>,
+}
+
+impl Warning {
+    fn new(message: Option<&ReceivedMessage>, error: String) -> Self {
+        let id = message.map(|message| Excerpt::name(message.message_id()).to_string());
+        Self { id, attempt: message.map(ReceivedMessage::attempt), error, cause: None }
+    }
 }
 
 impl MessageLog {
@@ -29,13 +43,17 @@ impl MessageLog {
     }
 
     pub(crate) fn warn(self: &Arc<Self>, text: &'static str, message: Option<&ReceivedMessage>, error: &str) {
-        let failed = Warning {
-            id: message.map(|message| Excerpt::name(message.message_id()).to_string()),
-            attempt: message.map(ReceivedMessage::attempt),
-            error: error.into(),
-        };
-        match self.throttle.record(text, failed, Instant::now()) {
-            LogDecision::Write(failed) => self.write(text, &failed, None),
+        self.record(text, Warning::new(message, error.into()));
+    }
+
+    pub(crate) fn warn_unreadable(self: &Arc<Self>, text: &'static str, error: &CorruptMessage) {
+        let warning = Warning::new(error.header(), ErrorChain::new(error).to_string());
+        self.record(text, Warning { cause: error.source().map(ToString::to_string), ..warning });
+    }
+
+    fn record(self: &Arc<Self>, text: &'static str, warning: Warning) {
+        match self.throttle.record(text, warning, Instant::now()) {
+            LogDecision::Write(warning) => self.write(text, &warning, None),
             LogDecision::Suppress { report_at: Some(due) } => {
                 let report = PendingLines { log: Arc::clone(self), due };
                 self.tasks.spawn(async move {
@@ -47,9 +65,13 @@ impl MessageLog {
         }
     }
 
-    fn write(&self, text: &str, Warning { id, attempt, error }: &Warning, folded: Option<u64>) {
-        let (group, topic) = (&*self.group, &*self.topic);
-        tracing::warn!(group, topic, message_id = id.as_deref(), attempt, %error, folded, "{text}");
+    /// If `folded` is set, the line stands for that number of messages, and `warning` is a sample.
+    fn write(&self, text: &str, warning: &Warning, folded: Option<u64>) {
+        let Warning { id, attempt, error, cause } = warning;
+        tracing::warn!(
+            group = &*self.group, topic = &*self.topic, message_id = id.as_deref(), attempt, %error, cause = cause.as_deref(), folded,
+            "{text}"
+        );
     }
 }
 

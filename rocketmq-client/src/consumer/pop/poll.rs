@@ -28,6 +28,7 @@ use crate::{
         long_poll::{MAX_BATCH, call_options, millis},
         monitor::{Monitor, SourceMonitor},
         settings::ConsumerSettings,
+        unreadable,
         window::{Credit, Window},
     },
     error::operation::OperationError,
@@ -134,7 +135,7 @@ impl Poller {
         let call =
             operation::call_keeping_late(transport, peer, request.request(Bytes::new()), options, on_late);
         let Completed { response, clock, .. } = call.await.inspect_err(|error| batch_size.reduce(error))?;
-        let popped = operation::read::<PopRequest<'_>>(&response)?.map_err(unreadable)?;
+        let popped = operation::read::<PopRequest<'_>>(&response)?.map_err(unreadable_response)?;
         batch_size.adapt(&response.body_bytes());
         // The invisible time begins with the delivery, which is just before the response, and never later than a broker holds a request.
         let held = clock.spent(Stage::AwaitingResponse).unwrap_or_default();
@@ -201,7 +202,7 @@ impl Poller {
                     messages.push(message);
                 }
                 // It has no handle, so it is delivered again.
-                Err(error) => drop(self.report_unreadable(&error)),
+                Err(error) => self.report_unreadable(&error),
             }
         }
         messages
@@ -216,7 +217,8 @@ impl Poller {
             }
             Ok(message) => return Some(Delivery::new(message, lease, Arc::clone(settler))),
             Err(error) => {
-                let reason = self.report_unreadable(&error);
+                self.report_unreadable(&error);
+                let reason = ErrorChain::new(&error).to_string();
                 let header = error.header()?;
                 let action = FailureAction::RetryAfter(UNREADABLE_DELAY);
                 Outcome::failed(header, settler.state.attempts.destination(header, action), &reason)
@@ -226,13 +228,9 @@ impl Poller {
         None
     }
 
-    /// Returns the text of the error with its causes.
-    fn report_unreadable(&self, error: &CorruptMessage) -> String {
-        let text = ErrorChain::new(error).to_string();
-        self.settler.log.warn("a message cannot be read", error.header(), &text);
-        self.settler.state.counters.add_unreadable();
-        self.settings.common.report_unreadable(error);
-        text
+    fn report_unreadable(&self, error: &CorruptMessage) {
+        let Settler { log, state, .. } = &*self.settler;
+        unreadable::report(error, "a message cannot be read", log, &state.counters, &self.settings.common);
     }
 
     /// Returns messages that nobody will receive here to their brokers, so that others get them at once.
@@ -288,7 +286,7 @@ impl Poller {
     }
 }
 
-fn unreadable(error: rocketmq_transport::FieldError) -> OperationError {
+fn unreadable_response(error: rocketmq_transport::FieldError) -> OperationError {
     OperationError::Unreadable { content: "response", reason: Arc::new(error) }
 }
 
