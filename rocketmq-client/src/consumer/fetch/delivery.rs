@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use super::{
     buffer::{Phase, QueueState, Ticket},
     fetcher::{Fetcher, Topic},
-    settings::Kind,
 };
 use crate::{
     consumer::{
@@ -54,7 +53,7 @@ enum Holder {
 
 impl Fetched {
     pub(super) fn new(message: ReceivedMessage, fetcher: Arc<Fetcher>, ticket: Ticket, now: Instant) -> Self {
-        let began = (fetcher.settings.kind != Kind::Pull).then_some(now);
+        let began = fetcher.settings.rules.keeps_statistics.then_some(now);
         Self {
             message,
             fetcher,
@@ -120,11 +119,12 @@ impl Fetched {
         Ok(())
     }
 
-    /// Finishes the message once a broker has its copy. A broadcasting member has no dead letters, and gives it up.
+    /// Finishes the message once a broker has its copy. A consumer without dead letters gives the message up instead.
     async fn send(&mut self, destination: Destination, reason: &str) -> Result<(), SettleError> {
-        let (is_dead, fetcher) = (matches!(destination, Destination::DeadLetters), Arc::clone(&self.fetcher));
-        let is_broadcast = fetcher.settings.kind == Kind::Broadcast;
-        if !is_broadcast {
+        let fetcher = Arc::clone(&self.fetcher);
+        let is_dead = matches!(destination, Destination::DeadLetters);
+        let is_given_up = is_dead && !fetcher.settings.rules.has_dead_letters;
+        if !is_given_up {
             let origin = self.read(|queue| {
                 Some((queue.activity.server.clone()?, queue.counts(self.ticket) && !queue.is_truncated))
             });
@@ -139,7 +139,7 @@ impl Fetched {
         }
         if is_dead {
             fetcher.counters.add_dead_letter();
-            let text = if is_broadcast {
+            let text = if is_given_up {
                 "a broadcast message was given up"
             } else {
                 "a message was moved to the dead letters"
@@ -234,7 +234,7 @@ impl Fetched {
         self.fetcher.window.read(|buffer| buffer.get(self.ticket.queue).map(read))
     }
 
-    /// A member counts a message that the application drops as failed. It is repeated in place, since a drop cannot wait for a broker.
+    /// Counts a message that the application has dropped as failed. The message is repeated in place, since a drop cannot wait for a broker.
     fn fail_dropped(&mut self) {
         if !self.record_failure(DROPPED) || self.is_revoked() {
             return;
@@ -266,13 +266,14 @@ impl Drop for Fetched {
         if *self.has_ended.get_mut() {
             return;
         }
-        match (self.holder, self.fetcher.settings.kind) {
-            (Holder::Application, Kind::Pull) if self.fetcher.settings.is_ordered() => {
-                self.put_back(Some(Instant::now() + DEFAULT_DELAY));
+        let settings = &self.fetcher.settings;
+        match self.holder {
+            Holder::Application if settings.rules.drop_is_failure => self.fail_dropped(),
+            Holder::Application if settings.is_ordered() => {
+                self.put_back(Some(Instant::now() + DEFAULT_DELAY))
             }
-            (Holder::Application, Kind::Pull) => drop(self.end(|queue| queue.abandon(self.ticket))),
-            (Holder::Application, Kind::Member | Kind::Broadcast) => self.fail_dropped(),
-            (Holder::Consumer | Holder::Retry, _) => {}
+            Holder::Application => drop(self.end(|queue| queue.abandon(self.ticket))),
+            Holder::Consumer | Holder::Retry => {}
         }
         self.put_back(None);
     }

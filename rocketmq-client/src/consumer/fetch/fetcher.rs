@@ -15,7 +15,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     buffer::{BrokerSignals, Buffer, Phase, QueueId, QueueSignals, QueueState},
-    settings::{FetchSettings, Kind},
+    settings::FetchSettings,
     statistics::TopicStatistics,
 };
 use crate::{
@@ -35,7 +35,7 @@ use crate::{
     },
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
-    protocol::{consume::pull::PullRequest, offsets::committed_offset::Uncommitted},
+    protocol::consume::pull::PullRequest,
     runtime::sync::Mutex,
 };
 
@@ -108,12 +108,7 @@ impl Fetcher {
                 } else {
                     settings.start
                 },
-                // A Java member may have begun a young queue at 0, and not have committed yet.
-                young_queues: if settings.kind == Kind::Member {
-                    Uncommitted::Zero
-                } else {
-                    Uncommitted::NotFound
-                },
+                young_queues: settings.rules.young_queues,
                 queues: queues.clone(),
                 is_stored: settings.commits_by_itself(),
             };

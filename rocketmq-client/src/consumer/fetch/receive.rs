@@ -18,7 +18,6 @@ use super::{
     buffer::{BatchKeys, Buffer, Content, Phase, QueueState, Stall, Ticket},
     delivery::Fetched,
     fetcher::{Fetcher, Queue},
-    settings::Kind,
 };
 use crate::{
     consumer::{
@@ -130,7 +129,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
     }
 
     fn observer(&self) -> Option<&ConsumerObserver> {
-        (self.fetcher.settings.kind == Kind::Pull).then(|| &self.fetcher.topics[0].context.operations)
+        self.fetcher.settings.shares_queues().then(|| &self.fetcher.topics[0].context.operations)
     }
 
     fn supervisor(&self) -> &Arc<Fetcher> {
@@ -215,7 +214,7 @@ impl Fetcher {
 
     /// Whether a receiver of a closed consumer still waits for `queue`.
     fn awaits(&self, queue: &QueueState, receiver: Receiver) -> bool {
-        self.settings.kind != Kind::Pull
+        self.settings.rules.fills_gaps
             && match receiver {
                 Receiver::Application => queue.needs_receiver(),
                 // A handler in progress may still fail, and its message be repeated before the hand-over.

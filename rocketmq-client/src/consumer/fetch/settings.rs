@@ -1,4 +1,6 @@
-//! The settings of the consumers that pull.
+//! The settings of the consumers that pull, and the rules in which these consumers differ.
+//!
+//! No file of this folder knows which kind of consumer it serves. Each builder fills in [`Rules`], and the code asks for the rule that it needs.
 
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
@@ -19,31 +21,52 @@ use crate::{
         properties::SHARDING_KEY,
         received::{BufferedMessage, ReceivedMessage},
     },
+    protocol::offsets::committed_offset::Uncommitted,
 };
 
 #[derive(Clone)]
 pub(crate) struct FetchSettings {
-    pub(crate) kind: Kind,
+    pub(crate) rules: Rules,
     pub(crate) start: QueuePosition,
     pub(crate) invalid_offset: InvalidOffset,
     pub(crate) order: Order,
     pub(crate) max_span: Option<u32>,
-    /// Of one queue at the same time.
+    /// The most pulls of one queue that are in flight at the same time.
     pub(crate) max_pulls: usize,
     /// [`Duration::MAX`] if only the application commits.
     pub(crate) commit_interval: Duration,
     pub(crate) retry: RetryPolicy,
 }
 
-/// Who else reads the queues of a consumer.
+/// The behaviour that the kind of a consumer fixes, and that the application cannot set.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    pub(crate) access: QueueAccess,
+    /// Whether a failed message goes through the retry topic, unless the consumer is ordered. Otherwise it is repeated in place.
+    pub(crate) has_retry_topic: bool,
+    /// Whether a message goes to the dead letters after its last attempt. Otherwise it is logged and skipped.
+    pub(crate) has_dead_letters: bool,
+    /// Whether the application fails a delivery by dropping it. Otherwise the message holds the offset back, or is repeated if it is ordered.
+    pub(crate) drop_is_failure: bool,
+    /// Whether a queue that is given up still hands out the messages that others have overtaken, so that its next owner repeats nothing.
+    pub(crate) fills_gaps: bool,
+    /// Whether no pull may exceed its queue's share of the buffer. That always holds in an ordered consumer.
+    pub(crate) has_strict_shares: bool,
+    /// Whether the results and times of handlers are recorded, for operators who ask a member.
+    pub(crate) keeps_statistics: bool,
+    /// Where a new group begins a queue whose first message is still in the broker's memory: at offset 0, or at its start position.
+    pub(crate) young_queues: Uncommitted,
+}
+
+/// Who else uses the queues and offsets of a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Other consumers of the group may read the same queues, and commit there.
-    Pull,
-    /// The members of the group divide the queues.
-    Member,
-    /// Each member reads all queues, and keeps its own offsets.
-    Broadcast,
+pub(crate) enum QueueAccess {
+    /// Other consumers of the group may read the same queues at the same time, and commit there.
+    Shared,
+    /// Each queue has one owner in the group at a time. An ordered owner needs the lock of the queue.
+    Exclusive,
+    /// The consumer has offsets of its own, so other readers do not matter.
+    Private,
 }
 
 /// Which messages of a queue follow each other.
@@ -56,9 +79,9 @@ pub(crate) enum Order {
 }
 
 impl FetchSettings {
-    pub(crate) const fn new(kind: Kind) -> Self {
+    pub(crate) const fn new(rules: Rules) -> Self {
         Self {
-            kind,
+            rules,
             start: QueuePosition::Latest,
             invalid_offset: InvalidOffset::Earliest,
             order: Order::None,
@@ -85,17 +108,17 @@ impl FetchSettings {
 
     /// Whether other consumers of the group may read the same queues at the same time, and commit there.
     pub(super) fn shares_queues(&self) -> bool {
-        self.kind == Kind::Pull
+        self.rules.access == QueueAccess::Shared
     }
 
     /// Whether no message may begin without the lock of its queue.
     pub(crate) fn needs_locks(&self) -> bool {
-        self.is_ordered() && self.kind == Kind::Member
+        self.is_ordered() && self.rules.access == QueueAccess::Exclusive
     }
 
     /// Whether a failed message stays in the buffer, instead of going to the retry topic.
     pub(crate) fn retries_in_place(&self) -> bool {
-        self.is_ordered() || self.kind != Kind::Member
+        self.is_ordered() || !self.rules.has_retry_topic
     }
 
     /// The attempt whose failure makes a dead letter.
@@ -112,8 +135,8 @@ impl FetchSettings {
             limits,
             prefetch,
             max_span: self.max_span,
-            has_strict_shares: self.is_ordered() || self.kind == Kind::Broadcast,
-            fills_gaps: self.kind != Kind::Pull,
+            has_strict_shares: self.is_ordered() || self.rules.has_strict_shares,
+            fills_gaps: self.rules.fills_gaps,
             needs_leases: self.needs_locks(),
         }
     }
@@ -126,7 +149,7 @@ impl Order {
 
     /// The entry of `message` in the buffer of an ordered consumer. Keys with the same hash only lose their concurrency.
     pub(super) fn entry(&self, message: BufferedMessage) -> Entry {
-        // It may wait for its key long after the others of its response.
+        // The message may wait long for its key, and must not keep its whole response in memory meanwhile.
         let message = message.into_packed();
         let key = match self {
             Self::None | Self::Queue => 0,

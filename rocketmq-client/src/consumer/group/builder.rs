@@ -8,7 +8,7 @@ use tracing::Span;
 use super::allocation::{Allocation, AllocationStrategy};
 use crate::{
     consumer::{
-        fetch::settings::{FetchSettings, Kind, Order},
+        fetch::settings::{FetchSettings, Order, QueueAccess, Rules},
         filter::MessageFilter,
         position::QueuePosition,
         settings::{ConsumerSettings, check},
@@ -20,6 +20,7 @@ use crate::{
         received::{CorruptMessage, ReceivedMessage},
         validate,
     },
+    protocol::offsets::committed_offset::Uncommitted,
 };
 
 /// The settings of a [`GroupConsumer`](crate::GroupConsumer), returned by [`Client::group_consumer`](crate::Client::group_consumer).
@@ -63,7 +64,7 @@ impl GroupConsumerBuilder {
             on_assigned: None,
             on_revoked: None,
         };
-        Self { client, common, fetch: FetchSettings::new(Kind::Member), settings, subscriptions: Vec::new() }
+        Self { client, common, fetch: FetchSettings::new(CLUSTERING), settings, subscriptions: Vec::new() }
     }
 
     /// Adds a topic. At least one is needed, and none may be added twice. Messages that do not pass `filter` count as processed.
@@ -124,7 +125,8 @@ impl GroupConsumerBuilder {
     /// Each member needs a file of its own that outlives it. A missing one is created. `<file>.lock` and `<file>.tmp` lie beside it. There are no
     /// retry topic and no dead letters: a failed message is repeated in place, and one that is given up is logged and skipped.
     pub fn broadcast(mut self, file: impl Into<PathBuf>) -> Self {
-        (self.settings.broadcast, self.fetch.kind) = (Some(file.into()), Kind::Broadcast);
+        self.settings.broadcast = Some(file.into());
+        self.fetch.rules = BROADCASTING;
         self
     }
 
@@ -313,3 +315,27 @@ impl fmt::Debug for GroupConsumerBuilder {
             .finish_non_exhaustive()
     }
 }
+
+/// The rules of members that divide the queues.
+const CLUSTERING: Rules = Rules {
+    access: QueueAccess::Exclusive,
+    has_retry_topic: true,
+    has_dead_letters: true,
+    drop_is_failure: true,
+    fills_gaps: true,
+    has_strict_shares: false,
+    keeps_statistics: true,
+    // A Java member may have begun a young queue at 0, and not have committed yet.
+    young_queues: Uncommitted::Zero,
+};
+
+/// The rules of a member that reads all queues. The retry topic and the dead letters belong to the whole group, so it uses neither.
+const BROADCASTING: Rules = Rules {
+    access: QueueAccess::Private,
+    has_retry_topic: false,
+    has_dead_letters: false,
+    // Failed messages stay in the buffer, and one queue must not fill it with them.
+    has_strict_shares: true,
+    young_queues: Uncommitted::NotFound,
+    ..CLUSTERING
+};

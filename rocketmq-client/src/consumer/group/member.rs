@@ -22,7 +22,6 @@ use crate::{
         fetch::{
             buffer::Phase,
             fetcher::{Fetcher, Queue, QueueSource, Topic},
-            settings::Kind,
         },
         handler::report::ConsumerReport,
         long_poll::{MIN_PAUSE, millis},
@@ -131,8 +130,8 @@ impl Member {
         })
     }
 
-    pub(super) fn is_broadcast(&self) -> bool {
-        self.fetcher.settings.kind == Kind::Broadcast
+    pub(super) const fn is_broadcast(&self) -> bool {
+        self.settings.broadcast.is_some()
     }
 
     pub(super) fn needs_locks(&self) -> bool {

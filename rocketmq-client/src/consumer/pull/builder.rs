@@ -7,7 +7,7 @@ use tracing::Span;
 
 use crate::{
     consumer::{
-        fetch::settings::{FetchSettings, Kind, Order},
+        fetch::settings::{FetchSettings, Order, QueueAccess, Rules},
         filter::MessageFilter,
         position::{InvalidOffset, QueuePosition},
         settings::{ConsumerSettings, check},
@@ -19,6 +19,7 @@ use crate::{
         received::{CorruptMessage, ReceivedMessage},
         validate,
     },
+    protocol::offsets::committed_offset::Uncommitted,
 };
 
 /// The settings of a [`PullConsumer`](crate::PullConsumer), returned by [`Client::pull_consumer`](crate::Client::pull_consumer).
@@ -34,9 +35,8 @@ pub struct PullConsumerBuilder {
 
 impl PullConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
-        let (settings, fetch) =
-            (ConsumerSettings::new(&client, group, topic, 1_024), FetchSettings::new(Kind::Pull));
-        Self { client, settings, fetch, queues: None }
+        let settings = ConsumerSettings::new(&client, group, topic, 1_024);
+        Self { client, settings, fetch: FetchSettings::new(RULES), queues: None }
     }
 
     /// Sets the queues to receive, each from the topic of the consumer. Default: all readable queues of the topic, also those that are added later.
@@ -194,3 +194,15 @@ impl fmt::Debug for PullConsumerBuilder {
         f.debug_struct("PullConsumerBuilder").field("group", &group).finish_non_exhaustive()
     }
 }
+
+/// The rules of a consumer whose application chooses the queues, and decides what is processed.
+const RULES: Rules = Rules {
+    access: QueueAccess::Shared,
+    has_retry_topic: false,
+    has_dead_letters: true,
+    drop_is_failure: false,
+    fills_gaps: false,
+    has_strict_shares: false,
+    keeps_statistics: false,
+    young_queues: Uncommitted::NotFound,
+};
