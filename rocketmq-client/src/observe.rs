@@ -22,6 +22,6 @@ pub(crate) use self::no_propagation::{Propagation, SenderContext};
 #[cfg(feature = "opentelemetry")]
 pub(crate) use self::propagation::{Propagation, SenderContext};
 pub(crate) use self::{
-    consumer_observer::{ConsumerObserver, DetachedOperation},
+    consumer_observer::{ConsumerObserver, DetachedOperation, ObservedOperation},
     operation::{ConsumerOperation, ErrorType},
 };

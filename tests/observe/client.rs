@@ -3,7 +3,8 @@
 use std::{io, num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{
-    Client, EmbeddedBroker, FaultSite, Message, QueuePosition, ReceivedMessage, SendOptions, StartPosition,
+    Client, EmbeddedBroker, FaultSite, Message, MessageFilter, QueuePosition, ReceivedMessage, SendOptions,
+    StartPosition,
 };
 use rocketmq_transport::test_support::steady_clock;
 
@@ -73,4 +74,22 @@ async fn all_metrics_of_the_client_are_documented_and_count_what_happens() {
     puller.build().expect("valid settings").receive().await.expect("a message").ack();
     assert_eq!(recorder.value(CONSUMED, &[("messaging.consumer.group.name", "audit")]), 1.0);
     assert_documented(&recorder, "\n## Metrics of producers and consumers", "messaging.");
+}
+
+#[tokio::test]
+async fn the_receive_of_a_member_is_measured_under_the_topic_of_its_message() {
+    steady_clock();
+    let recorder = Recorder::default();
+    let _recording = recorder.install();
+    let broker = EmbeddedBroker::builder().topic("orders", 1).topic("refunds", 1).start().await.unwrap();
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
+    client.producer("shop").build().unwrap().send(Message::new("refunds", "one apple")).await.unwrap();
+    let member = client.group_consumer("billing").start(QueuePosition::Earliest);
+    let member = member.subscribe("orders", MessageFilter::All).subscribe("refunds", MessageFilter::All);
+    member.build().unwrap().receive().await.unwrap().ack();
+    let receives = |topic| {
+        let labels = [("messaging.operation.name", "receive"), ("messaging.destination.name", topic)];
+        recorder.count(OPERATION, &labels)
+    };
+    assert_eq!(["orders", "refunds"].map(receives), [0, 1]);
 }

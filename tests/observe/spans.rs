@@ -8,7 +8,8 @@ use std::{
 };
 
 use rocketmq_client::{
-    AutoBatch, Client, EmbeddedBroker, FaultSite, Message, ReceivedMessage, SendOptions, StartPosition,
+    AutoBatch, Client, EmbeddedBroker, FaultSite, Message, MessageFilter, QueuePosition, ReceivedMessage,
+    SendOptions, StartPosition,
 };
 use rocketmq_transport::test_support::steady_clock;
 use tracing::Span;
@@ -102,4 +103,39 @@ async fn the_application_passes_its_context_from_the_span_of_the_send_to_that_of
         assert_eq!(process.fields["messaging.consumer.group.name"], "billing");
     }
     assert_eq!(spans.named("ack orders").len(), 6);
+}
+
+#[tokio::test]
+async fn each_receive_of_a_member_has_a_span_with_the_topic_of_its_message() {
+    steady_clock();
+    let spans = SpanRecorder::install();
+    let broker = EmbeddedBroker::builder().topic("orders", 1).topic("refunds", 1).start().await.unwrap();
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
+    let producer = client.producer("shop").build().unwrap();
+    let member = client.group_consumer("billing").start(QueuePosition::Earliest);
+    let member = member.subscribe("orders", MessageFilter::All).subscribe("refunds", MessageFilter::All);
+    let member = member.build().unwrap();
+
+    let refund = producer.send(Message::new("refunds", "one apple")).await.unwrap();
+    member.receive().await.unwrap().ack();
+    let order = producer.send(Message::new("orders", "two apples")).await.unwrap();
+    member.receive_batch(NonZeroUsize::MAX).await.unwrap().remove(0).ack();
+    for (topic, receipt) in [("refunds", refund), ("orders", order)] {
+        let [span] = &spans.named(&format!("receive {topic}"))[..] else { panic!("one span for {topic}") };
+        for (name, value) in [
+            ("otel.kind", "client"),
+            ("messaging.operation.name", "receive"),
+            ("messaging.destination.name", topic),
+            ("messaging.consumer.group.name", "billing"),
+            ("messaging.message.id", receipt.message_id()),
+        ] {
+            assert_eq!(span.fields.get(name).map(String::as_str), Some(value), "{name}");
+        }
+    }
+
+    // A call without a message has no topic.
+    member.close();
+    member.receive().await.expect_err("the member is closed");
+    let [span] = &spans.named("receive")[..] else { panic!("one span without a topic") };
+    assert!(!span.fields.contains_key("messaging.destination.name"));
 }

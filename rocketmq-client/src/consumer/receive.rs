@@ -3,7 +3,7 @@
 use std::{mem, num::NonZeroUsize, ops::Deref, sync::Arc, time::Duration};
 
 use tokio::{sync::futures::Notified, task::coop::consume_budget, time::Instant};
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 use super::{
     error::ReceiveError,
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     message::received::ReceivedMessage,
-    observe::{ConsumerObserver, ConsumerOperation},
+    observe::{ConsumerObserver, ConsumerOperation, ObservedOperation},
     runtime::time::until,
 };
 
@@ -56,8 +56,11 @@ pub(crate) trait DeliverySource: Sync {
     /// Passes a message to the application, which has to settle it.
     fn lend(&self, delivery: &mut Self::Delivery);
 
-    /// What shows the calls of `receive` to operators, if anything does.
-    fn observer(&self) -> Option<&ConsumerObserver>;
+    /// The spans and metrics of the consumer's first topic.
+    fn observer(&self) -> &ConsumerObserver;
+
+    /// Whether the topic of a receive is only known once it has a message. A retry topic counts as a topic.
+    fn has_several_topics(&self) -> bool;
 
     fn supervisor(&self) -> &Arc<Self::Supervisor>;
 }
@@ -156,14 +159,13 @@ impl<S: DeliverySource> Drop for Filling<'_, S> {
 pub(crate) async fn receive<S: DeliverySource>(source: &S) -> Result<S::Delivery, ReceiveError> {
     // A receiver that always finds a message must not keep the requests from its thread.
     consume_budget().await;
-    let receiving = source.observer().map(|observer| observer.begin(ConsumerOperation::Receive, None));
-    let span = receiving.as_ref().map_or_else(Span::none, |receiving| receiving.span.clone());
+    let receiving = begin_receive(source);
+    let span = receiving.span.clone();
     let mut received = source.next(Receiver::Application).instrument(span).await;
     if let Ok(delivery) = &mut received {
         lend(source, delivery);
-        receiving.iter().for_each(|receiving| receiving.add_message(delivery));
     }
-    receiving.into_iter().for_each(|receiving| receiving.end(&received));
+    end_receive(source, receiving, received.as_ref().ok(), &received);
     received
 }
 
@@ -173,15 +175,39 @@ pub(crate) async fn receive_batch<S: DeliverySource>(
     limit: BatchLimit,
 ) -> Result<Vec<S::Delivery>, ReceiveError> {
     consume_budget().await;
-    let receiving = source.observer().map(|observer| observer.begin(ConsumerOperation::Receive, None));
-    let span = receiving.as_ref().map_or_else(Span::none, |receiving| receiving.span.clone());
+    let receiving = begin_receive(source);
+    let span = receiving.span.clone();
     let mut received = next_batch(source, Receiver::Application, limit).instrument(span).await;
     if let Ok(batch) = &mut received {
         batch.iter_mut().for_each(|delivery| lend(source, delivery));
-        receiving.iter().for_each(|receiving| receiving.add_message(&batch[0]));
     }
-    receiving.into_iter().for_each(|receiving| receiving.end(&received));
+    end_receive(source, receiving, received.as_deref().ok().and_then(<[_]>::first), &received);
     received
+}
+
+/// Begins the span and the measurement of a receive.
+fn begin_receive(source: &impl DeliverySource) -> ObservedOperation<'_> {
+    if source.has_several_topics() {
+        source.observer().begin_receive_without_topic()
+    } else {
+        source.observer().begin(ConsumerOperation::Receive, None)
+    }
+}
+
+/// Ends the span and the measurement of a receive. Both describe the `first` message of its `result`.
+fn end_receive<S: DeliverySource, T>(
+    source: &S,
+    receiving: ObservedOperation<'_>,
+    first: Option<&S::Delivery>,
+    result: &Result<T, ReceiveError>,
+) {
+    let Some(first) = first else { return receiving.end(result) };
+    receiving.add_message(first);
+    if source.has_several_topics() {
+        source.supervisor().context(first).operations.adopt(receiving).end(result);
+    } else {
+        receiving.end(result);
+    }
 }
 
 fn lend<S: DeliverySource>(source: &S, delivery: &mut S::Delivery) {

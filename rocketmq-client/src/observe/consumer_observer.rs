@@ -64,6 +64,19 @@ impl ConsumerObserver {
         ObservedOperation { observer: self, operation, span, stopwatch: metrics.start(operation) }
     }
 
+    /// Begins a receive from several topics, of which this observer has the first. If no message comes, the metrics name that topic.
+    pub(crate) fn begin_receive_without_topic(&self) -> ObservedOperation<'_> {
+        let operation = ConsumerOperation::Receive;
+        let span = span::receive_without_topic(&self.0.group);
+        ObservedOperation { observer: self, operation, span, stopwatch: self.0.metrics.start(operation) }
+    }
+
+    /// Takes over an operation that has begun without a topic, and gives it the topic of this observer.
+    pub(crate) fn adopt(&self, operation: ObservedOperation<'_>) -> ObservedOperation<'_> {
+        span::add_topic(&operation.span, operation.operation, &self.0.topic);
+        self.resume(operation.detach())
+    }
+
     pub(crate) fn resume(&self, detached: DetachedOperation) -> ObservedOperation<'_> {
         let DetachedOperation { operation, span, stopwatch } = detached;
         ObservedOperation { observer: self, operation, span, stopwatch }

@@ -23,11 +23,14 @@ macro_rules! span {
         span!(DEBUG, $type, $($rest)*)
     };
     ($level:ident, $type:literal, $kind:literal, $operation:expr, $topic:expr, $($fields:tt)*) => {
+        span!(named format_args!("{} {}", $operation, $topic), $level, $type, $kind, $operation, $topic, $($fields)*)
+    };
+    (named $name:expr, $level:ident, $type:literal, $kind:literal, $operation:expr, $topic:expr, $($fields:tt)*) => {
         tracing::span!(
             target: TARGET,
             Level::$level,
             $type,
-            otel.name = %format_args!("{} {}", $operation, $topic),
+            otel.name = %$name,
             otel.kind = $kind,
             otel.status_code = Empty,
             messaging.system = "rocketmq",
@@ -90,6 +93,20 @@ pub(super) fn consumer(
         add_message(&span, message);
     }
     span
+}
+
+/// The span of a receive from several topics. It gets its topic with the message, from [`add_topic`].
+pub(super) fn receive_without_topic(group: &str) -> Span {
+    let name = ConsumerOperation::Receive.name();
+    span!(named name, DEBUG, "receive", "client", name, Empty, messaging.consumer.group.name = group)
+}
+
+/// Completes a span that `operation` has begun without its topic.
+pub(super) fn add_topic(span: &Span, operation: ConsumerOperation, topic: &str) {
+    if !span.is_disabled() {
+        span.record("otel.name", format_args!("{} {topic}", operation.name()));
+        span.record("messaging.destination.name", topic);
+    }
 }
 
 /// Adds the id of a received message.

@@ -128,8 +128,12 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         self.fetcher.window.limits.bytes
     }
 
-    fn observer(&self) -> Option<&ConsumerObserver> {
-        self.fetcher.settings.shares_queues().then(|| &self.fetcher.topics[0].context.operations)
+    fn observer(&self) -> &ConsumerObserver {
+        &self.fetcher.topics[0].context.operations
+    }
+
+    fn has_several_topics(&self) -> bool {
+        self.fetcher.topics.len() > 1
     }
 
     fn supervisor(&self) -> &Arc<Fetcher> {

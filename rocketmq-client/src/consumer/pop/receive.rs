@@ -167,8 +167,12 @@ impl DeliverySource for PopShared {
         delivery.lend(&self.held, self.client.trace.as_ref());
     }
 
-    fn observer(&self) -> Option<&ConsumerObserver> {
-        Some(&self.poller.settler.observer)
+    fn observer(&self) -> &ConsumerObserver {
+        &self.poller.settler.observer
+    }
+
+    fn has_several_topics(&self) -> bool {
+        false
     }
 
     fn supervisor(&self) -> &Arc<Handlers> {
