@@ -168,14 +168,9 @@ impl Fetched {
         Ok(())
     }
 
-    /// Takes back a message that the application has not processed. This is no failure.
-    pub(crate) fn release(self) {
-        self.put_back(None);
-    }
-
-    /// The same for a message that is not to be delivered during `pause`.
-    pub(super) fn release_after(self, pause: Duration) {
-        self.put_back((!pause.is_zero()).then(|| Instant::now() + pause));
+    /// Takes back a message that the application has not processed, and does not deliver it during `pause`. This is no failure.
+    pub(crate) fn release(self, pause: Duration) {
+        self.put_back(pause);
     }
 
     /// Counts a failure. Returns false if that has settled the message: the result for an operator's message goes to the operator.
@@ -211,10 +206,12 @@ impl Fetched {
     /// Delivers the message again after `delay`, in its next attempt.
     fn repeat(&mut self, delay: Duration) {
         self.message.set_attempt(self.message.attempt().saturating_add(1));
-        self.put_back((!delay.is_zero()).then(|| Instant::now() + delay));
+        self.put_back(delay);
     }
 
-    fn put_back(&self, due: Option<Instant>) {
+    /// Returns the message to the buffer, where it waits for `pause`. Does nothing if the ticket was given back before.
+    fn put_back(&self, pause: Duration) {
+        let due = (!pause.is_zero()).then(|| Instant::now() + pause);
         self.end(|queue| queue.repeat(self.ticket, self.message.clone().into(), due));
     }
 
@@ -269,13 +266,11 @@ impl Drop for Fetched {
         let settings = &self.fetcher.settings;
         match self.holder {
             Holder::Application if settings.rules.drop_is_failure => self.fail_dropped(),
-            Holder::Application if settings.is_ordered() => {
-                self.put_back(Some(Instant::now() + DEFAULT_DELAY))
-            }
+            Holder::Application if settings.is_ordered() => self.put_back(DEFAULT_DELAY),
             Holder::Application => drop(self.end(|queue| queue.abandon(self.ticket))),
             Holder::Consumer | Holder::Retry => {}
         }
-        self.put_back(None);
+        self.put_back(Duration::ZERO);
     }
 }
 

@@ -255,7 +255,7 @@ impl Supervisor for Fetcher {
     }
 
     fn take_back(&self, delivery: Fetched, pause: Duration) {
-        delivery.release_after(pause);
+        delivery.release(pause);
     }
 
     /// The queue may have been released while the handler waited for its task, and a lock can expire at any time.

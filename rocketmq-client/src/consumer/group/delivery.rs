@@ -40,7 +40,7 @@ impl GroupDelivery {
 
     /// Returns a message that was not processed, so that it is delivered again at once, in the same attempt. This is no failure.
     pub fn release(self) {
-        self.0.release();
+        self.0.release(Duration::ZERO);
     }
 
     /// Marks the message as failed. It is delivered again, or becomes a dead letter in its [last attempt](crate::GroupConsumerBuilder::max_attempts).
