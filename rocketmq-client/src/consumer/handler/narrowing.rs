@@ -115,10 +115,10 @@ where
             calls += 1;
             let processed = call.run(self.supervisor, &self.rest, len).await;
             match &processed {
-                None => return self.conclude(self.rest.len(), &processed).await,
+                None => return self.conclude(iter::repeat_n(&processed, self.rest.len())).await,
                 Some(Ok(())) => {
                     (self.failures, *self.narrowing.outage()) = (0, None);
-                    self.conclude(len, &processed).await;
+                    self.conclude(iter::repeat_n(&processed, len)).await;
                 }
                 Some(Err(failure)) => match named(failure, len) {
                     Some(named) => self.conclude_named(len, named).await,
@@ -132,8 +132,8 @@ where
             }
             let Some(next) = self.parts.pop() else { return };
             let Some(next_call) = self.request(next).await else {
-                // They count as stopped. The pause keeps a closed consumer from trying them again at once.
-                return self.rest.into_iter().for_each(|it| self.supervisor.take_back(it, RECEIVER_WAIT));
+                // The remaining messages count as stopped.
+                return self.rest.into_iter().for_each(|it| self.supervisor.take_back(it, GIVE_BACK_PAUSE));
             };
             (len, call) = (next, next_call);
         }
@@ -160,9 +160,9 @@ where
             self.split(len);
         } else if self.is_outage() && !is_fatal(&self.rest) {
             self.parts.clear();
-            self.conclude(self.rest.len(), processed).await;
+            self.conclude(iter::repeat_n(processed, self.rest.len())).await;
         } else {
-            self.conclude(len, processed).await;
+            self.conclude(iter::repeat_n(processed, len)).await;
             if self.supervisor.is_ordered() {
                 self.take_back();
             }
@@ -211,12 +211,14 @@ where
         supervisor.supervise(&self.rest, call).await?
     }
 
-    /// Settles the first `len` messages with the same outcome. They are settled together, so that their acks share requests.
-    async fn conclude(&mut self, len: usize, processed: &Processed) {
+    /// Settles the first messages, one for each of the `outcomes`. They are settled together, so that their acks share requests.
+    async fn conclude<'p>(&mut self, outcomes: impl ExactSizeIterator<Item = &'p Processed>) {
         let Self { supervisor, rest, in_progress, .. } = self;
-        let all =
-            rest.drain(..len).map(|delivery| supervisor.conclude(delivery, processed, in_progress.split()));
-        join_all(Vec::from_iter(all)).await;
+        let mut settling = Vec::with_capacity(outcomes.len());
+        for (delivery, processed) in rest.drain(..outcomes.len()).zip(outcomes) {
+            settling.push(supervisor.conclude(delivery, processed, in_progress.split()));
+        }
+        join_all(settling).await;
     }
 
     /// Settles the first `len` messages, of which the handler has named those that have failed.
@@ -227,11 +229,7 @@ where
             outcomes[*index] =
                 Some(Err(HandlerFailure { reason: reason.clone(), choice: Choice::of(*action) }));
         }
-        let Self { supervisor, rest, in_progress, .. } = self;
-        let all = rest.drain(..len).zip(&outcomes);
-        let all =
-            all.map(|(delivery, processed)| supervisor.conclude(delivery, processed, in_progress.split()));
-        join_all(Vec::from_iter(all)).await;
+        self.conclude(outcomes.iter()).await;
         if self.supervisor.is_ordered() {
             self.take_back();
         }
@@ -256,3 +254,5 @@ fn named(failure: &HandlerFailure, len: usize) -> Option<&[NamedFailure]> {
 const OUTAGE_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between the calls for the single messages of a batch while every call fails.
 const OUTAGE_PAUSE: Duration = Duration::from_millis(100);
+/// How long the messages wait that an interrupted search gives back. A closed consumer would otherwise try the failed batch again at once.
+const GIVE_BACK_PAUSE: Duration = Duration::from_secs(1);
