@@ -22,7 +22,10 @@ use tokio::{
 };
 
 pub(super) use self::pending::PendingQueue;
-use self::{locks::Locks, ownership::QueueOwnership};
+use self::{
+    locks::Locks,
+    ownership::{IdleReceivers, QueueOwnership},
+};
 use super::{builder::QueueHook, member::Member};
 use crate::{
     consumer::{
@@ -78,7 +81,8 @@ impl BrokerAssignment {
             while let Ok(more) = changes.try_recv() {
                 self.apply(more);
             }
-            self.owned.values_mut().for_each(|owned| owned.advance(Instant::now()));
+            let idle = IdleReceivers::of(&self.member);
+            self.owned.values_mut().for_each(|owned| owned.advance(idle, Instant::now()));
             self.remove_released();
             if is_closed {
                 mem::take(&mut self.pending).into_keys().for_each(|queue| self.locks.abandon(queue));

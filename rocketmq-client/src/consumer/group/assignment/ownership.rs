@@ -22,11 +22,31 @@ pub(super) struct QueueOwnership {
     /// Whether the queue is in the share of the member.
     pub(super) is_wanted: bool,
     given_up_at: Option<Instant>,
-    /// Since when the queue of a closed member has had a message to hand out, and the number of finished ones then.
-    untaken: Option<(Instant, u64)>,
+    /// Set while the queue of a closed member has a message that no receiver takes: since when, and the state of the receivers then.
+    untaken: Option<(Instant, IdleReceivers)>,
     released_at: Option<Instant>,
     /// The offset to commit, and since when it has stood still before an unfinished message.
     standing: (Option<i64>, Instant),
+}
+
+/// The state of a closed member in which no message of any queue is in progress.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct IdleReceivers {
+    /// The number of finished messages of all queues. If it has grown, a receiver was at work between two looks.
+    finished: u64,
+}
+
+impl IdleReceivers {
+    /// `None` if `member` is open, or has a message in progress.
+    pub(super) fn of(member: &Member) -> Option<Self> {
+        if !member.fetcher.closing.is_cancelled() {
+            return None;
+        }
+        member.fetcher.window.read(|buffer| {
+            let is_idle = buffer.queues().all(|queue| queue.in_progress() == 0);
+            is_idle.then(|| Self { finished: buffer.queues().map(QueueState::finished).sum() })
+        })
+    }
 }
 
 /// What was left of a queue when it was removed.
@@ -85,29 +105,22 @@ impl QueueOwnership {
         [handover, untaken, *self.member.stop_at.borrow()].into_iter().flatten().min()
     }
 
-    /// Notices if a closed member waits for a receiver: a message could begin, and none of any queue is in progress.
-    fn watch_receivers(&mut self, now: Instant) {
-        let finished = self.queue.fetcher.window.read(|buffer| {
-            let is_waiting =
-                buffer.get(self.queue.id)?.has_ready() && buffer.queues().all(|it| it.in_progress() == 0);
-            is_waiting.then(|| buffer.queues().map(QueueState::finished).sum())
-        });
-        self.untaken = finished.map(|finished| {
-            self.untaken.filter(|(_, before)| *before == finished).unwrap_or((now, finished))
-        });
+    /// Records since when the queue has had a message that could begin, while the receivers have stayed `idle`.
+    fn watch_receivers(&mut self, idle: Option<IdleReceivers>, now: Instant) {
+        let idle = idle.filter(|_| self.queue.read(QueueState::has_ready) == Some(true));
+        self.untaken =
+            idle.map(|idle| self.untaken.filter(|(_, before)| *before == idle).unwrap_or((now, idle)));
     }
 
     /// Releases the queue if it is drained or its time is up.
-    pub(super) fn advance(&mut self, now: Instant) {
+    pub(super) fn advance(&mut self, idle: Option<IdleReceivers>, now: Instant) {
         if self.queue.read(|state| state.has_lease(now)) == Some(false) {
             self.lose("its lock was not renewed in time");
         }
         if self.released_at.is_some() {
             return;
         }
-        if self.queue.fetcher.closing.is_cancelled() {
-            self.watch_receivers(now);
-        }
+        self.watch_receivers(idle, now);
         if let Some(stop_at) = self.stop_at() {
             self.release(now >= stop_at);
         }
