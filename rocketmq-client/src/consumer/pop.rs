@@ -34,7 +34,7 @@ use futures_core::Stream;
 use rocketmq_transport::Excerpt;
 use tokio::{
     sync::Notify,
-    time::{sleep, timeout},
+    time::{Instant, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -139,6 +139,7 @@ impl ConsumerBuilder {
                 invisible_time: self.invisible_time,
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
                 prefetched: Notify::new(),
+                paused: Notify::new(),
             }),
         };
         let shared = Arc::new(PopShared {
@@ -403,13 +404,9 @@ impl Consumer {
     /// Single queues cannot be paused, since the broker chooses them.
     #[doc(alias("pause", "suspend"))]
     pub fn pause_all(&self) {
-        let poller = self.0.poller.clone();
-        if let Some(pause) = poller.window.update(LeaseBuffer::pause) {
-            self.0.poller.tasks.spawn(async move {
-                sleep(SHORT_PAUSE.min(poller.settings.invisible_time / 4)).await;
-                poller.release(poller.window.update(|buffer| buffer.stop_keeping(pause)));
-            });
-        }
+        let Poller { window, settings, .. } = &self.0.poller;
+        window.update(|buffer| buffer.pause(Instant::now()));
+        settings.paused.notify_one();
     }
 
     /// Requests messages again after [`pause_all`](Self::pause_all).
@@ -529,5 +526,3 @@ impl fmt::Debug for Consumer {
 const RESPONSE_WAIT: Duration = Duration::from_millis(500);
 /// The longest poll time whose end a shutdown waits for.
 const MAX_AWAITED_POLL: Duration = Duration::from_secs(1);
-/// How long a paused consumer keeps its buffered messages.
-const SHORT_PAUSE: Duration = Duration::from_secs(1);

@@ -28,17 +28,15 @@ pub(super) struct Leased {
 pub(super) struct LeaseBuffer {
     messages: VecDeque<Leased>,
     size: Size,
-    /// The number of pauses that have begun.
-    pauses: u64,
     pause: Option<Pause>,
     is_closed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pause {
-    /// The buffer keeps its messages.
-    Short,
-    /// They belong to other consumers.
+    /// The pause began at this time, and the buffer still keeps its messages.
+    Short(Instant),
+    /// The buffer keeps no messages, so that other consumers get them.
     Long,
 }
 
@@ -98,17 +96,19 @@ impl LeaseBuffer {
         surplus
     }
 
-    /// Hands out no messages until [`resume`](Self::resume). Returns the number of the pause, if it is a new one.
-    pub(super) fn pause(&mut self) -> Option<u64> {
-        self.pause.is_none().then(|| {
-            (self.pause, self.pauses) = (Some(Pause::Short), self.pauses + 1);
-            self.pauses
-        })
+    /// Hands out no messages from `now` until [`resume`](Self::resume). A pause that has begun earlier goes on.
+    pub(super) fn pause(&mut self, now: Instant) {
+        self.pause.get_or_insert(Pause::Short(now));
     }
 
-    /// Returns the messages if the pause with this number still lasts, and stores no more during it.
-    pub(super) fn stop_keeping(&mut self, pause: u64) -> VecDeque<Leased> {
-        if self.pause.is_none() || self.pauses != pause {
+    /// When the current pause began, if the buffer still keeps its messages.
+    pub(super) const fn short_pause(&self) -> Option<Instant> {
+        if let Some(Pause::Short(began)) = self.pause { Some(began) } else { None }
+    }
+
+    /// Returns the messages if the pause that `began` then still lasts. The buffer stores no more during that pause.
+    pub(super) fn stop_keeping(&mut self, began: Instant) -> VecDeque<Leased> {
+        if self.short_pause() != Some(began) {
             return VecDeque::new();
         }
         self.pause = Some(Pause::Long);

@@ -63,6 +63,8 @@ pub(super) struct PollSettings {
     pub(super) batch_size: BatchSize,
     /// Notified when messages have arrived that were requested ahead.
     pub(super) prefetched: Notify,
+    /// Notified when the application pauses the consumer.
+    pub(super) paused: Notify,
 }
 
 /// One request for messages.

@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
-use tokio::time::{Instant, sleep, timeout};
+use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
     buffer::{LeaseBuffer, Leased},
@@ -240,8 +240,25 @@ impl Poller {
         now
     }
 
-    /// Returns messages that were requested ahead to their brokers, if the application has become too slow for them. Never ends.
+    /// Returns buffered messages to their brokers if the application will not take them soon. Never ends.
     pub(super) async fn release_surplus(&self) {
+        join(self.release_prefetched(), self.release_paused()).await;
+    }
+
+    /// Returns all messages once a pause has lasted for [`SHORT_PAUSE`].
+    async fn release_paused(&self) {
+        let patience = SHORT_PAUSE.min(self.settings.invisible_time / 4);
+        loop {
+            while let Some(began) = self.window.read(LeaseBuffer::short_pause) {
+                sleep_until(began + patience).await;
+                self.release(self.window.update(|buffer| buffer.stop_keeping(began)));
+            }
+            self.settings.paused.notified().await;
+        }
+    }
+
+    /// Returns the messages that were requested ahead, if the application has become too slow for them.
+    async fn release_prefetched(&self) {
         let patience = MAX_SURPLUS_TIME.min(self.settings.invisible_time / 4) / 2;
         loop {
             self.settings.prefetched.notified().await;
@@ -265,3 +282,5 @@ const RESET_CHECK: Duration = Duration::from_secs(3);
 const MAX_IN_FLIGHT: usize = 16;
 /// How long a message may wait beyond the limit of the buffer.
 const MAX_SURPLUS_TIME: Duration = Duration::from_secs(5);
+/// How long a paused consumer keeps its buffered messages.
+const SHORT_PAUSE: Duration = Duration::from_secs(1);
