@@ -5,5 +5,6 @@ mod buffer;
 mod commits;
 mod failures;
 mod lifecycle;
+mod optional_requests;
 mod ownership;
 mod shutdown_counts;

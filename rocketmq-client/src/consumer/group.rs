@@ -7,6 +7,7 @@ mod delivery;
 mod member;
 mod membership;
 mod operators;
+mod optional;
 mod rebalance;
 mod routes;
 

@@ -37,7 +37,7 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// | receiving | POP (200050), ack (200051, 200151), invisible time (200053), send back (36) | each broker, from its own messages |
 /// | offsets | by time (29), last (30), first (31), time of the first (32), committed (14), to commit (15), to reset (222) | each broker |
 /// | topics | create (17), delete (215), settings (351), offsets of all queues (202) | each broker |
-/// | groups | settings (200), of which only `consumeEnable` has an effect; delete (207), list (201), members (203), offsets (208), lag in time (303) | each broker |
+/// | groups | settings (200), of which only `consumeEnable` has an effect; delete (207), list (201), members (203), assignment (400), which has no queues; offsets (208), lag in time (303) | each broker |
 /// | status | the version, which is `embedded` (28) | each broker |
 /// | clients | heartbeat (34), unregister (35), those of a consumer group (38) and of a producer group (204), lock queues (41, 42) | each broker |
 ///

@@ -95,6 +95,8 @@ impl ServerHandler {
             code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => groups::update_group(broker, request),
             code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG => Ok(groups::all_groups(broker)),
             code::GET_CONSUMER_CONNECTION_LIST => groups::connections(broker, request),
+            // Members ask this to learn whether their group is set to POP, and warn if a broker does not tell.
+            code::QUERY_ASSIGNMENT => Ok(response::success((), r#"{"messageQueueAssignments":[]}"#)),
             code::GET_PRODUCER_CONNECTION_LIST => groups::producer_connections(broker, request),
             code::GET_CONSUME_STATS => groups::consume_stats(broker, request),
             code::QUERY_CONSUME_TIME_SPAN => groups::time_spans(broker, request),

@@ -42,6 +42,8 @@ pub(crate) const NEIGHBOUR: &str = "audit";
 pub(crate) const SEND_BACK: i32 = 36;
 pub(crate) const LOCK: i32 = 41;
 pub(crate) const UNLOCK: i32 = 42;
+pub(crate) const CONNECTIONS: i32 = 203;
+pub(crate) const ASSIGNMENT: i32 = 400;
 pub(crate) const RUNTIME_INFO: i32 = 28;
 pub(crate) const OFFSET_AT_TIME: i32 = 29;
 pub(crate) const MAX_OFFSET: i32 = 30;
@@ -304,6 +306,8 @@ impl Brokers {
             UNREGISTER => self.unregister(caller.connection),
             MEMBERS if self.ids_at(server).is_empty() => return status(1, "no consumer for this group"),
             MEMBERS => return with_body(json!({"consumerIdList": self.ids_at(server)})),
+            // The model keeps neither the subscriptions of members nor the mode of the group.
+            CONNECTIONS | ASSIGNMENT => return with_body(json!({})),
             LOCK | UNLOCK => return self.change_locks(request),
             SEND_BACK => return self.send_back(broker, request),
             SEND => return self.send_copy(broker, request),

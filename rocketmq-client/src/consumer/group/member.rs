@@ -15,7 +15,10 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use super::builder::{GroupConsumerBuilder, MemberSettings};
+use super::{
+    builder::{GroupConsumerBuilder, MemberSettings},
+    optional::OptionalRequests,
+};
 use crate::{
     address::identity::member_id,
     consumer::{
@@ -57,6 +60,7 @@ pub(super) struct Member {
     pub(super) is_divided: watch::Sender<bool>,
     /// When the handlers of a closed member are stopped.
     pub(super) stop_at: watch::Sender<Option<Instant>>,
+    pub(super) optional_requests: OptionalRequests,
     began: OnceLock<SystemTime>,
     state: Mutex<MemberState>,
 }
@@ -115,6 +119,7 @@ impl Member {
             running: TaskTracker::new(),
             is_divided: watch::Sender::default(),
             stop_at: watch::Sender::default(),
+            optional_requests: OptionalRequests::default(),
             began: OnceLock::new(),
             state: Mutex::default(),
             client,

@@ -182,7 +182,7 @@ impl Membership {
     }
 
     async fn compare(&mut self) {
-        self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer, control_options()).await;
+        self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer).await;
     }
 
     /// The proxy fails to list an empty group.

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     sync::Arc,
 };
 
@@ -15,7 +16,10 @@ use crate::{
     consumer::{
         error::ReceiveError,
         fetch::buffer::LOCK_LIFE,
-        group::member::{LATE_REQUEST, Member, control_options, with_second_attempt},
+        group::{
+            member::{LATE_REQUEST, Member, control_options, with_second_attempt},
+            optional::{OptionalRequest, is_unserved, may_stay_unanswered},
+        },
     },
     error::operation::OperationError,
     message::queue::MessageQueue,
@@ -29,9 +33,9 @@ use crate::{
 pub(super) struct Locks {
     member: Arc<Member>,
     broker: Arc<str>,
-    /// Locks that the member may hold and does not need, since when.
+    /// The locks that the member may hold and does not need, each with the time when it was abandoned.
     unneeded: BTreeMap<MessageQueue, Instant>,
-    /// Locks that an unanswered unlock may still remove, until when. An ordered member does not rely on them.
+    /// The locks that an unanswered unlock may still remove, each with the end of that risk. An ordered member does not rely on these locks.
     doubtful: BTreeMap<MessageQueue, Instant>,
 }
 
@@ -98,29 +102,40 @@ impl Locks {
         holder: &str,
         queues: &[MessageQueue],
     ) -> Result<O::Response, ReceiveError> {
-        let Member { client, fetcher, group, .. } = &*self.member;
+        let member = &*self.member;
         let body = LockQueues {
             only_this_broker: false,
             client_id: holder.into(),
-            consumer_group: self.member.qualified_group()
-                + if self.member.needs_locks() { "" } else { ADVISORY },
-            mq_set: queues.iter().map(|queue| self.member.queue_name(queue)).collect(),
+            consumer_group: self.lock_group(),
+            mq_set: queues.iter().map(|queue| member.queue_name(queue)).collect(),
         };
-        let error = match self.master() {
-            Some(master) => match operation::call(
-                &client.transport,
-                &master,
-                &operation,
-                body.to_json(),
-                control_options(),
-            )
-            .await
-            {
-                Ok(response) => return Ok(response),
-                Err(error) => ReceiveError::at(&self.broker, error),
-            },
-            None => ReceiveError::NoMaster { broker: Arc::clone(&self.broker) },
+        let Some(master) = self.master() else {
+            return Err(self.failed(ReceiveError::NoMaster { broker: Arc::clone(&self.broker) }));
         };
+        let call =
+            |options| operation::call(&member.client.transport, &master, &operation, body.to_json(), options);
+        let result = if member.needs_locks() {
+            call(control_options()).await
+        } else {
+            let call = call(may_stay_unanswered(control_options()));
+            let warn = |error: &OperationError| self.warn(error);
+            member.optional_requests.call(OptionalRequest::HandoverLock, &master, call, warn).await
+        };
+        result.map_err(|error| {
+            let was_logged = !member.needs_locks() && is_unserved(&error);
+            let error = ReceiveError::at(&self.broker, error);
+            if was_logged { error } else { self.failed(error) }
+        })
+    }
+
+    /// The group in whose name the member locks.
+    fn lock_group(&self) -> String {
+        self.member.qualified_group() + if self.member.needs_locks() { "" } else { ADVISORY }
+    }
+
+    /// Logs `error` once a minute, and returns it. The broker may have moved, so the routes are looked up again.
+    fn failed(&self, error: ReceiveError) -> ReceiveError {
+        let Member { client, fetcher, group, .. } = &*self.member;
         if !error.is_permanent() {
             fetcher.topics.iter().for_each(|topic| client.routes.request_refresh(&topic.name));
         }
@@ -128,16 +143,21 @@ impl Locks {
             if let ReceiveError::Unavailable { error: OperationError::Transport(failed), .. } = &error {
                 client.log.record_request(failed);
             }
-            let effect = if self.member.needs_locks() {
-                "their messages may have to wait"
-            } else {
-                "a hand-over may repeat messages"
-            };
-            tracing::warn!(%group, lock_group = body.consumer_group, %error, "queues cannot be locked or unlocked, so {effect}");
+            self.warn(&error);
         }
-        Err(error)
+        error
+    }
+
+    fn warn(&self, error: &impl fmt::Display) {
+        let effect = if self.member.needs_locks() {
+            "their messages may have to wait"
+        } else {
+            "a hand-over may repeat messages"
+        };
+        let group = &self.member.group;
+        tracing::warn!(%group, lock_group = self.lock_group(), %error, "queues cannot be locked or unlocked, so {effect}");
     }
 }
 
-/// Follows the name of the group. Other versions rely on it.
+/// An advisory lock has this suffix after the name of the group. Members of other releases use the same suffix, so it cannot change.
 const ADVISORY: &str = "%handover";

@@ -6,7 +6,10 @@ use tokio::time::Instant;
 
 use crate::{
     consumer::{
-        error::ReceiveError, fetch::buffer::LOCK_LIFE, group::member::Member, long_poll::report_failure,
+        error::ReceiveError,
+        fetch::buffer::LOCK_LIFE,
+        group::{member::Member, optional::is_unserved},
+        long_poll::report_failure,
         monitor::SourceMonitor,
     },
     message::queue::MessageQueue,
@@ -25,21 +28,27 @@ pub(in crate::consumer::group) struct PendingQueue {
 
 impl PendingQueue {
     pub(in crate::consumer::group) fn new(member: &Member, queue: MessageQueue, topic: usize) -> Self {
-        let (monitor, now) =
-            (member.fetcher.topics[topic].monitor.source(queue.shared_broker()), Instant::now());
+        let monitor = member.fetcher.topics[topic].monitor.source(queue.shared_broker());
+        let now = Instant::now();
         Self { queue, topic, since: now, next_attempt: now, broken: None, monitor }
     }
 
     /// Records that another member has the lock, or that the request has failed with `error`. Returns whether the queue is taken all the same.
     pub(super) fn not_locked(&mut self, member: &Member, error: Option<&ReceiveError>) -> bool {
-        let (settings, waited) = (&member.settings, self.since.elapsed());
+        let settings = &member.settings;
+        let waited = self.since.elapsed();
         self.postpone();
         match error {
+            // The broker grants no advisory locks, so there is no release to wait for.
             Some(error)
                 if !member.needs_locks()
                     && (error.is_permanent() || matches!(error, ReceiveError::NoMaster { .. })) =>
             {
                 return true;
+            }
+            // The previous owner may have the advisory lock. The member waits until that owner must have finished, and the broker is not failing.
+            Some(ReceiveError::Unavailable { error, .. }) if !member.needs_locks() && is_unserved(error) => {
+                self.monitor.locked_out();
             }
             Some(error) => report_failure(error.clone(), &self.monitor, &member.fetcher.window),
             None => {
@@ -47,7 +56,7 @@ impl PendingQueue {
                 self.monitor.locked_out();
             }
         }
-        // The holder of an advisory lock learns of the change, finishes and commits. If no member could be the holder, it is dead.
+        // The holder of an advisory lock learns of the change, finishes and commits. If no listed member could be the holder, the holder is dead.
         let has_siblings = member.state().siblings.values().any(Option::is_none);
         let (limit, effect) = match (member.needs_locks(), has_siblings) {
             (true, _) => (
@@ -59,8 +68,7 @@ impl PendingQueue {
         };
         if waited >= limit && error.is_none() && member.client.log.is_due(&format!("claim {}", member.group))
         {
-            let (group, queue) = (&member.group, &self.queue);
-            tracing::warn!(%group, %queue, waited_ms = waited.as_millis(), "another member has not released a queue: {effect}");
+            tracing::warn!(group = %member.group, queue = %self.queue, waited_ms = waited.as_millis(), "another member has not released a queue: {effect}");
         }
         waited >= limit && !member.needs_locks()
     }
@@ -70,7 +78,7 @@ impl PendingQueue {
         self.broken.as_ref().is_some_and(|broken| !broken.contains(id))
     }
 
-    /// Most hand-overs are short, and brokers log each refusal.
+    /// Sets the time of the next attempt. The pause begins short, as most hand-overs are, and grows because brokers log each refusal.
     pub(super) fn postpone(&mut self) {
         self.next_attempt = Instant::now()
             + (self.since.elapsed() / 4).clamp(Duration::from_millis(20), Duration::from_secs(1));

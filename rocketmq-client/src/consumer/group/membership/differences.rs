@@ -1,22 +1,25 @@
 //! Warnings about other members that do not fit this one.
 //!
-//! A broker keeps the topics and the model of the last heartbeat, and the newest filter. So a member looks before each heartbeat of its own,
+//! A broker keeps the topics and the model of the last heartbeat, and the newest filter. So a member reads them before each heartbeat of its own,
 //! and after another member has joined.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Excerpt, Peer};
+use rocketmq_transport::{Excerpt, Peer};
 
 use crate::{
     address::identity::takes_a_share,
-    consumer::group::member::Member,
+    consumer::group::{
+        member::{Member, control_options},
+        optional::{OptionalRequest, may_stay_unanswered},
+    },
+    error::operation::OperationError,
     message::queue::RETRY_PREFIX,
     protocol::{
         admin::consumer_connections::{ConsumerConnections, GetConsumerConnections},
         heartbeat::{ConsumerData, SubscriptionData, filter_meaning},
         operation,
-        status::is_rejection,
     },
 };
 
@@ -25,10 +28,8 @@ use crate::{
 pub(super) struct Comparison {
     /// The other members in the last list.
     others: BTreeSet<String>,
-    /// Whether one of them has joined since the last comparison.
+    /// Whether another member has joined since the last comparison.
     pub(super) has_newcomer: bool,
-    /// The server does not serve the request, or not to this user.
-    is_refused: bool,
 }
 
 impl Comparison {
@@ -40,26 +41,22 @@ impl Comparison {
     }
 
     /// Logs each difference from `own`, once a minute.
-    pub(super) async fn run(
-        &mut self,
-        member: &Member,
-        own: &ConsumerData,
-        peer: &Peer,
-        options: CallOptions,
-    ) {
+    pub(super) async fn run(&mut self, member: &Member, own: &ConsumerData, peer: &Peer) {
         self.has_newcomer = false;
-        if self.others.is_empty() || self.is_refused {
+        if self.others.is_empty() {
             return;
         }
-        let (Member { client, group, .. }, request) =
-            (member, GetConsumerConnections { group: &own.group_name });
-        let stored = match operation::call(&client.transport, peer, &request, Bytes::new(), options).await {
-            Ok(stored) if stored.connection_set.is_empty() => return,
-            Ok(stored) => stored,
-            Err(error) => {
-                self.is_refused = is_rejection(&error);
-                return tracing::info!(%group, %peer, %error, "a member cannot be compared with the others");
-            }
+        let Member { client, group, optional_requests, .. } = member;
+        let request = GetConsumerConnections { group: &own.group_name };
+        let options = may_stay_unanswered(control_options());
+        let call = operation::call(&client.transport, peer, &request, Bytes::new(), options);
+        let warn = |error: &OperationError| {
+            tracing::warn!(%group, %peer, %error, "a member cannot be compared with the others");
+        };
+        let stored = match optional_requests.call(OptionalRequest::Comparison, peer, call, warn).await {
+            Ok(stored) if !stored.connection_set.is_empty() => stored,
+            // The membership reports a server that fails.
+            Ok(_) | Err(_) => return,
         };
         for difference in differences(own, &stored).into_iter().take(MAX_LINES) {
             if client.log.is_due(&format!("{group} {difference}")) {
@@ -115,5 +112,5 @@ fn describe(filter: &SubscriptionData) -> String {
     format!("{} `{}`", Excerpt::name(meaning(filter).0), Excerpt::text(&filter.sub_string))
 }
 
-/// For one comparison.
+/// The most lines that one comparison writes.
 const MAX_LINES: usize = 16;

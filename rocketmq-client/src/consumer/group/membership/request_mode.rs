@@ -1,21 +1,24 @@
 //! The warning about a group that an operator has set to POP.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use rocketmq_transport::Excerpt;
+use rocketmq_transport::{Excerpt, Peer};
 use tokio::time::sleep;
 
 use crate::{
-    consumer::group::member::{Member, control_options},
+    consumer::group::{
+        member::{Member, control_options},
+        optional::{OptionalRequest, may_stay_unanswered},
+    },
+    error::operation::OperationError,
     protocol::{
         consume::query_assignment::{QueryAssignment, RequestMode},
         json::JsonBody,
         operation,
-        status::is_rejection,
     },
 };
 
-/// Asks the brokers of the topic with this index for its mode once a minute, if it can have one.
+/// Asks the brokers of the topic with this index for its mode once a minute. A retry topic and a broadcasting group have no mode.
 pub(in crate::consumer::group) async fn watch(member: Arc<Member>, topic: usize) {
     let topic = &member.fetcher.topics[topic];
     if topic.settings.is_optional || member.is_broadcast() {
@@ -23,7 +26,25 @@ pub(in crate::consumer::group) async fn watch(member: Arc<Member>, topic: usize)
     }
     // Brokers only assign queues to a registered member.
     drop(member.is_divided.subscribe().wait_for(|is_divided| *is_divided).await);
-    let (Member { client, group, .. }, topic) = (&*member, &topic.name);
+    let group = &member.group;
+    let topic = &topic.name;
+    loop {
+        for broker in member.client.routes.brokers(topic) {
+            if mode_at(&member, topic, &broker.peer).await == Some(RequestMode::Pop) {
+                tracing::warn!(
+                    %group, %topic, broker = %Excerpt::name(&broker.name),
+                    "the group is set to POP, and this member pulls: members that pop may receive the same messages; use a Consumer, or set the mode to PULL"
+                );
+                break;
+            }
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// The mode of `topic` at the server `peer`. `None` if the server does not tell.
+async fn mode_at(member: &Member, topic: &str, peer: &Peer) -> Option<RequestMode> {
+    let Member { client, group, optional_requests, .. } = member;
     let request = QueryAssignment {
         topic: client.routes.namespace().qualify(topic).into(),
         consumer_group: member.qualified_group(),
@@ -31,36 +52,16 @@ pub(in crate::consumer::group) async fn watch(member: Arc<Member>, topic: usize)
         strategy_name: "AVG".into(),
         message_model: "CLUSTERING".into(),
     };
-    // Version 4 and the proxy do not have the request.
-    let mut refusing = HashSet::new();
-    loop {
-        for broker in client.routes.brokers(topic) {
-            if refusing.contains(&broker.peer) {
-                continue;
-            }
-            match operation::call(
-                &client.transport,
-                &broker.peer,
-                &request,
-                request.to_json(),
-                control_options(),
-            )
-            .await
-            {
-                Ok(Some(RequestMode::Pop)) => {
-                    tracing::warn!(
-                        %group, %topic, broker = %Excerpt::name(&broker.name),
-                        "the group is set to POP, and this member pulls: members that pop may receive the same messages; use a Consumer, or set the mode to PULL"
-                    );
-                    break;
-                }
-                Err(error) if is_rejection(&error) => _ = refusing.insert(broker.peer),
-                // The pulls report a broker that fails.
-                Ok(_) | Err(_) => {}
-            }
+    let options = may_stay_unanswered(control_options());
+    let call = operation::call(&client.transport, peer, &request, request.to_json(), options);
+    let warn = |error: &OperationError| {
+        // A broker that is too old for the request has no POP either.
+        if !matches!(error, OperationError::Unsupported(_)) {
+            tracing::warn!(%group, %peer, %error, "a member cannot see whether its group is set to POP, and pulls");
         }
-        sleep(INTERVAL).await;
-    }
+    };
+    // The pulls report a broker that fails.
+    optional_requests.call(OptionalRequest::RequestMode, peer, call, warn).await.ok().flatten()
 }
 
 const INTERVAL: Duration = Duration::from_secs(60);

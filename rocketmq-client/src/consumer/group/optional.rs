@@ -1,0 +1,121 @@
+//! The requests of a member that Java's push consumer does not make.
+//!
+//! A hosted service or access control may allow only Java's requests, so a member depends on no other one. A server may refuse such a
+//! request, not know it, or never answer it. In each case the member goes on without the response, warns once, and asks that server less and
+//! less often.
+
+use std::{collections::HashMap, time::Duration};
+
+use rocketmq_transport::{CallOptions, Peer, Stage, TransportErrorKind};
+use tokio::time::Instant;
+
+use crate::{
+    error::operation::OperationError,
+    protocol::status::StatusClass,
+    runtime::{sync::Mutex, time::Backoff},
+};
+
+/// A request that a member can do without.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum OptionalRequest {
+    /// Locks and unlocks for `<group>%handover` (41, 42). Without them, a hand-over takes longer or repeats messages.
+    HandoverLock,
+    /// The connections of the group (203). Without them, the member does not warn of other members that differ.
+    Comparison,
+    /// The assignment of a topic (400). Without it, the member does not warn of a group that is set to POP.
+    RequestMode,
+}
+
+/// Remembers which servers do not serve which requests of one member.
+#[derive(Default)]
+pub(super) struct OptionalRequests(Mutex<HashMap<OptionalRequest, History>>);
+
+#[derive(Default)]
+struct History {
+    has_warned: bool,
+    /// The servers that have not served the last request.
+    paused: HashMap<Peer, Pause>,
+}
+
+/// The time in which a server is not asked.
+struct Pause {
+    until: Instant,
+    /// Why the last request has failed.
+    error: OperationError,
+    lengths: Backoff,
+}
+
+impl OptionalRequests {
+    /// Awaits `call`, which sends `request` to `peer`. During a pause it sends nothing, and returns the last error of that server.
+    ///
+    /// `warn` is called for the first error that is [unserved](is_unserved), and for no later one of this request.
+    pub(super) async fn call<T>(
+        &self,
+        request: OptionalRequest,
+        peer: &Peer,
+        call: impl Future<Output = Result<T, OperationError>>,
+        warn: impl FnOnce(&OperationError),
+    ) -> Result<T, OperationError> {
+        if let Some(error) = self.with(request, |history| history.error_during_pause(peer)) {
+            return Err(error);
+        }
+        let result = call.await;
+        match &result {
+            Ok(_) => drop(self.with(request, |history| history.paused.remove(peer))),
+            Err(error) if is_unserved(error) => {
+                if self.with(request, |history| history.pause(peer, error)) {
+                    warn(error);
+                }
+            }
+            Err(_) => {}
+        }
+        result
+    }
+
+    fn with<T>(&self, request: OptionalRequest, access: impl FnOnce(&mut History) -> T) -> T {
+        access(self.0.lock().entry(request).or_default())
+    }
+}
+
+impl History {
+    fn error_during_pause(&self, peer: &Peer) -> Option<OperationError> {
+        self.paused.get(peer).filter(|pause| Instant::now() < pause.until).map(|pause| pause.error.clone())
+    }
+
+    /// Begins the next pause of `peer`. Returns whether the warning is due.
+    fn pause(&mut self, peer: &Peer, error: &OperationError) -> bool {
+        let now = Instant::now();
+        // A server that was not asked again for so long has left the routes.
+        self.paused.retain(|_, pause| now < pause.until + MAX_PAUSE);
+        let mut lengths = self.paused.remove(peer).map_or(PAUSES, |pause| pause.lengths);
+        self.paused
+            .insert(peer.clone(), Pause { until: now + lengths.next(), error: error.clone(), lengths });
+        !std::mem::replace(&mut self.has_warned, true)
+    }
+}
+
+/// Whether a server has refused a request, does not know it, or has not answered it. A server that is busy or unreachable may still serve it.
+pub(super) fn is_unserved(error: &OperationError) -> bool {
+    match error {
+        OperationError::Answer { code, remark } => {
+            !matches!(StatusClass::of(*code, remark), StatusClass::Unavailable | StatusClass::Misdirected)
+        }
+        OperationError::Transport(error) => {
+            matches!(error.kind(), TransportErrorKind::DeadlineExpired)
+                && error.stage() == Stage::AwaitingResponse
+        }
+        error => matches!(error, OperationError::Unsupported(_) | OperationError::Unreadable { .. }),
+    }
+}
+
+/// Changes `options` so that a missing response does not count as silence. The transport would otherwise retire the connection, and the
+/// member would lose its registration with it.
+pub(super) const fn may_stay_unanswered(mut options: CallOptions) -> CallOptions {
+    options.suspend = Duration::MAX;
+    options
+}
+
+/// The first pause is short, because the server may only have been slow.
+const PAUSES: Backoff = Backoff::new(Duration::from_secs(2), MAX_PAUSE);
+/// After this time at the latest, a member uses a right that an operator has granted.
+const MAX_PAUSE: Duration = Duration::from_secs(600);
