@@ -10,12 +10,13 @@ use tokio::time::Instant;
 /// rate stays the same then, and the time that requests wait at the broker does not count, because only the shortest round trip does.
 #[derive(Debug, Default)]
 pub(super) struct Depth {
+    /// The estimate.
     responses: f64,
     /// The number of responses that have gone into the buffer.
     received: u64,
     /// The shortest recent round trip, and when it was measured.
     shortest: Option<(Duration, Instant)>,
-    /// At the last response.
+    /// What the application had taken when the last response arrived.
     last: Option<Consumption>,
     /// Until when there is only one request, after a failure.
     single_until: Option<Instant>,

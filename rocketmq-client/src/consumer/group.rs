@@ -1,4 +1,30 @@
 //! The consumer that divides the queues of its topics with the other members of its group.
+//!
+//! This folder decides which queues a member has. The folder `fetch` pulls, hands out and commits their messages.
+//!
+//! # Parts
+//!
+//! | part | files | owner |
+//! |---|---|---|
+//! | `Member`: the id, the settings and the fetcher | `member.rs`, `builder.rs` | an `Arc` in the handles and in each task |
+//! | the main task, which calculates the member's *share* of the queues | `rebalance.rs`, `allocation.rs` | the handles start it; it ends after the close |
+//! | one task for each topic, which reports the route | `routes.rs` | the main task |
+//! | one task for each server, which registers the member and reports the list of members | `membership.rs` | the main task |
+//! | one task for each broker, which takes and releases queues | `assignment.rs` | the main task |
+//! | the tasks that pull and commit | in `fetch` | the task of their broker |
+//! | the requests that a member can do without | `optional.rs` | `Member` |
+//! | the responses to operators | `operators.rs` | the client calls them for the requests of brokers |
+//!
+//! # The life of a message
+//!
+//! 1. The main task learns the route and the members, and finds that the message's queue is in the share.
+//! 2. The task of the broker waits for the lock of the queue, which the previous owner releases after its last commit.
+//! 3. The queue is pulled from the committed offset, and the message waits in the buffer.
+//! 4. The application gets it as a [`GroupDelivery`] (`delivery.rs`), or in a handler of `run`.
+//! 5. An ack finishes the message, and a later commit passes it. A failed message goes through the retry topic, or is repeated in place.
+//!
+//! When the queue leaves the share, the member stops pulling, finishes the messages in progress, commits and unlocks, in this order. A member
+//! that closes does so for all its queues, and then leaves the group.
 
 mod allocation;
 mod assignment;
@@ -77,6 +103,7 @@ use crate::{
 #[doc(alias("DefaultMQPushConsumer", "PushConsumer"))]
 pub struct GroupConsumer(Arc<GroupConsumerState>);
 
+/// The state of the handles. No task holds it, so the drop of the last handle closes the member.
 struct GroupConsumerState {
     member: Arc<Member>,
     task: RestartableTask,
@@ -119,7 +146,8 @@ impl GroupConsumer {
                 let is_divided = *division.borrow_and_update();
                 member.fetcher.monitor().ready().await?;
                 if is_divided {
-                    // It may have no queue of a topic. If no broker responds, the owners of the queues report that.
+                    // A new group needs its start, also in a topic of which this member has no queue.
+                    // If no broker responds, the owners of the queues report that.
                     join_all(member.subscribed().map(|topic| topic.start.decide())).await;
                     member.fetcher.monitor().started();
                     return Ok(());
@@ -137,14 +165,16 @@ impl GroupConsumer {
         ready.filter(|_| !member.fetcher.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed))
     }
 
+    /// Starts the main task, unless it runs or the member is closed.
     fn ensure_running(&self) -> &Member {
         let GroupConsumerState { member, task } = &*self.0;
         if !task.is_running() && !member.fetcher.closing.is_cancelled() {
             member.client.ensure_running();
             member.client.tasks.ensure_running(task, || {
                 member.began();
-                let (tokens, member) =
-                    ((member.running.token(), member.client.tasks.finishing_token()), Arc::clone(member));
+                // The shutdowns of the member and of the client wait for these tokens.
+                let tokens = (member.running.token(), member.client.tasks.finishing_token());
+                let member = Arc::clone(member);
                 async move {
                     rebalance::run(member).await;
                     drop(tokens);
@@ -345,7 +375,7 @@ impl GroupConsumer {
     }
 }
 
-/// Closes the member before the first poll.
+/// Closes the member at once, and returns a future that waits for its end.
 fn shut_down(member: Arc<Member>, bound: Duration) -> impl Future<Output = GroupShutdownReport> {
     member.close(Some(stop_time(bound)));
     async move {

@@ -1,4 +1,4 @@
-//! Processing messages with a function of the application, for all kinds of consumer.
+//! Processing messages with a function of the application, for all kinds of consumer. `run.rs` has the loop that uses these parts.
 
 pub(super) mod call;
 pub(super) mod context;

@@ -17,10 +17,11 @@ use crate::core::{DrainedConsumer, ShutdownReport};
 #[derive(Debug, Default)]
 pub(crate) struct HeldMessages {
     count: AtomicUsize,
-    /// Saves the notification until a shutdown waits. It is set before `count` is read, and read after `count` is lowered.
+    /// Set once a shutdown waits; until then `remove` notifies nobody. The shutdown sets this flag before it reads `count`, and `remove` reads
+    /// the flag after it lowers `count`. Both use `SeqCst`, so one of them sees the other.
     is_awaited: AtomicBool,
     settled: Notify,
-    /// Has the shutdowns that wait.
+    /// Counts the shutdowns that are waiting for these messages.
     waiting: TaskTracker,
 }
 

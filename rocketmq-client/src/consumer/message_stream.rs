@@ -13,7 +13,7 @@ use super::error::ReceiveError;
 /// Receives each item with a new future of `receive`. Ends when the consumer is closed.
 pub(super) struct MessageStream<F, D> {
     receive: F,
-    /// It holds no message: one that has arrived is in the buffer of the consumer until it is returned.
+    /// This future holds no message: a message stays in the buffer of the consumer until the future returns it.
     next: ReusableBoxFuture<'static, Result<D, ReceiveError>>,
 }
 

@@ -1,4 +1,6 @@
-//! The record of which peers of a consumer can be asked. The log, the status and the readiness of the consumer come from it.
+//! The record of which peers of a consumer can be asked. The log, the status and the readiness of the consumer come from this record.
+//!
+//! A consumer has one [`Monitor`] for each topic. A *source* is a task that asks one broker, and reports to its [`SourceMonitor`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -60,8 +62,9 @@ pub(crate) struct MonitorSettings {
 pub(super) enum RouteHistory {
     /// No lookup has failed before.
     Found,
+    /// A lookup has failed before, for another reason than a topic that is waited for.
     Delayed,
-    /// It has waited for the topic to be created.
+    /// The consumer has waited for the topic to be created.
     Created,
 }
 
@@ -84,7 +87,7 @@ struct TopicState {
 #[derive(Debug)]
 struct SourceState {
     broker: Arc<str>,
-    /// Whether the start of the consumer does not wait for it, because it is fixed where the source begins, or its topic is optional.
+    /// Set once the start of the consumer need not wait for this source: its position is fixed, or its topic is optional.
     is_positioned: bool,
     /// Whether nothing is expected of the source: it is paused, or its broker has left.
     is_idle: bool,
@@ -119,7 +122,7 @@ impl ConsumerMonitor {
         self.state.borrow().topics.len() - 1
     }
 
-    /// Returns the state that the consumer is in then.
+    /// Moves the consumer to the state `to`, unless it is further already. Returns its state.
     fn advance(&self, to: ConsumerState) -> ConsumerState {
         let mut progress = self.progress.lock();
         *progress = to.max(*progress);
@@ -192,7 +195,7 @@ impl Monitor {
         self.update(|topic| topic.has_route = true);
     }
 
-    /// Records how the last lookup has ended. Returns its error if the consumer does not wait for that to pass.
+    /// Records how the last lookup has ended. Returns the error of that lookup if it is permanent for this consumer.
     pub(super) fn looked_up(&self, error: Option<RouteError>) -> Option<ReceiveError> {
         let MonitorSettings { log, group, topic, .. } = &*self.settings;
         let had_failed = self.consumer.state.borrow().topics[self.topic].route_error.is_some();
@@ -221,7 +224,7 @@ impl Monitor {
         self.consumer.state.send_modify(|state| change(&mut state.topics[self.topic]));
     }
 
-    /// The status of the consumer. Its state is `limit` if that is the close, or nothing is in the way of its start.
+    /// The status of the consumer. The consumer reaches the state `limit` if that is `Closed`, or if nothing holds up its start.
     pub(super) fn status(&self, limit: ConsumerState) -> ConsumerStatus {
         let state = self.consumer.state.borrow();
         let new = |name: &Arc<str>, since_response| BrokerStatus {
@@ -361,7 +364,7 @@ fn unreadable(listed: &BTreeMap<Arc<str>, bool>) -> impl Iterator<Item = (&Arc<s
 }
 
 impl SourceMonitor {
-    /// Records that it is fixed where the source begins.
+    /// Records that the position of the source is fixed.
     pub(super) fn positioned(&self) {
         self.update(|source| !std::mem::replace(&mut source.is_positioned, true));
     }

@@ -1,4 +1,29 @@
 //! The consumer whose brokers lend each message to one member of its group (POP).
+//!
+//! A broker hides a message from other consumers for an *invisible time*, and delivers it again unless it is acked by then. So this consumer
+//! has no queues of its own, and tracks no offsets.
+//!
+//! # Parts
+//!
+//! | part | files | owner |
+//! |---|---|---|
+//! | `PopShared`: starts the tasks, and hands messages out | `receive.rs` | the handles; the drop of the last one closes the consumer |
+//! | one task that follows the route, and returns surplus messages | `receive_all.rs` | `PopShared` |
+//! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `polling.rs` | the task that follows the route |
+//! | `Poller`: makes one request | `poll.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs` | a clone in each task |
+//! | the buffer | `buffer.rs` | the pollers, under the lock of their window |
+//! | the receipt handles and invisible times of a response | `lease.rs`, `batch_message.rs` | the messages of that response |
+//! | `Handlers`: keeps the messages of `run` invisible, and settles them | `handler.rs` | `PopShared`, and the task of each handler |
+//! | `Settler`: tells brokers the outcomes | `settle.rs`, with `ack_queues.rs`, `background_acks.rs` and `dead_letters.rs` | the pollers and each delivery, so an ack works after the close |
+//!
+//! # The life of a message
+//!
+//! 1. The task of a source waits for room in the buffer, and makes a request. The invisible time begins with the response.
+//! 2. The message waits in the buffer with its lease. After a close or a long pause, it goes back to its broker from there.
+//! 3. A receiver takes it as a [`Delivery`] (`delivery.rs`). For a handler of `run`, the invisible time is extended until the handler ends.
+//! 4. The settler sends the outcome. A success is an ack. A failure sets the invisible time to the retry delay. In the last attempt, the
+//!    message is copied to the dead letters and then acked.
+//! 5. If no outcome reaches the broker, the broker delivers the message again when its invisible time ends.
 
 mod ack_queues;
 mod background_acks;
@@ -155,7 +180,7 @@ impl ConsumerBuilder {
             stop: CancellationToken::new(),
         });
         shared.client.consumers.add(&shared);
-        // By itself, since deliveries can outlive the handles.
+        // The held messages are registered separately, since deliveries can outlive the handles.
         shared.client.consumers.add(&shared.held);
         Ok(Consumer(shared))
     }
@@ -452,6 +477,7 @@ impl Consumer {
 }
 
 impl PopShared {
+    /// Ends the requests in flight, and returns the buffered messages to their brokers.
     fn close(&self) {
         self.poller.closing.cancel();
         self.stop.cancel();
@@ -460,6 +486,7 @@ impl PopShared {
         self.filling.close().into_iter().for_each(|batch| self.put_back(batch.into_deliveries()));
     }
 
+    /// Waits briefly for the responses in flight, so that their messages can be returned. Then closes, and waits for handlers and acks.
     async fn shut_down(&self, bound: Duration) -> ConsumerShutdownReport {
         let Self { poller, handlers, .. } = self;
         poller.closing.cancel();

@@ -372,7 +372,7 @@ impl PullConsumer {
     }
 }
 
-/// Closes the consumer before the first poll.
+/// Closes the consumer at once, and returns a future that waits for its end.
 fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = PullShutdownReport> {
     fetcher.close();
     async move {

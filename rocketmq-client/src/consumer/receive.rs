@@ -1,4 +1,4 @@
-//! Receiving single messages and batches from any kind of consumer.
+//! Receiving single messages and batches from any kind of consumer. `fetch/receive.rs` and `pop/receive.rs` implement [`DeliverySource`].
 
 use std::{mem, num::NonZeroUsize, ops::Deref, sync::Arc, time::Duration};
 
@@ -65,7 +65,7 @@ pub(crate) trait DeliverySource: Sync {
     fn supervisor(&self) -> &Arc<Self::Supervisor>;
 }
 
-/// Who gets a message.
+/// Who gets a message: a call of `receive`, or a handler of `run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Receiver {
     Application,
@@ -76,14 +76,14 @@ pub(crate) enum Receiver {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchLimit {
     pub(crate) max: NonZeroUsize,
-    /// How long its first message waits for others.
+    /// How long the first message waits for others.
     pub(crate) wait: Duration,
 }
 
 /// A batch that is being filled.
 pub(crate) struct Batch<D> {
     deliveries: Vec<D>,
-    /// Of the bodies, after their decompression.
+    /// The total length of the bodies, after their decompression.
     bytes: usize,
     pub(crate) max: NonZeroUsize,
     max_bytes: usize,
@@ -117,7 +117,7 @@ impl<D: Deref<Target = ReceivedMessage>> Batch<D> {
 struct Filling<'a, S: DeliverySource> {
     source: &'a S,
     batch: Batch<S::Delivery>,
-    /// Set while its messages are among the waiting batches.
+    /// Set while the messages of the batch are among the waiting batches.
     deposited: Option<BatchId>,
 }
 

@@ -18,7 +18,7 @@ pub(super) struct RouteWatcher<'a> {
     routes: &'a Routes,
     monitor: &'a Monitor,
     pauses: Backoff,
-    /// `None` for at once.
+    /// When the route is checked next. `None` if that is due at once.
     next_check: Option<Instant>,
     has_route: bool,
 }

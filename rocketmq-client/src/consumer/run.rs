@@ -1,4 +1,22 @@
 //! The loop that runs a handler for each message or batch, for all kinds of consumer.
+//!
+//! # Parts
+//!
+//! | part | what it does | owner |
+//! |---|---|---|
+//! | the application's function | returns the future of a handler | the loop, so the function need not be `Send` or `'static` |
+//! | [`DeliverySource`] | hands out messages | the consumer |
+//! | [`Run`] | has one task for each handler, and limits their number | the loop; dropping the loop stops the handlers |
+//! | [`Call`] | runs one handler with its span and its timeout, and catches its panic | the task |
+//! | [`Supervisor`] | keeps the messages from other consumers meanwhile, and settles them | the consumer, which shares it with the tasks |
+//! | [`Narrowing`] | calls the handler again for parts of a failed batch | the tasks of one `run_batches` |
+//!
+//! # The life of a message
+//!
+//! 1. The loop waits until fewer than `concurrency` handlers run, and then for a message.
+//! 2. The loop calls the application's function, and spawns a task for the future. From then on a shutdown waits for that task.
+//! 3. The task polls the future until it ends or times out, or until the supervisor stops it.
+//! 4. The supervisor acks the message, fails it or takes it back, and counts that outcome for the report.
 
 use std::{fmt, num::NonZeroUsize, pin::pin, sync::Arc};
 
@@ -82,7 +100,7 @@ where
     }
 }
 
-/// Waits for `future`, and meanwhile calls `process` for the parts of failed batches. It is borrowed mutably, so that it need not be `Sync`.
+/// Waits for `future`, and meanwhile calls `process` for the parts of failed batches. `process` is borrowed mutably, so that it need not be `Sync`.
 async fn answering<T, F, E>(
     requests: &mut UnboundedReceiver<CallRequest<F>>,
     process: &mut impl FnMut(Vec<ReceivedMessage>) -> F,
@@ -102,7 +120,7 @@ where
     }
 }
 
-/// The handlers of one run, each in a task. Its drop stops them.
+/// The handlers of one run, each in a task. Dropping this value stops the handlers.
 struct Run<'a, S> {
     source: &'a S,
     concurrency: NonZeroUsize,
@@ -115,7 +133,7 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         Self { source, concurrency, counters: source.supervisor().counters().of_run(), tasks: JoinSet::new() }
     }
 
-    /// Waits until a further handler may run. While one may, the ends of the others wake nobody.
+    /// Waits until a further handler may run. As long as there is room, a handler that ends does not wake the loop.
     async fn wait_for_room(&mut self) {
         consume_budget().await;
         while self.tasks.try_join_next().is_some() {}
@@ -124,7 +142,7 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         }
     }
 
-    /// Calls the function of the application, unless no handler may begin. A shutdown waits for the token.
+    /// Calls the function of the application, unless no handler may begin. A shutdown waits until the returned token is dropped.
     fn call<F, E>(
         &self,
         messages: &[S::Delivery],
@@ -135,7 +153,7 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         E: fmt::Display + Send + 'static,
     {
         let supervisor = self.source.supervisor();
-        // A shutdown either sees this token, or has begun before the admission.
+        // The token is taken first. So a shutdown either waits for it, or has begun before `admit` is asked.
         let token = supervisor.handlers().token();
         let first = messages.first().filter(|_| supervisor.admit(messages))?;
         messages.iter().for_each(|delivery| supervisor.context(delivery).operations.consumed());
@@ -147,11 +165,12 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         ))
     }
 
-    /// The token is dropped after `handler`, also if that is stopped.
+    /// Runs `handler` in a task. The token is dropped after the handler, also if the task is aborted.
     fn spawn(&mut self, token: TaskTrackerToken, handler: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(handler.inspect(move |()| drop(token)));
     }
 
+    /// Waits for the handlers, and returns the result of the run. A close is no error.
     async fn end(mut self, cause: ReceiveError) -> Result<ConsumerReport, ReceiveError> {
         while self.tasks.join_next().await.is_some() {}
         self.source.supervisor().counted(&self.counters).await;

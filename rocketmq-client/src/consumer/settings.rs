@@ -112,7 +112,7 @@ impl ConsumerSettings {
         )
     }
 
-    /// For a consumer of these `queues`, or of all of the topic.
+    /// The settings for the monitor of a consumer that reads these `queues`, or all queues of the topic.
     pub(super) fn monitor_settings(
         &self,
         client: &ClientCore,
@@ -128,8 +128,8 @@ impl ConsumerSettings {
         }
     }
 
-    /// The messages in a response of `broker`, under the names that the application uses. One of which only the body is corrupt fails when it is
-    /// unpacked.
+    /// The messages in a response of `broker`, under the names that the application uses. If only the body of a message is
+    /// corrupt, the error comes later, when the message is unpacked.
     pub(super) fn messages(
         &self,
         body: Bytes,
@@ -182,5 +182,5 @@ pub(super) const fn check(
 
 /// A response that is kept frees its bytes all at once. So it may only be a small part of the buffer.
 const KEPT_RESPONSE_DIVISOR: usize = 128;
-/// The cost of larger messages is that of their bytes.
+/// A longer response is not kept. Its messages are large, so their bytes cost more than their decoding.
 const MAX_KEPT_RESPONSE: usize = 128 << 10;

@@ -20,7 +20,7 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct BatchId(u64);
 
-/// Its drop is that of its deliveries.
+/// The deliveries of one batch. Dropping this value drops them.
 pub(crate) struct WaitingBatch(Box<dyn Any + Send>);
 
 impl WaitingBatches {

@@ -1,4 +1,22 @@
-//! The lock around the buffer of a consumer: it gives requests their credit, and wakes receivers.
+//! The lock around the buffer of a consumer. It gives requests their room, and wakes receivers.
+//!
+//! # Parts
+//!
+//! | part | what it is | owner |
+//! |---|---|---|
+//! | [`Window`] | the lock, the limits, and the count of what is requested | the consumer, which shares it with its tasks |
+//! | a [`Buffered`] | the messages; each kind of consumer has its own type | the window |
+//! | a *requester* | a task that asks a broker for messages. It has a [`ResponseHistory`]. | the consumer |
+//! | [`Credit`] | the room that one request may fill | the requester, until it has stored the response |
+//! | a *receiver* | a call of `receive` or `run` that waits for a message | the application |
+//!
+//! # The life of a message
+//!
+//! 1. A requester waits in [`Window::reserve`] until the buffer and the requests in flight leave room, and gets a credit.
+//! 2. The requester asks for as many messages as the credit allows, and stores the response with [`Window::update`]. That wakes one receiver.
+//! 3. The requester drops the credit. From then on the message counts as buffered, and no longer as requested.
+//! 4. The receiver removes the message with [`Window::take`]. That wakes a further receiver if messages are left, and the waiting requester if
+//!    there is room for its request now.
 
 use std::{
     convert::Infallible,
@@ -56,9 +74,9 @@ impl Size {
 /// Whether the limit by messages also applies to requests that are ahead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Prefetch {
-    /// It does: the application has set the limit.
+    /// The limit applies, because the application has set it.
     Fixed,
-    /// They ask for up to [`MAX_AHEAD`] further messages.
+    /// Requests ahead ask for up to [`MAX_AHEAD`] further messages.
     Adaptive,
 }
 
@@ -83,11 +101,11 @@ struct WindowState<B> {
     prefetch: Prefetch,
     /// The number of messages that requests in flight ask for, without those that are ahead.
     requested: usize,
-    /// The part of them that brokers may hold for the poll time.
+    /// The part of `requested` whose requests brokers may hold for the poll time.
     held: usize,
-    /// What the requests ahead ask for.
+    /// The messages and bytes that the requests ahead ask for.
     ahead: Size,
-    /// The buffered messages that the last of them has allowed for.
+    /// The number of buffered messages that the last request ahead has allowed for.
     expected_backlog: usize,
     /// The expected length of all responses in flight that are not held.
     expected_bytes: usize,
@@ -95,9 +113,9 @@ struct WindowState<B> {
     usual_bytes: usize,
     /// The number of requesters that share the room.
     requesters: usize,
-    /// What a requester waits for. `None` once it is woken.
+    /// The demand of the requester that waits for room. `None` once that requester is woken.
     wanted: Option<Demand>,
-    /// When a receiver may wake a further one. `None` once the last one that was woken runs.
+    /// When a receiver may wake a further one. `None` once the receiver that was woken last runs.
     next_wake: Option<Instant>,
     /// Whether anybody waits for the next change.
     is_watched: bool,
@@ -115,14 +133,14 @@ struct Demand {
 /// What a requester knows about its next response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Expected {
-    /// It has had no response with messages.
+    /// The requester has had no response with messages.
     #[default]
     Unknown,
-    /// Messages may be stored. Its last response with messages had this length.
+    /// Messages may be stored. The last response with messages had this length.
     Perhaps(usize),
     /// Messages are stored, and the response will have about this length.
     Backlog(usize),
-    /// Its queues have just been found empty.
+    /// The queues of the requester have just been found empty.
     Nothing,
 }
 
@@ -156,15 +174,16 @@ impl ResponseHistory {
     }
 }
 
-/// The room for the messages that one request asks for. Its drop gives it back.
+/// The room for the messages that one request asks for. Dropping the credit gives the room back.
 #[derive(Debug)]
 pub(crate) struct Credit<'a, B: Buffered> {
     window: &'a Window<B>,
     pub(super) messages: usize,
     /// Whether the window is too small for requests of all requesters at the same time.
     pub(super) is_contended: bool,
-    /// Its part of [`WindowState::held`].
+    /// The part of [`WindowState::held`] that belongs to this request.
     held: usize,
+    /// The expected length of the response. Zero for a request that a broker may hold, and for a trial.
     bytes: usize,
     /// The bytes of a trial, until they [lapse](Self::lapse). Atomic only because a request shares its credit.
     trial_bytes: AtomicUsize,
@@ -229,6 +248,7 @@ impl<B: Buffered> Window<B> {
         output
     }
 
+    /// Releases the lock. Then wakes a receiver if one is needed, and the waiting requester if it has room now.
     fn unlock(&self, mut state: MutexGuard<'_, WindowState<B>>, needs_receiver: bool) {
         let has_room = state.ends_wait(self.limits);
         drop(state);
@@ -305,7 +325,7 @@ impl<B: Buffered> Window<B> {
         }
     }
 
-    /// Only the holder of the reserve lock may wait here.
+    /// Waits until there is room for the smallest request that is worth making. Only the holder of `reserve_lock` may call this.
     async fn until_free(&self, demand: Demand) {
         loop {
             let freed = self.freed.notified();
@@ -324,7 +344,7 @@ impl<B: Buffered> Window<B> {
         }
     }
 
-    /// `needed` gives the room that has to be free.
+    /// Takes room for `demand`, if the number of messages that `needed` returns is free.
     fn try_reserve(
         &self,
         demand: Demand,
@@ -355,7 +375,7 @@ impl<B: Buffered> Window<B> {
         })
     }
 
-    /// Makes one receiver fail that finds no message.
+    /// Passes `failure` to the next receiver that finds no message.
     pub(super) fn fail(&self, failure: ReceiveError) {
         self.state().failure = Some(failure);
         self.arrived.notify_one();
@@ -393,8 +413,8 @@ impl<B: Buffered> Window<B> {
         changed
     }
 
-    /// Adapts the limit to the receivers: lowers it by the number of messages that have waited for too long. If there are none, a receiver
-    /// waits for a message, and the limit is raised.
+    /// Adapts the limit by messages to the receivers. The limit falls by the number of messages that have `expired` in the buffer. Zero
+    /// means that a receiver waits for a message, and raises the limit by one.
     pub(super) fn adapt(&self, expired: usize) {
         let mut state = self.state();
         state.max_messages = match expired {
@@ -478,7 +498,7 @@ impl<B: Buffered> WindowState<B> {
         is_due
     }
 
-    /// Whether a requester waits and now has its room. The caller has to wake it then.
+    /// Whether a requester waits and now has its room. The caller then has to wake the requester.
     fn ends_wait(&mut self, limits: Size) -> bool {
         self.wanted.is_some_and(|wanted| self.has_room(limits, self.least(limits, wanted), wanted))
             && self.wanted.take().is_some()
@@ -502,7 +522,7 @@ impl<B: Buffered> Credit<'_, B> {
         pending().await
     }
 
-    /// Replaces the expected length of the response by the real one. Returns whether that is no longer, or within the limit.
+    /// Replaces the expected length of the response by the real one. Returns false if the response is longer than expected, and exceeds the limit.
     pub(super) fn resize(&mut self, bytes: usize) -> bool {
         let (mut state, before) = (self.window.state(), std::mem::replace(&mut self.bytes, bytes));
         state.expected_bytes = state.expected_bytes - before + bytes;

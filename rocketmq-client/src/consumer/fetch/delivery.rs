@@ -1,4 +1,7 @@
 //! A pulled message in progress, and what becomes of it.
+//!
+//! The message carries a ticket of the buffer. Each outcome gives that ticket back exactly once: it finishes the message, or returns the
+//! message to the buffer.
 
 use std::{
     ops::Deref,
@@ -26,8 +29,8 @@ use crate::{
     message::received::ReceivedMessage,
 };
 
-/// A message that has left the buffer. The offset of its queue does not pass it until it is finished. If it is dropped before the
-/// application has got it, it goes back.
+/// A message that has left the buffer. The offset of its queue does not pass it until it is finished. If this value is dropped
+/// before the application has got it, the message returns to the buffer.
 pub(crate) struct Fetched {
     message: ReceivedMessage,
     pub(super) fetcher: Arc<Fetcher>,
@@ -36,18 +39,18 @@ pub(crate) struct Fetched {
     has_ended: AtomicBool,
     holder: Holder,
     traced: Option<Box<TracedProcessing>>,
-    /// When it has begun, until its result is recorded. `None` if the consumer keeps no statistics.
+    /// When the processing began. `None` once a failure is recorded, or if the consumer keeps no statistics.
     began: Option<Instant>,
 }
 
-/// Who has a message. That decides what its drop means.
+/// Who has a message. The holder decides what it means that the message is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holder {
     /// The consumer, for example for a handler or a batch that is filling.
     Consumer,
-    /// The application, which has received it.
+    /// The application, which has received the message.
     Application,
-    /// The consumer, after the application has failed it. A shutdown still waits for it.
+    /// The consumer, after the application has failed the message. A shutdown still waits for the message.
     Retry,
 }
 
@@ -106,6 +109,7 @@ impl Fetched {
         let (settings, attempt) = (&self.fetcher.settings, self.attempt());
         let destination = settings.retry.destination(action, attempt, settings.attempt_limit());
         let in_place = match destination {
+            // The next owner of the queue receives the message, so a copy would be a duplicate.
             _ if self.is_revoked() => Some(Duration::ZERO),
             Destination::Retry { delay, .. } if settings.retries_in_place() => {
                 Some(delay.unwrap_or(DEFAULT_DELAY))
@@ -173,7 +177,7 @@ impl Fetched {
         self.put_back(pause);
     }
 
-    /// Counts a failure. Returns false if that has settled the message: the result for an operator's message goes to the operator.
+    /// Counts a failure. Returns whether the message still needs an outcome. An operator's message needs none: the operator gets the result.
     fn record_failure(&mut self, reason: &str) -> bool {
         if self.holder == Holder::Application {
             self.holder = Holder::Retry;
@@ -190,7 +194,7 @@ impl Fetched {
         !*self.has_ended.get_mut()
     }
 
-    /// Returns whether the consumer still had the queue.
+    /// Lets the offset pass the message, and tells an operator who waits for the `result`. Returns whether the consumer still had the queue.
     fn finish(&self, result: Result<(), &str>) -> bool {
         let finished = self.end(|queue| {
             queue.finish(self.ticket);
@@ -247,10 +251,11 @@ impl Fetched {
             );
             return self.repeat(delay.unwrap_or(DEFAULT_DELAY));
         }
+        // This was the last attempt. A copy of this value takes the ticket into a task, which can wait for a broker.
         let (message, fetcher) = (self.message.clone(), Arc::clone(&self.fetcher));
         let has_ended = AtomicBool::new(self.has_ended.swap(true, Relaxed));
         let mut last = Self { message, fetcher, has_ended, traced: None, ..*self };
-        // A failure is logged, and the message repeated.
+        // If no broker takes the dead letter, `send` logs that and repeats the message.
         self.fetcher
             .client
             .tasks
@@ -283,6 +288,7 @@ impl Deref for Fetched {
 }
 
 const DROPPED: &str = "it was dropped without an outcome";
-/// The pause before a message is repeated in place, unless the application has chosen one. Both are as in Java.
+/// The pause before a message is repeated in place, unless the application has chosen one. Java has the same.
 const DEFAULT_DELAY: Duration = Duration::from_secs(1);
+/// The pause before a message is repeated in place because no broker has taken its copy. Java has the same.
 const SEND_BACK_PAUSE: Duration = Duration::from_secs(5);

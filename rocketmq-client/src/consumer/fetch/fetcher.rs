@@ -39,18 +39,19 @@ use crate::{
     runtime::sync::Mutex,
 };
 
-/// The core of a pull consumer or a group consumer. It keeps the client alive.
+/// The core of a pull consumer or a group consumer. The fetcher keeps the client alive.
 pub(crate) struct Fetcher {
     pub(crate) client: Arc<ClientCore>,
     pub(crate) group: Arc<str>,
     pub(crate) settings: FetchSettings,
-    /// At least one.
+    /// There is at least one topic. A [`QueueId`] has the index of its topic in this list.
     pub(crate) topics: Vec<Topic>,
     pub(crate) window: Arc<Window<Buffer>>,
     pub(crate) store: Arc<OffsetStore>,
     pub(super) retries: RetrySender,
     /// Cancelled when the consumer closes.
     pub(crate) closing: CancellationToken,
+    /// Counts the handlers that a shutdown waits for.
     pub(crate) handlers: TaskTracker,
     pub(crate) held: Arc<HeldMessages>,
     pub(super) filling: WaitingBatches,
@@ -80,7 +81,7 @@ pub(crate) struct QueueSource {
     pub(crate) file: Option<Arc<OffsetFile>>,
 }
 
-/// A queue in the buffer of a consumer. Cheap to clone. Once the queue is removed, it leads to nothing.
+/// A queue in the buffer of a consumer. Cheap to clone. Once the queue is removed, the methods of this handle return `None`.
 #[derive(Clone)]
 pub(crate) struct Queue {
     pub(crate) fetcher: Arc<Fetcher>,
@@ -200,8 +201,8 @@ impl Fetcher {
         self.handlers.close();
     }
 
-    /// The part of the shutdown of a client that `shut_down` begins and waits for. It also waits for the messages that the application holds,
-    /// and counts them with those of the handlers.
+    /// Ends this consumer for the shutdown of its client. `shut_down` closes the consumer and waits for its end. The returned future also waits
+    /// for the messages that the application holds, and counts them with those of the handlers.
     pub(crate) fn drain_with<F: Future, S: FnOnce() -> F>(
         self: Arc<Self>,
         bound: Duration,
@@ -217,7 +218,7 @@ impl Fetcher {
             let (unfinished, repeated) = (left.unfinished as usize, left.repeated as usize);
             ShutdownReport {
                 finished: run.finished + held.finished,
-                // Both numbers have the messages that were in progress.
+                // The counters and the buffer both include the messages that were in progress, so the numbers are not added.
                 unfinished: (run.unfinished + held.unfinished).max(unfinished) + repeated,
                 ..run
             }
@@ -271,7 +272,7 @@ impl Queue {
         self.fetcher.update(|buffer| buffer.update(self.id, change))
     }
 
-    /// Waits until `check` returns a value. It is called again after each change of the epoch, the phase or the pause. `None` once the queue
+    /// Waits until `check` returns a value. `check` runs again after each change of the epoch, the phase or the pause. `None` once the queue
     /// is removed. Cancel safe.
     pub(super) async fn until<T>(&self, check: impl Fn(&QueueState) -> Option<T>) -> Option<T> {
         loop {

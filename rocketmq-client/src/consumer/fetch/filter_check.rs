@@ -1,4 +1,4 @@
-//! Making sure that a broker can read an SQL filter. In a pull, it takes one that it cannot read for "every message".
+//! Making sure that a broker can read an SQL filter. In a pull, a broker silently ignores an invalid filter and returns every message.
 
 use std::time::Duration;
 
@@ -41,8 +41,8 @@ impl FilterState {
 pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, OperationError> {
     let (client, settings, options) =
         (&queue.fetcher.client, &queue.topic().settings, RequestDeadline::after(TIMEOUT));
-    let (namespace, (expression_type, expression)) =
-        (client.routes.namespace(), settings.filter.expression());
+    let namespace = client.routes.namespace();
+    let (expression_type, expression) = settings.filter.expression();
     let topic = namespace.qualify(&settings.topic);
     let request = CheckFilter {
         client_id: client.registration.client_id().to_owned(),
@@ -55,7 +55,7 @@ pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, Ope
         }
         checked => checked?,
     }
-    // The proxy confirms every filter. It is known by serving routes.
+    // The proxy confirms every filter. Unlike a broker it also serves routes, which tells the two apart.
     match operation::call(&client.transport, peer, &RouteRequest { topic }, Bytes::new(), options).await {
         Err(OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. }) => Ok(FilterState::Valid),
         Ok(_) | Err(OperationError::Answer { .. }) => Ok(FilterState::Unproven),

@@ -33,7 +33,7 @@ use crate::{
     observe::ConsumerObserver,
 };
 
-/// The messages of a consumer, whose tasks `ensure_running` starts.
+/// The buffer of a consumer, as receivers use it. Each receive first calls `ensure_running`, which starts the tasks of the consumer.
 pub(crate) struct FetchSource<'a, F> {
     pub(crate) fetcher: &'a Arc<Fetcher>,
     pub(crate) ensure_running: F,
@@ -157,7 +157,7 @@ impl Fetcher {
         output
     }
 
-    /// The message or the failure of an entry that has begun. One that cannot be read is reported and finished.
+    /// Turns an entry that was taken from the buffer into a message or an error. An unreadable message is reported and finished, and gives `None`.
     fn open(
         self: &Arc<Self>,
         (ticket, content): (Ticket, Content),
@@ -178,7 +178,7 @@ impl Fetcher {
         failure.err().map(Err)
     }
 
-    /// Adds the next messages of the batch's queue. Returns true if it has passed an unreadable one, which may have freed a key.
+    /// Adds the next messages of the batch's queue. Returns true after an unreadable message, which may have freed a key: the caller then calls again.
     fn fill_in_order(self: &Arc<Self>, batch: &mut Batch<Fetched>) -> bool {
         let (Some(first), now) = (batch.iter().next().map(|it| it.ticket), Instant::now()) else {
             return false;
@@ -197,7 +197,7 @@ impl Fetcher {
         false
     }
 
-    /// Whether other queues have work that would wait in vain for an ordered batch: its queue has no more messages, or theirs fill the buffer.
+    /// Whether other queues would wait in vain for an ordered batch: the batch's queue has no more messages, or the others fill the buffer.
     fn delays_other_queues(&self, batch: &Batch<Fetched>) -> bool {
         let Some(id) = batch.iter().next().map(|first| first.ticket.queue) else { return false };
         let is_idle =
@@ -293,7 +293,7 @@ impl Supervisor for Fetcher {
             &failure.reason,
         );
         let queue = queue_of(&delivery);
-        // Boxed, so that the task of each message is small.
+        // This future is boxed below, so that the task of each message stays small.
         let failed = async {
             tokio::select! {
                 biased;
@@ -327,6 +327,7 @@ async fn until_stopped(deliveries: &[Fetched]) {
     select_all(stops).await;
 }
 
+/// Waits until the handler of `delivery` has to be stopped, because its queue was released or moved.
 async fn stopped(delivery: &Fetched) {
     let (window, ticket) = (&delivery.fetcher.window, delivery.ticket);
     let Some(signals) = window.read(|buffer| Some(Arc::clone(&buffer.get(ticket.queue)?.signals))) else {

@@ -8,16 +8,13 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{
-    protocol::admin::running_info::TopicRates,
-    runtime::sync::{Mutex, MutexGuard},
-};
+use crate::{protocol::admin::running_info::TopicRates, runtime::sync::Mutex};
 
 /// The totals of a topic, and what they were during the last hour.
 pub(crate) struct TopicStatistics {
-    /// By [`Total`].
+    /// A [`Total`] is an index into this array.
     totals: [AtomicU64; TOTALS],
-    /// The oldest first. Never empty.
+    /// Earlier totals with their times, the oldest first. There is always at least one.
     samples: Mutex<VecDeque<(Instant, [u64; TOTALS])>>,
 }
 
@@ -47,9 +44,9 @@ impl TopicStatistics {
         self.add(Total::ProcessMicros, micros(elapsed));
     }
 
-    /// Remembers the totals, unless it has just done so.
+    /// Remembers the totals, unless the last sample is very recent.
     pub(crate) fn sample(&self) {
-        let mut samples = locked(&self.samples);
+        let mut samples = self.samples.lock();
         if samples.back().is_none_or(|(at, _)| at.elapsed() >= RESOLUTION) {
             samples.retain(|(at, _)| at.elapsed() <= HOUR);
             samples.push_back((Instant::now(), self.totals()));
@@ -57,7 +54,7 @@ impl TopicStatistics {
     }
 
     pub(crate) fn rates(&self) -> TopicRates {
-        let samples = locked(&self.samples);
+        let samples = self.samples.lock();
         let (since, before) = samples.iter().rfind(|(at, _)| at.elapsed() >= MINUTE).unwrap_or(&samples[0]);
         let (now, seconds) = (self.totals(), since.elapsed().as_secs_f64().max(1.0));
         let growth = |total: Total| now[total as usize].wrapping_sub(before[total as usize]) as f64;
@@ -83,10 +80,6 @@ impl TopicStatistics {
 
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
-fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock()
 }
 
 const TOTALS: usize = Total::ProcessMicros as usize + 1;
@@ -118,6 +111,6 @@ mod tests {
             failed_per_second: 1.0,
             failed_in_last_hour: 3_600,
         };
-        assert_eq!((statistics.rates(), locked(&statistics.samples).len()), (expected, 361));
+        assert_eq!((statistics.rates(), statistics.samples.lock().len()), (expected, 361));
     }
 }

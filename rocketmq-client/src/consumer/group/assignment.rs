@@ -1,7 +1,7 @@
 //! Taking, keeping and releasing the queues of one broker.
 //!
-//! One task sends the locks and unlocks, one after the other, and unlocks a queue only after its last commit. So none overtakes another, and no
-//! broker delays the others.
+//! One task sends the locks and unlocks, one after the other, and unlocks a queue only after its last commit. So no request overtakes
+//! another. Each broker has its own task, so no broker delays the others.
 
 mod locks;
 mod ownership;
@@ -44,6 +44,7 @@ pub(super) enum Change {
     GiveUp(MessageQueue),
 }
 
+/// The task for the queues of one broker. A queue of the share is first `pending`, and then `owned` until it is released.
 pub(super) struct BrokerAssignment {
     member: Arc<Member>,
     broker: Arc<str>,
@@ -52,7 +53,7 @@ pub(super) struct BrokerAssignment {
     owned: BTreeMap<MessageQueue, QueueOwnership>,
     /// The commit loop, and the task of each queue.
     tasks: JoinSet<()>,
-    /// The connection of the last renewal. Behind another one, the broker may have lost locks and offsets.
+    /// The connection of the last renewal. A new connection may mean that the broker has restarted and lost its locks.
     connection: Option<PendingRequestOwner>,
     next_renewal: Instant,
 }
@@ -71,7 +72,7 @@ impl BrokerAssignment {
         }
     }
 
-    /// Ends when the member is closed and its queues are released.
+    /// Applies the `changes` of the share. Ends when the member is closed and its queues are released.
     pub(super) async fn run(mut self, mut changes: mpsc::UnboundedReceiver<Vec<Change>>) {
         let (mut stop_at, signals) =
             (self.member.stop_at.subscribe(), self.member.fetcher.broker(&self.broker));
@@ -110,7 +111,7 @@ impl BrokerAssignment {
         for change in changes {
             match change {
                 Change::Take(pending) => match self.owned.get_mut(&pending.queue) {
-                    // It is taken again after its release.
+                    // The queue may still be draining. `remove_released` makes it pending again.
                     Some(owned) => owned.is_wanted = true,
                     None => drop(self.pending.insert(pending.queue.clone(), pending)),
                 },
@@ -132,6 +133,7 @@ impl BrokerAssignment {
             .fold(Instant::now() + CHECK_INTERVAL, Instant::min)
     }
 
+    /// Removes the queues that are released and committed, and marks their locks for the next unlock.
     fn remove_released(&mut self) {
         while let Some(ended) = self.tasks.try_join_next() {
             joined(ended);
@@ -159,6 +161,7 @@ impl BrokerAssignment {
         self.announce("on_revoked", self.member.settings.on_revoked.as_ref(), &revoked);
     }
 
+    /// Renews the locks of the owned queues, at intervals and after a new connection.
     async fn renew(&mut self) {
         let connection =
             self.locks.master().and_then(|master| self.member.client.transport.generation(&master));
@@ -188,6 +191,7 @@ impl BrokerAssignment {
         }
     }
 
+    /// Asks for the locks of the pending queues, and starts to pull those that the member may take.
     async fn acquire(&mut self) {
         if self.pending.values().all(|pending| Instant::now() < pending.next_attempt) {
             return;
@@ -223,7 +227,8 @@ impl BrokerAssignment {
         }
     }
 
-    /// A member leaves the list only after it has released its queues, so the advisory locks of one that has left are those of a crash.
+    /// Removes the advisory locks of members that have left the list. A member releases its queues before it leaves, so such a member has
+    /// crashed.
     async fn break_locks(&mut self) {
         if self.member.needs_locks() {
             return;

@@ -30,7 +30,7 @@ use crate::{
 #[must_use]
 pub struct GroupConsumerBuilder {
     pub(super) client: Arc<ClientCore>,
-    /// With the retry topic.
+    /// The settings of the retry topic. Each subscription gets a copy with its own topic and filter.
     pub(super) common: ConsumerSettings,
     pub(super) fetch: FetchSettings,
     pub(super) settings: MemberSettings,

@@ -44,17 +44,17 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// A member of a consumer group. It keeps the client alive. The tasks that hold it end once it is closed.
+/// A member of a consumer group. The member keeps the client alive. Its tasks end once it is closed.
 pub(super) struct Member {
     pub(super) client: Arc<ClientCore>,
     pub(super) id: String,
     pub(super) group: Arc<str>,
     pub(super) settings: MemberSettings,
-    /// The retry topic is the last of its topics.
+    /// The last of the fetcher's topics is the retry topic, unless the member broadcasts.
     pub(super) fetcher: Arc<Fetcher>,
-    /// For each topic.
+    /// The metrics of each topic, in the order of the fetcher's topics.
     pub(super) metrics: Vec<GroupMetrics>,
-    /// Has the task that all others belong to.
+    /// Tracks the main task, which owns all other tasks of the member.
     pub(super) running: TaskTracker,
     /// Whether each topic of the application has been divided.
     pub(super) is_divided: watch::Sender<bool>,
@@ -71,7 +71,7 @@ pub(super) struct MemberState {
     pub(super) share: BTreeSet<MessageQueue>,
     /// Notified when the server says that the members have changed.
     pub(super) notices: HashMap<Peer, Arc<Notify>>,
-    /// The other members that hand queues over, and since when each is no longer listed.
+    /// The other members that release their queues with a lock, by id. The time says since when a member is no longer listed.
     pub(super) siblings: HashMap<String, Option<Instant>>,
     pub(super) has_left: bool,
 }
@@ -127,7 +127,7 @@ impl Member {
         })
     }
 
-    /// When the member was started. The first call is then.
+    /// When the member was started. The first call of this method starts it.
     pub(super) fn began(&self) -> SystemTime {
         *self.began.get_or_init(|| {
             self.fetcher.begin();
@@ -193,10 +193,11 @@ impl Member {
         }
     }
 
-    /// Begins to leave the group. Handlers are stopped after `time`. Without one, an earlier time stays.
+    /// Begins to leave the group. Handlers are stopped after `time`. With `None`, the time of an earlier call stays, or else the
+    /// `handover_timeout` applies.
     pub(super) fn close(&self, time: Option<Duration>) {
         let after = |time: Duration| Instant::now() + time.min(FOR_EVER);
-        // The tasks release queues as soon as they see the time, and only a closed buffer counts those for the report.
+        // The tasks release queues as soon as they see the time, and only a closed buffer counts them for the report. So it is closed first.
         self.fetcher.update(|buffer| buffer.close(Phase::Draining));
         self.stop_at
             .send_modify(|at| *at = time.map(after).or(*at).or(Some(after(self.settings.handover_timeout))));
@@ -250,7 +251,7 @@ pub(super) fn control_options() -> CallOptions {
     control(RequestDeadline::after(Duration::from_secs(3)))
 }
 
-/// Makes a last request of a member, whose loss would block queues for a minute or two. It is repeated once if it fails quickly, as at a busy
+/// Makes a last request of a member, whose loss would block queues for a minute or two. The request is repeated once if it fails quickly, as at a busy
 /// broker or with its connection. Returns whether it has succeeded.
 pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl Fn() -> F) -> bool {
     let again_at = Instant::now() + MIN_PAUSE;
@@ -264,7 +265,7 @@ pub(super) async fn with_second_attempt<F: Future<Output = bool>>(request: impl 
 
 /// How long after its timeout a slow broker is expected to carry a request out. The protocol cannot withdraw one.
 pub(super) const LATE_REQUEST: Duration = Duration::from_secs(5);
-/// A slower broker is not asked again, since the member leaves the others only afterwards.
+/// A request that takes longer to fail is not repeated, since the member leaves the other servers only afterwards.
 const QUICK_FAILURE: Duration = Duration::from_secs(1);
-/// Can be added to any instant.
+/// The longest time until handlers are stopped. Adding it to an instant cannot overflow.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3_600);

@@ -1,7 +1,7 @@
 //! Being a member at one server.
 //!
 //! A server lists an id once for each connection that has sent a heartbeat, and the share of a second entry has no owner. An old connection
-//! cannot always be told to leave: it may be silent. So a new one registers only when the id is no longer listed.
+//! cannot always be told to leave, because that connection may be silent. So a new connection registers only when the id is no longer listed.
 
 mod differences;
 pub(super) mod request_mode;
@@ -32,10 +32,11 @@ use crate::{
 /// What a server has said about the members.
 #[derive(Debug)]
 pub(super) enum Listing {
-    /// They include this one.
+    /// The ids of all members, including this one.
     Members(Vec<String>),
     /// The server had forgotten this member, and the others may not be back yet.
     Incomplete,
+    /// The server has confirmed a heartbeat, and still does not list this member.
     NoSuchGroup,
     Failed(OperationError),
 }
@@ -49,7 +50,9 @@ pub(super) struct Membership {
     next_heartbeat: Instant,
     /// Until then, a heartbeat that has timed out may still register its connection.
     doubtful_until: Instant,
+    /// Whether the server has ever listed this member.
     was_listed: bool,
+    /// The lists count as incomplete until then, because the server had forgotten this member.
     complete_at: Instant,
     comparison: Comparison,
 }
@@ -77,7 +80,7 @@ impl Membership {
         report: impl Fn(Listing),
     ) -> bool {
         let mut pauses = POLL_PAUSES;
-        // No request is abandoned, or a heartbeat could overtake the end.
+        // `leave` cancels no request in flight. An abandoned heartbeat could reach the server after the unregistration.
         while !leave.is_cancelled() {
             let listing = self.refresh().await.unwrap_or_else(Listing::Failed);
             let pause = match listing {
@@ -101,6 +104,7 @@ impl Membership {
         self.leave().await
     }
 
+    /// Ends the registration. Returns whether the server has confirmed that.
     async fn leave(&self) -> bool {
         let Some(connection) = self.connection else { return true };
         if self.is_current() {
@@ -109,7 +113,7 @@ impl Membership {
                 return is_confirmed;
             }
         }
-        // Only its end removes the registration of a retired connection.
+        // A retired connection takes no requests, so only closing it removes its registration.
         let began = Instant::now();
         while began.elapsed() < END_OF_CONNECTION {
             if self.member.client.transport.close_retired(&self.peer, connection) {
@@ -123,7 +127,7 @@ impl Membership {
         false
     }
 
-    /// Ends early if the connection does.
+    /// Waits for `time`, or until the registered connection ends.
     async fn pause(&self, time: Duration) {
         let (until, was_current) = (Instant::now() + time, self.is_current());
         while Instant::now() < until && self.is_current() == was_current {
@@ -131,12 +135,14 @@ impl Membership {
         }
     }
 
+    /// Whether requests still use the connection of the last heartbeat.
     fn is_current(&self) -> bool {
         self.connection.is_some() && self.connection == self.member.client.transport.generation(&self.peer)
     }
 
+    /// Reads the list of members, and registers this member if it is missing or its heartbeat is due.
     async fn refresh(&mut self) -> Result<Listing, OperationError> {
-        // Not between the list and the heartbeat, where the connection could change unnoticed.
+        // This comparison must not run between the list and the renewing heartbeat: the connection could change unnoticed meanwhile.
         if self.is_current() && Instant::now() >= self.next_heartbeat {
             self.compare().await;
         }
@@ -185,7 +191,7 @@ impl Membership {
         self.comparison.run(&self.member, &self.member.consumer_data(), &self.peer).await;
     }
 
-    /// The proxy fails to list an empty group.
+    /// Lists the members. The proxy responds with an error for an empty group, which counts as an empty list.
     async fn list_if_any(&self) -> Result<Vec<String>, OperationError> {
         match self.list().await {
             Err(OperationError::Answer { code: Code::SYSTEM_ERROR, .. }) => Ok(Vec::new()),
@@ -197,14 +203,12 @@ impl Membership {
         self.member.list_at(&self.peer).await
     }
 
-    /// It is not sent again on another connection.
+    /// Registers the current connection. The heartbeat is not resent on another connection, which would list the id twice.
     async fn send_heartbeat(&mut self) -> Result<(), OperationError> {
-        let (Member { client, id, .. }, consumer_data_set) =
-            (&*self.member, vec![self.member.consumer_data()]);
-        let (transport, heartbeat) = (
-            &client.transport,
-            Heartbeat { client_id: id.clone(), consumer_data_set, ..Heartbeat::default() },
-        );
+        let transport = &self.member.client.transport;
+        let consumer_data_set = vec![self.member.consumer_data()];
+        let heartbeat =
+            Heartbeat { client_id: self.member.id.clone(), consumer_data_set, ..Heartbeat::default() };
         self.connection = transport.generation(&self.peer);
         let completed =
             transport.call(&self.peer, heartbeat.request(heartbeat.to_json()), control_options()).await;

@@ -53,7 +53,7 @@ impl Member {
         }
     }
 
-    /// Each member gets the offsets of all queues. The broker has not stored them.
+    /// Follows a reset that the broker has not stored. The request has the offsets of all queues, and the member uses those of its own.
     async fn reset(&self, broker: &Peer, request: &Command) {
         let Some(reset) = ResetOffsets::decode(request) else {
             return tracing::warn!(peer = %broker, "a reset of offsets cannot be read and is not followed");

@@ -82,27 +82,29 @@ async fn store_start(member: Arc<Member>, topic: usize) {
 }
 
 enum Event {
-    /// With the index of its topic.
+    /// The current route of the topic with this index.
     Route(usize, Arc<TopicRoute>),
     Listed(Peer, Listing),
 }
 
+/// The state of the main task.
 struct Rebalancer {
     member: Arc<Member>,
     events: mpsc::UnboundedSender<Event>,
     topics: Vec<TopicView>,
     servers: BTreeMap<Peer, Server>,
-    /// Each ends with its server, and whether that has confirmed the end.
+    /// Each task returns its server, and whether that server has confirmed the unregistration.
     memberships: JoinSet<(Peer, bool)>,
     assignments: BTreeMap<Arc<str>, mpsc::UnboundedSender<Vec<Change>>>,
     assignment_tasks: JoinSet<()>,
 }
 
 #[derive(Default)]
+/// What the member knows about one topic, and its share of that topic.
 struct TopicView {
     route: Option<Arc<TopicRoute>>,
     queues: Vec<MessageQueue>,
-    /// Masters and replicas. Java asks a replica for the members while its master is down.
+    /// The masters and replicas at which the member registers. Java asks a replica for the members while its master is down.
     servers: BTreeSet<Peer>,
     /// The server of each broker whose list counts.
     listers: Vec<(Peer, SourceMonitor)>,
@@ -112,7 +114,7 @@ struct TopicView {
 }
 
 struct Server {
-    /// `None` until its first request has ended.
+    /// The last response about the members. `None` until the first request has ended.
     listing: Option<Listing>,
     _leave_on_drop: DropGuard,
 }
@@ -147,7 +149,7 @@ impl Rebalancer {
         }
     }
 
-    /// Returns whether it is a new one.
+    /// Records the route of the topic with this index. Returns whether the route is new.
     fn set_route(&mut self, index: usize, route: Arc<TopicRoute>) -> bool {
         let (view, topic) = (&mut self.topics[index], &self.member.fetcher.topics[index]);
         if view.route.as_ref().is_some_and(|known| Arc::ptr_eq(known, &route)) {
@@ -174,7 +176,7 @@ impl Rebalancer {
         true
     }
 
-    /// Joins the group at new servers, and leaves it at those that no route has.
+    /// Joins the group at new servers, and leaves the group at servers that no route has.
     fn follow_servers(&mut self) {
         while let Some(ended) = self.memberships.try_join_next() {
             joined(ended);
@@ -198,7 +200,7 @@ impl Rebalancer {
         }
     }
 
-    /// Returns whether the members are others.
+    /// Records what the server `peer` has said. Returns whether this is its first listing, or the members have changed.
     fn set_listing(&mut self, peer: &Peer, listing: Listing) -> bool {
         let Some(server) = self.servers.get_mut(peer) else { return false };
         let (before, has_failed) = (server.members().cloned(), matches!(listing, Listing::Failed(_)));
@@ -232,6 +234,7 @@ impl Rebalancer {
         report_failure(error, monitor, &self.member.fetcher.window);
     }
 
+    /// Divides each topic whose members or queues have changed, and passes the changes to the tasks of the brokers.
     fn rebalance(&mut self) {
         let (member, mut changes) = (Arc::clone(&self.member), BTreeMap::<_, Vec<_>>::new());
         for (index, (view, topic)) in self.topics.iter_mut().zip(&member.fetcher.topics).enumerate() {
@@ -265,6 +268,7 @@ impl Rebalancer {
         );
     }
 
+    /// Divides the room in the buffer among the queues of the share.
     fn share_buffer(&self) {
         let own: BTreeSet<_> = self.topics.iter().flat_map(|view| &view.share).cloned().collect();
         let (fetcher, all) =
@@ -275,6 +279,7 @@ impl Rebalancer {
         self.member.state().share = own;
     }
 
+    /// Updates the other members that use advisory locks. A member that has left is remembered until its locks have expired.
     fn record_siblings(&self) {
         let members = self.topics.iter().flat_map(|view| &view.divided).flat_map(|(members, _)| members);
         let siblings = &mut self.member.state().siblings;
@@ -294,7 +299,7 @@ impl TopicView {
         servers: &BTreeMap<Peer, Server>,
     ) -> Option<BTreeSet<MessageQueue>> {
         let listers = self.listers.iter().map(|(peer, _)| &servers[peer]);
-        // The others may ask any broker, so the member is registered at all before it takes a queue.
+        // The others may ask any broker, so this member registers at each broker before it takes its first queue.
         if self.divided.is_none() && listers.clone().any(|server| server.listing.is_none()) {
             return None;
         }

@@ -15,7 +15,8 @@ use crate::observe::SenderContext;
 
 /// A handler before its first poll.
 pub(crate) struct Call<F> {
-    /// Boxed, so that it is not copied into each future around it. The error is a panic of the function, which counts as one of its future.
+    /// The future is boxed, so that it is not copied into each future around it. The error is a panic of the application's function, which
+    /// counts as a panic of the future.
     future: thread::Result<Pin<Box<F>>>,
     sender: SenderContext,
 }
@@ -46,7 +47,7 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
                 }
             })
         };
-        // A panic of a hook around the handler counts as one of the handler.
+        // A panic of a hook around the handler counts as a panic of the handler.
         let caught = AssertUnwindSafe(processed).catch_unwind().await;
         caught.unwrap_or_else(|_| Some(Err(HandlerFailure::without_choice(PANICKED))))
     }

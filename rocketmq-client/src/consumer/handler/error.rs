@@ -63,7 +63,7 @@ pub(crate) struct NamedFailure {
 }
 
 impl Choice {
-    /// That of an error which knows nothing of consumers.
+    /// The choice of an ordinary error, which knows nothing of consumers.
     pub(crate) const NONE: Self = Self::of(FailureAction::Retry);
 
     pub(crate) const fn of(action: FailureAction) -> Self {
@@ -211,7 +211,7 @@ pub(super) fn choice_in_chain(error: &dyn Error) -> Choice {
 
 /// The choice of the first [`HandlerError`] that is part of the text of `error`.
 ///
-/// It cannot be found by its type: `anyhow` hides it in a private wrapper, and the error of a handler only has to implement `Display`.
+/// The `HandlerError` cannot be found by its type: `anyhow` hides it in a private wrapper, and the error of a handler only has to implement `Display`.
 /// So the error is formatted, and each `HandlerError` that takes part announces its choice.
 pub(super) fn choice_in(error: &dyn fmt::Display) -> Choice {
     ANNOUNCED.set(None);

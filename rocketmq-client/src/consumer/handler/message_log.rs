@@ -91,7 +91,7 @@ impl Drop for PendingLines {
 
 /// The text of an error of the application, with its causes.
 ///
-/// Its type only has to implement `Display`. So the sources are found for the containers of the standard library, and other types are
+/// The type of the error only has to implement `Display`. So the sources are found for the containers of the standard library, and other types are
 /// asked for their alternate form, in which `anyhow` and `eyre` show the causes.
 pub(crate) fn describe_error<E: fmt::Display + 'static>(error: &E) -> String {
     match as_error(error) {

@@ -15,17 +15,15 @@ use super::{
     supervisor::{HandlerFailure, Processed, Supervisor},
 };
 use crate::{
-    consumer::receive::RECEIVER_WAIT,
-    message::received::ReceivedMessage,
-    observe::SenderContext,
-    runtime::sync::{Mutex, MutexGuard},
+    consumer::receive::RECEIVER_WAIT, message::received::ReceivedMessage, observe::SenderContext,
+    runtime::sync::Mutex,
 };
 
 /// What the batches of one run share.
 pub(crate) struct Narrowing<F> {
     /// The function of the application stays with the run, which calls it for the tasks.
     requests: mpsc::UnboundedSender<CallRequest<F>>,
-    /// Set from a narrowing that has found no good message until the next success: when the next one may begin.
+    /// When the next failed batch may be narrowed down. Set once a narrowing has found no good message, and cleared by the next success.
     outage: Mutex<Option<Instant>>,
 }
 
@@ -45,8 +43,9 @@ struct Search<'a, S: Supervisor, F> {
     /// The lengths of the parts after the current one, the next one last.
     parts: Vec<usize>,
     in_progress: InProgress,
-    /// The calls in a row that have failed, and how many are needed to find two bad messages at the beginning of the batch.
+    /// The number of calls in a row that have failed.
     failures: u32,
+    /// This number of failures in a row means an outage. Fewer are enough to find two bad messages at the beginning of the batch.
     max_failures: u32,
 }
 
@@ -56,18 +55,14 @@ impl<F> Narrowing<F> {
         (Arc::new(Self { requests, outage: Mutex::default() }), receiver)
     }
 
-    /// Whether a failed batch is worth further calls. During an outage, one is at intervals.
+    /// Whether a failed batch is worth further calls. During an outage, only one batch in each [`OUTAGE_INTERVAL`] is.
     fn may_begin(&self) -> bool {
-        let (mut outage, now) = (self.outage(), Instant::now());
+        let (mut outage, now) = (self.outage.lock(), Instant::now());
         outage.as_mut().is_none_or(|next| {
             let is_due = *next <= now;
             *next = if is_due { now + OUTAGE_INTERVAL } else { *next };
             is_due
         })
-    }
-
-    fn outage(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.outage.lock()
     }
 }
 
@@ -117,7 +112,8 @@ where
             match &processed {
                 None => return self.conclude(iter::repeat_n(&processed, self.rest.len())).await,
                 Some(Ok(())) => {
-                    (self.failures, *self.narrowing.outage()) = (0, None);
+                    self.failures = 0;
+                    *self.narrowing.outage.lock() = None;
                     self.conclude(iter::repeat_n(&processed, len)).await;
                 }
                 Some(Err(failure)) => match named(failure, len) {
@@ -128,7 +124,7 @@ where
             if self.failures == self.max_failures
                 || (self.parts.is_empty() && calls > 1 && self.failures == calls)
             {
-                self.narrowing.outage().get_or_insert_with(|| Instant::now() + OUTAGE_INTERVAL);
+                self.narrowing.outage.lock().get_or_insert_with(|| Instant::now() + OUTAGE_INTERVAL);
             }
             let Some(next) = self.parts.pop() else { return };
             let Some(next_call) = self.request(next).await else {
@@ -186,8 +182,8 @@ where
         self.parts.extend([len - first, first]);
     }
 
-    /// Has the run call the handler for the first `len` messages. `None` if the consumer is closed and cannot wait for that, or the messages
-    /// are no longer its own.
+    /// Asks the run to call the handler for the first `len` messages. `None` if the consumer is closed and cannot wait for the call, or has
+    /// lost the messages to another consumer.
     async fn request(&self, len: usize) -> Option<Call<F>> {
         let (supervisor, part) = (self.supervisor, &self.rest[..len]);
         let call = async {

@@ -70,13 +70,14 @@ pub(crate) struct Counters(Arc<Counts>);
 
 #[derive(Debug, Default)]
 struct Counts {
-    /// By [`Event`]. They only grow.
+    /// An [`Event`] is an index into this array. The counts only grow.
     events: [AtomicU64; EVENTS],
-    /// The counts of its runs, which are added to these when they are read.
+    /// The counts of the consumer's runs. A snapshot adds them to `events`.
     runs: Mutex<Vec<Arc<Counts>>>,
 }
 
-/// What has happened to a message. They are read in this order, in which each comes before those that it follows. So no difference is negative.
+/// What has happened to a message. A snapshot reads the counts in this order, which has a later event of a message before an earlier
+/// one. So a snapshot never has more ends than beginnings, and no difference is negative.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     /// The ends of [`Acking`](Self::Acking).

@@ -20,7 +20,7 @@ pub(super) struct Leased {
     pub(super) lease: Lease,
     /// The next messages of its ordered queue. They only go to the same receiver.
     pub(super) following: Vec<Self>,
-    /// When it has arrived, if it was requested ahead.
+    /// When the message arrived, if it was requested ahead.
     pub(super) ahead_since: Option<Instant>,
 }
 
@@ -71,7 +71,7 @@ impl LeaseBuffer {
         Vec::new()
     }
 
-    /// The same for messages that were taken, and come first again.
+    /// As [`push`](Self::push), for messages that a receiver had taken. They go to the front of the buffer.
     pub(super) fn put_back(&mut self, messages: Vec<Leased>) -> Vec<Leased> {
         let count = messages.len();
         let rejected = self.push(messages);
@@ -119,7 +119,7 @@ impl LeaseBuffer {
         self.pause = None;
     }
 
-    /// Returns the messages. It stores no more.
+    /// Returns the messages. The buffer stores no more afterwards.
     pub(super) fn close(&mut self) -> VecDeque<Leased> {
         self.is_closed = true;
         self.take_all()
@@ -156,7 +156,7 @@ impl Window<LeaseBuffer> {
                 tracing::warn!(messages = expired, "the invisible time of buffered messages has ended");
             }
             if expired > 0 || (next.is_none() && !is_adapted) {
-                // Without this, messages would expire again and again, and use up their attempts.
+                // With a fixed limit, messages would expire again and again, and use up their attempts.
                 self.adapt(expired);
                 is_adapted = true;
             }

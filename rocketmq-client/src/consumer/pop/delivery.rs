@@ -42,11 +42,11 @@ pub struct Delivery {
     message: ReceivedMessage,
     lease: Lease,
     settler: Arc<Settler>,
-    /// If its processing is recorded in a trace topic.
+    /// Set if the processing of the message is recorded in a trace topic.
     traced: Option<Box<TracedProcessing>>,
-    /// `Relaxed`, because only the drop reads it.
+    /// Set while the application has the message and has chosen no outcome. `Relaxed`, because only the drop reads it.
     fails_on_drop: AtomicBool,
-    /// Set if the application has received it.
+    /// Set if the application has received the message. The shutdown of the client then waits for it.
     lent: Option<HeldMessage>,
 }
 
@@ -219,7 +219,7 @@ impl Delivery {
         self.traced.iter().for_each(|traced| traced.end(is_ack));
     }
 
-    /// Logs that the broker has not confirmed its outcome.
+    /// Logs that the broker has not confirmed the outcome of this message.
     pub(super) fn warn_unconfirmed(&self, error: &SettleError) {
         self.settler.log.warn("the outcome of a message was not confirmed", Some(self), &error.to_string());
     }
@@ -256,7 +256,7 @@ struct BackgroundAck {
 }
 
 impl BackgroundAck {
-    /// `queued` is its result in the queue of its broker, if it was there. Only a failure needs a task.
+    /// Completes the ack. `queued` is its result, if it went through the ack queue of its broker. Only a failure needs a task.
     fn continue_after(self, queued: Option<AckResult>) {
         if matches!(queued, Some(AckResult::Ended(Ok(())))) {
             return self.end(&Ok(()));
@@ -291,7 +291,7 @@ impl BackgroundAck {
 
 impl Drop for BackgroundAck {
     fn drop(&mut self) {
-        // Those who wait for the acks read the counters next.
+        // The outcome is counted first, because a task that waits for the acks reads the counters as soon as it wakes.
         drop(self.handler.take());
         self.delivery.settler.state.background_acks.end(self.delivery.body().len());
     }

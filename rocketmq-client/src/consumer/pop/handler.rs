@@ -20,7 +20,7 @@ pub(super) struct Handlers {
     on_expired: Option<OnExpired>,
     order: DeliveryOrder,
     running: TaskTracker,
-    /// Cancelled when no more time is left.
+    /// Cancelled at the bound of a shutdown, which stops all handlers.
     stop: CancellationToken,
 }
 
@@ -69,7 +69,7 @@ impl Supervisor for Handlers {
     }
 
     /// The invisible time is extended each time that half of what is left has passed. So a message that has waited in the buffer is extended
-    /// in time, and an extension that fails is repeated. It is completed before the ack, because it replaces the handle.
+    /// in time, and an extension that fails is repeated. An extension is completed before the ack, because it replaces the receipt handle.
     async fn supervise<T: Send>(
         &self,
         deliveries: &[Delivery],
@@ -97,7 +97,7 @@ impl Supervisor for Handlers {
         }
     }
 
-    /// If no more time is left, the message is returned to its broker.
+    /// A message whose handler was stopped is returned to its broker.
     async fn conclude(&self, delivery: Delivery, processed: &Processed, mut in_progress: InProgress) {
         let Some(result) = processed else { return self.poller.settle(delivery.lease(), Outcome::Release) };
         if result.is_ok() && delivery.lease().is_independent() {
@@ -106,7 +106,7 @@ impl Supervisor for Handlers {
         in_progress.outcome = Some(if result.is_ok() { Handled::Unconfirmed } else { Handled::Failed });
         tokio::select! {
             biased;
-            // Boxed, so that the future of each handler stays small.
+            // The request is boxed, so that the future of each handler stays small.
             () = Box::pin(self.settle(&delivery, result, in_progress)) => {}
             () = self.stop.cancelled() => {}
         }
@@ -197,5 +197,5 @@ fn time_left(delivery: &Delivery) -> Option<Duration> {
     delivery.invisible_for().filter(|left| !left.is_zero())
 }
 
-/// A task needs one poll to end. One that blocks its thread cannot be stopped.
+/// How long a shutdown waits for stopped handlers, which need one poll to end. A handler that blocks its thread cannot be stopped.
 const STOP_LIMIT: Duration = Duration::from_millis(100);

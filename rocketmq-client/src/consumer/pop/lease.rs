@@ -29,9 +29,9 @@ pub(super) struct Lease {
 /// The records of one response.
 #[derive(Debug)]
 pub(super) struct ResponseLease {
-    /// The broker that has delivered them.
+    /// The broker that has delivered the records.
     broker: BrokerAddress,
-    /// Whether their queue waits for them.
+    /// Whether the broker delivers nothing more of the queue until these records are settled.
     is_ordered: bool,
     records: Mutex<Vec<LeaseState>>,
     /// Held while the invisible time of a record with several messages is extended, because that replaces their handle.
@@ -42,7 +42,7 @@ pub(super) struct ResponseLease {
 
 /// A record that its broker keeps from other consumers. Cheap to clone.
 ///
-/// It has one message, or several that were sent as a batch. Brokers know the record only. So its messages are settled together, with the last
+/// A record has one message, or several that were sent as a batch. Brokers know the record only. So its messages are settled together, with the last
 /// one, and share their invisible time.
 #[derive(Clone, Debug)]
 pub(super) struct LeasedRecord {
@@ -53,7 +53,7 @@ pub(super) struct LeasedRecord {
 #[derive(Debug)]
 struct LeaseState {
     handle: ReceiptHandle,
-    /// `None` if it does not end.
+    /// The end of the invisible time. `None` if that time does not end.
     valid_until: Option<Instant>,
     /// The queue offset of its first message.
     first_offset: i64,
@@ -62,7 +62,7 @@ struct LeaseState {
     is_batch: bool,
     /// The outcome over the messages that are settled.
     outcome: Outcome,
-    /// Whether it counts as a buffered record whose return is not confirmed.
+    /// Whether the record counts as a buffered one whose return is not confirmed.
     is_returning: bool,
     is_acked: bool,
     /// For each processed message of a batch, the counters that wait for the ack of the record.
@@ -73,11 +73,11 @@ struct LeaseState {
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
     Ack,
-    /// It was not processed. It is delivered again soon, if possible in the same attempt.
+    /// The message was not processed. It is delivered again soon, if possible in the same attempt.
     Release,
-    /// It has failed, and is delivered again after this time.
+    /// The message has failed, and is delivered again after this time.
     Retry(Duration),
-    /// Several for a batch that is delivered in order.
+    /// The messages to copy to the dead letters. There are several only for a batch record that is delivered in order.
     DeadLetter(Vec<Arc<DeadLetter>>),
 }
 
@@ -95,7 +95,7 @@ impl Outcome {
         Self::DeadLetter(vec![Arc::new(DeadLetter { message: message.clone(), reason: reason.into() })])
     }
 
-    /// The outcome of a record with two such messages. It is no dead letter while one of them is to be delivered again.
+    /// Combines the outcomes of two messages of one record. The record is no dead letter while one message is to be delivered again.
     fn and(&self, other: Self) -> Self {
         match (self, other) {
             (Self::Retry(one), Self::Retry(other)) => Self::Retry(other.max(*one)),
@@ -163,7 +163,7 @@ impl PartialEq for LeasedRecord {
 }
 
 impl LeasedRecord {
-    /// The broker that has delivered it.
+    /// The broker that has delivered the record.
     pub(super) fn broker(&self) -> &BrokerAddress {
         &self.response.broker
     }
@@ -188,7 +188,7 @@ impl LeasedRecord {
         self.state(|state| (state.handle.clone(), state.outcome.clone()))
     }
 
-    /// Records that it was copied to the dead letters, so that only its ack is left.
+    /// Notes that the record was copied to the dead letters, so that only its ack is left.
     pub(super) fn copied(&self) {
         self.state(|state| state.outcome = Outcome::Ack);
     }
@@ -212,7 +212,7 @@ impl LeasedRecord {
         );
     }
 
-    /// Counts it as a buffered record that is returned, once for all its messages.
+    /// Counts the record as a buffered one that is returned, once for all its messages.
     pub(super) fn begin_return(&self, counters: &Counters) {
         if !self.state(|state| mem::replace(&mut state.is_returning, true)) {
             counters.begin_return();
@@ -272,8 +272,8 @@ impl Lease {
             && !self.record.state(|state| state.is_batch)
     }
 
-    /// Sets the outcome of the message. Returns whether all messages of its record are settled now. One that needs a copy is
-    /// settled in the background, once it has that.
+    /// Sets the outcome of the message. Returns whether all messages of its record are settled now. A message that needs a copy is
+    /// settled in the background, once a broker has the copy.
     pub(super) fn settle(&self, outcome: Outcome) -> bool {
         if let Some(message) = &self.in_batch {
             if !matches!(outcome, Outcome::Ack) {

@@ -57,7 +57,7 @@ pub(super) struct Poller {
 #[derive(Debug)]
 pub(super) struct PollSettings {
     pub(super) common: ConsumerSettings,
-    /// How many messages of an ordered queue are requested at once: as many as the last receiver has asked for. It guards no memory.
+    /// How many messages of an ordered queue are requested at once: as many as the last receiver has asked for. `Relaxed`, because it guards no memory.
     pub(super) ordered_messages: AtomicUsize,
     pub(super) invisible_time: Duration,
     pub(super) batch_size: BatchSize,
@@ -78,7 +78,7 @@ pub(super) struct Poll<'a> {
     pub(super) poll_time: Duration,
 }
 
-/// Its response.
+/// The response to a [`Poll`].
 #[derive(Default)]
 pub(super) struct Popped {
     pub(super) messages: Vec<Leased>,
@@ -203,14 +203,14 @@ impl Poller {
                     }
                     messages.push(message);
                 }
-                // It has no handle, so it is delivered again.
+                // The record has no receipt handle, so the broker delivers it again after the invisible time.
                 Err(error) => self.report_unreadable(&error),
             }
         }
         messages
     }
 
-    /// The delivery of a message from the window. `None` if it cannot be read, or has no attempt left: then it is settled here.
+    /// The delivery of a message from the window. `None` if it cannot be read, or has no attempt left: this method then settles the message.
     pub(super) fn hand_out(&self, Leased { message, lease, .. }: Leased) -> Option<Delivery> {
         let settler = &self.settler;
         let outcome = match message.unpack() {
@@ -281,7 +281,7 @@ impl Poller {
                     messages = messages.len(),
                     "late messages are returned"
                 );
-                // Not counted: they may be those that were returned from the buffer.
+                // These messages are not counted: they may be the ones that were already returned from the buffer.
                 messages.iter().for_each(|leased| poller.settle(&leased.lease, Outcome::Release));
             }
         });

@@ -32,7 +32,7 @@ use crate::{
 struct BacklogEstimate {
     depth: Depth,
     responses: ResponseHistory,
-    /// The messages that were left after the last one.
+    /// The number of messages that the broker had left after the last response.
     rest: usize,
 }
 
@@ -130,7 +130,7 @@ impl Poller {
 
     /// Waits until the next request may be made. `unsettled` are the records that an ordered queue waits for.
     ///
-    /// While they are with the broker after a failure, the queue is asked now and then: a reset of the offsets only applies at a request.
+    /// While those records are with the broker after a failure, the queue is asked now and then: a reset of the offsets only applies at a request.
     async fn reserve(
         &self,
         source: &Source,
@@ -174,9 +174,9 @@ impl Poller {
         self.release(self.window.update(|buffer| buffer.push(messages)));
     }
 
-    /// Keeps further requests in flight while the broker has a backlog and the application keeps up. No broker holds them.
+    /// Keeps further requests in flight while the broker has a backlog and the application keeps up. No broker holds these requests.
     ///
-    /// All are awaited, also after a failure, because their messages are lent to this consumer.
+    /// All requests are awaited, also after a failure, because their messages are lent to this consumer.
     async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut BacklogEstimate) -> Result<(), ReceiveError> {
         let (poll, mut in_flight, mut result) =
             (Poll { poll_time: Duration::ZERO, ..poll }, FuturesUnordered::new(), Ok(()));

@@ -15,7 +15,7 @@ use crate::{
 /// The error of a failed POP request to `peer`.
 ///
 /// The proxy reads the request as a pull, and responds with the text of the exception that follows. Before Java 15 that text is empty. The proxy
-/// is then known by serving routes, which brokers do not.
+/// is then recognised by a request for a route, which it serves and brokers do not.
 pub(super) async fn pop_error(
     settler: &Settler,
     source: &SourceMonitor,

@@ -78,8 +78,8 @@ impl PopShared {
         }
     }
 
-    /// Gives up the messages of an ordered queue that a receiver has left after one with the record of `last`. Those of that record stay,
-    /// because it is settled as a whole.
+    /// Returns to the broker the `rest` of an ordered response, of which a receiver has taken the messages up to `last`. Messages that share a
+    /// record with `last` stay in the buffer, because a record is settled as a whole.
     fn leave(&self, last: Option<&Delivery>, mut rest: Vec<Leased>) {
         let is_of_record =
             |leased: &mut Leased| last.is_some_and(|last| last.lease().record == leased.lease.record);

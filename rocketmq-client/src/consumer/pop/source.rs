@@ -12,14 +12,14 @@ use crate::{
 /// The order in which messages are received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DeliveryOrder {
-    /// As they come, several of each queue at the same time.
+    /// Messages are received as they come, several of each queue at the same time.
     Any,
-    /// That of their queue, one after the other.
+    /// The messages of a queue are received one after the other.
     PerQueue,
 }
 
 impl DeliveryOrder {
-    /// What brokers need for it.
+    /// The feature that brokers need for this order.
     pub(super) const fn feature(self) -> &'static Feature {
         match self {
             Self::Any => Feature::POP,

@@ -127,5 +127,5 @@ fn remove_missing(queues: &BTreeSet<MessageQueue>, assigned: &mut BTreeMap<Messa
 
 /// How often the queues are checked for dropped messages.
 const DROP_CHECK: Duration = Duration::from_secs(5);
-/// The pause after a warning about them.
+/// The pause after a warning about dropped messages.
 const DROP_WARNING: Duration = Duration::from_secs(55);

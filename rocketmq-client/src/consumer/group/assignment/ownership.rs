@@ -13,7 +13,7 @@ use crate::consumer::{
     receive::RECEIVER_WAIT,
 };
 
-/// Its drop removes the queue from the buffer.
+/// One queue that the member has taken. Dropping this value removes the queue from the buffer.
 pub(super) struct QueueOwnership {
     member: Arc<Member>,
     pub(super) queue: Queue,
@@ -21,11 +21,12 @@ pub(super) struct QueueOwnership {
     pub(super) is_locked: bool,
     /// Whether the queue is in the share of the member.
     pub(super) is_wanted: bool,
+    /// When the queue has left the share.
     given_up_at: Option<Instant>,
     /// Set while the queue of a closed member has a message that no receiver takes: since when, and the state of the receivers then.
     untaken: Option<(Instant, IdleReceivers)>,
     released_at: Option<Instant>,
-    /// The offset to commit, and since when it has stood still before an unfinished message.
+    /// The offset to commit, and since when that offset has stood still before an unfinished message.
     standing: (Option<i64>, Instant),
 }
 
@@ -185,8 +186,9 @@ impl Drop for QueueOwnership {
     }
 }
 
-/// A stopped handler needs one poll to end. One that blocks its thread, or a message from `receive`, cannot be stopped.
+/// How long a released queue waits for its stopped handlers, which need one poll to end. A handler that blocks its thread, or a message from `receive`, cannot be stopped.
 const STOP_LIMIT: Duration = Duration::from_millis(100);
 /// How long the last commit is repeated.
 const COMMIT_LIMIT: Duration = Duration::from_secs(2);
+/// After this time, a message that holds the offset is logged.
 const STUCK: Duration = Duration::from_secs(60);

@@ -23,7 +23,7 @@ use crate::{
     protocol::admin::consume_directly::{ConsumeResult, ConsumedDirectly},
 };
 
-/// The error says why the application has not given a result. If the future is dropped, the handler is stopped.
+/// Passes the message of `request` to the application. The error says why the application has not given a result. If the future is dropped, the handler is stopped.
 pub(super) async fn consume(member: &Member, request: &Command) -> Result<ConsumedDirectly, String> {
     let name = request.require::<String>("brokerName").map_err(|error| error.to_string())?.into();
     let record = member.fetcher.topics[0].settings.messages(request.body_bytes(), &name);
@@ -50,7 +50,7 @@ pub(super) async fn consume(member: &Member, request: &Command) -> Result<Consum
     })
 }
 
-/// The inner result is that of the application.
+/// Processes one message. The inner result is that of the application, and the outer error says why there is none.
 async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(), String>, String> {
     let (group, message_id) = (&member.group, Excerpt::name(message.message_id()));
     tracing::info!(%group, %message_id, "an operator has asked this member to process a message");
