@@ -72,7 +72,8 @@ impl Depth {
 
     /// Records that the source has no backlog, so that a later one begins with one request.
     pub(super) const fn rest(&mut self) {
-        (self.responses, self.last) = (0.0, None);
+        self.responses = 0.0;
+        self.last = None;
     }
 
     /// Goes back to one request for a while. The broker may be busy.
@@ -96,9 +97,11 @@ mod tests {
     /// The depth after each of eight rounds. In a round, all requests take the `round_trip` for their number, and the application takes up to
     /// `max_taken` responses.
     fn depths(depth: &mut Depth, round_trip: impl Fn(u32) -> Duration, max_taken: f64) -> [usize; 8] {
-        let (mut now, mut buffered) = (Instant::now(), 0);
+        let mut now = Instant::now();
+        let mut buffered = 0;
         [(); 8].map(|()| {
-            let (requests, flight) = (depth.requests() as u32, depth.begin(now));
+            let requests = depth.requests() as u32;
+            let flight = depth.begin(now);
             now += round_trip(requests);
             (0..requests).for_each(|_| depth.add_response());
             buffered += (2.0 * (f64::from(requests) - max_taken)).max(0.0) as usize;

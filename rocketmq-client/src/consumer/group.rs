@@ -140,7 +140,8 @@ impl GroupConsumer {
     /// Cancel safe. The consumer stays a member.
     pub async fn start(&self) -> Result<(), ReceiveError> {
         let member = self.ensure_running();
-        let (mut division, began) = (member.is_divided.subscribe(), Instant::now());
+        let mut division = member.is_divided.subscribe();
+        let began = Instant::now();
         let ready = async {
             loop {
                 let is_divided = *division.borrow_and_update();

@@ -50,7 +50,8 @@ impl HeldMessages {
 
 impl DrainedConsumer for HeldMessages {
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
-        let (before, waiting) = (self.count.load(SeqCst), self.waiting.clone());
+        let before = self.count.load(SeqCst);
+        let waiting = self.waiting.clone();
         Box::pin(waiting.track_future(async move {
             drop(timeout(bound, self.all_settled()).await);
             let unfinished = self.count.load(SeqCst);

@@ -25,7 +25,9 @@ pub(super) fn call_options<B: Buffered>(poll_time: Duration, credit: &Credit<'_,
 /// The options of a request for messages that a broker may hold for `suspend`.
 pub(super) fn options_with(suspend: Duration) -> CallOptions {
     let mut options = CallOptions::from(RequestDeadline::after(suspend + POLL_MARGIN));
-    (options.class, options.admission, options.suspend) = (Class::LongPoll, Admission::Wait, suspend);
+    options.class = Class::LongPoll;
+    options.admission = Admission::Wait;
+    options.suspend = suspend;
     options
 }
 

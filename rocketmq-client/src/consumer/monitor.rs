@@ -164,7 +164,8 @@ impl Monitor {
         let mut id = 0;
         self.consumer.state.send_modify(|state| {
             id = state.sources.last_key_value().map_or(0, |(last, _)| last + 1);
-            let (broker, is_positioned) = (Arc::clone(broker), self.settings.is_optional);
+            let broker = Arc::clone(broker);
+            let is_positioned = self.settings.is_optional;
             state.sources.insert(
                 id,
                 SourceState { broker, is_positioned, is_idle: false, responded: None, error: None },
@@ -282,7 +283,8 @@ impl Monitor {
             _ => log.is_due(&format!("{broker} {group} {topic}")),
         };
         if is_due {
-            let (broker, permanent) = (Excerpt::name(broker).into_cow(), error.is_permanent());
+            let broker = Excerpt::name(broker).into_cow();
+            let permanent = error.is_permanent();
             tracing::warn!(broker = &*broker, %group, %topic, permanent, %error, "a broker delivers no messages at the moment");
         }
     }
@@ -372,13 +374,14 @@ impl SourceMonitor {
     /// Records that the broker has delivered messages, or responded that it has none.
     pub(super) fn responded(&self) {
         let had_failed = self.update(|source| {
-            (source.responded, source.is_idle) = (Some(Instant::now()), false);
+            source.responded = Some(Instant::now());
+            source.is_idle = false;
             source.error.take().is_some()
         });
         let is_failing = |source: &SourceState| source.broker == self.broker && source.error.is_some();
         if had_failed && !self.monitor.consumer.state.borrow().active().any(is_failing) {
-            let (MonitorSettings { group, topic, .. }, broker) =
-                (&*self.monitor.settings, Excerpt::name(&self.broker));
+            let MonitorSettings { group, topic, .. } = &*self.monitor.settings;
+            let broker = Excerpt::name(&self.broker);
             tracing::info!(%broker, %group, %topic, "a broker delivers messages again");
         }
     }
@@ -392,9 +395,11 @@ impl SourceMonitor {
     /// Records and logs a failure. Returns whether the consumer cannot go on: the refusal of one broker does not end it.
     pub(super) fn failed(&self, error: ReceiveError) -> bool {
         self.monitor.log(&self.broker, &error);
-        let (is_permanent, is_refusal) = (error.is_permanent(), error.is_refusal());
+        let is_permanent = error.is_permanent();
+        let is_refusal = error.is_refusal();
         self.update(|source| {
-            (source.error, source.is_idle) = (Some(error), false);
+            source.error = Some(error);
+            source.is_idle = false;
             true
         });
         is_permanent && (!is_refusal || self.monitor.consumer.state.borrow().is_refused_by_all())

@@ -147,7 +147,8 @@ impl ConsumerBuilder {
     /// the topic.
     pub fn build(self) -> Result<Consumer, BuildError> {
         self.check()?;
-        let (client, common) = (&self.client, &self.common);
+        let client = &self.client;
+        let common = &self.common;
         let subscription = client.subscribe(common.subscription(self.order.sharing()))?;
         let context = HandlerContext::new(client, common);
         let settler = Arc::new(self.settler(&context));
@@ -203,7 +204,9 @@ impl ConsumerBuilder {
     }
 
     fn settler(&self, context: &HandlerContext) -> Settler {
-        let (client, group, topic) = (&self.client, &self.common.group, &self.common.topic);
+        let client = &self.client;
+        let group = &self.common.group;
+        let topic = &self.common.topic;
         let namespace = client.routes.namespace();
         let names = (namespace.qualify(group).into(), namespace.qualify(topic).into());
         Settler {

@@ -290,7 +290,8 @@ impl PullConsumer {
     }
 
     fn ensure_running(&self) {
-        let (PullConsumerState { shared, pulling }, fetcher) = (&*self.0, self.fetcher());
+        let PullConsumerState { shared, pulling } = &*self.0;
+        let fetcher = self.fetcher();
         if !pulling.is_running() && !fetcher.closing.is_cancelled() {
             fetcher.begin();
             fetcher.client.ensure_running();
@@ -386,7 +387,8 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
         let (commits, unacked) = fetcher
             .window
             .read(|buffer| (buffer.commit_counts(), buffer.queues().map(QueueState::unacked).sum()));
-        let (counted, (skipped, truncated)) = (fetcher.counters.report(), fetcher.skipped_and_truncated());
+        let counted = fetcher.counters.report();
+        let (skipped, truncated) = fetcher.skipped_and_truncated();
         PullShutdownReport {
             processed: counted.processed,
             dead_letters: counted.dead_letters,

@@ -223,7 +223,8 @@ pub(crate) async fn next_batch<S: DeliverySource>(
 ) -> Result<Vec<S::Delivery>, ReceiveError> {
     let batch =
         Batch { deliveries: Vec::new(), bytes: 0, max: limit.max, max_bytes: source.max_batch_bytes() };
-    let (mut filling, mut deadline) = (Filling { source, batch, deposited: None }, None);
+    let mut filling = Filling { source, batch, deposited: None };
+    let mut deadline = None;
     loop {
         let batch = &mut filling.batch;
         if batch.deliveries.is_empty() {

@@ -66,7 +66,8 @@ impl<'a> RouteWatcher<'a> {
                     }
                     self.monitor.looked_up(failure);
                     self.pauses.reset();
-                    (self.next_check, self.has_route) = (Some(Instant::now() + ROUTE_INTERVAL), true);
+                    self.next_check = Some(Instant::now() + ROUTE_INTERVAL);
+                    self.has_route = true;
                     return Ok(route);
                 }
                 Err(error) => {

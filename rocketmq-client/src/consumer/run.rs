@@ -81,7 +81,8 @@ where
     F: Future<Output = Result<(), E>> + Send + 'static,
     E: fmt::Display + Send + 'static,
 {
-    let (mut run, (narrowing, mut requests)) = (Run::new(source, concurrency), Narrowing::new());
+    let mut run = Run::new(source, concurrency);
+    let (narrowing, mut requests) = Narrowing::new();
     loop {
         let next = async {
             run.wait_for_room().await;
@@ -95,7 +96,8 @@ where
         let Some((call, in_progress, token)) = run.call(&deliveries, || process(messages())) else {
             continue;
         };
-        let (supervisor, narrowing) = (Arc::clone(source.supervisor()), Arc::clone(&narrowing));
+        let supervisor = Arc::clone(source.supervisor());
+        let narrowing = Arc::clone(&narrowing);
         run.spawn(token, async move { narrowing.process(&*supervisor, call, deliveries, in_progress).await });
     }
 }

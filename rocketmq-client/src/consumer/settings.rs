@@ -77,7 +77,8 @@ impl ConsumerSettings {
     }
 
     pub(super) const fn set_max_buffered(&mut self, messages: usize) {
-        (self.limits.messages, self.prefetch) = (messages, Prefetch::Fixed);
+        self.limits.messages = messages;
+        self.prefetch = Prefetch::Fixed;
     }
 
     pub(super) fn check(&self, check_topic: fn(&str) -> Result<(), MessageError>) -> Result<(), BuildError> {

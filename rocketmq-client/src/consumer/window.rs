@@ -279,8 +279,10 @@ impl<B: Buffered> Window<B> {
     ///
     /// Such requests get at most half of each limit, so that a silent broker leaves room for the others.
     pub(super) fn reserve_ahead(&self, wanted: Size, backlog: usize) -> Option<Credit<'_, B>> {
-        let (mut state, limits) = (self.state(), self.limits);
-        let (buffered, ahead) = (state.buffer.size(), state.ahead.add(wanted));
+        let mut state = self.state();
+        let limits = self.limits;
+        let buffered = state.buffer.size();
+        let ahead = state.ahead.add(wanted);
         let has_messages = match state.prefetch {
             Prefetch::Fixed => {
                 ahead.messages <= limits.messages / 2
@@ -294,7 +296,8 @@ impl<B: Buffered> Window<B> {
         if !(has_messages && has_bytes && state.buffer.is_open() && state.max_messages == limits.messages) {
             return None;
         }
-        (state.ahead, state.expected_backlog) = (ahead, backlog.min(MAX_AHEAD));
+        state.ahead = ahead;
+        state.expected_backlog = backlog.min(MAX_AHEAD);
         state.expected_bytes += wanted.bytes;
         let Size { messages, bytes } = wanted;
         Some(Credit {
@@ -524,7 +527,8 @@ impl<B: Buffered> Credit<'_, B> {
 
     /// Replaces the expected length of the response by the real one. Returns false if the response is longer than expected, and exceeds the limit.
     pub(super) fn resize(&mut self, bytes: usize) -> bool {
-        let (mut state, before) = (self.window.state(), std::mem::replace(&mut self.bytes, bytes));
+        let mut state = self.window.state();
+        let before = std::mem::replace(&mut self.bytes, bytes);
         state.expected_bytes = state.expected_bytes - before + bytes;
         if self.is_ahead {
             state.ahead.bytes = state.ahead.bytes - before + bytes;

@@ -106,7 +106,8 @@ impl Fetched {
         if !self.record_failure(reason) {
             return Ok(());
         }
-        let (settings, attempt) = (&self.fetcher.settings, self.attempt());
+        let settings = &self.fetcher.settings;
+        let attempt = self.attempt();
         let destination = settings.retry.destination(action, attempt, settings.attempt_limit());
         let in_place = match destination {
             // The next owner of the queue receives the message, so a copy would be a duplicate.
@@ -148,8 +149,8 @@ impl Fetched {
             } else {
                 "a message was moved to the dead letters"
             };
-            let (id, topic) =
-                (Excerpt::name(self.message_id()).into_cow(), Excerpt::name(self.topic()).into_cow());
+            let id = Excerpt::name(self.message_id()).into_cow();
+            let topic = Excerpt::name(self.topic()).into_cow();
             tracing::warn!(
                 message_id = &*id,
                 attempts = self.attempt(),
@@ -240,7 +241,8 @@ impl Fetched {
         if !self.record_failure(DROPPED) || self.is_revoked() {
             return;
         }
-        let (settings, attempt) = (&self.fetcher.settings, self.attempt());
+        let settings = &self.fetcher.settings;
+        let attempt = self.attempt();
         if let Destination::Retry { delay, .. } =
             settings.retry.destination(FailureAction::Retry, attempt, settings.attempt_limit())
         {
@@ -252,7 +254,8 @@ impl Fetched {
             return self.repeat(delay.unwrap_or(DEFAULT_DELAY));
         }
         // This was the last attempt. A copy of this value takes the ticket into a task, which can wait for a broker.
-        let (message, fetcher) = (self.message.clone(), Arc::clone(&self.fetcher));
+        let message = self.message.clone();
+        let fetcher = Arc::clone(&self.fetcher);
         let has_ended = AtomicBool::new(self.has_ended.swap(true, Relaxed));
         let mut last = Self { message, fetcher, has_ended, traced: None, ..*self };
         // If no broker takes the dead letter, `send` logs that and repeats the message.

@@ -97,7 +97,9 @@ impl Fetcher {
         settings: FetchSettings,
         QueueSource { queues, file }: QueueSource,
     ) -> Arc<Self> {
-        let (group, limits, prefetch) = (Arc::clone(&topics[0].group), topics[0].limits, topics[0].prefetch);
+        let group = Arc::clone(&topics[0].group);
+        let limits = topics[0].limits;
+        let prefetch = topics[0].prefetch;
         let store = Arc::new(OffsetStore::new(Arc::clone(&client), Arc::clone(&group), file));
         let consumer = Monitor::consumer();
         let topic = |topic: ConsumerSettings| {
@@ -215,7 +217,8 @@ impl Fetcher {
             let (held, _) = tokio::join!(held, async { drop(ended.await) });
             let run = self.counters.report().processed.since(before);
             let left = self.window.read(Buffer::leftovers);
-            let (unfinished, repeated) = (left.unfinished as usize, left.repeated as usize);
+            let unfinished = left.unfinished as usize;
+            let repeated = left.repeated as usize;
             ShutdownReport {
                 finished: run.finished + held.finished,
                 // The counters and the buffer both include the messages that were in progress, so the numbers are not added.

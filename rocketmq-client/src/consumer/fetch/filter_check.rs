@@ -39,8 +39,9 @@ impl FilterState {
 
 /// Asks the peer to check the filter.
 pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, OperationError> {
-    let (client, settings, options) =
-        (&queue.fetcher.client, &queue.topic().settings, RequestDeadline::after(TIMEOUT));
+    let client = &queue.fetcher.client;
+    let settings = &queue.topic().settings;
+    let options = RequestDeadline::after(TIMEOUT);
     let namespace = client.routes.namespace();
     let (expression_type, expression) = settings.filter.expression();
     let topic = namespace.qualify(&settings.topic);

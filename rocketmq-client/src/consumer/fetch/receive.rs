@@ -44,13 +44,15 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
     type Supervisor = Fetcher;
 
     async fn next(&self, receiver: Receiver) -> Result<Fetched, ReceiveError> {
-        let (fetcher, window) = (self.fetcher, &self.fetcher.window);
+        let fetcher = self.fetcher;
+        let window = &self.fetcher.window;
         (self.ensure_running)();
         if let Some(next) = fetcher.try_next() {
             return next;
         }
         loop {
-            let (arrived, is_closed) = (window.arrived(), fetcher.closing.is_cancelled());
+            let arrived = window.arrived();
+            let is_closed = fetcher.closing.is_cancelled();
             let changed = is_closed.then(|| window.changed());
             if let Some(next) = fetcher.try_next() {
                 return next;
@@ -180,9 +182,8 @@ impl Fetcher {
 
     /// Adds the next messages of the batch's queue. Returns true after an unreadable message, which may have freed a key: the caller then calls again.
     fn fill_in_order(self: &Arc<Self>, batch: &mut Batch<Fetched>) -> bool {
-        let (Some(first), now) = (batch.iter().next().map(|it| it.ticket), Instant::now()) else {
-            return false;
-        };
+        let Some(first) = batch.iter().next().map(|it| it.ticket) else { return false };
+        let now = Instant::now();
         let held: HashSet<_> = batch.iter().filter_map(|it| it.ticket.key).collect();
         let keys = self.window.read(|buffer| Some(buffer.get(first.queue)?.batch_keys(held)));
         let mut keys: BatchKeys = keys.unwrap_or_default();
@@ -268,7 +269,8 @@ impl Supervisor for Fetcher {
         deliveries: &[Fetched],
         process: impl Future<Output = T> + Send,
     ) -> Option<T> {
-        let (process, stopped) = (pin!(process), pin!(until_stopped(deliveries)));
+        let process = pin!(process);
+        let stopped = pin!(until_stopped(deliveries));
         tokio::select! {
             biased;
             output = process => Some(output),
@@ -329,12 +331,14 @@ async fn until_stopped(deliveries: &[Fetched]) {
 
 /// Waits until the handler of `delivery` has to be stopped, because its queue was released or moved.
 async fn stopped(delivery: &Fetched) {
-    let (window, ticket) = (&delivery.fetcher.window, delivery.ticket);
+    let window = &delivery.fetcher.window;
+    let ticket = delivery.ticket;
     let Some(signals) = window.read(|buffer| Some(Arc::clone(&buffer.get(ticket.queue)?.signals))) else {
         return;
     };
     loop {
-        let (changed, now) = (signals.changed.notified(), Instant::now());
+        let changed = signals.changed.notified();
+        let now = Instant::now();
         match window
             .read(|buffer| buffer.get(ticket.queue).map_or(Some(now), |queue| queue.stop_time(ticket, now)))
         {

@@ -56,9 +56,11 @@ impl TopicStatistics {
     pub(crate) fn rates(&self) -> TopicRates {
         let samples = self.samples.lock();
         let (since, before) = samples.iter().rfind(|(at, _)| at.elapsed() >= MINUTE).unwrap_or(&samples[0]);
-        let (now, seconds) = (self.totals(), since.elapsed().as_secs_f64().max(1.0));
+        let now = self.totals();
+        let seconds = since.elapsed().as_secs_f64().max(1.0);
         let growth = |total: Total| now[total as usize].wrapping_sub(before[total as usize]) as f64;
-        let (succeeded, failed) = (growth(Total::Succeeded), growth(Total::Failed));
+        let succeeded = growth(Total::Succeeded);
+        let failed = growth(Total::Failed);
         TopicRates {
             pull_ms: growth(Total::PullMicros) / 1e3 / growth(Total::Pulls).max(1.0),
             pulled_per_second: growth(Total::Pulled) / seconds,

@@ -66,7 +66,9 @@ impl AllocationStrategy for Allocation {
             Self::ConsistentHash => {
                 let ring = ring(members);
                 let is_own = |queue: &&MessageQueue| {
-                    let (topic, broker, id) = (queue.topic(), queue.broker(), queue.id());
+                    let topic = queue.topic();
+                    let broker = queue.broker();
+                    let id = queue.id();
                     let point =
                         hash(&format!("MessageQueue [topic={topic}, brokerName={broker}, queueId={id}]"));
                     ring.range(point..).chain(&ring).next().is_some_and(|(_, owner)| *owner == member)
@@ -130,7 +132,8 @@ pub(super) fn share(
 }
 
 fn ring(members: &[String]) -> BTreeMap<u32, &str> {
-    let (mut ring, mut points) = (BTreeMap::new(), HashMap::new());
+    let mut ring = BTreeMap::new();
+    let mut points = HashMap::new();
     for member in members {
         // An id that is listed again gets further points.
         let numbers = points.entry(member).or_insert(0usize..);

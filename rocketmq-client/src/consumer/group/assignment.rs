@@ -74,8 +74,8 @@ impl BrokerAssignment {
 
     /// Applies the `changes` of the share. Ends when the member is closed and its queues are released.
     pub(super) async fn run(mut self, mut changes: mpsc::UnboundedReceiver<Vec<Change>>) {
-        let (mut stop_at, signals) =
-            (self.member.stop_at.subscribe(), self.member.fetcher.broker(&self.broker));
+        let mut stop_at = self.member.stop_at.subscribe();
+        let signals = self.member.fetcher.broker(&self.broker);
         self.tasks.spawn(commit::run(Arc::clone(&self.member.fetcher), Arc::clone(&self.broker)));
         loop {
             let is_closed = stop_at.borrow_and_update().is_some();
@@ -138,8 +138,10 @@ impl BrokerAssignment {
         while let Some(ended) = self.tasks.try_join_next() {
             joined(ended);
         }
-        let (member, now) = (&self.member, Instant::now());
-        let (mut revoked, mut uncommitted) = (Vec::new(), 0);
+        let member = &self.member;
+        let now = Instant::now();
+        let mut revoked = Vec::new();
+        let mut uncommitted = 0;
         self.owned.retain(|queue, owned| {
             let Some(removed) = owned.remove_if_over(now) else { return true };
             uncommitted += usize::from(removed.lacks_commit);
@@ -155,7 +157,8 @@ impl BrokerAssignment {
             false
         });
         if uncommitted > 0 {
-            let (group, broker) = (&self.member.group, Excerpt::name(&self.broker));
+            let group = &self.member.group;
+            let broker = Excerpt::name(&self.broker);
             tracing::warn!(%group, %broker, queues = uncommitted, "queues are released without their last commit: messages are repeated");
         }
         self.announce("on_revoked", self.member.settings.on_revoked.as_ref(), &revoked);
@@ -197,12 +200,15 @@ impl BrokerAssignment {
             return;
         }
         self.break_locks().await;
-        let (lease, queues) = (Lease::begin(), self.pending.keys().cloned());
+        let lease = Lease::begin();
+        let queues = self.pending.keys().cloned();
         let locked = match self.member.is_broadcast() {
             true => Ok(queues.collect::<BTreeSet<_>>()),
             false => self.locks.lock(queues.collect()).await,
         };
-        let (member, mut taken, mut pulls) = (&self.member, Vec::new(), Vec::new());
+        let member = &self.member;
+        let mut taken = Vec::new();
+        let mut pulls = Vec::new();
         self.pending.retain(|name, pending| {
             let is_locked = locked.as_ref().is_ok_and(|locked| locked.contains(name));
             let may_take = is_locked || pending.not_locked(member, locked.as_ref().err());

@@ -276,7 +276,8 @@ impl GroupConsumerBuilder {
     }
 
     fn check(&self) -> Result<(), BuildError> {
-        let (fetch, settings) = (&self.fetch, &self.settings);
+        let fetch = &self.fetch;
+        let settings = &self.settings;
         let is_within =
             |time, seconds| (Duration::from_millis(1)..=Duration::from_secs(seconds)).contains(time);
         fetch.check()?;

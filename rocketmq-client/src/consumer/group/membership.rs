@@ -129,7 +129,8 @@ impl Membership {
 
     /// Waits for `time`, or until the registered connection ends.
     async fn pause(&self, time: Duration) {
-        let (until, was_current) = (Instant::now() + time, self.is_current());
+        let until = Instant::now() + time;
+        let was_current = self.is_current();
         while Instant::now() < until && self.is_current() == was_current {
             sleep_until(until.min(Instant::now() + CONNECTION_CHECK)).await;
         }
@@ -179,7 +180,8 @@ impl Membership {
 
     /// Warns that the server has `listed` the group without this member, if there are others that may have divided its queues.
     fn log_absence(&self, listed: &[String]) {
-        let (Member { client, group, .. }, peer) = (&*self.member, &self.peer);
+        let Member { client, group, .. } = &*self.member;
+        let peer = &self.peer;
         let has_others =
             listed.iter().any(|id| takes_a_share(id)) || !self.member.state().siblings.is_empty();
         if has_others && !self.member.is_broadcast() && client.log.is_due(&format!("absent {group} {peer}")) {

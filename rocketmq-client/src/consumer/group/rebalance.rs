@@ -62,7 +62,8 @@ pub(super) async fn run(member: Arc<Member>) {
     }
     member.close_file();
     // A server that has left the routes may be gone for good, and no member asks it for the others.
-    let (listed, mut has_left) = (BTreeSet::from_iter(mem::take(&mut rebalancer.servers).into_keys()), true);
+    let listed = BTreeSet::from_iter(mem::take(&mut rebalancer.servers).into_keys());
+    let mut has_left = true;
     while let Some(ended) = rebalancer.memberships.join_next().await {
         has_left &= joined(ended).is_some_and(|(peer, is_confirmed)| is_confirmed || !listed.contains(&peer));
     }
@@ -151,7 +152,8 @@ impl Rebalancer {
 
     /// Records the route of the topic with this index. Returns whether the route is new.
     fn set_route(&mut self, index: usize, route: Arc<TopicRoute>) -> bool {
-        let (view, topic) = (&mut self.topics[index], &self.member.fetcher.topics[index]);
+        let view = &mut self.topics[index];
+        let topic = &self.member.fetcher.topics[index];
         if view.route.as_ref().is_some_and(|known| Arc::ptr_eq(known, &route)) {
             return false;
         }
@@ -170,7 +172,8 @@ impl Rebalancer {
             .flat_map(|broker| broker.broker_addrs.keys().filter_map(|id| server(broker, *id)))
             .collect();
         view.servers.extend(view.listers.iter().map(|(peer, _)| peer.clone()));
-        (view.queues, view.route) = (sorted_queues(&topic.name, &route), Some(route));
+        view.queues = sorted_queues(&topic.name, &route);
+        view.route = Some(route);
         self.follow_servers();
         self.topics[index].listers.iter().for_each(|(peer, monitor)| self.report(peer, monitor));
         true
@@ -187,7 +190,9 @@ impl Rebalancer {
         for peer in peers {
             self.servers.entry(peer.clone()).or_insert_with(|| {
                 let notice = Arc::clone(self.member.state().notices.entry(peer.clone()).or_default());
-                let (leave, events, peer) = (CancellationToken::new(), self.events.clone(), peer.clone());
+                let leave = CancellationToken::new();
+                let events = self.events.clone();
+                let peer = peer.clone();
                 let membership = Membership::new(Arc::clone(&self.member), peer.clone());
                 let server = Server { listing: None, _leave_on_drop: leave.clone().drop_guard() };
                 self.memberships.spawn(async move {
@@ -203,7 +208,8 @@ impl Rebalancer {
     /// Records what the server `peer` has said. Returns whether this is its first listing, or the members have changed.
     fn set_listing(&mut self, peer: &Peer, listing: Listing) -> bool {
         let Some(server) = self.servers.get_mut(peer) else { return false };
-        let (before, has_failed) = (server.members().cloned(), matches!(listing, Listing::Failed(_)));
+        let before = server.members().cloned();
+        let has_failed = matches!(listing, Listing::Failed(_));
         let is_first = server.listing.replace(listing).is_none();
         let has_changed = before.as_ref() != server.members();
         for (view, topic) in self.topics.iter().zip(&self.member.fetcher.topics) {
@@ -236,7 +242,8 @@ impl Rebalancer {
 
     /// Divides each topic whose members or queues have changed, and passes the changes to the tasks of the brokers.
     fn rebalance(&mut self) {
-        let (member, mut changes) = (Arc::clone(&self.member), BTreeMap::<_, Vec<_>>::new());
+        let member = Arc::clone(&self.member);
+        let mut changes = BTreeMap::<_, Vec<_>>::new();
         for (index, (view, topic)) in self.topics.iter_mut().zip(&member.fetcher.topics).enumerate() {
             let Some(share) = view.divide(&member, topic, &self.servers) else { continue };
             for queue in view.share.symmetric_difference(&share).cloned() {
@@ -271,8 +278,8 @@ impl Rebalancer {
     /// Divides the room in the buffer among the queues of the share.
     fn share_buffer(&self) {
         let own: BTreeSet<_> = self.topics.iter().flat_map(|view| &view.share).cloned().collect();
-        let (fetcher, all) =
-            (&self.member.fetcher, self.topics.iter().map(|view| view.queues.len()).sum::<usize>());
+        let fetcher = &self.member.fetcher;
+        let all = self.topics.iter().map(|view| view.queues.len()).sum::<usize>();
         fetcher.update(|buffer| buffer.share_among(own.len()));
         // Requests that brokers hold leave room for the queues that the member may get, and for those with a backlog.
         fetcher.window.set_requesters(own.len().max((2 * all).min(fetcher.window.limits.messages)));
@@ -321,7 +328,9 @@ impl TopicView {
                 &self.queues,
             )?
         };
-        let (group, name, queues) = (&*member.group, &*topic.name, self.queues.len());
+        let group = &*member.group;
+        let name = &*topic.name;
+        let queues = self.queues.len();
         if share.is_empty() && members.len() > queues && queues > 0 && !topic.settings.is_optional {
             tracing::warn!(
                 group,

@@ -30,7 +30,8 @@ pub(super) async fn follow(member: Arc<Member>, topic: usize, report: impl Fn(Ar
 
 /// A broker creates the retry topic at the first heartbeat, or behind the proxy at the first failed message. Until then it is missing.
 async fn follow_retries(member: &Member, topic: &Topic, report: impl Fn(Arc<TopicRoute>)) {
-    let (routes, mut pauses) = (&member.client.routes, Backoff::new(MIN_PAUSE, RETRY_LOOKUP));
+    let routes = &member.client.routes;
+    let mut pauses = Backoff::new(MIN_PAUSE, RETRY_LOOKUP);
     let is_complete = |route: &TopicRoute| {
         let mut brokers = member.subscribed().flat_map(|topic| routes.brokers(&topic.name));
         brokers.all(|broker| route.queue_datas.iter().any(|queues| queues.broker_name == *broker.name))

@@ -34,7 +34,8 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
         held: &[S::Delivery],
         len: usize,
     ) -> Processed {
-        let (Self { future, sender }, messages) = (self, &held[..len]);
+        let Self { future, sender } = self;
+        let messages = &held[..len];
         let processed = async {
             let context = supervisor.context(messages.first().filter(|_| supervisor.may_begin(messages))?);
             let process = async { future.unwrap_or_else(|panic| resume_unwind(panic)).await };

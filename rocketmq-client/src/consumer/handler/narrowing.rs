@@ -57,7 +57,8 @@ impl<F> Narrowing<F> {
 
     /// Whether a failed batch is worth further calls. During an outage, only one batch in each [`OUTAGE_INTERVAL`] is.
     fn may_begin(&self) -> bool {
-        let (mut outage, now) = (self.outage.lock(), Instant::now());
+        let mut outage = self.outage.lock();
+        let now = Instant::now();
         outage.as_mut().is_none_or(|next| {
             let is_due = *next <= now;
             *next = if is_due { now + OUTAGE_INTERVAL } else { *next };
@@ -105,7 +106,9 @@ where
 {
     /// Settles all messages. The first `call` is for the whole batch.
     async fn run(mut self, mut call: Call<F>) {
-        let (mut len, batch, mut calls) = (self.rest.len(), self.rest.len(), 0);
+        let mut len = self.rest.len();
+        let batch = self.rest.len();
+        let mut calls = 0;
         loop {
             calls += 1;
             let processed = call.run(self.supervisor, &self.rest, len).await;
@@ -131,7 +134,8 @@ where
                 // The remaining messages count as stopped.
                 return self.rest.into_iter().for_each(|it| self.supervisor.take_back(it, GIVE_BACK_PAUSE));
             };
-            (len, call) = (next, next_call);
+            len = next;
+            call = next_call;
         }
     }
 
@@ -185,7 +189,8 @@ where
     /// Asks the run to call the handler for the first `len` messages. `None` if the consumer is closed and cannot wait for the call, or has
     /// lost the messages to another consumer.
     async fn request(&self, len: usize) -> Option<Call<F>> {
-        let (supervisor, part) = (self.supervisor, &self.rest[..len]);
+        let supervisor = self.supervisor;
+        let part = &self.rest[..len];
         let call = async {
             if self.is_outage() {
                 supervisor.closing().run_until_cancelled(sleep(OUTAGE_PAUSE)).await?;

@@ -132,7 +132,8 @@ impl ConsumerReport {
 impl Counters {
     /// New counters for one run, whose changes also apply to these.
     pub(crate) fn of_run(&self) -> Self {
-        let (run, mut runs) = (Self::default(), self.0.runs());
+        let run = Self::default();
+        let mut runs = self.0.runs();
         for ended in runs.extract_if(.., |run| Arc::get_mut(run).is_some()) {
             self.0
                 .events

@@ -41,8 +41,8 @@ pub(super) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
 
 impl ConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
-        let (mut common, mut retry) =
-            (ConsumerSettings::new(&client, group, topic, 32), RetryPolicy::new(DelayLimit::ThreeDays));
+        let mut common = ConsumerSettings::new(&client, group, topic, 32);
+        let mut retry = RetryPolicy::new(DelayLimit::ThreeDays);
         common.process_timeout = Duration::MAX;
         retry.set_delays(RETRY_DELAYS.map(Duration::from_secs));
         Self {

@@ -55,7 +55,8 @@ impl AttemptLimit {
     /// Remembers a failure until the next delivery, if it was the last attempt.
     pub(super) fn remember_failure(&self, message: &ReceivedMessage) {
         if self.is_last(message) {
-            let (hash, mut exhausted) = (self.hash(message), self.exhausted.lock());
+            let hash = self.hash(message);
+            let mut exhausted = self.exhausted.lock();
             exhausted.truncate(MAX_REMEMBERED - 1);
             exhausted.push_front(hash);
         }

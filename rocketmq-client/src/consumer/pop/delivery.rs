@@ -125,7 +125,8 @@ impl Delivery {
     /// Acks the message in the background, for the handler that has processed it, or for the application.
     pub(super) fn ack_for(self, handler: Option<InProgress>) {
         self.disarm();
-        let (acks, record) = (Arc::clone(&self.settler.acks), self.lease.record.clone());
+        let acks = Arc::clone(&self.settler.acks);
+        let record = self.lease.record.clone();
         let deadline = RequestDeadline::after(self.settler.timeout);
         let handle = self.lease.is_independent().then(|| record.outcome().0);
         let observed = self.settler.observer.begin(ConsumerOperation::Ack, Some(&self.message)).detach();

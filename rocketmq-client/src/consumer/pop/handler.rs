@@ -75,7 +75,8 @@ impl Supervisor for Handlers {
         deliveries: &[Delivery],
         process: impl Future<Output = T> + Send,
     ) -> Option<T> {
-        let (invisible_time, mut expired) = (self.poller.settings.invisible_time, Vec::new());
+        let invisible_time = self.poller.settings.invisible_time;
+        let mut expired = Vec::new();
         let mut process = pin!(self.stop.run_until_cancelled(process));
         loop {
             let left =

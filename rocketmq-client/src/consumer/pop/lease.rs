@@ -108,8 +108,8 @@ impl Outcome {
 
 impl ResponseLease {
     pub(super) fn new(source: &Source, peer: &Peer, records: usize) -> Arc<Self> {
-        let (broker, is_ordered) =
-            (BrokerAddress { name: Arc::clone(&source.broker), peer: peer.clone() }, source.is_ordered());
+        let broker = BrokerAddress { name: Arc::clone(&source.broker), peer: peer.clone() };
+        let is_ordered = source.is_ordered();
         let records = Mutex::new(Vec::with_capacity(records));
         Arc::new(Self {
             broker,
@@ -196,7 +196,8 @@ impl LeasedRecord {
     /// Records that the broker has confirmed its ack.
     pub(super) fn acked(&self) {
         self.change(|state| {
-            (state.is_acked, state.valid_until) = (true, Some(Instant::now()));
+            state.is_acked = true;
+            state.valid_until = Some(Instant::now());
             mem::take(&mut state.awaiting_ack).iter().for_each(Counters::confirm_ack);
         });
     }

@@ -256,7 +256,8 @@ impl Poller {
         if !lease.settle(outcome) {
             return;
         }
-        let (settler, record) = (Arc::clone(&self.settler), lease.record.clone());
+        let settler = Arc::clone(&self.settler);
+        let record = lease.record.clone();
         self.tasks.spawn_to_end(self.running.track_future(async move {
             if let Err(error) = settler.finish(&record).await {
                 settler.log.warn(
@@ -270,7 +271,9 @@ impl Poller {
 
     /// Returns the messages of a response that arrives after its request has ended.
     fn release_late(&self, late: LateAnswer, source: &Source, peer: &Peer) {
-        let (poller, source, peer) = (self.clone(), source.clone(), peer.clone());
+        let poller = self.clone();
+        let source = source.clone();
+        let peer = peer.clone();
         self.tasks.spawn(async move {
             if let Some(response) = late.wait().await
                 && let Ok(Ok(Some(popped))) = operation::read::<PopRequest<'_>>(&response)

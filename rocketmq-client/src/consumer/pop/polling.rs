@@ -42,21 +42,19 @@ impl Poller {
     ///
     /// The messages of an ordered queue are requested when the previous ones were acked or their invisible time has ended.
     pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
-        let (mut pauses, mut last_in_route) = (POLL_PAUSES, Instant::now());
-        let (mut attempt_id, mut unsettled) = (source.new_attempt_id(), Vec::new());
+        let mut pauses = POLL_PAUSES;
+        let mut last_in_route = Instant::now();
+        let mut attempt_id = source.new_attempt_id();
+        let mut unsettled = Vec::new();
         let mut backlog = BacklogEstimate::default();
         while let Some(credit) =
             self.closing.run_until_cancelled(self.reserve(&source, &backlog, &mut unsettled)).await
         {
             let Some(peer) = self.settler.routes.master(&self.settler.topic, &source.broker) else {
                 drop(credit);
-                monitor.absent(last_in_route.elapsed());
-                if last_in_route.elapsed() > MAX_ABSENCE {
+                if !self.wait_for_master(&monitor, last_in_route.elapsed()).await {
                     return;
                 }
-                // It may be restarted, or get a new master.
-                self.settler.routes.request_refresh(&self.settler.topic);
-                self.pause(MAX_PAUSE).await;
                 continue;
             };
             last_in_route = Instant::now();
@@ -91,6 +89,18 @@ impl Poller {
             };
             self.pause(pause).await;
         }
+    }
+
+    /// Pauses for a broker whose master has not been in the route for `absence`. Returns false if the source is to be given up.
+    async fn wait_for_master(&self, monitor: &SourceMonitor, absence: Duration) -> bool {
+        monitor.absent(absence);
+        if absence > MAX_ABSENCE {
+            return false;
+        }
+        // The broker may be restarted, or get a new master.
+        self.settler.routes.request_refresh(&self.settler.topic);
+        self.pause(MAX_PAUSE).await;
+        true
     }
 
     /// Makes the request of `credit`, and further ones if there is a backlog. Returns the least time from its start to the next request.
@@ -178,8 +188,9 @@ impl Poller {
     ///
     /// All requests are awaited, also after a failure, because their messages are lent to this consumer.
     async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut BacklogEstimate) -> Result<(), ReceiveError> {
-        let (poll, mut in_flight, mut result) =
-            (Poll { poll_time: Duration::ZERO, ..poll }, FuturesUnordered::new(), Ok(()));
+        let poll = Poll { poll_time: Duration::ZERO, ..poll };
+        let mut in_flight = FuturesUnordered::new();
+        let mut result = Ok(());
         loop {
             while result.is_ok()
                 && let Some(credit) = self.reserve_ahead(poll, backlog, in_flight.len())
@@ -208,7 +219,8 @@ impl Poller {
         backlog: &BacklogEstimate,
         in_flight: usize,
     ) -> Option<Credit<'_, LeaseBuffer>> {
-        let (settler, peer) = (&self.settler, Some(poll.peer));
+        let settler = &self.settler;
+        let peer = Some(poll.peer);
         // Many handlers take their first messages at once, however slow they are.
         let proven = settler.state.finished.load(Relaxed) / MAX_BATCH;
         let depth = backlog.depth.requests().min(proven).min(MAX_IN_FLIGHT);

@@ -120,7 +120,8 @@ impl DeliverySource for PopShared {
     }
 
     fn fill(&self, batch: &mut Batch<Delivery>) -> bool {
-        let (Poller { window, closing, .. }, now) = (&self.poller, Instant::now());
+        let Poller { window, closing, .. } = &self.poller;
+        let now = Instant::now();
         if !window.read(Buffered::is_open) {
             self.put_back(batch.extract(|_| true));
             return false;

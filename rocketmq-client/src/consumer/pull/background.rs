@@ -41,7 +41,8 @@ impl Drop for PullShared {
 
 /// Pulls and commits until the consumer closes, and then commits what has been acked when its handlers have ended.
 pub(super) async fn run(shared: Arc<PullShared>) {
-    let (fetcher, mut tasks) = (&shared.fetcher, JoinSet::new());
+    let fetcher = &shared.fetcher;
+    let mut tasks = JoinSet::new();
     // The shutdown of the client waits until the offsets are committed.
     let _finishing = fetcher.client.tasks.finishing_token();
     let pull = async {
@@ -63,7 +64,8 @@ async fn warn_of_dropped(fetcher: &Fetcher) {
         if let Some((UnackedMessage { queue, offset, age }, _)) =
             dropped.max_by_key(|(message, _)| message.age)
         {
-            let (group, age_ms) = (&*fetcher.group, age.as_millis());
+            let group = &*fetcher.group;
+            let age_ms = age.as_millis();
             tracing::warn!(group, %queue, offset, age_ms, queues, "a message was dropped without an ack and holds the offset of its queue");
             sleep(DROP_WARNING).await;
         }
@@ -84,8 +86,10 @@ async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
 
 /// Starts a task for each queue and a commit loop for each broker, also for those that the route gets later.
 async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
-    let (fetcher, topic) = (&shared.fetcher, &shared.fetcher.topics[0]);
-    let (mut assigned, mut brokers) = (BTreeMap::new(), BTreeSet::new());
+    let fetcher = &shared.fetcher;
+    let topic = &shared.fetcher.topics[0];
+    let mut assigned = BTreeMap::new();
+    let mut brokers = BTreeSet::new();
     let mut watcher = RouteWatcher::new(&fetcher.client.routes, &topic.monitor);
     loop {
         let route = watcher.next(&fetcher.window).await;

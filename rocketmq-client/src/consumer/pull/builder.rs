@@ -175,8 +175,9 @@ impl PullConsumerBuilder {
     pub(super) fn check(&self) -> Result<(), BuildError> {
         self.settings.check(validate::existing_topic)?;
         self.fetch.check()?;
-        let (queues, commit_interval, topic) =
-            (&self.queues, self.fetch.commit_interval, &self.settings.topic);
+        let queues = &self.queues;
+        let commit_interval = self.fetch.commit_interval;
+        let topic = &self.settings.topic;
         let are_of_topic = |queues: &Vec<MessageQueue>| queues.iter().all(|queue| queue.topic() == &**topic);
         check(
             "queues",

@@ -71,7 +71,8 @@ async fn a_further_receiver_is_woken_when_the_last_one_has_run_or_is_late() {
 
 #[tokio::test(start_paused = true)]
 async fn half_a_request_is_made_only_if_few_responses_are_on_their_way() {
-    let (window, mut in_flight) = (full(1_024), Vec::new());
+    let window = full(1_024);
+    let mut in_flight = Vec::new();
     take(&window, MANY_REQUESTS * 32 + 16);
     for _ in 0..MANY_REQUESTS {
         in_flight.push(window.reserve(32, Expected::Backlog(0)).await);

@@ -89,7 +89,8 @@ impl QueueOwnership {
     pub(super) fn lose(&self, cause: &str) {
         if !self.is_lost() {
             self.queue.fetcher.update(|buffer| buffer.advance(self.queue.id, Phase::Lost));
-            let (group, queue) = (&self.member.group, &self.queue.name);
+            let group = &self.member.group;
+            let queue = &self.queue.name;
             tracing::warn!(%group, %queue, cause, "a member has lost a queue: the messages since its last commit are repeated");
         }
     }
@@ -131,7 +132,8 @@ impl QueueOwnership {
             return;
         };
         self.released_at = (phase >= Phase::Released).then_some(now);
-        let (group, queue) = (&self.member.group, &self.queue.name);
+        let group = &self.member.group;
+        let queue = &self.queue.name;
         if offset != self.standing.0 || in_progress == 0 {
             self.standing = (offset, now);
         } else if now - self.standing.1 >= STUCK && self.member.client.log.is_due(&format!("stuck {group}")) {
@@ -143,12 +145,14 @@ impl QueueOwnership {
     fn release(&self, is_time_up: bool) {
         let release = |buffer: &mut Buffer| {
             let state = buffer.get(self.queue.id).filter(|state| is_time_up || state.is_drained())?;
-            let (has_paused_gap, offset) = (state.is_drained() && state.has_paused_gap(), state.offset());
+            let has_paused_gap = state.is_drained() && state.has_paused_gap();
+            let offset = state.offset();
             Some((has_paused_gap, offset, buffer.advance(self.queue.id, Phase::Released)?))
         };
         let Some((has_paused_gap, offset, leftovers)) = self.queue.fetcher.update(release) else { return };
-        let (group, queue, Leftovers { unfinished, repeated }) =
-            (&self.member.group, &self.queue.name, leftovers);
+        let group = &self.member.group;
+        let queue = &self.queue.name;
+        let Leftovers { unfinished, repeated } = leftovers;
         if has_paused_gap {
             tracing::warn!(%group, %queue, repeated, "a paused queue is released: messages that have overtaken others are repeated");
         } else if unfinished + repeated > 0 {

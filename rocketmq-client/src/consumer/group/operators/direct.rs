@@ -27,7 +27,8 @@ use crate::{
 pub(super) async fn consume(member: &Member, request: &Command) -> Result<ConsumedDirectly, String> {
     let name = request.require::<String>("brokerName").map_err(|error| error.to_string())?.into();
     let record = member.fetcher.topics[0].settings.messages(request.body_bytes(), &name);
-    let (began, mut result) = (Instant::now(), None);
+    let began = Instant::now();
+    let mut result = None;
     // A record can be a batch. The first failure is its result.
     for message in record {
         let message = message
@@ -52,10 +53,12 @@ pub(super) async fn consume(member: &Member, request: &Command) -> Result<Consum
 
 /// Processes one message. The inner result is that of the application, and the outer error says why there is none.
 async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(), String>, String> {
-    let (group, message_id) = (&member.group, Excerpt::name(message.message_id()));
+    let group = &member.group;
+    let message_id = Excerpt::name(message.message_id());
     tracing::info!(%group, %message_id, "an operator has asked this member to process a message");
     // A dead letter, for example, is in none of the member's topics.
-    let (fetcher, now) = (&member.fetcher, Instant::now());
+    let fetcher = &member.fetcher;
+    let now = Instant::now();
     let topic = fetcher
         .topics
         .iter()
@@ -65,8 +68,10 @@ async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(),
     let queue = RemoveOnDrop(fetcher.update(|buffer| {
         let id = buffer.add_unnamed(message.queue().clone(), topic, QueueSignals::default(), now);
         let added = buffer.update(id, |queue| {
-            let (epoch, offset) = (queue.epoch(), message.queue_offset());
-            (queue.operator, queue.lease) = (Some(operator), Some(Lease::begin()));
+            let epoch = queue.epoch();
+            let offset = message.queue_offset();
+            queue.operator = Some(operator);
+            queue.lease = Some(Lease::begin());
             queue.begin_at(epoch, offset);
             let entries = vec![Entry::new(message.into(), None)];
             queue.add(epoch, Pulled { entries, next_offset: offset, end: offset, bounds: None }, now);

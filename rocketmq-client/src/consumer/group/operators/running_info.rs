@@ -29,8 +29,9 @@ fn of_queues<T>(member: &Member, read: impl Fn(&QueueState) -> Option<T>) -> Vec
 }
 
 pub(super) fn running_info(member: &Member) -> RunningInfo {
-    let (routes, settings, registered) =
-        (&member.client.routes, &member.fetcher.settings, member.consumer_data());
+    let routes = &member.client.routes;
+    let settings = &member.fetcher.settings;
+    let registered = member.consumer_data();
     let name_servers = routes.name_servers().current().all().iter().map(|peer| format!("{peer};")).collect();
     let order = match settings.order {
         Order::None => "none",
