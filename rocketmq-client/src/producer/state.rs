@@ -6,6 +6,7 @@ pub(super) mod compressor;
 pub(super) mod permits;
 pub(super) mod sharding_keys;
 mod size_limit;
+pub(super) mod turns;
 pub(super) mod window;
 
 use std::{sync::Arc, time::Duration};

@@ -42,6 +42,21 @@ async fn messages_without_keys_share_concurrent_requests_and_need_no_task_each()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_waits_for_more_messages_while_four_full_ones_are_in_flight() {
+    let (network, broker) = broker(|_, _| SLOW);
+    let mut limits = AutoBatch::default();
+    limits.max_messages = 10;
+    let producer = network.producer().auto_batch(limits).build().unwrap();
+    submit(&producer, 0..40).await;
+    for first in (40..50).step_by(2) {
+        sleep(MS).await;
+        submit(&producer, first..first + 2).await;
+    }
+    producer.flush().await.unwrap();
+    assert_eq!(broker.count(SEND), 5);
+}
+
+#[tokio::test(start_paused = true)]
 async fn messages_that_need_a_request_each_wait_for_one_and_are_not_refused() {
     let (network, broker) = broker(|_, _| SLOW);
     let producer = network.producer().timeout(WITHOUT_WINDOW).build().unwrap();

@@ -5,7 +5,6 @@ use std::{iter, sync::Arc};
 use futures_util::future::join_all;
 use rocketmq_transport::Certainty;
 use tokio::{
-    sync::OwnedSemaphorePermit,
     task::yield_now,
     time::{Instant, sleep, timeout},
 };
@@ -18,6 +17,7 @@ use crate::producer::{
         ProducerState,
         batch::{Batch, BatchEnd, Origin},
         batcher::MAX_TURN,
+        turns::Turn,
     },
 };
 
@@ -72,7 +72,7 @@ impl BatchTask {
     }
 
     /// Waits until the batch is full, or its delay has passed and it is its turn.
-    async fn gather(&self) -> Option<OwnedSemaphorePermit> {
+    async fn gather(&self) -> Turn {
         let mut max_delay = self.producer.batcher.limits.max_delay;
         if self.batch.origin != Origin::Send {
             // A send that has too little time for the delay joins no batch.
@@ -85,12 +85,13 @@ impl BatchTask {
             } else {
                 sleep(max_delay).await;
             }
-            timeout(MAX_TURN, self.batch.turns.clone().acquire_owned()).await.ok()?.ok()
+            timeout(MAX_TURN, self.batch.turns.wait()).await.ok()
         };
-        tokio::select! {
+        let turn = tokio::select! {
             turn = turn => turn,
             () = self.batch.is_due.notified() => None,
-        }
+        };
+        turn.unwrap_or_else(|| self.batch.turns.take())
     }
 
     fn sender(&self) -> BatchSender<'_> {

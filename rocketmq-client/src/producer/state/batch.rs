@@ -8,14 +8,14 @@ use std::{
 };
 
 use rocketmq_transport::{Certainty, RequestDeadline};
-use tokio::{
-    sync::{Notify, OwnedSemaphorePermit, Semaphore},
-    time::Instant,
-};
+use tokio::{sync::Notify, time::Instant};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Span;
 
-use super::window::WindowCharge;
+use super::{
+    turns::{Turn, Turns},
+    window::WindowCharge,
+};
 use crate::{
     message::{Message, UniqueKey},
     producer::outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
@@ -27,8 +27,8 @@ pub(crate) struct Batch {
     pub(crate) origin: Origin,
     /// The deadlines of messages that may join: within a tenth of its remaining time from that of the first one.
     deadlines: RangeInclusive<Option<Instant>>,
-    /// Has a permit for each batch without keys of its topic that may be in flight before others wait.
-    pub(crate) turns: Arc<Semaphore>,
+    /// Those of its topic.
+    pub(crate) turns: Arc<Turns>,
     gathered: Mutex<Gathered>,
     /// Notified when it is to be sent without a further wait.
     pub(crate) is_due: Notify,
@@ -180,12 +180,7 @@ impl BatchEnd {
 
 impl Batch {
     /// A batch that begins with `first`, and has room for `expected` messages.
-    pub(super) fn begin(
-        origin: Origin,
-        first: BatchEntry,
-        turns: &Arc<Semaphore>,
-        expected: usize,
-    ) -> BatchSlot {
+    pub(super) fn begin(origin: Origin, first: BatchEntry, turns: &Arc<Turns>, expected: usize) -> BatchSlot {
         let (entries, slots) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
         let (at, margin) = (first.deadline.at(), first.deadline.remaining(first.began) / 10);
         let batch = Arc::new(Self {
@@ -270,11 +265,11 @@ impl Batch {
     }
 
     /// Takes the message out if only one has joined, and it is its turn.
-    pub(crate) fn take_only(&self) -> Option<(BatchEntry, OwnedSemaphorePermit)> {
+    pub(crate) fn take_only(&self) -> Option<(BatchEntry, Turn)> {
         let mut gathered = self.gathered.lock();
-        let permit = (gathered.slots.len() == 1).then(|| self.turns.clone().try_acquire_owned().ok())??;
+        let turn = (gathered.slots.len() == 1).then(|| self.turns.try_take())??;
         gathered.is_complete = true;
-        gathered.entries.pop().map(|entry| (entry, permit))
+        gathered.entries.pop().map(|entry| (entry, turn))
     }
 
     /// Takes out the messages that `filter` accepts.

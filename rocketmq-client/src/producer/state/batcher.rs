@@ -24,6 +24,7 @@ use super::{
     permits::SendPermits,
     sharding_keys::{PausedKey, ShardingKeys},
     size_limit::SizeLimit,
+    turns::Turns,
     window::{FullWindow, HeldTurns, SubmitWindow, WindowCharge},
 };
 use crate::{
@@ -122,10 +123,11 @@ struct Submitted {
     failure: Option<SendError>,
 }
 
+#[derive(Default)]
 struct TopicBatches {
     sent: OpenBatch,
     submitted: OpenBatch,
-    turns: Arc<Semaphore>,
+    turns: Arc<Turns>,
     /// The batches with keys. A queue is here as long as its task runs.
     ordered: HashMap<MessageQueue, QueueBatches>,
     keys: ShardingKeys,
@@ -512,22 +514,6 @@ impl Submitted {
     }
 }
 
-impl Default for TopicBatches {
-    fn default() -> Self {
-        let (sent, submitted, ordered, keys) = Default::default();
-        Self {
-            sent,
-            submitted,
-            turns: Arc::new(Semaphore::new(MAX_IN_FLIGHT)),
-            ordered,
-            keys,
-            requires_key: false,
-        }
-    }
-}
-
-/// The number of batches of a topic in flight, after which those that are not full wait for a turn.
-const MAX_IN_FLIGHT: usize = 4;
 /// How long a batch waits for its turn.
 pub(crate) const MAX_TURN: Duration = Duration::from_millis(20);
 const MAX_SUBMITTED_REQUESTS: usize = 128;
