@@ -3,6 +3,7 @@
 //! A client asks the name servers for the route of each topic, and keeps it. A [`RouteError`] is the cause of an operation that had no usable route.
 
 pub(crate) mod key_query;
+pub(crate) mod log_position;
 pub(crate) mod message_copy;
 pub(crate) mod name_server_list;
 pub(crate) mod name_server_queries;

@@ -2,7 +2,7 @@
 
 pub(crate) mod batch_limits;
 mod failed_batches;
-mod failed_messages;
+pub(crate) mod failed_messages;
 mod held_messages;
 mod lost_messages;
 pub(crate) mod neighbours;

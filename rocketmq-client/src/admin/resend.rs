@@ -1,6 +1,6 @@
 //! Delivering dead letters to their group again.
 //!
-//! The broker makes the copy, as for a failed message, unless it would lose it. A send to the retry topic is the second choice, because it
+//! The broker makes the copy, by a send-back, unless it would lose it or copy another one. A send to the retry topic is the second choice, because it
 //! becomes a dead letter again whenever the group holds a queue lock. A send to the original topic would reach every group.
 
 use std::{
@@ -18,11 +18,16 @@ use super::{
 };
 use crate::{
     cluster::{
+        log_position::is_at_its_position,
         message_copy::{CopyTarget, MessageCopy},
         retry_queues::{RetryQueues, SendBackSafety},
     },
     error::operation::OperationError,
-    message::{queue::DEAD_LETTER_PREFIX, received::ReceivedMessage, stored::StoredRecord},
+    message::{
+        queue::DEAD_LETTER_PREFIX,
+        received::{ReceivedMessage, Storage},
+        stored::StoredRecord,
+    },
     protocol::{admin::view_message::ViewMessage, consume::send_back::SendBack},
 };
 
@@ -67,7 +72,8 @@ impl Admin {
     ///
     /// As for [`dead_letters`](Self::dead_letters); nothing was resent. Nor has a broker whose outcome is an error resent anything.
     ///
-    /// If `retryQueueNums` is 0, or more than the retry topic has, the client sends the copies itself. A letter then fails with
+    /// If `retryQueueNums` is 0, or more than the retry topic has, the client sends the copies itself. So it does for a letter that the
+    /// broker has moved out of its log. A letter then fails with
     /// [`OperationError::NoRetryQueues`] if the topic has no queue, or if an ordered member holds a queue lock at a broker of version 5,
     /// which makes the copy another dead letter. [`create_group`](Self::create_group) repairs both.
     ///
@@ -154,10 +160,10 @@ async fn resend(
     // The messages of a batch may be one record, which a send-back copies whole.
     let mut records = BTreeMap::new();
     for (letter, request) in own.into_iter().zip(&requests) {
+        let is_unsafe =
+            safeties[&*request.group] == SendBackSafety::Unsafe || is_elsewhere(&broker, letter).await;
         let result = match records.entry(request.log_offset) {
-            _ if safeties[&*request.group] == SendBackSafety::Unsafe => {
-                send_copy(&broker, group, letter, mode).await
-            }
+            _ if is_unsafe => send_copy(&broker, group, letter, mode).await,
             Entry::Occupied(record) => Result::clone(record.get()),
             Entry::Vacant(record) => record.insert(broker.call(request).await).clone(),
         };
@@ -202,6 +208,15 @@ async fn safety(broker: &BrokerCaller, group: &str) -> Result<SendBackSafety, Ad
     let topic = broker.admin.retry_topic(group, broker.deadline()).await?;
     let topic = topic.iter().find(|topic| *topic.name == *broker.name);
     Ok(queues.safety(topic.map(|topic| i32::try_from(topic.read_queues).unwrap_or(i32::MAX))))
+}
+
+/// Whether the broker shows that `letter` is not at its position in the log, as when it comes from tiered storage. If the broker does not
+/// tell, a send-back is still the better choice: it loses nothing, since the letter stays.
+async fn is_elsewhere(broker: &BrokerCaller, letter: &ReceivedMessage) -> bool {
+    let client = &broker.admin.client;
+    let namespace = client.routes.namespace();
+    let shown = is_at_its_position(&client.transport, &broker.peer, letter, namespace, broker.options());
+    letter.storage() == Storage::OwnRecord && matches!(shown.await, Ok(false))
 }
 
 async fn send_copy(

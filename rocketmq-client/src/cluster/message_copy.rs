@@ -1,4 +1,4 @@
-//! A copy of a received message for a topic of its consumer group. It takes the place of a send-back, and costs the body on the wire.
+//! A copy of a received message for a topic of its consumer group. Unlike a send-back, it costs the body on the wire.
 
 use std::{
     borrow::Cow,
@@ -57,17 +57,24 @@ pub(crate) enum CopyTarget {
 }
 
 impl<'a> MessageCopy<'a> {
-    /// `None` if the message has no body, which is so if it cannot be read.
+    /// False if the message has no body, as when it is part of a batch record that cannot be read.
+    pub(crate) fn is_possible(message: &ReceivedMessage) -> bool {
+        !message.body().is_empty() || message.unreadable_body().is_some()
+    }
+
+    /// `None` unless a copy [is possible](Self::is_possible). A body that cannot be read is copied as it was stored.
     pub(crate) async fn new(
         message: &'a ReceivedMessage,
         group: &'a str,
         namespace: &Namespace,
     ) -> Option<Self> {
-        if message.body().is_empty() {
+        if !Self::is_possible(message) {
             return None;
         }
-        let (body, sys_flag) =
-            compressed(message.body()).await.unwrap_or_else(|| (message.body().clone(), 0));
+        let (body, sys_flag) = match message.unreadable_body() {
+            Some(stored) => (stored.bytes.clone(), stored.sys_flag & COMPRESSION_BITS),
+            None => compressed(message.body()).await.unwrap_or_else(|| (message.body().clone(), 0)),
+        };
         let (group, original_topic) = (namespace.qualify(group), namespace.qualify(message.topic()));
         Some(Self { message, group, original_topic, body, sys_flag })
     }
@@ -159,6 +166,9 @@ fn is_copied(property: &str) -> bool {
         .iter()
         .any(|names| names.contains(&property))
 }
+
+/// The bits of a `sysFlag` that say whether and how a body is compressed (`MessageSysFlag`).
+const COMPRESSION_BITS: i32 = 0x701;
 
 /// Properties about the way of the original through its broker (`MessageConst`). In a copy they would delay or divert it, make it a half
 /// message, or get it refused.

@@ -15,12 +15,10 @@ use crate::{
 };
 
 /// The `retryQueueNums` of a group at one broker.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryQueues {
     /// `None` if the broker does not tell.
-    pub(crate) configured: Option<i32>,
-    /// False if the broker only returns the settings of all groups at once, as version 4 does.
-    pub(crate) is_cheap_to_read: bool,
+    configured: Option<i32>,
 }
 
 /// What becomes of a send-back that the broker confirms.
@@ -40,16 +38,16 @@ impl RetryQueues {
         group: &str,
         options: CallOptions,
     ) -> Result<Self, OperationError> {
-        let (settings, is_cheap_to_read) =
-            match operation::call(transport, peer, &GetGroup { group }, Bytes::new(), options).await {
-                Err(error) if error.is_unsupported() => {
-                    let mut all =
-                        operation::call(transport, peer, &GetAllGroups, Bytes::new(), options).await?;
-                    (all.remove(group), false)
-                }
-                one => (Some(one?), true),
-            };
-        Ok(Self { configured: settings.map(|settings| settings.retry_queue_nums), is_cheap_to_read })
+        let settings = match operation::call(transport, peer, &GetGroup { group }, Bytes::new(), options)
+            .await
+        {
+            // Version 4 only returns the settings of all groups at once.
+            Err(error) if error.is_unsupported() => {
+                operation::call(transport, peer, &GetAllGroups, Bytes::new(), options).await?.remove(group)
+            }
+            one => Some(one?),
+        };
+        Ok(Self { configured: settings.map(|settings| settings.retry_queue_nums) })
     }
 
     /// `readable` is the number of queues of the retry topic. It is `None` where they do not matter: for a dead letter, and for a topic
@@ -80,7 +78,7 @@ mod tests {
             (None, Some(0), Unsafe),
             (None, Some(1), Unknown),
         ] {
-            let queues = RetryQueues { configured, is_cheap_to_read: true };
+            let queues = RetryQueues { configured };
             assert_eq!(queues.safety(readable), expected, "{configured:?} {readable:?}");
         }
     }

@@ -1,11 +1,13 @@
-//! What becomes of a failed message, for all consumers: it comes again or becomes a dead letter, whatever a broker does with a send-back.
+//! What becomes of a failed message, for all consumers: it comes again or becomes a dead letter.
+//!
+//! [`RetryPolicy`] chooses between the two, and the delay. [`RetrySender`] then stores the message at one of the brokers that `copy_brokers`
+//! lists. Only after that may the consumer pass its offset or ack it.
 
 mod copy_brokers;
-mod group_settings;
 mod policy;
 mod sender;
 
 pub(super) use self::{
     policy::{DelayLimit, RetryPolicy},
-    sender::{Destination, FailedMessage, RetrySender},
+    sender::{Destination, RetrySender},
 };

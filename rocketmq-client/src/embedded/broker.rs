@@ -47,15 +47,15 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// A pull or POP that allows it is held until a message arrives that passes its filter. Filters are by tag.
 ///
 /// A member of a consumer group is a connection with a heartbeat. Members are notified (40) when one joins or leaves and when the topics of the
-/// group change, unless they broadcast. The first heartbeat creates `%RETRY%<group>`, where a message that is sent back (36) arrives after the
+/// group change, unless they broadcast. The first heartbeat creates `%RETRY%<group>`, where a copy or a send-back (36) arrives after the
 /// [delay of its level](crate::EmbeddedBrokerBuilder::delay_levels). A queue lock lasts 60 s from its last renewal, or until its broker stops.
 ///
 /// A reset of offsets is told to the next pull or POP of each queue, also to a held one, and commits are ignored until then. Requests of operators
 /// are not passed on to members, so their owners and resets cannot be checked.
 ///
 /// A message that a group has received by POP and not acked in its invisible time is copied to the topic `%RETRY%<group>_<topic>`, from
-/// which the group receives it again, any number of times. Consumers send dead letters back (36), and the broker copies them to
-/// `%DLQ%<group>`.
+/// which the group receives it again, any number of times. Dead letters are stored in `%DLQ%<group>`, whether a consumer sends
+/// a copy or sends them back (36).
 ///
 /// Delayed messages are delivered when they are due. The message of a transaction is delivered when it is committed. Signatures are checked only if there are [credentials]. All memory is bounded; see [`max_retained_bytes`].
 /// [`stored`](Self::stored) returns the messages without a request.

@@ -22,9 +22,9 @@ type Program = (&'static str, &'static [Situation]);
 
 const COMMON: Program = ("Requests", &[Admin, Produce, Pull, Sql, Reply, Member, Orderly]);
 const OF_FIVE: Program = ("RequestsOfFive", &[Timer, Pop, Checks]);
-/// Java's clients do not send these. Ours read the settings of a topic before a change. At version 4 they also read those of a group, and tell
-/// offset 0 from none.
-const ONLY_OURS: [i32; 4] = [21, 351, 201, 303];
+/// Java's clients do not send these. Ours read the settings of a topic before a change, and statistics at the start of a consumer. At version 4
+/// they also tell offset 0 from none.
+const ONLY_OURS: [i32; 5] = [21, 351, 202, 208, 303];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_difference_from_the_requests_of_version_five_is_documented() {

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use futures_util::future::join_all;
 use rocketmq_client::{
-    Client, Compression, DeadLetterFilter, GroupConsumer, GroupConsumerBuilder, Message, MessageFilter,
-    QueuePosition, ReceivedMessage, ResendMode,
+    Client, Compression, DeadLetterFilter, GroupConsumer, GroupConsumerBuilder, HandlerError, Message,
+    MessageDelivery, MessageFilter, QueuePosition, ReceivedMessage, ResendMode,
 };
 use rocketmq_tests::apache::Cluster;
 use rocketmq_transport::Certainty;
@@ -19,6 +19,7 @@ use crate::{
     group::settings::{next, servers, started},
     pop::basics::{self as consumer, PATIENCE, from_start, send},
     support::{
+        relay::relayed_client,
         rmq,
         setup::{BUDGET, client, client_at, cluster_for_consumers, cluster_of_version_four, pair},
     },
@@ -28,10 +29,7 @@ use crate::{
 async fn failed_messages_come_again_after_the_number_of_retry_queues_was_raised() {
     let cases = servers("raised").map(async |(cluster, namesrv, name)| {
         let member = member_that_has_run(cluster, namesrv, &name).await;
-        // The member reads the settings just before they change. With version 4 it would rely on them for some seconds.
-        if !name.ends_with('4') {
-            fail_once(&member, send(&client(cluster), orders(&name, 1)).await).await;
-        }
+        fail_once(&member, send(&client(cluster), orders(&name, 1)).await).await;
         set_retry_queues(cluster, &name, 4);
         fail_once(&member, send(&client(cluster), orders(&name, 40)).await).await;
     });
@@ -161,9 +159,15 @@ async fn a_message_of_a_broker_that_is_not_writable_is_retried_and_given_up_at_a
     let (cluster, name) = (pair().lock().await, "read-only");
     create_topics(&cluster, name);
     let client = client(&cluster);
-    let member = started(member(&client, name).max_attempts(2)).await;
     let sent = send(&client, orders(name, 4)).await;
+    // Such a broker still stores what is sent to it. As for producers, only the route keeps copies away.
     cluster.request(0, UPDATE_BROKER_CONFIG, &[], "brokerPermission=4").unwrap();
+    let is_closed = async || {
+        let route = run(&cluster, "route -t %RETRY%read-only").await.parse::<Value>().ok()?;
+        (route["brokers"][0]["writable"] == false).then_some(())
+    };
+    wait(is_closed).await;
+    let member = started(member(&client_at(cluster.namesrv()), name).max_attempts(2)).await;
     let (mut results, mut brokers) = (Vec::new(), BTreeSet::new());
     for _ in 0..2 * sent.len() {
         let delivery = next(&member).await;
@@ -201,6 +205,42 @@ async fn failed_messages_of_a_static_topic_come_again_after_their_queue_has_move
     first.retry_after(SECOND).await.unwrap();
     assert_ne!(next(&member).await.born_host(), producer);
     member.shutdown(BUDGET).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_messages_of_a_compacted_topic_come_again_and_no_others_in_their_place() {
+    let (cluster, name) = (cluster_for_consumers(), "compacted");
+    let client = client(cluster);
+    // The first message of the compacted topic has position 0. In the broker's log, a message of another topic is there.
+    cluster.create_topic("before-compacted", 1).unwrap();
+    send(&client, [Message::new("before-compacted", "other")]).await;
+    cluster.create_compacted_topic(name, 1).unwrap();
+    cluster.create_topic("%RETRY%compacted", 1).unwrap();
+    let sent =
+        send(&client, (0..5).map(|key| Message::new(name, "order").with_keys([format!("k{key}")]))).await;
+    let member = started(member(&client, name)).await;
+    fail_once(&member, sent.clone()).await;
+
+    // A service that takes no copies gets no send-back with such a position either.
+    let refusing = client_without_copies(cluster);
+    let consumer = refusing.pull_consumer("compacted-reader", name).start(QueuePosition::Earliest);
+    let first = timeout(PATIENCE, consumer.build().unwrap().receive()).await.unwrap().unwrap();
+    first.settle(Err(HandlerError::dead_letter("test"))).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_takes_no_copies_gets_a_send_back_unless_it_would_discard_it() {
+    let cases = [cluster_for_consumers(), cluster_of_version_four()].map(async |cluster| {
+        let name = "no-copies";
+        create_topics(cluster, name);
+        let member = started(member(&client_without_copies(cluster), name)).await;
+        fail_once(&member, send(&client(cluster), orders(name, 3)).await).await;
+        set_retry_queues(cluster, name, 0);
+        send(&client(cluster), orders(name, 1)).await;
+        assert_eq!(next(&member).await.retry().await.unwrap_err().certainty(), Certainty::Refused);
+        member.shutdown(BUDGET).await;
+    });
+    join_all(cases).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -261,6 +301,16 @@ fn member(client: &Client, name: &str) -> GroupConsumerBuilder {
     client.group_consumer(name).subscribe(name, MessageFilter::All).start(QueuePosition::Earliest)
 }
 
+/// A client whose sends brokers refuse, as requests that they do not know.
+fn client_without_copies(cluster: &Cluster) -> Client {
+    relayed_client(cluster, async |mut header: Value| {
+        if header["code"] == SEND_MESSAGE {
+            header["code"] = UNKNOWN_REQUEST.into();
+        }
+        header
+    })
+}
+
 async fn member_that_has_run(cluster: &Cluster, namesrv: SocketAddr, name: &str) -> GroupConsumer {
     create_topics(cluster, name);
     started(member(&client_at(namesrv), name)).await
@@ -288,7 +338,6 @@ async fn fail_once(member: &GroupConsumer, mut sent: BTreeSet<String>) {
     while !sent.is_empty() {
         let received = timeout(PATIENCE, member.receive()).await;
         let delivery = received.unwrap_or_else(|_| panic!("{} are lost", sent.len())).expect("a message");
-        // A copy follows a send-back that has turned out to be unsafe, so a message may come twice.
         if delivery.attempt() == 1 {
             delivery.retry_after(SECOND).await.expect("a running broker");
         } else {
@@ -407,5 +456,7 @@ const SECOND: Duration = Duration::from_secs(1);
 // From Apache's `RequestCode`.
 const UPDATE_BROKER_CONFIG: i32 = 25;
 const UPDATE_GROUP: i32 = 200;
+const SEND_MESSAGE: i32 = 310;
 const SEND_BATCH: i32 = 320;
 const UPDATE_STATIC_TOPIC: i32 = 513;
+const UNKNOWN_REQUEST: i32 = 9_999;

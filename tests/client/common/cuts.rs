@@ -27,15 +27,14 @@ use crate::{
     pop::scripted::receive,
     support::{
         network::{
-            ACK, BATCH_ACK, CHANGE_TIME, COMMIT, GROUP_SETTINGS, MS, ONE_BROKER, ONE_RETRY_QUEUE, POP, ROUTE,
-            SEND, Stored, lock, message, seed_once,
+            ACK, BATCH_ACK, CHANGE_TIME, COMMIT, MS, ONE_BROKER, POP, ROUTE, SEND, Stored, lock, message,
+            seed_once,
         },
         records::{ChangedTime, Popped, record},
     },
 };
 
 const CREATE_TOPIC: i32 = 17;
-const SEND_BACK: i32 = 36;
 const END_TRANSACTION: i32 = 37;
 const CLUSTER: i32 = 106;
 const REPLY: i32 = 325;
@@ -138,7 +137,6 @@ impl Handler for Server {
             "clusterAddrTable":{"c":["a"]}}"#;
         let (header, body): (Box<dyn Header>, Bytes) = match code {
             ROUTE => (Box::new(()), ONE_BROKER.into()),
-            GROUP_SETTINGS => (Box::new(()), ONE_RETRY_QUEUE.into()),
             CLUSTER => (Box::new(()), brokers.into()),
             POP if state.has_delivered => return None,
             POP => {
@@ -324,7 +322,7 @@ async fn a_change_of_the_invisible_time() {
 
 #[tokio::test(start_paused = true)]
 async fn a_move_to_the_dead_letters() {
-    assert_certain(SEND_BACK, async |client| {
+    assert_certain(SEND, async |client| {
         let consumer = client.consumer("billing", "orders").max_attempts(1).build().unwrap();
         receive(&consumer).await.retry_after(MS).await.err().map(|error| error.certainty())
     })

@@ -6,12 +6,15 @@ use rocketmq_client::{CompressionFormat, Delay, Message, OperationError, Receive
 use rocketmq_transport::{Certainty, Command, Stage, test_support::LogSink};
 use tokio::time::{Instant, sleep};
 
-use crate::support::{
-    network::{
-        GROUP_SETTINGS, HEARTBEAT, MS, Network, ONE_BROKER, ONE_RETRY_QUEUE, POP, Reply, SEND, STORED,
-        Scripted, TWO_BROKERS, answer, message,
+use crate::{
+    consumers::failed_messages::{VIEW_MESSAGE, stored},
+    support::{
+        network::{
+            GROUP_SETTINGS, HEARTBEAT, MS, Network, ONE_BROKER, ONE_RETRY_QUEUE, POP, Reply, SEND, STORED,
+            Scripted, TWO_BROKERS, answer, message,
+        },
+        records::{Popped, record},
     },
-    records::Popped,
 };
 
 // Positions in `MQVersion`.
@@ -185,6 +188,8 @@ async fn version_5_0_0_copies_a_message_whose_stored_topic_is_another_one() {
         POP if number == 0 => Reply::Popped(MS, Popped::singles(0, 1)),
         POP => Reply::Silence,
         GROUP_SETTINGS => Reply::Body(MS, ONE_RETRY_QUEUE),
+        SEND => answer(16, "this service takes no sends to retry topics"),
+        VIEW_MESSAGE => stored(record(0, 0, b"apples", "")),
         SEND_BACK if request.field("originTopic").is_some() => {
             answer(1, "look message by offset failed to check the topic name4096")
         }

@@ -1,4 +1,4 @@
-//! Failed messages at brokers that would lose their send-backs.
+//! The copies of failed messages, and the send-back that follows if brokers reject them.
 
 use std::{num::NonZeroUsize, time::Duration};
 
@@ -6,15 +6,41 @@ use rocketmq_client::{
     BrokerSelection, Client, Delay, EmbeddedBroker, GroupOptions, HandlerError, Message, MessageDelivery,
     MessageFilter,
 };
-use rocketmq_transport::test_support::{LogSink, steady_clock};
-use tokio::time::{Instant, sleep};
+use rocketmq_transport::{
+    Command,
+    test_support::{LogSink, steady_clock},
+};
 
 use crate::{
-    pull::scripted::{SECOND, builder, pull, receive},
-    support::network::{COMMITTED, GROUP_SETTINGS, MS, Network, ONE_BROKER, PULL, Reply, STORED, answer},
+    pull::scripted::{builder, pull, receive},
+    support::{
+        group_brokers::SEND_BACK,
+        group_network::{self, Cluster, started},
+        network::{
+            COMMITTED, GROUP_SETTINGS, MS, Network, ONE_BROKER, ONE_RETRY_QUEUE, PULL, Reply, SEND, STORED,
+            answer,
+        },
+        records::{Popped, Pulled, record},
+    },
 };
 
 const ALL_GROUP_SETTINGS: i32 = 201;
+pub(crate) const VIEW_MESSAGE: i32 = 33;
+
+/// The response to [`VIEW_MESSAGE`] with this record. Only its body is read.
+pub(crate) fn stored(record: Vec<u8>) -> Reply {
+    let unread = Pulled { queue: 0, messages: Popped::singles(0, 0), next: 0, range: (0, 0), suggested: 0 };
+    Reply::PulledRecords(unread, record.leak())
+}
+
+/// The delay level of each copy that `host` has sent, or 0 for a dead letter.
+pub(crate) fn delay_levels(host: &group_network::Host) -> Vec<i64> {
+    let level = |copy: &Command| {
+        let properties = copy.field("i")?;
+        properties.split('\u{2}').find_map(|pair| pair.strip_prefix("DELAY\u{1}")?.parse().ok())
+    };
+    host.seen(SEND).iter().map(|copy| level(copy).unwrap_or(0)).collect()
+}
 
 #[tokio::test]
 async fn the_copies_of_a_delayed_message_lose_its_timer_and_end_as_a_dead_letter() -> anyhow::Result<()> {
@@ -39,28 +65,53 @@ async fn the_copies_of_a_delayed_message_lose_its_timer_and_end_as_a_dead_letter
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_the_retry_queues_is_logged_where_send_backs_have_relied_on_an_earlier_reading() {
-    const BEFORE: &str = r#"{"subscriptionGroupTable":{"audit":{"retryQueueNums":1}}}"#;
-    for (after, line) in [
-        (r#"{"subscriptionGroupTable":{"audit":{"retryQueueNums":0}}}"#, Some("the group has lost")),
-        (r#"{"subscriptionGroupTable":{"audit":{"retryQueueNums":4}}}"#, Some("the group has more")),
-        (BEFORE, None),
+async fn a_send_back_is_made_only_if_the_broker_shows_that_it_is_safe() {
+    let refused = answer(16, "User:alice has no permission to access Group:audit");
+    let (unknown, safe) = (answer(3, "not supported"), Reply::Body(MS, ONE_RETRY_QUEUE));
+    let of_all = Reply::Body(MS, r#"{"subscriptionGroupTable":{"audit":{"retryQueueNums":1}}}"#);
+    let mut other = record(0, 0, b"apples", "");
+    // Its time of storage.
+    other[63] += 1;
+    // The responses about the record, the group and all groups. Then the number of send-backs and of warnings.
+    for (view, one, all, expected) in [
+        (stored(record(0, 0, b"apples", "")), safe, unknown, (2, 0)),
+        (stored(record(0, 0, b"apples", "")), unknown, of_all, (2, 0)),
+        (stored(other), safe, unknown, (0, 0)),
+        (answer(1, "can not find message by the offset, 4096"), safe, unknown, (0, 0)),
+        (refused, safe, unknown, (0, 1)),
+        (Reply::Silence, safe, unknown, (0, 1)),
+        (stored(record(0, 0, b"apples", "")), refused, refused, (0, 1)),
+        (stored(record(0, 0, b"apples", "")), unknown, unknown, (0, 1)),
+        (stored(record(0, 0, b"apples", "")), Reply::Silence, unknown, (0, 1)),
+        (stored(record(0, 0, b"apples", "")), unknown, Reply::Silence, (0, 1)),
     ] {
-        let (log, network, change) = (LogSink::install(), Network::default(), Instant::now() + SECOND);
+        let (log, network) = (LogSink::install(), Network::default());
         network.name_server(ONE_BROKER);
-        network.peer("a:1", move |request, _| match request.code().0 {
+        let broker = network.peer("a:1", move |request, _| match request.code().0 {
             PULL => pull(request, 0, 2),
             COMMITTED => Reply::Offset(MS, 0),
-            GROUP_SETTINGS => answer(3, "request type 352 not supported"),
-            ALL_GROUP_SETTINGS => Reply::Body(MS, if Instant::now() < change { BEFORE } else { after }),
+            SEND => answer(16, "this service takes no sends to retry topics"),
+            VIEW_MESSAGE => view,
+            GROUP_SETTINGS => one,
+            ALL_GROUP_SETTINGS => all,
             _ => STORED,
         });
         let consumer = builder(&network.client()).commit_interval(Duration::MAX).build().unwrap();
         for message in [receive(&consumer).await, receive(&consumer).await] {
-            message.settle(Err(HandlerError::dead_letter("invalid"))).await.unwrap();
-            sleep(11 * SECOND).await;
+            let settled = message.settle(Err(HandlerError::dead_letter("invalid"))).await;
+            assert_eq!(settled.is_ok(), expected.0 > 0, "{settled:?}");
         }
-        let logged = log.lines().into_iter().find(|line| line.fields.contains_key("within_ms"));
-        assert_eq!(logged.as_ref().map(|logged| &logged.message[..18]), line);
+        let warnings = log.lines().iter().filter(|line| line.message.contains("stays unsettled")).count();
+        assert_eq!((broker.count(SEND_BACK), warnings), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_needs_no_other_request() {
+    let host = Cluster::with(1, 1).host();
+    let consumer = started(host.member()).await;
+    group_network::receive(&consumer).await.retry().await.unwrap();
+    group_network::receive(&consumer).await.dead_letter("invalid").await.unwrap();
+    let requests = [SEND, SEND_BACK, VIEW_MESSAGE, GROUP_SETTINGS, ALL_GROUP_SETTINGS];
+    assert_eq!(requests.map(|code| host.seen(code).len()), [2, 0, 0, 0, 0]);
 }

@@ -7,10 +7,10 @@ use rocketmq_client::{Client, Delivery, GroupDelivery, PulledMessage, QueuePosit
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
+    consumers::failed_messages::delay_levels,
     pop::scripted::{self as consumer_network, once},
     pull::scripted::{SECOND, number},
     support::{
-        group_brokers::SEND_BACK,
         group_network::{Cluster, GROUP, Order, member, receive, receive_all, run, started, within},
         network::{ACK, BATCH_ACK},
         records::Popped,
@@ -130,7 +130,7 @@ async fn the_retry_delay_of_an_unordered_member_chooses_the_delay_level() {
     let consumer = started(builder).await;
     let _running = run(&consumer, |_| ready(Err("a worm".into())));
     assert!(within(120 * SECOND, || cluster.brokers().dead_letters.len() == 1).await);
-    let levels = Vec::from_iter(host.seen(SEND_BACK).iter().map(|request| number(request, "delayLevel")));
+    let levels = delay_levels(&host);
     // Level 2 is 5 s.
     assert_eq!(levels[..2], [2, 2]);
 }

@@ -20,9 +20,9 @@ use tokio::{
 };
 
 use crate::{
+    consumers::failed_messages::delay_levels,
     pull::scripted::{SECOND, number, queue},
     support::{
-        group_brokers::SEND_BACK,
         group_network::{Cluster, GROUP, Order, member, receive, record_of, started, within},
         network::{MS, lock},
     },
@@ -385,7 +385,7 @@ async fn an_unordered_member_rounds_its_retry_delays_up_to_levels() {
     let consumer = started(builder.max_attempts(4)).await;
     let (_running, seen) = run(&consumer, |_| ready(Err("a worm".into())));
     assert!(within(120 * SECOND, || cluster.brokers().dead_letters.len() == 1).await);
-    let levels = Vec::from_iter(host.seen(SEND_BACK).iter().map(|request| number(request, "delayLevel")));
+    let levels = delay_levels(&host);
     assert_eq!((attempts(&seen), &levels[..3]), (vec![1, 2, 3, 4], &[1, 4, 4][..]));
 }
 

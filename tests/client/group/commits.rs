@@ -6,9 +6,8 @@ use tokio::time::sleep;
 use crate::{
     pull::scripted::{SECOND, queue},
     support::{
-        group_brokers::SEND_BACK,
         group_network::{Cluster, Fault, Host, ack_all, owned, receive, receive_all, run, started, within},
-        network::{COMMIT, MS},
+        network::{COMMIT, MS, SEND},
     },
 };
 
@@ -118,12 +117,13 @@ async fn messages_that_the_offset_passes_are_reported_as_acked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_offset_passes_a_message_that_was_sent_back_with_the_limit_of_its_retries() {
+async fn the_offset_passes_a_message_whose_copy_no_setting_of_the_broker_makes_a_dead_letter() {
     let cluster = Cluster::with(1, 1);
     let host = cluster.host();
     let consumer = started(host.member().max_attempts(5)).await;
     receive(&consumer).await.retry().await.unwrap();
-    assert!(host.seen(SEND_BACK)[0].field("maxReconsumeTimes").is_some_and(|retries| retries == "4"));
+    // `maxReconsumeTimes`. The client counts the attempts itself.
+    assert!(host.seen(SEND)[0].field("l").is_some_and(|retries| retries == i32::MAX.to_string()));
     assert!(within(6 * SECOND, || cluster.committed(0) == 1).await);
 }
 

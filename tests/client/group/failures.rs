@@ -10,7 +10,8 @@ use rocketmq_transport::{Certainty, test_support::LogSink};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    pull::scripted::{SECOND, number, queue},
+    consumers::failed_messages::delay_levels,
+    pull::scripted::{SECOND, queue},
     support::{
         group_brokers::SEND_BACK,
         group_network::{Cluster, Fault, Order, ack_all, logged, receive, record_of, run, started},
@@ -66,8 +67,9 @@ async fn a_chosen_delay_is_a_level_of_the_broker_or_a_pause_in_place() {
     let host = Cluster::with(1, 2).host();
     let consumer = started(host.member()).await;
     receive(&consumer).await.retry().await.unwrap();
-    receive(&consumer).await.retry_after(7 * SECOND).await.unwrap();
-    assert_eq!(Vec::from_iter(host.seen(SEND_BACK).iter().map(|it| number(it, "delayLevel"))), [0, 3]);
+    receive(&consumer).await.retry_after(17 * SECOND).await.unwrap();
+    // The first retry has 10 s by default, and the next level has 30 s.
+    assert_eq!(delay_levels(&host), [3, 4]);
 
     let consumer = started(Cluster::with(1, 2).member().ordered()).await;
     receive(&consumer).await.retry_after(7 * SECOND).await.unwrap();
@@ -82,7 +84,6 @@ async fn a_message_that_is_not_sent_back_holds_its_offset_and_is_repeated_in_pla
     {
         let (log, cluster) = (LogSink::install(), Cluster::with(1, 1));
         let host = cluster.host();
-        host.fail(SEND_BACK, fault);
         host.fail(SEND, fault);
         let consumer = started(host.member().commit_interval(SECOND)).await;
         assert_eq!(receive(&consumer).await.retry().await.unwrap_err().certainty(), certainty);
@@ -111,7 +112,7 @@ async fn a_dropped_delivery_is_logged_and_repeated() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_retry_or_run_loses_no_message() {
     let host = Cluster::with(1, 3).host();
-    host.fail(SEND_BACK, Fault::Lose);
+    host.fail(SEND, Fault::Lose);
     let consumer = started(host.member()).await;
     timeout(MS, receive(&consumer).await.retry()).await.unwrap_err();
     let running = run(&consumer, |_| pending());
@@ -179,7 +180,7 @@ async fn a_reset_moves_the_owner_and_earlier_results_do_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_with_a_replica_gets_a_copy_because_it_does_not_wait_for_the_replication_of_a_send_back() {
+async fn a_broker_gets_a_copy_whether_or_not_it_has_a_replica() {
     for has_replica in [false, true] {
         let cluster = Cluster::with(1, 1);
         cluster.brokers().broker_mut("a").has_replica = has_replica;
@@ -188,6 +189,6 @@ async fn a_broker_with_a_replica_gets_a_copy_because_it_does_not_wait_for_the_re
         receive(&consumer).await.retry().await.unwrap();
         assert_eq!(receive(&consumer).await.attempt(), 2);
         let requests = [SEND_BACK, SEND].map(|code| host.seen(code).len());
-        assert_eq!(requests, if has_replica { [0, 1] } else { [1, 0] });
+        assert_eq!(requests, [0, 1]);
     }
 }

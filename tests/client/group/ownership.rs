@@ -13,12 +13,12 @@ use tokio::time::{Instant, advance, sleep};
 use crate::{
     pull::scripted::{SECOND, queue},
     support::{
-        group_brokers::{LOCK, LOCK_LIFE, SEND_BACK, UNLOCK},
+        group_brokers::{LOCK, LOCK_LIFE, UNLOCK},
         group_network::{
             ANY, Cluster, Fault, GROUP, Order, ack_all, logged, member, owned, receive, receive_all, run,
             started, within,
         },
-        network::{COMMIT, COMMITTED, HEARTBEAT, MEMBERS, MS, PULL, lock},
+        network::{COMMIT, COMMITTED, HEARTBEAT, MEMBERS, MS, PULL, SEND, lock},
     },
 };
 
@@ -195,7 +195,7 @@ async fn after_a_refused_renewal_nothing_is_delivered_committed_or_sent_back() {
     second.dead_letter("invalid").await.unwrap();
     assert!(receive_all(&consumer).await.is_empty() && owned(&consumer).is_empty());
     consumer.shutdown(SECOND).await;
-    assert_eq!((cluster.committed(0), host.seen(SEND_BACK).len()), (0, 0));
+    assert_eq!((cluster.committed(0), host.seen(SEND).len()), (0, 0));
     assert!(logged(&log, "another member has its lock"));
 }
 

@@ -19,9 +19,9 @@ use tokio::{
 use crate::{
     pull::scripted::SECOND,
     support::{
-        group_brokers::{LOCK, SEND_BACK, UNLOCK},
+        group_brokers::{LOCK, UNLOCK},
         group_network::{ANY, Cluster, Fault, GROUP, Host, Order, record_of, within},
-        network::{COMMIT, COMMITTED, HEARTBEAT, MEMBERS, MS, PULL, ROUTE, lock, seed_once},
+        network::{COMMIT, COMMITTED, HEARTBEAT, MEMBERS, MS, PULL, ROUTE, SEND, lock, seed_once},
     },
 };
 
@@ -78,8 +78,7 @@ impl Step {
             11..13 => Self::Crash(pick(rng, [0, 0, 0, 20]) * SECOND),
             13..15 => Self::Cut(pick(rng, [0, 0, 5]) * SECOND),
             _ => {
-                let codes =
-                    [ANY, ROUTE, HEARTBEAT, MEMBERS, LOCK, UNLOCK, PULL, COMMIT, COMMITTED, SEND_BACK];
+                let codes = [ANY, ROUTE, HEARTBEAT, MEMBERS, LOCK, UNLOCK, PULL, COMMIT, COMMITTED, SEND];
                 let delay = rng.u32(..5_000) * MS;
                 let faults =
                     [Fault::Lose, Fault::Refuse(2, "busy"), Fault::Delay(delay), Fault::DelayResponse(delay)];

@@ -173,6 +173,15 @@ impl Cluster {
         self.create_topic_with(topic, queues, "+queue.type=BatchCQ")
     }
 
+    /// The same for a compacted topic. Brokers deliver its messages from a log of its own, with their positions in that log.
+    ///
+    /// # Errors
+    ///
+    /// As [`create_topic`](Self::create_topic).
+    pub fn create_compacted_topic(&self, topic: &str, queues: u32) -> Result<(), HarnessError> {
+        self.create_topic_with(topic, queues, "+cleanup.policy=COMPACTION")
+    }
+
     /// The same for a topic whose `message.type` is `NORMAL`, `FIFO`, `DELAY` or `TRANSACTION`. Only a proxy enforces it.
     ///
     /// # Errors

@@ -23,7 +23,7 @@ use crate::{
     consumer::{
         error::SettleError,
         handler::error::{FailureAction, HandlerError},
-        retry::{Destination, FailedMessage},
+        retry::Destination,
     },
     core::trace::TracedProcessing,
     message::received::ReceivedMessage,
@@ -130,12 +130,11 @@ impl Fetched {
         let is_dead = matches!(destination, Destination::DeadLetters);
         let is_given_up = is_dead && !fetcher.settings.rules.has_dead_letters;
         if !is_given_up {
-            let origin = self.read(|queue| {
-                Some((queue.activity.server.clone()?, queue.counts(self.ticket) && !queue.is_truncated))
-            });
-            let Some((server, is_in_log)) = origin.flatten() else { return Ok(()) };
-            let failed = FailedMessage { message: &self.message, server, is_in_log };
-            if let Err(error) = fetcher.retries.send(failed, destination).await {
+            // The next owner of a removed queue gets the message again.
+            if self.read(|_| ()).is_none() {
+                return Ok(());
+            }
+            if let Err(error) = fetcher.retries.send(&self.message, destination).await {
                 let text = "a failed message was not sent back, and is repeated in place";
                 self.topic_of_queue().context.log.warn(text, Some(&self.message), &error.to_string());
                 self.repeat(SEND_BACK_PAUSE);

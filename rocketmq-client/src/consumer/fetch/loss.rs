@@ -155,7 +155,6 @@ impl<'a> LossWatch<'a> {
         let PullResponse { min_offset: earliest, max_offset: latest, .. } = response;
         let is_in_queue = (earliest..=latest).contains(&offset);
         self.lose_contact();
-        queue.update(|state| state.is_truncated |= offset >= earliest);
         let last = self.known.lock().last;
         let read = |offset| async move { Ok(read_message(target, offset).await?.0) };
         let next_offset = match (queue.fetcher.settings.invalid_offset, last) {

@@ -28,7 +28,7 @@ use crate::{
     consumer::{
         error::SettleError,
         handler::{message_log::MessageLog, report::Counters},
-        retry::{Destination, FailedMessage, RetrySender},
+        retry::{Destination, RetrySender},
     },
     error::operation::{OperationError, PeerFailure},
     message::received::{PackedMessage, Storage},
@@ -158,14 +158,14 @@ impl Settler {
         let message = message.unpack().unwrap_or(header);
         let (delay, next_attempt) = match outcome {
             Outcome::Ack => return Ok(()),
-            Outcome::DeadLetter(letters) => return self.copy_dead_letters(record, &letters).await,
+            Outcome::DeadLetter(letters) => return self.copy_dead_letters(&letters).await,
             Outcome::Release => (self.release_delay(), message.attempt()),
             Outcome::Retry(delay) => (delay.min(MAX_INVISIBLE_TIME), message.attempt().saturating_add(1)),
         };
         match self.retries.send_to_pop(&message, delay, next_attempt).await {
             Err(error) if is_rejection(error.error()) => {
                 let reason = format!("it is part of a batch record, and its retry was refused: {error}");
-                self.copy_dead_letters(record, &[Arc::new(DeadLetter { message, reason })]).await?;
+                self.copy_dead_letters(&[Arc::new(DeadLetter { message, reason })]).await?;
             }
             sent => sent?,
         }
@@ -212,7 +212,7 @@ impl Settler {
         {
             return Ok(());
         }
-        self.copy_dead_letters(record, letters).await?;
+        self.copy_dead_letters(letters).await?;
         record.copied();
         self.ack(record, handle).await.map_err(|error| {
             for letter in letters {
@@ -226,16 +226,11 @@ impl Settler {
         Ok(())
     }
 
-    async fn copy_dead_letters(
-        &self,
-        record: &LeasedRecord,
-        letters: &[Arc<DeadLetter>],
-    ) -> Result<(), SettleError> {
+    async fn copy_dead_letters(&self, letters: &[Arc<DeadLetter>]) -> Result<(), SettleError> {
         for letter in letters {
             let DeadLetter { message, reason } = &**letter;
             let message_id = &*Excerpt::name(message.message_id()).into_cow();
-            let failed = FailedMessage { message, server: record.broker().peer.clone(), is_in_log: true };
-            if let Err(error) = self.retries.send(failed, Destination::DeadLetters).await {
+            if let Err(error) = self.retries.send(message, Destination::DeadLetters).await {
                 let certainty = error.certainty().as_str();
                 tracing::warn!(message_id, %error, certainty, "a message was not moved to the dead letters");
                 return Err(error);

@@ -1,21 +1,23 @@
 //! Hands a failed message to a broker, as a retry or a dead letter.
 //!
-//! A send-back names a position in the log of one server, which copies whatever is there to a queue of its choice. It is used only where
-//! the position and the queue are known to be right, and no replica can be elected without it. Otherwise, and after it has failed, the client sends a copy to any broker.
+//! The client sends a copy of the message, which depends on nothing that a broker has stored. A send-back only names a position in the
+//! broker's log, and the broker confirms it even if another message is there or if it discards the result. So a send-back is the last resort
+//! for a message whose copy is rejected, and is made only after the broker has shown that it is safe.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use bytes::Bytes;
-use rocketmq_transport::{Certainty, Peer, RequestDeadline, Transport};
+use rocketmq_transport::{Certainty, Excerpt, Peer, RequestDeadline, Transport};
 use tokio::time::Instant;
 
-use super::{
-    copy_brokers::{copy_brokers, readable_queues},
-    group_settings::GroupSettings,
-};
+use super::copy_brokers::{copy_brokers, readable_queues};
 use crate::{
     address::broker::BrokerAddress,
     cluster::{
+        log_position::is_at_its_position,
         message_copy::{CopyTarget, MessageCopy},
         retry::{BrokerRetry, call_options, combined},
         retry_queues::{RetryQueues, SendBackSafety},
@@ -24,16 +26,8 @@ use crate::{
     consumer::error::SettleError,
     core::ClientCore,
     error::operation::OperationError,
-    message::{
-        queue::RETRY_PREFIX,
-        received::{ReceivedMessage, Storage},
-    },
-    protocol::{
-        code,
-        consume::send_back::SendBack,
-        operation,
-        status::{NOT_WRITABLE, is_rejection},
-    },
+    message::{queue::RETRY_PREFIX, received::ReceivedMessage},
+    protocol::{consume::send_back::SendBack, operation, status::is_rejection},
 };
 
 /// Stores the failed messages of one consumer. It does not keep its client alive.
@@ -44,17 +38,7 @@ pub(crate) struct RetrySender {
     group: Arc<str>,
     retry_topic: Arc<str>,
     timeout: Duration,
-    settings: GroupSettings,
-}
-
-/// A message that the application has not processed.
-#[derive(Debug)]
-pub(crate) struct FailedMessage<'a> {
-    pub(crate) message: &'a ReceivedMessage,
-    /// The server that has delivered it. It may be a replica, or a master that has been replaced since.
-    pub(crate) server: Peer,
-    /// False if the log of the broker may no longer have it at its position, because the queue was truncated.
-    pub(crate) is_in_log: bool,
+    unchecked_warning: Once,
 }
 
 /// What becomes of a failed message.
@@ -84,21 +68,21 @@ impl RetrySender {
             transport: client.transport.clone(),
             routes: client.routes.clone(),
             retry_topic: format!("{RETRY_PREFIX}{group}").into(),
-            settings: GroupSettings::new(Arc::clone(&group)),
+            unchecked_warning: Once::new(),
             timeout: DEFAULT_TIMEOUT,
             group,
         }
     }
 
-    /// Sets the time for a send-back. A copy has the same time again.
+    /// Sets the time for a copy. A send-back after it has the same time again, together with its checks.
     pub(crate) fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
     /// Succeeds once a broker has confirmed a copy that the group will receive, or a dead letter. A lost response can cause a second copy.
-    pub(crate) async fn send(&self, failed: FailedMessage<'_>, to: Destination) -> Result<(), SettleError> {
+    pub(crate) async fn send(&self, message: &ReceivedMessage, to: Destination) -> Result<(), SettleError> {
         // Boxed, so that the futures of the handlers stay small.
-        Box::pin(self.store(&failed, to)).await
+        Box::pin(self.store(message, to)).await
     }
 
     /// Stores a copy that the POP consumers of the group receive after `delay`, as attempt `next_attempt`.
@@ -108,97 +92,82 @@ impl RetrySender {
         delay: Duration,
         next_attempt: u32,
     ) -> Result<(), SettleError> {
-        Box::pin(self.copy(message, CopyTarget::PopRetry { delay, next_attempt }, None)).await
+        Box::pin(self.copy(message, CopyTarget::PopRetry { delay, next_attempt })).await
     }
 
-    async fn store(&self, failed: &FailedMessage<'_>, to: Destination) -> Result<(), SettleError> {
-        let (message, deadline) = (failed.message, RequestDeadline::after(self.timeout));
+    async fn store(&self, message: &ReceivedMessage, to: Destination) -> Result<(), SettleError> {
         let target = match to.retry(message) {
             Some((delay_level, _)) => CopyTarget::Retry { delay_level },
             None => CopyTarget::DeadLetters,
         };
-        if !self.has_valid_position(failed) {
-            return self.copy(message, target, None).await;
+        let broker = message.queue().broker();
+        if target != CopyTarget::DeadLetters && self.readable_retry_queues(broker).is_none() {
+            // The first heartbeat of the group has only just created the topic. Its route says which brokers can take a retry.
+            let deadline = RequestDeadline::after(self.timeout).capped(MAX_LOOKUP);
+            drop(self.routes.whole(&self.retry_topic, deadline, |_| false).await);
         }
-        let queues = self.retry_queues(failed, None, deadline).await;
-        match self.safety(message, queues, target, deadline).await {
-            // A broker confirms a send-back before any replica has it, whatever its settings.
-            SendBackSafety::Safe if !self.has_replicas(message) => {
-                if let Err(error) = self.send_back(failed, to, deadline).await {
-                    return self.copy(message, target, Some(error)).await;
-                }
-                // The settings may have changed since they were read.
-                if queues.is_cheap_to_read {
-                    let queues = self.retry_queues(failed, Some(Instant::now()), deadline).await;
-                    if self.safety(message, queues, target, deadline).await == SendBackSafety::Unsafe {
-                        return self.copy(message, target, None).await;
-                    }
-                }
-                Ok(())
-            }
-            SendBackSafety::Unsafe => self.copy(message, target, None).await,
-            SendBackSafety::Safe | SendBackSafety::Unknown => match self.copy(message, target, None).await {
-                // No copy can carry this message. With the default settings, a send-back does.
-                Err(error) if is_rejection(error.error()) || message.body().is_empty() => {
-                    self.send_back(failed, to, RequestDeadline::after(self.timeout)).await
-                }
-                copied => copied,
-            },
-        }
-    }
-
-    /// Whether the master of its broker has the message, and no other one, at its position in the log.
-    fn has_valid_position(&self, FailedMessage { message, server, is_in_log }: &FailedMessage<'_>) -> bool {
-        let master = |topic| self.routes.master(topic, message.queue().broker());
+        let Err(error) = self.copy(message, target).await else { return Ok(()) };
+        let is_final = is_rejection(error.error()) || !MessageCopy::is_possible(message);
+        let master = |topic| self.routes.master(topic, broker);
         let master = master(message.queue().topic()).or_else(|| master(message.topic()));
-        *is_in_log && message.storage() == Storage::OwnRecord && master.as_ref() == Some(server)
+        let deadline = RequestDeadline::after(self.timeout);
+        match master {
+            Some(master) if is_final && self.may_send_back(message, target, &master, deadline).await => {
+                let sent = self.send_back(message, to, &master, deadline).await;
+                // An earlier broker may have stored the copy.
+                let certainty = |last: &OperationError| combined(error.certainty(), last.certainty());
+                sent.map_err(|last| SettleError::new(last.clone(), certainty(&last)))
+            }
+            _ => Err(error),
+        }
     }
 
-    fn has_replicas(&self, message: &ReceivedMessage) -> bool {
-        let topics = [message.topic(), message.queue().topic()];
-        topics.iter().any(|topic| !self.routes.replicas(topic, message.queue().broker()).is_empty())
-    }
-
-    async fn retry_queues(
-        &self,
-        failed: &FailedMessage<'_>,
-        not_before: Option<Instant>,
-        deadline: RequestDeadline,
-    ) -> RetryQueues {
-        let group = self.routes.namespace().qualify(&self.group);
-        let read = RetryQueues::read(&self.transport, &failed.server, &group, call_options(deadline));
-        self.settings.get(failed.message.queue().shared_broker(), not_before, read).await
-    }
-
-    async fn safety(
+    /// Whether `master` shows that it has `message` at its position, and would store it where the group reads it.
+    ///
+    /// Java's consumers make neither request, so a broker may refuse or ignore them. The answer is then no: the message stays unsettled.
+    async fn may_send_back(
         &self,
         message: &ReceivedMessage,
-        queues: RetryQueues,
         target: CopyTarget,
+        master: &Peer,
         deadline: RequestDeadline,
-    ) -> SendBackSafety {
-        if target == CopyTarget::DeadLetters {
-            return queues.safety(None);
-        }
-        let readable = || readable_queues(&self.routes, &self.retry_topic, message.queue().broker());
-        if readable().is_none() {
-            // The first heartbeat of the group has only just created the topic. Without its route, a copy is sent.
-            drop(self.routes.whole(&self.retry_topic, deadline.capped(MAX_LOOKUP), |_| false).await);
-        }
-        let safety = queues.safety(Some(readable().unwrap_or(0)));
-        if safety == SendBackSafety::Unsafe {
-            self.routes.request_refresh(&self.retry_topic);
-        }
-        safety
+    ) -> bool {
+        let (namespace, options) = (self.routes.namespace(), call_options(deadline));
+        let group = namespace.qualify(&self.group);
+        let broker = message.queue().broker();
+        let checked = tokio::try_join!(
+            is_at_its_position(&self.transport, master, message, namespace, options),
+            RetryQueues::read(&self.transport, master, &group, options),
+        );
+        let (is_at_position, queues) = match checked {
+            Ok(checked) => checked,
+            Err(error) => {
+                self.unchecked_warning.call_once(|| {
+                    tracing::warn!(
+                        group = &*self.group, broker = %Excerpt::name(broker), %error,
+                        "a failed message stays unsettled: no broker takes its copy, and its broker does not show that a send-back is safe"
+                    );
+                });
+                return false;
+            }
+        };
+        let is_retry = target != CopyTarget::DeadLetters;
+        let readable = is_retry.then(|| self.readable_retry_queues(broker).unwrap_or(0));
+        is_at_position && queues.safety(readable) == SendBackSafety::Safe
+    }
+
+    fn readable_retry_queues(&self, broker: &str) -> Option<i32> {
+        readable_queues(&self.routes, &self.retry_topic, broker)
     }
 
     /// Sends one request, and does not follow a broker that moves: the log of another server may differ.
     async fn send_back(
         &self,
-        FailedMessage { message, server, .. }: &FailedMessage<'_>,
+        message: &ReceivedMessage,
         to: Destination,
+        master: &Peer,
         deadline: RequestDeadline,
-    ) -> Result<(), SettleError> {
+    ) -> Result<(), OperationError> {
         let (delay_level, max_retries) =
             to.retry(message).unwrap_or((SendBack::DEAD_LETTER, JAVA_MAX_RETRIES));
         let request = SendBack {
@@ -210,31 +179,20 @@ impl RetrySender {
             topic: self.routes.namespace().qualify(message.topic()),
             broker: message.queue().broker().into(),
         };
-        let sent =
-            operation::call(&self.transport, server, &request, Bytes::new(), call_options(deadline)).await;
-        sent.map_err(|error| SettleError::new(error.clone(), error.certainty()))
+        operation::call(&self.transport, master, &request, Bytes::new(), call_options(deadline)).await
     }
 
-    /// Sends a copy to one broker after the other, until one confirms it. `failure` is that of a send-back.
-    async fn copy(
-        &self,
-        message: &ReceivedMessage,
-        target: CopyTarget,
-        mut failure: Option<SettleError>,
-    ) -> Result<(), SettleError> {
+    /// Sends a copy to one broker after the other, until one confirms it.
+    async fn copy(&self, message: &ReceivedMessage, target: CopyTarget) -> Result<(), SettleError> {
         let own = message.queue().shared_broker();
         let no_queues = || {
             SettleError::new(OperationError::NoRetryQueues { broker: Arc::clone(own) }, Certainty::Refused)
         };
         let Some(copy) = MessageCopy::new(message, &self.group, self.routes.namespace()).await else {
-            return Err(failure.unwrap_or_else(|| SettleError::new(no_body(), Certainty::NotSent)));
+            return Err(SettleError::new(no_body(), Certainty::NotSent));
         };
-        let mut brokers = copy_brokers(&self.routes, message, &self.retry_topic, target);
-        if let Some(failure) = &failure {
-            // A broker that an operator has closed for writing would still take an ordinary send.
-            brokers.retain(|(broker, _)| broker.name != *own || !is_closed(failure.error()));
-            brokers.sort_by_key(|(broker, _)| broker.name == *own);
-        }
+        let brokers = copy_brokers(&self.routes, message, &self.retry_topic, target);
+        let mut failure: Option<SettleError> = None;
         let deadline = RequestDeadline::after(self.timeout);
         for (index, (broker, topic)) in brokers.iter().enumerate() {
             // A silent broker leaves time for the next one.
@@ -275,10 +233,6 @@ impl RetrySender {
         let sent = retry.run(send).await;
         sent.map(drop).map_err(|failure| SettleError::new(failure.error().clone(), failure.certainty()))
     }
-}
-
-fn is_closed(error: &OperationError) -> bool {
-    matches!(error, OperationError::Answer { code: code::NO_PERMISSION, remark } if remark.contains(NOT_WRITABLE))
 }
 
 fn no_body() -> OperationError {

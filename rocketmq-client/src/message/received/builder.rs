@@ -40,6 +40,7 @@ impl ReceivedMessageBuilder {
             record_offset: 0,
             log_offset: 0,
             storage: Storage::OwnRecord,
+            unreadable_body: None,
             flag,
             born_timestamp: now,
             born_host: host,

@@ -122,7 +122,12 @@ impl ReceivedMessages {
         })?;
         match record.check(bytes) {
             Ok(()) => self.read(record),
-            Err(error) => Err(CorruptMessage::of(ReceivedMessage::new(self.content(record)), error.into())),
+            Err(error) => {
+                let (body, sys_flag) =
+                    (release_shared(record.body.clone(), self.response_len), record.sys_flag);
+                let header = ReceivedMessage::new(self.content(record)).with_unreadable_body(body, sys_flag);
+                Err(CorruptMessage::of(header, error.into()))
+            }
         }
     }
 

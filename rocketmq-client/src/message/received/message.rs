@@ -44,8 +44,17 @@ pub(super) struct Content {
     /// Encoded properties.
     pub(super) properties: String,
     pub(super) body: Bytes,
+    /// Set if the body cannot be read, and `body` is empty for that reason.
+    pub(super) unreadable_body: Option<Arc<StoredBody>>,
     /// The id from the broker. It is built when it is first used, because most messages have an id from their producer.
     pub(super) offset_message_id: OnceLock<String>,
+}
+
+/// A body as its broker has stored it.
+pub(crate) struct StoredBody {
+    pub(crate) bytes: Bytes,
+    /// The `sysFlag` of its record, which names the compression.
+    pub(crate) sys_flag: i32,
 }
 
 /// What a broker has at the log offset of a message.
@@ -54,8 +63,6 @@ pub(crate) enum Storage {
     OwnRecord,
     /// One record with all messages of a batch.
     BatchRecord,
-    /// Possibly another message: the broker may have fetched this one from an earlier owner of the queue.
-    StaticTopic,
 }
 
 impl Content {
@@ -83,6 +90,7 @@ impl Content {
             attempt: u32::try_from(record.reconsume_times).unwrap_or_default() + 1,
             properties,
             body,
+            unreadable_body: None,
             offset_message_id: OnceLock::new(),
         }
     }
@@ -98,6 +106,27 @@ impl ReceivedMessage {
         self
     }
 
+    /// Keeps a body that cannot be read, so that the message can still be copied to the dead letters.
+    pub(super) fn with_unreadable_body(mut self, bytes: Bytes, sys_flag: i32) -> Self {
+        if self.0.storage == Storage::OwnRecord {
+            Arc::make_mut(&mut self.0).unreadable_body = Some(Arc::new(StoredBody { bytes, sys_flag }));
+        }
+        self
+    }
+
+    pub(crate) fn unreadable_body(&self) -> Option<&StoredBody> {
+        self.0.unreadable_body.as_deref()
+    }
+
+    /// Whether `record` is this very message, and not a batch that contains it or an earlier copy of it.
+    pub(crate) fn is_stored_as(&self, record: &StoredRecord) -> bool {
+        let Content { storage, log_offset, born_timestamp, store_timestamp, .. } = *self.0;
+        storage == Storage::OwnRecord
+            && (record.log_offset, record.born_timestamp) == (log_offset, born_timestamp)
+            && record.store_timestamp == store_timestamp
+            && record.property(properties::UNIQ_KEY) == self.property(properties::UNIQ_KEY)
+    }
+
     pub(super) fn properties_len(&self) -> usize {
         self.0.properties.len()
     }
@@ -106,7 +135,6 @@ impl ReceivedMessage {
     pub(crate) fn located(mut self, queue: &MessageQueue, delta: i64) -> Self {
         let content = Arc::make_mut(&mut self.0);
         content.queue = queue.clone();
-        content.storage = Storage::StaticTopic;
         content.queue_offset = content.queue_offset.saturating_add(delta);
         content.record_offset = content.record_offset.saturating_add(delta);
         self

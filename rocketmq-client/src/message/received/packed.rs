@@ -82,7 +82,13 @@ impl PackedMessage {
     pub(crate) fn unpack(self) -> Result<ReceivedMessage, CorruptMessage> {
         let body = match self.body {
             PackedBody::Plain => return Ok(self.header),
-            PackedBody::Compressed(body) => body.decompress(),
+            PackedBody::Compressed(body) => match body.decompress() {
+                Ok(body) => Ok(body),
+                Err(error) => {
+                    let header = self.header.with_unreadable_body(body.stored, body.sys_flag);
+                    return Err(CorruptMessage::of(header, error.into()));
+                }
+            },
             PackedBody::InBatch(batch, range) => batch.part(range),
             PackedBody::Corrupt(cause) => return Err(CorruptMessage::with_shared_cause(self.header, cause)),
         };

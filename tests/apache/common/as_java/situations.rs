@@ -43,11 +43,11 @@ impl Situation {
             Self::Pull => &[11, 14, 15, 34, 35, 38],
             Self::Sql => &[46],
             Self::Reply => &[310, 325],
-            Self::Member => &[11, 14, 15, 34, 35, 36, 38],
+            Self::Member => &[11, 14, 15, 34, 35, 38],
             Self::Orderly => &[41, 42],
-            Self::Checks => &[203, 352, 400],
+            Self::Checks => &[203, 400],
             Self::Timer => &[310, 370],
-            Self::Pop => &[34, 36, 200_050, 200_051, 200_053, 200_151],
+            Self::Pop => &[34, 200_050, 200_051, 200_053, 200_151],
         }
     }
 
@@ -159,7 +159,7 @@ async fn orderly(client: &Client) -> Outcome {
 /// What a member asks about its group. In Java, the admin API and a member that leaves the division to brokers send these requests.
 async fn checks(client: &Client, recorder: &Recorder) -> Outcome {
     let member = member_of(client, "checks").build()?;
-    member.receive().await?.retry().await?;
+    member.start().await?;
     let other = member_of(&Client::builder().namesrv(&recorder.namesrv).build()?, "checks").build()?;
     other.start().await?;
     for &code in Situation::Checks.codes() {
@@ -194,7 +194,6 @@ async fn pop(client: &Client, recorder: &Recorder) -> Outcome {
         let deliveries = try_join_all((0..16).map(|_| consumer.receive())).await?;
         try_join_all(deliveries.iter().map(|delivery| delivery.ack())).await?;
     }
-    sent(recorder, 36).await;
     sent(recorder, 34).await;
     Ok(())
 }

@@ -7,9 +7,9 @@ use fastrand::Rng;
 use crate::{
     pull::scripted::SECOND,
     support::{
-        group_brokers::{LOCK, SEND_BACK, SendBacks},
+        group_brokers::{LOCK, SendBacks},
         group_network::{ANY, Fault},
-        network::{COMMIT, COMMITTED, HEARTBEAT, MS, POP, PULL, ROUTE},
+        network::{COMMIT, COMMITTED, HEARTBEAT, MS, POP, PULL, ROUTE, SEND},
     },
 };
 
@@ -256,7 +256,7 @@ fn ordinary_steps(rng: &mut Rng) -> Vec<Step> {
         6 => vec![Step::Cut],
         7 => while_stopped(Step::Send(4), rng),
         _ => {
-            let codes = [ANY, ROUTE, HEARTBEAT, LOCK, PULL, POP, COMMIT, COMMITTED, SEND_BACK];
+            let codes = [ANY, ROUTE, HEARTBEAT, LOCK, PULL, POP, COMMIT, COMMITTED, SEND];
             let delay = rng.u32(..5_000) * MS;
             let faults =
                 [Fault::Lose, Fault::Refuse(2, "busy"), Fault::Delay(delay), Fault::DelayResponse(delay)];

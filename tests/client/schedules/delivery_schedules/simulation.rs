@@ -287,7 +287,6 @@ impl<'a> Simulation<'a> {
             let now_ms = UNIX_EPOCH.elapsed().expect("a time since 1970").as_millis() as i64;
             let mut brokers = self.cluster.brokers();
             let settings = brokers.broker_mut(broker);
-            // Only a broker without replicas gets send-backs.
             settings.has_replica =
                 self.schedule.steps.iter().any(|it| matches!(it, Step::Elect(_) | Step::Outage(_)));
             settings.epoch_ms = now_ms + minutes * 60_000;

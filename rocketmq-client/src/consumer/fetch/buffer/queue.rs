@@ -36,8 +36,6 @@ pub(crate) struct QueueState {
     /// Set if the queue only holds a message of an operator, who waits for its result.
     pub(crate) operator: Option<mpsc::UnboundedSender<Result<(), String>>>,
     pub(crate) last_reset: Option<Reset>,
-    /// Whether the broker has lost messages that were pulled, and the queue has not gone back yet.
-    pub(crate) is_truncated: bool,
     /// The offset of a pull that waits for demand.
     pub(super) waiting_pull: Option<i64>,
     /// The signals to send after the current change.
@@ -196,7 +194,6 @@ impl QueueState {
             lease: None,
             operator: None,
             last_reset: None,
-            is_truncated: false,
             waiting_pull: None,
             due: Vec::new(),
             phase: Phase::Active,
@@ -390,7 +387,8 @@ impl QueueState {
         (self.seek_epoch, self.next_pull) = (self.epoch, PullStart::At(position));
         (self.unfinished, self.begun_to, self.finished_to) = (OffsetSet::default(), i64::MIN, i64::MIN);
         self.dropped = None;
-        (self.has_failed, self.is_truncated, self.unacked) = (false, false, 0);
+        self.has_failed = false;
+        self.unacked = 0;
     }
 
     /// Continues at the offset that an operator has chosen, which the consumer has asked for in the epoch `asked`. Returns false if it has
