@@ -200,7 +200,7 @@ impl Offsets {
         self.run(OffsetOperation::at_time(time, boundary), queues, position).await
     }
 
-    /// Returns an offset of each queue that is not past the end that it had at `time`. One message of each is read as `group`.
+    /// Returns an offset of each queue that is not past the end that it had at `time`. Behind a proxy, one message of each is read as `group`.
     pub(crate) async fn end_before(
         &self,
         time: Instant,
@@ -212,7 +212,7 @@ impl Offsets {
 
     /// Returns the offset that the consumer `group` has committed for each queue. `None` if it has committed none, or does not exist.
     ///
-    /// Brokers before 5.0 may name 0 in place of none, so an offset of 0 takes up to two more requests there. If the broker refuses them, or
+    /// Brokers before 5.0 may name 0 in place of none, so an offset of 0 takes up to two more requests there. If the broker refuses or ignores them, or
     /// the queue is not writable, the result is 0 and there is a warning.
     ///
     /// # Cancel safety

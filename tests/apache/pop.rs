@@ -10,5 +10,6 @@ mod operators;
 mod order;
 pub(crate) mod outcomes;
 mod restart;
+mod rocksdb;
 #[path = "../client/pop/scenarios.rs"]
 pub(crate) mod scenarios;

@@ -6,6 +6,7 @@ pub(crate) mod failed_messages;
 mod held_messages;
 mod lost_messages;
 pub(crate) mod neighbours;
+mod optional_requests;
 mod ordered_batches;
 mod pipelining;
 mod readiness;

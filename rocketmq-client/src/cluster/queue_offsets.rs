@@ -1,9 +1,18 @@
 //! Requests about the offsets of one queue, whose results are the same at every version.
 
-use std::{borrow::Cow, error::Error, ops::Range, sync::Arc, time::UNIX_EPOCH};
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    error::Error,
+    ops::Range,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Excerpt, FieldError, LateAnswer, Peer, Transport};
+use rocketmq_transport::{
+    CallOptions, Excerpt, FieldError, LateAnswer, Peer, Stage, Transport, TransportErrorKind,
+};
 use tokio::time::Instant;
 
 use super::retry::retry_after;
@@ -13,7 +22,7 @@ use crate::{
     message::received::{DecodeLimits, decode_packed},
     observe::log::FailureLogger,
     protocol::{
-        admin::group_progress::GetTimeSpans,
+        admin::{group_progress::GetTimeSpans, topic_stats::GetTopicStats},
         code,
         consume::pull::{PullRequest, PullStatus, TOOLS_GROUP},
         offsets::{
@@ -25,6 +34,7 @@ use crate::{
 };
 
 /// A queue at its broker. Names have their namespace. No request is repeated after a failure, and all methods are cancel safe.
+#[derive(Clone, Copy)]
 pub(crate) struct QueueOffsets<'a> {
     pub(crate) transport: &'a Transport,
     pub(crate) log: &'a FailureLogger,
@@ -65,9 +75,9 @@ impl QueueOffsets<'_> {
         if offset != Some(0) || otherwise == Uncommitted::Zero || !version.lacks(Feature::NO_OFFSET) {
             return Ok(offset);
         }
-        match Box::pin(self.has_stored_zero(group)).await {
+        match Box::pin(self.optional().has_stored_zero(group)).await {
             Ok(is_stored) => Ok(is_stored.then_some(0)),
-            Err(error) if may_pass(&error) => Err(error),
+            Err(error) if may_pass(&error) && !is_unanswered(&error) => Err(error),
             Err(error) => {
                 if self.log.is_first(Feature::NO_OFFSET, self.broker) {
                     let (broker, topic) = (Excerpt::name(self.broker), Excerpt::name(self.topic));
@@ -76,6 +86,15 @@ impl QueueOffsets<'_> {
                 Ok(offset)
             }
         }
+    }
+
+    /// The same queue for a request that Java's consumers do not make, and that a server may therefore ignore. The request gets half of the
+    /// time that is left. Its missing response neither counts as silence of the server, nor is it awaited later.
+    fn optional(&self) -> Self {
+        let mut options = self.options;
+        options.deadline = options.deadline.capped(options.deadline.remaining(Instant::now()) / 2);
+        options.suspend = options.deadline.budget().saturating_add(Duration::from_secs(1));
+        Self { options, on_late: None, ..*self }
     }
 
     /// Whether the 0 that an old broker has named is a stored offset.
@@ -129,7 +148,7 @@ impl QueueOffsets<'_> {
         }
     }
 
-    /// An offset that is not past the end that the queue had at `time`. The last message is read as `group`.
+    /// An offset that is not past the end that the queue had at `time`. `group` may [read the last message](Self::last_time).
     ///
     /// The clocks of client and broker may differ. But the broker's has reached the time of its last message, so `time` was no longer before
     /// that than it is ago.
@@ -138,7 +157,7 @@ impl QueueOffsets<'_> {
         if end <= 0 {
             return Ok(0);
         }
-        match self.store_time(group, end - 1).await {
+        match self.last_time(group, end).await {
             Ok((Some(last_ms), _)) => {
                 let elapsed_ms = i64::try_from(time.elapsed().as_millis()).unwrap_or(i64::MAX);
                 self.first_from(last_ms.saturating_sub(elapsed_ms).saturating_sub(1).max(0)).await
@@ -148,6 +167,45 @@ impl QueueOffsets<'_> {
                 Ok(self.offset::<MinOffset<'_>>(&self.header()).await?.unwrap_or(0))
             }
             Err(error) => Err(error),
+        }
+    }
+
+    /// When the last message was stored, unless it has expired, and the offsets of the queue, which has had `end` messages.
+    ///
+    /// The statistics of the topic tell that without any effect. A pull is for servers that do not pass them on, such as the proxy: a broker
+    /// notes how far `group` has pulled, and POP may continue there.
+    async fn last_time(&self, group: &str, end: i64) -> Result<(Option<i64>, Range<i64>), OperationError> {
+        let listed = match self.optional().call(&GetTopicStats { topic: self.topic }).await {
+            Ok((stats, _)) => stats.unwrap_or_default().offset_table.0,
+            Err(error) if may_pass(&error) && !is_unanswered(&error) => return Err(error),
+            Err(_) => BTreeMap::new(),
+        };
+        match listed.iter().find(|(queue, _)| queue.queue_id == self.queue_id) {
+            Some((_, queue)) => {
+                let last_ms = Some(queue.last_update_timestamp).filter(|ms| *ms > 0);
+                Ok((last_ms, queue.min_offset..queue.max_offset))
+            }
+            None => self.store_time(group, end - 1).await,
+        }
+    }
+
+    /// Moves the offset up to which the broker has noted pulls of `group` back to `offset`, or as little before it as possible.
+    ///
+    /// No request sets it. It is the next offset of the group's last pull, so this pulls the record before `offset`.
+    pub(crate) async fn rewind_pulls(&self, group: &str, offset: i64) -> Result<(), OperationError> {
+        let mut step = 1_i64;
+        loop {
+            let from = offset.saturating_sub(step).max(-1);
+            let pull = PullRequest::new(group.into(), self.topic.into(), self.broker, self.queue_id, from);
+            let (status, response) = self.call(&pull).await?.0.map_err(unreadable)?;
+            // The record may end after `offset`: it is a batch, or follows a gap. Before the queue, the next offset is its first one.
+            if response.next_offset <= offset
+                || from < response.min_offset.max(0)
+                || status == PullStatus::OffsetReset
+            {
+                return Ok(());
+            }
+            step = step.saturating_mul(2);
         }
     }
 
@@ -251,6 +309,12 @@ fn may_pass(error: &OperationError) -> bool {
         OperationError::Answer { code: code::NO_PERMISSION, .. } => false,
         error => retry_after(error).is_some(),
     }
+}
+
+/// Whether the server has got a request, and its time has ended without a response.
+pub(crate) fn is_unanswered(error: &OperationError) -> bool {
+    matches!(error, OperationError::Transport(error)
+        if matches!(error.kind(), TransportErrorKind::DeadlineExpired) && error.stage() == Stage::AwaitingResponse)
 }
 
 fn unreadable(error: FieldError) -> OperationError {

@@ -38,6 +38,7 @@ mod lease;
 mod poll;
 mod polling;
 mod proxy;
+mod pulled;
 mod receive;
 mod receive_all;
 mod settle;
@@ -195,12 +196,7 @@ impl ConsumerBuilder {
         let rule = StartRule { position, young_queues: Uncommitted::Zero, queues: None, is_stored: true };
         let store = OffsetStore::new(Arc::clone(&self.client), Arc::clone(&self.common.group), None);
         let group = GroupStart::new(Arc::new(store), poller.monitor.clone(), rule);
-        BrokerStarts::new(
-            group,
-            Arc::clone(&poller.settler),
-            self.common.filter.clone(),
-            self.order.feature(),
-        )
+        BrokerStarts::new(group, Arc::clone(&poller.settler), self.common.filter.clone(), self.order)
     }
 
     fn settler(&self, context: &HandlerContext) -> Settler {

@@ -6,6 +6,7 @@
 
 use std::{
     collections::BTreeMap,
+    future::ready,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -23,7 +24,7 @@ use super::{
 };
 use crate::{
     message::queue::MessageQueue,
-    offsets::OffsetError,
+    offsets::{OffsetError, OffsetStage},
     protocol::{offsets::committed_offset::Uncommitted, status::is_rejection},
     runtime::sync::Mutex,
 };
@@ -72,6 +73,8 @@ enum Decision {
     HasOffsets,
     /// A broker cannot be asked.
     Unknown,
+    /// Brokers withhold the ends of their queues, and no offset of the group was seen. They choose the start of a POP consumer themselves.
+    LeftToBrokers,
 }
 
 impl GroupStart {
@@ -136,6 +139,13 @@ impl GroupStart {
         Ok(used)
     }
 
+    /// Whether a broker that withholds its offsets may begin at the ends of its queues: not if the group may have run before. The decision
+    /// lasts, so the offsets that one broker then stores do not make the group look old at the next one. Cancel safe.
+    pub(crate) async fn leave_to_brokers(&self) -> bool {
+        let decision = self.decision.get_or_init(|| ready(Decision::LeftToBrokers)).await;
+        matches!(decision, Decision::New | Decision::LeftToBrokers)
+    }
+
     /// All messages of a topic that the consumer has waited for were sent after its start.
     pub(crate) fn position(&self) -> QueuePosition {
         match (self.rule.position, self.monitor.route_history()) {
@@ -166,6 +176,7 @@ impl GroupStart {
         let position = match self.unstored.lock().get(queue) {
             Some(Some(offset)) => QueuePosition::Offset(*offset),
             Some(None) => QueuePosition::Latest,
+            None if self.decision.get() == Some(&Decision::LeftToBrokers) => QueuePosition::Latest,
             None => QueuePosition::Earliest,
         };
         Ok((stored, position))
@@ -173,13 +184,33 @@ impl GroupStart {
 
     async fn locate(&self, queue: &MessageQueue, position: QueuePosition) -> Result<i64, OffsetError> {
         let found = self.start_time().find(&self.store, queue, position).await;
-        let offset = self.or_young(queue, found).await?;
+        let offset = match found {
+            Err(error) if position == QueuePosition::Earliest => self.without_first(queue, error)?,
+            found => self.or_young(queue, found).await?,
+        };
         tracing::info!(%queue, group = &*self.store.group, ?position, offset, "a queue without a committed offset begins");
         let is_logged = matches!(self.unstored.lock().get(queue), Some(Some(_)));
         if position != QueuePosition::Earliest && !is_logged {
             self.log_passed(&[(queue.clone(), offset)]).await;
         }
         Ok(offset)
+    }
+
+    /// Where `queue` begins if its broker refuses or ignores the request for its first offset, which Java's consumers do not make. Like
+    /// them it begins at 0, and the response to its first pull leads it to the first message.
+    fn without_first(&self, queue: &MessageQueue, error: OffsetError) -> Result<i64, OffsetError> {
+        let is_withheld = match &error {
+            OffsetError::Operation(error) => is_rejection(error),
+            error => matches!(error, OffsetError::DeadlineExpired(OffsetStage::Reading)),
+        };
+        if !is_withheld {
+            return Err(error);
+        }
+        let (group, topic) = (&*self.store.group, queue.topic());
+        if self.store.client.log.is_first_of("first offset", &format!("{group} {topic}")) {
+            tracing::warn!(group, topic, %error, "the broker does not tell the first offset of a queue, so it begins at 0");
+        }
+        Ok(0)
     }
 
     /// Stores the start if the group is new. The first call that a broker responds to decides. Cancel safe.

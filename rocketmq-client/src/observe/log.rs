@@ -29,8 +29,8 @@ pub(crate) struct FailureLogger(Arc<LoggerState>);
 struct LoggerState {
     throttle: LogThrottle<Key, Box<dyn FailedOperation>>,
     repeated: LoggedBrokers,
-    /// The warnings that are written only once, each with its broker.
-    warned: Mutex<BTreeSet<(Box<str>, Box<str>)>>,
+    /// The warnings that are written only once, each with its subject.
+    warned: Mutex<BTreeSet<(&'static str, Box<str>)>>,
     transport: Transport,
     addresses: AddressTranslation,
     tasks: BackgroundTasks,
@@ -114,9 +114,9 @@ impl FailureLogger {
         self.is_first_of(feature.name, broker)
     }
 
-    /// Whether to write the warning named `warning` about `broker`. That is so once in the life of the client.
-    pub(crate) fn is_first_of(&self, warning: &str, broker: &str) -> bool {
-        self.0.warned.lock().insert((warning.into(), broker.into()))
+    /// Whether to write the `warning` about `subject`, such as a broker. That is so once in the life of the client.
+    pub(crate) fn is_first_of(&self, warning: &'static str, subject: &str) -> bool {
+        self.0.warned.lock().insert((warning, subject.into()))
     }
 
     /// Writes the shared lines now.

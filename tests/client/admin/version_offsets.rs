@@ -178,15 +178,17 @@ async fn offset_0_of_version_4_counts_only_if_it_is_stored() {
 
 #[tokio::test(start_paused = true)]
 async fn a_start_that_may_not_apply_is_warned_of() {
-    let (network, _) = old_broker(V4_9_0, |request| match request.code().0 {
-        COMMITTED => Some(Reply::Offset(Duration::ZERO, 0)),
-        303 => Some(answer(3, "request type 303 not supported")),
-        _ => None,
-    });
-    let log = LogSink::install();
-    let consumer = builder(&network.client()).build().unwrap();
-    assert_eq!(receive(&consumer).await.queue_offset(), 0);
-    assert_eq!(log.lines().iter().filter(|line| line.message.contains("whatever its start")).count(), 1);
+    for reply in [answer(3, "request type 303 not supported"), answer(1, "AclException"), Reply::Silence] {
+        let (network, _) = old_broker(V4_9_0, move |request| match request.code().0 {
+            COMMITTED => Some(Reply::Offset(Duration::ZERO, 0)),
+            303 => Some(reply),
+            _ => None,
+        });
+        let log = LogSink::install();
+        let consumer = builder(&network.client()).build().unwrap();
+        assert_eq!(receive(&consumer).await.queue_offset(), 0);
+        assert_eq!(log.lines().iter().filter(|line| line.message.contains("whatever its start")).count(), 1);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{
     consumers::failed_messages::delay_levels,
     pop::scripted::{self as consumer_network, once},
-    pull::scripted::{SECOND, number},
+    pull::scripted::SECOND,
     support::{
         group_network::{Cluster, GROUP, Order, member, receive, receive_all, run, started, within},
         network::{ACK, BATCH_ACK},

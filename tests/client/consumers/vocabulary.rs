@@ -21,7 +21,7 @@ use tokio::{
 
 use crate::{
     consumers::failed_messages::delay_levels,
-    pull::scripted::{SECOND, number, queue},
+    pull::scripted::{SECOND, queue},
     support::{
         group_network::{Cluster, GROUP, Order, member, receive, record_of, started, within},
         network::{MS, lock},

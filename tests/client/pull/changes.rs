@@ -33,6 +33,7 @@ const NEW: i64 = 9_000_000_000_000;
 
 /// By its response, the broker was started just before it stored offset 18.
 const RUNTIME_INFO: i32 = 28;
+const TOPIC_STATS: i32 = 202;
 
 impl Store {
     fn with(messages: i64, committed: &[(i64, i64)]) -> Arc<Mutex<Self>> {
@@ -43,6 +44,9 @@ impl Store {
     fn reply(&mut self, request: &Command) -> Reply {
         if request.code().0 == RUNTIME_INFO {
             return Reply::Body(Duration::ZERO, r#"{"table":{"bootTimestamp":"1018"}}"#);
+        }
+        if request.code().0 == TOPIC_STATS {
+            return answer(3, "the proxy does not pass this request on");
         }
         let (id, end) = (number(request, "queueId"), self.times.len() as i64);
         let offset = |offset| Reply::Offset(Duration::ZERO, offset);

@@ -283,8 +283,8 @@ impl Brokers {
     pub(crate) fn hold(&self, server: &Server, pull: &Command) -> Option<Arc<Notify>> {
         let (queue, at_replica) =
             (self.queues.get(&queue_of(&server.broker, pull))?, self.is_replica(server));
-        let is_at_end =
-            size(pull, "queueOffset") == queue.end(at_replica) && (at_replica || queue.reset.is_none());
+        let is_at_end = number(pull, "queueOffset") == queue.end(at_replica) as i64
+            && (at_replica || queue.reset.is_none());
         let may_wait = number(pull, "sysFlag") & 2 != 0 && !self.broker(&server.broker).lacks_group;
         (is_at_end && may_wait).then(|| queue.arrived.clone())
     }
@@ -379,9 +379,8 @@ impl Brokers {
 
     fn pull(&mut self, name: &MessageQueue, at_replica: bool, request: &Command) -> Response {
         let Self { responses, suggests_replicas, replicas_correct_offsets, .. } = *self;
-        let queue = self.queue(name);
-        let (offset, first, end) =
-            (size(request, "queueOffset"), queue.first(at_replica), queue.end(at_replica));
+        let (queue, asked) = (self.queue(name), number(request, "queueOffset"));
+        let (offset, first, end) = (asked.max(0) as usize, queue.first(at_replica), queue.end(at_replica));
         let reset = queue.reset.take_if(|_| !at_replica && text(request, "consumerGroup") != TOOLS_GROUP);
         queue.committed = reset.or(queue.committed);
         let (code, remark, next) = match reset {
@@ -389,7 +388,7 @@ impl Brokers {
             None if (queue.first..first).contains(&offset) => {
                 (20, "OFFSET_TOO_SMALL", if replicas_correct_offsets { first } else { offset })
             }
-            None if offset < first => (21, "OFFSET_TOO_SMALL", first),
+            None if asked < first as i64 => (21, "OFFSET_TOO_SMALL", first),
             None if offset > end => (21, "OFFSET_OVERFLOW_BADLY", end),
             None if offset == end => (19, "OFFSET_OVERFLOW_ONE", end),
             None => (0, "FOUND", end.min(responses.end(offset, size(request, "maxMsgNums")))),

@@ -69,6 +69,12 @@ impl BrokerSpec {
         Self { timer_slack: slack, ..self }
     }
 
+    /// Makes the broker keep the state of POP in RocksDB, which needs version 5.3.3 or later.
+    #[must_use]
+    pub fn with_pop_in_rocksdb(self) -> Self {
+        self.with("popConsumerKVServiceInit", "true").with("popConsumerKVServiceEnable", "true")
+    }
+
     /// Makes the broker register the address of its [`Relay`](relay::Relay), so that all clients connect to that. The caller opens the relay.
     /// The requests of the harness do not pass it.
     #[must_use]

@@ -198,7 +198,7 @@ mod tests {
 
     /// The `samples` arrive 2 s after the reset. `broker` has the committed offset and the end of the queue.
     fn conclude(before: Sample, to: i64, samples: &[Option<Sample>], broker: (i64, i64)) -> Conclusion {
-        let stats = Some(QueueStats { consumer_offset: broker.0, broker_offset: broker.1 });
+        let stats = Some(QueueStats { consumer_offset: broker.0, broker_offset: broker.1, pull_offset: 0 });
         let mut evidence = Evidence::new(-1, to, Some(before));
         for sample in samples {
             evidence.observe(*sample, stats, Duration::from_secs(2));

@@ -128,6 +128,7 @@ struct Commit {
 impl Commit {
     fn begin(fetcher: &Arc<Fetcher>, filter: impl Fn(&QueueState) -> bool, scope: Scope) -> Self {
         let (mut offsets, mut copies, mut is_postponed) = (Vec::new(), Vec::new(), false);
+        let filter = |queue: &QueueState| !fetcher.settings.is_read_only && filter(queue);
         for queue in fetcher.queues(|queue| filter(queue) && due_offset(queue, scope).is_some()) {
             // After an outage, a commit waits longer for its connection than the read does, and would get there first.
             let is_regular = scope == Scope::All && !fetcher.store.lacks_master(&queue.name);

@@ -35,7 +35,7 @@ use crate::{
     },
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
-    protocol::consume::pull::PullRequest,
+    protocol::consume::pull::{PullRequest, TOOLS_GROUP},
     runtime::sync::Mutex,
 };
 
@@ -252,7 +252,8 @@ impl Queue {
     /// A pull for the first message from `offset` on that passes `filter`. The broker responds at once.
     pub(super) fn pull_request<'a>(&'a self, offset: i64, filter: &'a MessageFilter) -> PullRequest<'a> {
         let namespace = self.fetcher.client.routes.namespace();
-        let group = namespace.qualify(&self.fetcher.group);
+        let is_read_only = self.fetcher.settings.is_read_only;
+        let group = if is_read_only { TOOLS_GROUP.into() } else { namespace.qualify(&self.fetcher.group) };
         let topic = namespace.qualify(&self.topic().name);
         let (expression_type, subscription) = filter.expression();
         PullRequest {

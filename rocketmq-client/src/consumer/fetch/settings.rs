@@ -35,6 +35,8 @@ pub(crate) struct FetchSettings {
     pub(crate) max_pulls: usize,
     /// [`Duration::MAX`] if only the application commits.
     pub(crate) commit_interval: Duration,
+    /// Whether it leaves the position of its group as it is: it commits nothing, and pulls as another group.
+    pub(crate) is_read_only: bool,
     pub(crate) retry: RetryPolicy,
 }
 
@@ -88,6 +90,7 @@ impl FetchSettings {
             max_span: None,
             max_pulls: 16,
             commit_interval: Duration::from_secs(5),
+            is_read_only: false,
             retry: RetryPolicy::new(DelayLimit::TwoHours),
         }
     }
@@ -127,7 +130,7 @@ impl FetchSettings {
     }
 
     pub(crate) fn commits_by_itself(&self) -> bool {
-        self.commit_interval != Duration::MAX
+        self.commit_interval != Duration::MAX && !self.is_read_only
     }
 
     pub(super) fn buffer_rules(&self, limits: Size, prefetch: Prefetch) -> BufferRules {

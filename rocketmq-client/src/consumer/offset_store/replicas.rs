@@ -123,7 +123,7 @@ impl ReplicaCopies {
                     break;
                 }
                 Err(error)
-                    if self.routes.log().is_first_of(&format!("copies {}", self.group), replica.as_str()) =>
+                    if self.routes.log().is_first_of("copies", &format!("{} {replica}", self.group)) =>
                 {
                     tracing::warn!(group = %self.group, %queue, peer = %replica, %error, "offsets are not copied to a replica: a start without the master may repeat messages");
                 }

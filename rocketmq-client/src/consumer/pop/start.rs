@@ -11,17 +11,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Peer, RequestDeadline};
+use rocketmq_transport::{CallOptions, Excerpt, Peer, RequestDeadline};
 use tokio::{sync::OnceCell, task::JoinSet, time::sleep};
 
 use super::{
     proxy::pop_error,
+    pulled,
     settle::Settler,
     source::{DeliveryOrder, Source},
 };
 use crate::{
     cluster::retry::call_options,
-    compatibility::Feature,
     consumer::{
         error::ReceiveError,
         fetch::loss,
@@ -33,6 +33,7 @@ use crate::{
         start::GroupStart,
     },
     error::operation::OperationError,
+    message::queue::MessageQueue,
     offsets::{OffsetError, readable_queues},
     protocol::{
         consume::pop::{PopRequest, StartPosition},
@@ -48,8 +49,7 @@ pub(super) struct BrokerStarts {
     pub(super) group: GroupStart,
     settler: Arc<Settler>,
     filter: MessageFilter,
-    /// What brokers need for this consumer.
-    feature: &'static Feature,
+    order: DeliveryOrder,
     /// The position for the requests to each broker, once its offsets are prepared.
     positions: Mutex<HashMap<Arc<str>, Arc<OnceCell<StartPosition>>>>,
 }
@@ -59,9 +59,9 @@ impl BrokerStarts {
         group: GroupStart,
         settler: Arc<Settler>,
         filter: MessageFilter,
-        feature: &'static Feature,
+        order: DeliveryOrder,
     ) -> Self {
-        Self { group, settler, filter, feature, positions: Mutex::default() }
+        Self { group, settler, filter, order, positions: Mutex::default() }
     }
 
     /// Asks all brokers of the topic until each has a position for the group, or refuses it.
@@ -114,7 +114,7 @@ impl BrokerStarts {
     ) -> Result<StartPosition, ReceiveError> {
         let version = operation::server_version(&self.settler.transport, peer, options(connect_within)).await;
         let version = version.map_err(OperationError::from);
-        if let Err(error) = version.and_then(|version| Ok(version.require(self.feature)?)) {
+        if let Err(error) = version.and_then(|version| Ok(version.require(self.order.feature())?)) {
             return Err(pop_error(&self.settler, source, peer, error).await);
         }
         let position = {
@@ -131,26 +131,63 @@ impl BrokerStarts {
         // A proxy will refuse the consumer, and its group should not be left with offsets.
         queues.retain(|queue| queue.broker() == &**broker && !routes.is_proxy(peer));
         let Some(queue) = queues.first().cloned() else { return Ok(StartPosition::Earliest) };
-        let prepare = async {
-            let used = self.group.prepare(queues).await?;
-            loss::commit_within_queues(&self.group.store, peer, used).await
+        let failed = |error| match error {
+            OffsetError::Operation(error) => ReceiveError::at(broker, error),
+            error => ReceiveError::Position { queue: queue.clone(), error },
         };
-        let error = match prepare.await {
-            Ok(()) => return Ok(StartPosition::Earliest),
-            Err(OffsetError::Operation(error)) => error,
-            Err(error) => return Err(ReceiveError::Position { queue, error }),
+        let position = match self.group.prepare(queues.clone()).await {
+            Ok(used) => {
+                self.check_ends(peer, broker, used).await.map_err(failed)?;
+                StartPosition::Earliest
+            }
+            Err(error) if is_withheld(&error) => self.leave_to_broker(source, peer, &error).await?,
+            Err(error) => return Err(failed(error)),
         };
-        // A broker may deliver messages although it refuses requests about offsets, as for a static topic.
-        let is_refused = matches!(&error, OperationError::Answer { code, remark } if StatusClass::of(*code, remark) != StatusClass::Unavailable);
-        if !is_refused && !matches!(error, OperationError::Unreadable { .. }) {
-            return Err(ReceiveError::at(broker, error));
-        } else if self.group.position() != QueuePosition::Latest {
+        // Ordered POP always continues at the committed offset.
+        if self.order == DeliveryOrder::Any {
+            pulled::rewind(&self.group.store, peer, &queues).await.map_err(failed)?;
+        }
+        Ok(position)
+    }
+
+    /// Moves those of the `used` offsets back that are past the ends of their queues. If the broker withholds the ends, they stay.
+    async fn check_ends(
+        &self,
+        peer: &Peer,
+        broker: &str,
+        used: Vec<(MessageQueue, i64)>,
+    ) -> Result<(), OffsetError> {
+        let store = &self.group.store;
+        let error = match loss::commit_within_queues(store, peer, used).await {
+            Err(error) if is_withheld(&error) => error,
+            checked => return checked,
+        };
+        let (group, topic) = (&*store.group, &*self.settler.topic);
+        if store.client.log.is_first_of("ends", &format!("{group} {topic} {broker}")) {
+            tracing::warn!(
+                group, topic, broker = %Excerpt::name(broker), %error,
+                "the broker does not tell where its queues end, so an offset past the end is not noticed"
+            );
+        }
+        Ok(())
+    }
+
+    /// The position for a broker that withholds the offsets of its queues with `error`.
+    async fn leave_to_broker(
+        &self,
+        source: &SourceMonitor,
+        peer: &Peer,
+        error: &OffsetError,
+    ) -> Result<StartPosition, ReceiveError> {
+        if self.group.position() != QueuePosition::Latest || !self.group.leave_to_brokers().await {
             return Ok(StartPosition::Earliest);
-        } else if is_refused {
+        }
+        let broker = &*source.broker;
+        if matches!(error, OffsetError::Operation(OperationError::Answer { .. })) {
             self.pop_nothing(source, peer, StartPosition::Latest).await?;
-            tracing::warn!(broker = &**broker, %error, "the broker decides where new queues begin");
+            tracing::warn!(broker, %error, "the broker decides where new queues begin");
         } else {
-            tracing::info!(broker = &**broker, %error, "the broker decides where new queues begin");
+            tracing::info!(broker, %error, "the broker decides where new queues begin");
         }
         Ok(StartPosition::Latest)
     }
@@ -183,6 +220,17 @@ impl BrokerStarts {
             Ok(_) => Ok(()),
             Err(error) => Err(pop_error(&self.settler, source, peer, error).await),
         }
+    }
+}
+
+/// Whether `error` is a broker's last word on a request about offsets. The broker may deliver messages all the same, as for a static topic or
+/// to a user without the right `GET`.
+fn is_withheld(error: &OffsetError) -> bool {
+    match error {
+        OffsetError::Operation(OperationError::Answer { code, remark }) => {
+            StatusClass::of(*code, remark) != StatusClass::Unavailable
+        }
+        error => matches!(error, OffsetError::Operation(OperationError::Unreadable { .. })),
     }
 }
 

@@ -172,6 +172,16 @@ impl PullConsumerBuilder {
         self
     }
 
+    /// Reads from the committed offsets of the group on, and leaves its position as it is. Default: off.
+    ///
+    /// The consumer commits nothing, whatever is acked and also if [`commit`](crate::PullConsumer::commit) is called. It pulls as the group
+    /// `TOOLS_CONSUMER`, like `mqadmin`, because a pull can use up a reset of its group or move its POP consumers. If brokers do not allow
+    /// that group, [`receive`](crate::PullConsumer::receive) fails with a permanent error.
+    pub const fn read_only(mut self) -> Self {
+        self.fetch.is_read_only = true;
+        self
+    }
+
     pub(super) fn check(&self) -> Result<(), BuildError> {
         self.settings.check(validate::existing_topic)?;
         self.fetch.check()?;

@@ -120,7 +120,11 @@ pub(super) fn consume_stats(
         let consumer_offset = broker.committed(&group, queue).unwrap_or(0);
         (
             broker.queue_name(queue),
-            QueueStats { broker_offset: broker.state.store.queue_len(queue), consumer_offset },
+            QueueStats {
+                broker_offset: broker.state.store.queue_len(queue),
+                consumer_offset,
+                pull_offset: consumer_offset,
+            },
         )
     });
     Ok(success((), ConsumeStats { offset_table: stats.collect(), consume_tps: 0.0 }.to_json()))

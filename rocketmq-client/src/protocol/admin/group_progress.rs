@@ -61,6 +61,9 @@ pub(crate) struct QueueStats {
     pub(crate) broker_offset: i64,
     /// The committed offset. Without one it is 0, or -1 in a static topic.
     pub(crate) consumer_offset: i64,
+    /// The next offset of the group's last pull or POP, if that is after the committed one. Brokers before 5.0 do not note it.
+    #[serde(default)]
+    pub(crate) pull_offset: i64,
 }
 
 /// Asks for the times of the writable queues of a topic (`QueryConsumeTimeSpanRequestHeader`).

@@ -1,8 +1,8 @@
 //! Messages of all queues, from an offset on.
 
-use std::num::NonZeroUsize;
+use std::{cell::RefCell, num::NonZeroUsize, rc::Rc};
 
-use rocketmq_client::{PullConsumer, PullShutdownReport, PulledMessage, ReceiveError};
+use rocketmq_client::{PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, ReceiveError};
 use rocketmq_transport::ErrorChain;
 
 use super::{
@@ -13,10 +13,13 @@ use super::{
     warn_of_unreadable,
     watch::StatusWatch,
 };
-use crate::{connect::client, error::CommandError};
+use crate::{connect::client, error::CommandError, output::stderr};
 
 pub(super) struct PullSource {
-    consumer: PullConsumer,
+    /// Shared with the watch of its status, since it may be replaced.
+    consumer: Rc<RefCell<PullConsumer>>,
+    /// Replaces a read-only consumer whose pulls brokers refuse. It pulls as the group itself.
+    replacement: Option<PullConsumerBuilder>,
     /// Whether the offsets of written messages are committed.
     acks: bool,
     acked: u64,
@@ -32,8 +35,15 @@ impl PullSource {
             .on_unreadable(|error| warn_of_unreadable(error, "it is skipped"))
             .poll_time(POLL_TIME);
         let builder = if args.wait_for_topic { builder.wait_for_topic() } else { builder };
+        let acks = args.ack != AckArg::None;
+        let (builder, replacement) =
+            if acks { (builder, None) } else { (builder.clone().read_only(), Some(builder)) };
         let consumer = builder.build().map_err(|error| CommandError::usage(ErrorChain::new(&error)))?;
-        Ok(Self { consumer, acks: args.ack != AckArg::None, acked: 0 })
+        Ok(Self { consumer: Rc::new(RefCell::new(consumer)), replacement, acks, acked: 0 })
+    }
+
+    fn consumer(&self) -> PullConsumer {
+        self.consumer.borrow().clone()
     }
 }
 
@@ -41,12 +51,21 @@ impl MessageSource for PullSource {
     type Message = PulledMessage;
 
     fn watch(&self) -> StatusWatch {
-        let consumer = self.consumer.clone();
-        StatusWatch::new(move || consumer.status())
+        let consumer = Rc::clone(&self.consumer);
+        StatusWatch::new(move || consumer.borrow().status())
     }
 
     async fn receive(&mut self, max: NonZeroUsize) -> Result<Vec<PulledMessage>, ReceiveError> {
-        self.consumer.receive_batch(max).await
+        let error = match self.consumer().receive_batch(max).await {
+            Err(error) if self.replacement.is_some() && is_about_tools_group(&error) => error,
+            received => return received,
+        };
+        stderr::print(&format!(
+            "warning: {error}; reading as the group itself, which can make its POP consumers skip these messages"
+        ));
+        let replacement = self.replacement.take().and_then(|builder| builder.build().ok());
+        self.consumer.replace(replacement.ok_or(error)?);
+        self.consumer().receive_batch(max).await
     }
 
     async fn add_written(&mut self, message: PulledMessage) {
@@ -61,7 +80,14 @@ impl MessageSource for PullSource {
 
     async fn finish(self) -> impl SourceReport {
         let PullShutdownReport { committed, uncommitted, unreadable, skipped, truncated, .. } =
-            self.consumer.shutdown(SHUTDOWN_TIMEOUT).await;
+            self.consumer().shutdown(SHUTDOWN_TIMEOUT).await;
+        // Without acks, no offset was to be committed.
+        let uncommitted = if self.acks { uncommitted } else { 0 };
         OffsetCounts { acked: self.acked, committed, uncommitted, unreadable, skipped, truncated }
     }
+}
+
+/// Whether brokers lack the group of a read-only consumer's pulls, or the user may not use it.
+fn is_about_tools_group(error: &ReceiveError) -> bool {
+    matches!(error, ReceiveError::NoSuchGroup { .. }) || error.to_string().contains("TOOLS_CONSUMER")
 }

@@ -1,0 +1,109 @@
+//! A broker that keeps the state of POP in RocksDB. There each pull of a group moves the position of its `Consumer`.
+
+use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
+
+use rocketmq_client::{Client, MessageFilter, QueuePosition};
+use rocketmq_tests::apache::Cluster;
+use serde_json::Value;
+use tokio::{
+    process::Command,
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    group::settings::next,
+    pop::basics::PATIENCE,
+    support::{
+        any_consumer::{Case, Kind, cases, for_all},
+        relay::relayed_client,
+        rmq,
+        setup::{BUDGET, cluster_of, serving_consumers},
+    },
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_reaches_its_broker_late_gets_what_was_sent_since_its_start() {
+    let case = case("late");
+    let (is_open, opened) = watch::channel(false);
+    let (codes, seen) = watch::channel(BTreeSet::new());
+    let client = relayed_client(cluster(), move |header: Value| {
+        let mut opened = opened.clone();
+        codes.send_modify(|codes| _ = codes.insert(header["code"].as_i64()));
+        async move {
+            drop(opened.wait_for(|is_open| *is_open).await);
+            header
+        }
+    });
+    let consumer = case.consumer(&client);
+    // A start that is older than 5 s looks for the end that each queue had at that time.
+    let (started, sent) = tokio::join!(timeout(Duration::from_secs(6), consumer.start()), async {
+        sleep(Duration::from_secs(1)).await;
+        case.send(10).await
+    });
+    assert!(!matches!(started, Ok(Ok(()))));
+    is_open.send_replace(true);
+    case.receive_all(&consumer, &sent).await;
+    assert!(!seen.borrow().contains(&Some(PULL_MESSAGE)), "the look at the queues was a pull");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_gets_all_that_a_member_of_its_group_has_pulled_and_not_processed() {
+    // Without the right `GET`, a consumer cannot ask how far its group has pulled.
+    let refuse_statistics = async |mut header: Value| {
+        if header["code"] == GET_CONSUME_STATS {
+            header["code"] = UNKNOWN_REQUEST.into();
+        }
+        header
+    };
+    for_all([("follows", 3, true), ("follows-blindly", 3, false), ("follows-at-0", 0, true)], async |it| {
+        let (name, processed, may_ask) = it;
+        let case = case(name);
+        let mut left = case.send(25).await;
+        let member = case.client().group_consumer(&*case.name).subscribe(&*case.name, MessageFilter::All);
+        let member = member.start(QueuePosition::Earliest).build().unwrap();
+        for _ in 0..processed {
+            let delivery = next(&member).await;
+            left.remove(delivery.message_id());
+            delivery.ack();
+        }
+        next(&member).await.release();
+        member.shutdown(BUDGET).await;
+        let client: Client =
+            if may_ask { case.client() } else { relayed_client(cluster(), refuse_statistics) };
+        assert_eq!(case.receive_all(&case.consumer(&client), &left).await, 0, "{name}: repeated");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rmq_takes_nothing_from_a_running_group_while_it_does_not_ack() {
+    let case = case("looked-at");
+    // It has started, and asks for no message until the first `receive`.
+    let consumer = case.started(case.consumer(&case.client())).await;
+    let (sent, name) = (case.send(5).await, &case.name);
+    for options in ["--count 10", "--filter other --idle-timeout 1"] {
+        let line = format!("consume -t {name} -g {name} --mode pull --ack none {options}");
+        let mut command = Command::from(rmq::command());
+        command.args(line.split(' ')).args(["--namesrv", &cluster().namesrv().to_string()]);
+        let ended = timeout(PATIENCE, command.kill_on_drop(true).output()).await.unwrap().unwrap();
+        assert!(ended.status.success(), "{ended:?}");
+        assert_eq!(case.committed().await, [Some(0); 2], "{options}");
+    }
+    case.receive_all(&consumer, &sent).await;
+}
+
+/// A topic with two queues, and a group.
+fn case(name: &str) -> Case {
+    cases(cluster(), name, 2, &[Kind::Pop]).remove(0)
+}
+
+fn cluster() -> &'static Cluster {
+    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
+    CLUSTER.get_or_init(|| cluster_of(serving_consumers("broker-a").with_pop_in_rocksdb()))
+}
+
+// From Apache's `RequestCode`.
+const PULL_MESSAGE: i64 = 11;
+const GET_CONSUME_STATS: i32 = 208;
+const UNKNOWN_REQUEST: i32 = 9_999;
