@@ -224,6 +224,7 @@ impl ConsumerBuilder {
                 finished: AtomicUsize::new(0),
                 has_abandoned_polls: AtomicBool::new(false),
                 batch_warning: Once::new(),
+                right_warning: Once::new(),
             },
         }
     }

@@ -9,7 +9,7 @@ use crate::{
     protocol::{
         admin::query::{KeyKind, QueryMessage},
         code,
-        consume::consumer_list::ConsumerGroup,
+        consume::{ack::AckMessage, consumer_list::ConsumerGroup, receipt_handle::RetryFlag},
         produce::recall::RecallMessage,
         status::is_access_refusal,
     },
@@ -80,6 +80,38 @@ pub(super) async fn check(
             "access",
             format_args!("before version {since}, only a send shows whether the user may send"),
         );
+    }
+}
+
+/// Checks the right that a POP consumer needs for the retries in a topic of this `kind`. Its lack is a finding only if POP is needed.
+pub(super) async fn check_pop_retries(
+    probe: &Probe,
+    list: &mut Checklist,
+    peer: &Peer,
+    broker: &str,
+    kind: RetryFlag,
+) {
+    let Some((group, topic)) = probe.group().zip(probe.topic()) else { return };
+    let Some(right) = kind.right(&group, &topic) else { return };
+    // After access control, the broker refuses this ack because no topic has its queue (`AckMessageProcessor`).
+    let ack = AckMessage {
+        group: group.as_str().into(),
+        topic: kind.topic_name(&group, &topic),
+        queue_id: i32::MAX.cast_unsigned(),
+        queue_offset: 0,
+        handle: NAME.into(),
+        broker: broker.into(),
+    };
+    match probe.call(peer, &ack).await.err() {
+        Some(error) if is_forbidden(&error) && probe.options.needs_pop => {
+            let detail = format_args!("the user may not ack the retries of POP: {error}");
+            list.finding("access", "forbidden", detail, &format!("Grant {right} with mqadmin updateAcl."));
+        }
+        Some(error) if is_forbidden(&error) => list.note(
+            "access",
+            format_args!("a POP consumer needs {right} to ack retries; group and pull consumers do not"),
+        ),
+        error => record(list, "ack the retries of POP", error),
     }
 }
 

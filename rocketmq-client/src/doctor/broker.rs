@@ -17,6 +17,7 @@ use crate::{
     protocol::{
         admin::{broker_config::GetBrokerConfig, group_config::GetAllGroups, runtime_info::GetRuntimeInfo},
         code,
+        consume::receipt_handle::RetryFlag,
         offsets::offset::MaxOffset,
         operation::{Operation as _, error_status},
         route::TopicRoute,
@@ -74,6 +75,11 @@ async fn run(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer) -> O
     check_disk(list, &response, &settings);
     if !server.is_replica {
         check_pop(probe, list, server, version, &settings);
+    }
+    if probe.has_credentials && !server.is_replica && !server.is_proxy && !version.lacks(Feature::POP) {
+        let is_v2 = flag(&settings, "enableRetryTopicV2") == Some(true);
+        let kind = if is_v2 { RetryFlag::RetryV2 } else { RetryFlag::RetryV1 };
+        access::check_pop_retries(probe, list, &peer, &server.broker, kind).await;
     }
     Some(())
 }

@@ -1,6 +1,7 @@
 //! Brokers that require a signature and check permissions.
 
 mod group;
+mod pop;
 
 use std::{net::SocketAddr, num::NonZeroU16, sync::Arc, time::Duration};
 
@@ -34,6 +35,9 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
             {"resource":"Group:unfenced","actions":["SUB"],"decision":"ALLOW"},
             {"resource":"Group:fenced","actions":["SUB","GET"],"decision":"ALLOW"},
             {"resource":"Group:fenced%handover","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Topic:retried","actions":["PUB","SUB"],"decision":"ALLOW"},
+            {"resource":"Group:entitled","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Group:entitled_retried","actions":["SUB"],"decision":"ALLOW"},
             {"resource":"Group:missing","actions":["SUB"],"decision":"ALLOW"},
             {"resource":"Group:readers","actions":["SUB"],"decision":"ALLOW"}]}]}"#;
         call_as("root", broker, CREATE_ACL, ("subject", "User:alice"), acl).await;
@@ -60,6 +64,7 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     let error = refusal(&consumer("others")).await;
     let remark = "User:alice has no permission to access Group:others";
     assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");
+    group::on_one_thread(pop::assert_right_for_retries(&cluster, ("alice", "alicesecret")));
     group::on_one_thread(assert_members_of_version_five(&cluster));
     assert_access_findings(&cluster, "root", "alice", &["forbidden"; 2]).await;
     assert_logs_are_explained(&cluster, "root", "alice").await;

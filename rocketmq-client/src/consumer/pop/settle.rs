@@ -35,7 +35,7 @@ use crate::{
     observe::ConsumerObserver,
     protocol::{
         consume::{ack::AckMessage, invisible_time::ChangeInvisibleTime, receipt_handle::ReceiptHandle},
-        status::is_rejection,
+        status::{is_access_refusal, is_rejection},
     },
     runtime::tasks::BackgroundTasks,
 };
@@ -68,6 +68,7 @@ pub(super) struct SettlerState {
     /// Whether a broker may hold a request that a shutdown has not waited for. `Relaxed`, because it guards no memory.
     pub(super) has_abandoned_polls: AtomicBool,
     pub(super) batch_warning: Once,
+    pub(super) right_warning: Once,
 }
 
 impl SettlerState {
@@ -276,7 +277,10 @@ impl Settler {
                 }
             }
         };
-        self.retry(record, handle, deadline).run(ack).await.map_err(|failure| settle_error(&failure))?;
+        self.retry(record, handle, deadline)
+            .run(ack)
+            .await
+            .map_err(|failure| self.settle_error(handle, &failure))?;
         record.acked();
         Ok(())
     }
@@ -316,12 +320,28 @@ impl Settler {
         };
         let deadline = RequestDeadline::after(self.timeout);
         let changed = self.retry(record, &handle, deadline).call(&self.transport, &request).await;
-        let changed = changed.map_err(|failure| settle_error(&failure))?.map_err(|error| {
+        let changed = changed.map_err(|failure| self.settle_error(&handle, &failure))?.map_err(|error| {
             let error = OperationError::Unreadable { content: "invisible time", reason: Arc::new(error) };
             SettleError::new(error, Certainty::Unknown)
         })?;
         record.renew(changed.map(|changed| changed.new_handle(&handle)), began.checked_add(duration));
         Ok(())
+    }
+
+    /// The error of a request about the message of `handle`. Warns once if the user lacks the right for retries, which few expect.
+    fn settle_error(&self, handle: &ReceiptHandle, failure: &PeerFailure) -> SettleError {
+        let error = failure.error();
+        if matches!(error, OperationError::Answer { remark, .. } if is_access_refusal(remark))
+            && let Some(right) = handle.retry.right(&self.acks.group, &self.acks.topic)
+        {
+            self.state.right_warning.call_once(|| {
+                tracing::warn!(
+                    group = &*self.group, topic = &*self.topic, right, %error,
+                    "retries cannot be acked, and come again until the user has this right"
+                );
+            });
+        }
+        SettleError::new(error.clone(), failure.certainty())
     }
 
     fn retry<'a>(
@@ -339,10 +359,6 @@ impl Settler {
 enum NextAttempt {
     Same,
     Higher,
-}
-
-fn settle_error(failure: &PeerFailure) -> SettleError {
-    SettleError::new(failure.error().clone(), failure.certainty())
 }
 
 /// More than a consumer requests from a broker at the same time.

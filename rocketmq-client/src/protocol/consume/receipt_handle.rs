@@ -61,6 +61,12 @@ impl RetryFlag {
         }
     }
 
+    /// The right that ACL 2.0 demands of `group` to ack a message in this kind of retry topic, or to change its invisible time. It takes the
+    /// rest of the topic's name for a group. `None` for the topic itself.
+    pub(crate) fn right(self, group: &str, topic: &str) -> Option<String> {
+        Some(format!("SUB on Group:{}", self.topic_name(group, topic).strip_prefix(RETRY_PREFIX)?))
+    }
+
     /// The digit in handles and responses.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {

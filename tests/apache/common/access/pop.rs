@@ -1,0 +1,56 @@
+//! The right that a `Consumer` needs for its retries.
+
+use std::time::Duration;
+
+use rocketmq_client::Message;
+use rocketmq_tests::apache::Cluster;
+use rocketmq_transport::test_support::LogSink;
+use serde_json::Value;
+use tokio::process::Command;
+
+use super::{Credentials, client_of};
+use crate::{
+    pop::basics::{from_start, next, send},
+    support::{rmq, setup::BUDGET},
+};
+
+/// The user has `SUB` on the groups `readers` and `entitled`, and on `entitled_retried`. The client must run on this thread.
+pub(super) async fn assert_right_for_retries(cluster: &Cluster, user: Credentials<'_>) {
+    const RIGHT: &str = "SUB on Group:readers_retried";
+    let (log, client) = (LogSink::install(), client_of(cluster, user));
+    send(&client, [Message::new("retried", "body")]).await;
+    let ack_retry = async |group| {
+        let consumer = from_start(&client, group, "retried").poll_time(Duration::from_secs(1));
+        let consumer = consumer.build().expect("the settings are valid");
+        next(&consumer).await.retry_after(Duration::from_millis(1)).await.expect("the right for the topic");
+        let retry = next(&consumer).await;
+        let acked = [retry.ack().await.is_ok(), retry.ack().await.is_ok()];
+        consumer.shutdown(BUDGET).await;
+        acked
+    };
+    assert_eq!(tokio::join!(ack_retry("entitled"), ack_retry("readers")), ([true; 2], [false; 2]));
+    let rights = Vec::from_iter(log.lines().iter().filter_map(|line| line.fields.get("right").cloned()));
+    assert_eq!(rights, [RIGHT]);
+
+    for (arguments, expected) in
+        [("-g readers --pop", Some("finding")), ("-g readers", Some("note")), ("-g entitled --pop", None)]
+    {
+        let steps = doctor(cluster, user, arguments).await;
+        let step = steps.iter().find(|step| step.to_string().contains("SUB on Group:"));
+        assert_eq!(step.and_then(|step| step["status"].as_str()), expected, "{steps:?}");
+        assert!(step.is_none_or(|step| step.to_string().contains(RIGHT)), "{step:?}");
+    }
+}
+
+async fn doctor(cluster: &Cluster, (name, secret): Credentials<'_>, arguments: &str) -> Vec<Value> {
+    let namesrv = cluster.namesrv();
+    let line = format!("doctor -n {namesrv} --access-key {name} -t retried {arguments} --watch 1ms");
+    let mut command = Command::from(rmq::command());
+    command
+        .args(line.split(' '))
+        .args(["--output", "json", "--timeout", "20s"])
+        .env("RMQ_SECRET_KEY", secret);
+    let output = command.output().await.expect("the program starts");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    report["steps"].as_array().expect("a list").clone()
+}
