@@ -23,7 +23,7 @@ pub(crate) async fn pull(it: &Fixture) -> Result<Support> {
     it.send(BODIES).await?;
     for expected in [&BODIES[..], &BODIES[2..]] {
         let consumer =
-            it.client()?.pull_consumer(&*it.name, &*it.name).start(QueuePosition::Earliest).build()?;
+            it.application()?.pull_consumer(&*it.name, &*it.name).start(QueuePosition::Earliest).build()?;
         for expected in expected {
             let message = within(expected, consumer.receive()).await??;
             assert_eq!(body(&message), *expected);
@@ -69,9 +69,32 @@ pub(crate) async fn ordered_pop(it: &Fixture) -> Result<Support> {
     Ok(Support::Works)
 }
 
+/// A POP consumer continues at the committed offset, and not after what a member had in its buffer.
+pub(crate) async fn pop_after_group(it: &Fixture) -> Result<Support> {
+    it.create().await?;
+    if it.is_behind_proxy() || it.is_before([5, 0, 0]) {
+        return Ok(Support::NotApplicable);
+    }
+    it.send(BODIES).await?;
+    it.read(BODIES.len()).await?;
+    let member = it.member()?.build()?;
+    within("message of the member", member.receive()).await??.ack();
+    member.shutdown(BUDGET).await;
+    it.wait_for_commit(1).await?;
+    let (consumer, mut bodies) = (popping(it)?.build()?, Vec::new());
+    while bodies.len() < BODIES.len() - 1 {
+        let delivery = within("message that the member has left", consumer.receive()).await??;
+        bodies.push(body(&delivery));
+        delivery.ack().await?;
+    }
+    bodies.sort();
+    assert_eq!(bodies, ["flaky", "last", "poison"]);
+    Ok(Support::Works)
+}
+
 /// A POP consumer of the group that begins at the first message. Without a return, a message would stay invisible for longer than any wait.
 pub(crate) fn popping(it: &Fixture) -> Result<ConsumerBuilder> {
-    let consumer = it.client()?.consumer(&*it.name, &*it.name).start(StartPosition::Earliest);
+    let consumer = it.application()?.consumer(&*it.name, &*it.name).start(StartPosition::Earliest);
     Ok(consumer.invisible_time(Duration::from_secs(300)).poll_time(Duration::from_secs(2)))
 }
 

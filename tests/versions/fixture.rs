@@ -32,15 +32,19 @@ pub(crate) struct Fixture {
     /// The name of the topic and of the group.
     pub(crate) name: String,
     pub(crate) log: LogSink,
-    /// How applications reach the target.
+    /// How operators, and the check itself, reach the target.
     pub(crate) access: Access,
+    /// The same for the producers and consumers of the topic and the group.
+    application: Access,
 }
 
 impl Fixture {
-    pub(crate) fn new(target: Arc<Target>, feature: &str) -> Self {
+    pub(crate) fn new(target: Arc<Target>, feature: &str) -> Result<Self> {
         let access =
             Access { namesrv: target.proxy().unwrap_or(target.cluster.namesrv()), account: target.account() };
-        Self { target, name: feature.replace(',', "").replace(' ', "-"), log: LogSink::install(), access }
+        let name = feature.replace(',', "").replace(' ', "-");
+        let application = Access { account: target.account_for(&name)?, ..access };
+        Ok(Self { target, name, log: LogSink::install(), access, application })
     }
 
     pub(crate) fn is_before(&self, release: [u32; 3]) -> bool {
@@ -93,13 +97,19 @@ impl Fixture {
         Ok(self.access.client()?.build()?)
     }
 
+    /// The same for a producer or consumer of the topic and the group. It may have no further rights.
+    pub(crate) fn application(&self) -> Result<Client> {
+        Ok(self.application.client()?.build()?)
+    }
+
     pub(crate) fn producer(&self) -> Result<ProducerBuilder> {
-        Ok(self.client()?.producer(&self.name).timeout(BUDGET))
+        Ok(self.application()?.producer(&self.name).timeout(BUDGET))
     }
 
     /// A member of the group that begins at the first message.
     pub(crate) fn member(&self) -> Result<GroupConsumerBuilder> {
-        let member = self.client()?.group_consumer(&*self.name).subscribe(&*self.name, MessageFilter::All);
+        let member =
+            self.application()?.group_consumer(&*self.name).subscribe(&*self.name, MessageFilter::All);
         Ok(member.start(QueuePosition::Earliest).commit_interval(Duration::from_millis(500)))
     }
 

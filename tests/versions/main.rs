@@ -87,7 +87,7 @@ fn check_target(name: &str) -> Vec<&'static str> {
 /// Runs a check and its clients on the current thread, so that its log is apart from the others.
 fn run_check(target: Arc<Target>, feature: &str, check: Check) -> Result<Support> {
     runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let fixture = Fixture::new(target, feature);
+        let fixture = Fixture::new(target, feature)?;
         check(&fixture).await
     })
 }
@@ -143,6 +143,7 @@ const FEATURES: &[(&str, Check)] = &[
     ("ordered group", |it| Box::pin(consumers::ordered_group(it))),
     ("POP", |it| Box::pin(consumers::pop(it))),
     ("ordered POP", |it| Box::pin(consumers::ordered_pop(it))),
+    ("POP after a group", |it| Box::pin(consumers::pop_after_group(it))),
     ("earliest, latest, commit", |it| Box::pin(offsets::range_and_commit(it))),
     ("offset by time", |it| Box::pin(offsets::by_time(it))),
     ("start by time", |it| Box::pin(offsets::start_by_time(it))),

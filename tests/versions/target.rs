@@ -18,6 +18,8 @@ pub(crate) struct Target {
 
 pub(crate) enum Topology {
     Broker,
+    /// The same with access control. Producers and consumers have only the rights of `docs/acl.md`.
+    LeastRights,
     /// Clients use a proxy in cluster mode.
     Proxy(Proxy),
     /// The same with access control.
@@ -30,10 +32,13 @@ pub(crate) enum Topology {
 pub(crate) type Account = (&'static str, &'static str);
 
 impl Target {
-    /// Starts a version, or one of the modes of the proxy.
+    /// Starts a version, or one of the named setups of the default version.
     pub(crate) fn start(name: &str) -> Result<Self> {
-        let version =
-            if name.starts_with("proxy") { ClusterSpec::default().version } else { name.to_owned() };
+        let version = if name.starts_with(char::is_alphabetic) {
+            ClusterSpec::default().version
+        } else {
+            name.to_owned()
+        };
         let numbers = version.split('.').map(str::parse).collect::<Result<Vec<_>, _>>();
         let release = numbers.ok().and_then(|numbers| numbers.try_into().ok()).context("not a version")?;
         let (cluster, topology) = match name {
@@ -44,8 +49,8 @@ impl Target {
             }
             "proxy-acl" => {
                 let cluster = start_cluster(&version, with_access_control(broker()))?;
-                create_user(&cluster, APPLICATION, "All", &["Topic:*", "Group:*"])?;
-                create_user(&cluster, GUEST, "SUB", &[&format!("Topic:{GUEST_TOPIC}")])?;
+                create_user(&cluster, APPLICATION, &[("Topic:*", &["All"]), ("Group:*", &["All"])])?;
+                create_user(&cluster, GUEST, &[(&format!("Topic:{GUEST_TOPIC}"), &["SUB"])])?;
                 let proxy = cluster.start_proxy_with(&PROXY_ACCESS_CONTROL)?;
                 (cluster, Topology::ProxyWithAcl(proxy))
             }
@@ -54,6 +59,16 @@ impl Target {
                 let cluster = start_cluster(&version, broker)?;
                 cluster.wait_for_proxy(address)?;
                 (cluster, Topology::LocalProxy(address))
+            }
+            "rocksdb" => {
+                let broker = broker().with("storeType", "defaultRocksDB").with_pop_in_rocksdb();
+                (start_cluster(&version, broker)?, Topology::Broker)
+            }
+            "least-rights" => {
+                let cluster = start_cluster(&version, with_access_control(broker()))?;
+                let rights = ["Topic:*", "Group:*", "Cluster:*"].map(|resource| (resource, &["All"][..]));
+                create_user(&cluster, APPLICATION, &rights)?;
+                (cluster, Topology::LeastRights)
             }
             _ => (start_cluster(&version, broker())?, Topology::Broker),
         };
@@ -64,13 +79,24 @@ impl Target {
     pub(crate) fn proxy(&self) -> Option<SocketAddr> {
         match &self.topology {
             Topology::Proxy(proxy) | Topology::ProxyWithAcl(proxy) => Some(proxy.address()),
-            Topology::Broker | Topology::LocalProxy(_) => None,
+            Topology::Broker | Topology::LeastRights | Topology::LocalProxy(_) => None,
         }
     }
 
     /// The account of the checks, if they need one.
     pub(crate) fn account(&self) -> Option<Account> {
-        matches!(self.topology, Topology::ProxyWithAcl(_)).then_some(APPLICATION)
+        matches!(self.topology, Topology::ProxyWithAcl(_) | Topology::LeastRights).then_some(APPLICATION)
+    }
+
+    /// The account of the producers and consumers of the topic and group `name`. For the least rights, it creates a user of that name.
+    pub(crate) fn account_for(&self, name: &str) -> Result<Option<Account>> {
+        let Topology::LeastRights = self.topology else { return Ok(self.account()) };
+        let account = (&*name.to_owned().leak(), "leastsecret");
+        let [topic, group, pop_retries] =
+            [format!("Topic:{name}"), format!("Group:{name}"), format!("Group:{name}_{name}")];
+        let rights = [(&*topic, &["PUB", "SUB"][..]), (&group, &["SUB"]), (&pop_retries, &["SUB"])];
+        create_user(&self.cluster, account, &rights)?;
+        Ok(Some(account))
     }
 }
 
@@ -98,8 +124,8 @@ fn broker() -> BrokerSpec {
 fn with_access_control(broker: BrokerSpec) -> BrokerSpec {
     let users = "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider";
     let policies = "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
-    // The harness does not sign. These are its requests about topics, settings, statistics, groups, users and policies.
-    let unsigned = "17,25,28,200,3001,3006";
+    // The harness does not sign. These are its requests about topics, settings, statistics, offsets, groups, users and policies.
+    let unsigned = "17,25,28,43,200,202,3001,3006";
     broker
         .with("authenticationEnabled", "true")
         .with("authenticationMetadataProvider", users)
@@ -110,12 +136,12 @@ fn with_access_control(broker: BrokerSpec) -> BrokerSpec {
         .with("innerClientAuthenticationCredentials", PROXY_ACCOUNT)
 }
 
-/// Creates a user who has the right `action` on `resources`.
-fn create_user(cluster: &Cluster, (name, secret): Account, action: &str, resources: &[&str]) -> Result<()> {
+/// Creates a user who has these actions on these resources.
+fn create_user(cluster: &Cluster, (name, secret): Account, rights: &[(&str, &[&str])]) -> Result<()> {
     let user = json!({ "username": name, "password": secret, "userType": "Normal", "userStatus": "enable" });
     cluster.request(0, CREATE_USER, &[("username", name)], &user.to_string())?;
-    let entry = |resource| json!({ "resource": resource, "actions": [action], "decision": "ALLOW" });
-    let (subject, entries) = (format!("User:{name}"), Vec::from_iter(resources.iter().map(entry)));
+    let entry = |(resource, actions): &(_, _)| json!({ "resource": resource, "actions": actions, "decision": "ALLOW" });
+    let (subject, entries) = (format!("User:{name}"), Vec::from_iter(rights.iter().map(entry)));
     let acl = json!({ "subject": subject, "policies": [{ "policyType": "CUSTOM", "entries": entries }] });
     cluster.request(0, CREATE_ACL, &[("subject", &subject)], &acl.to_string())?;
     Ok(())
