@@ -32,7 +32,7 @@ use crate::{
     },
     observe::log::FailureLogger,
     protocol::{
-        operation::{self, DecodeHeader, Operation},
+        operation::{self, Operation},
         produce::{
             check_transaction::CheckTransaction,
             end_transaction::{AcceptedBy, EndTransaction},
@@ -131,7 +131,7 @@ impl TransactionCheckers {
     }
 
     async fn decide(&self, broker: &Peer, request: &Command) -> Result<(), String> {
-        let header = CheckTransaction::decode(request).map_err(|error| error.to_string())?;
+        let header = CheckTransaction::with_real_topic(request).map_err(|error| error.to_string())?;
         // Before the decisions: a transaction gets its decision before it ceases to be open, so it is found in one of the two.
         let is_open = self.all().iter().any(|checker| checker.open().contains(&*header.message_id));
         let remembered = self.all().into_iter().find_map(|checker| {

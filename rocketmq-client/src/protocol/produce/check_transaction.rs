@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use rocketmq_transport::{Command, FieldError, Fields, Header};
 
-use crate::protocol::operation::DecodeHeader;
+use crate::{message::stored::StoredRecord, protocol::operation::DecodeHeader};
 
 /// The header of the request (`CheckTransactionStateRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +20,25 @@ pub(crate) struct CheckTransaction<'a> {
     /// The name of the broker. Brokers of version 4 do not send it.
     pub(crate) broker: Cow<'a, str>,
 }
+
+impl CheckTransaction<'static> {
+    /// Reads the header of `request`, with the topic of its message.
+    ///
+    /// Brokers name the topic in which they keep half messages. Access control would refuse a decision that repeats this name, unless the
+    /// producer may send to every topic.
+    pub(crate) fn with_real_topic(request: &Command) -> Result<Self, FieldError> {
+        let mut header = Self::decode(request)?;
+        if header.topic == HALF_TOPIC
+            && let Ok(record) = StoredRecord::decode(&request.body_bytes())
+        {
+            header.topic = record.topic.into();
+        }
+        Ok(header)
+    }
+}
+
+/// `TopicValidator.RMQ_SYS_TRANS_HALF_TOPIC`.
+const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 
 impl DecodeHeader for CheckTransaction<'static> {
     fn decode(command: &Command) -> Result<Self, FieldError> {
