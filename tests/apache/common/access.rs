@@ -65,6 +65,7 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     let remark = "User:alice has no permission to access Group:others";
     assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");
     group::on_one_thread(pop::assert_right_for_retries(&cluster, ("alice", "alicesecret")));
+    pop::assert_look_as_the_group(&cluster, ("alice", "alicesecret")).await;
     group::on_one_thread(assert_members_of_version_five(&cluster));
     assert_access_findings(&cluster, "root", "alice", &["forbidden"; 2]).await;
     assert_logs_are_explained(&cluster, "root", "alice").await;

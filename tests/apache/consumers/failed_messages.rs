@@ -229,6 +229,22 @@ async fn failed_messages_of_a_compacted_topic_come_again_and_no_others_in_their_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_that_is_read_from_another_log_is_resent_and_no_other_message_in_its_place() {
+    let (cluster, name) = (cluster_for_consumers(), "letters-elsewhere");
+    // As tiered storage does, a compacted topic delivers its messages with positions in a file of its own.
+    cluster.create_compacted_topic("%DLQ%letters-elsewhere", 1).unwrap();
+    let (client, member) = (client(cluster), member_that_has_run(cluster, cluster.namesrv(), name).await);
+    send(&client, [Message::new(name, "other")]).await;
+    next(&member).await.ack();
+    let sent = send(&client, [Message::new(name, "order").with_keys(["k"])]).await;
+    next(&member).await.dead_letter("test").await.unwrap();
+    let letters = dead_letters(&client, name, 1).await;
+    let resent = client.admin().timeout(BUDGET).resend_dead_letters(name, &letters, ResendMode::Group).await;
+    resent.unwrap().remove(0).result.unwrap().letters.remove(0).1.unwrap();
+    assert_come_again(&member, sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_service_that_takes_no_copies_gets_a_send_back_unless_it_would_discard_it() {
     let cases = [cluster_for_consumers(), cluster_of_version_four()].map(async |cluster| {
         let name = "no-copies";

@@ -4,12 +4,13 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{
     BrokerSelection, Client, Delay, EmbeddedBroker, GroupOptions, HandlerError, Message, MessageDelivery,
-    MessageFilter,
+    MessageFilter, StartPosition,
 };
 use rocketmq_transport::{
     Command,
     test_support::{LogSink, steady_clock},
 };
+use tokio::time::timeout;
 
 use crate::{
     pull::scripted::{builder, pull, receive},
@@ -114,4 +115,20 @@ async fn a_copy_needs_no_other_request() {
     group_network::receive(&consumer).await.dead_letter("invalid").await.unwrap();
     let requests = [SEND, SEND_BACK, VIEW_MESSAGE, GROUP_SETTINGS, ALL_GROUP_SETTINGS];
     assert_eq!(requests.map(|code| host.seen(code).len()), [2, 0, 0, 0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_that_cannot_be_read_is_copied_to_the_dead_letters_as_it_was_stored() {
+    let cluster = Cluster::with(1, 1);
+    // It claims to be compressed.
+    cluster.brokers().log[0].sys_flag = 1;
+    let client = cluster.host().client().build().unwrap();
+    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).max_attempts(1);
+    let consumer = consumer.build().unwrap();
+    timeout(Duration::from_secs(30), consumer.receive()).await.expect_err("no readable message");
+    let letters = cluster.brokers().dead_letters.clone();
+    assert_eq!(
+        Vec::from_iter(letters.iter().map(|it| (it.sys_flag, &it.body[..]))),
+        [(1, &b"two apples"[..])]
+    );
 }

@@ -1,16 +1,16 @@
-//! The right that a `Consumer` needs for its retries.
+//! The rights that a `Consumer` needs for its retries, and that a look needs to leave its position alone.
 
-use std::time::Duration;
+use std::{process::Output, time::Duration};
 
 use rocketmq_client::Message;
 use rocketmq_tests::apache::Cluster;
 use rocketmq_transport::test_support::LogSink;
 use serde_json::Value;
-use tokio::process::Command;
+use tokio::{process::Command, time::timeout};
 
 use super::{Credentials, client_of};
 use crate::{
-    pop::basics::{from_start, next, send},
+    pop::basics::{PATIENCE, from_start, next, send},
     support::{rmq, setup::BUDGET},
 };
 
@@ -42,15 +42,25 @@ pub(super) async fn assert_right_for_retries(cluster: &Cluster, user: Credential
     }
 }
 
-async fn doctor(cluster: &Cluster, (name, secret): Credentials<'_>, arguments: &str) -> Vec<Value> {
-    let namesrv = cluster.namesrv();
-    let line = format!("doctor -n {namesrv} --access-key {name} -t retried {arguments} --watch 1ms");
-    let mut command = Command::from(rmq::command());
-    command
-        .args(line.split(' '))
-        .args(["--output", "json", "--timeout", "20s"])
-        .env("RMQ_SECRET_KEY", secret);
-    let output = command.output().await.expect("the program starts");
+/// A user who may not pull as `TOOLS_CONSUMER` can still look at the topic `retried`, and is warned.
+pub(super) async fn assert_look_as_the_group(cluster: &Cluster, user: Credentials<'_>) {
+    let output =
+        run(cluster, user, "consume -g fenced --mode pull --ack none --from earliest --count 1").await;
+    let is_warned = String::from_utf8_lossy(&output.stderr).contains("reading as the group itself");
+    assert!(output.status.success() && output.stdout == b"body\n" && is_warned, "{output:?}");
+}
+
+async fn doctor(cluster: &Cluster, user: Credentials<'_>, arguments: &str) -> Vec<Value> {
+    let output =
+        run(cluster, user, &format!("doctor {arguments} --watch 1ms --output json --timeout 20s")).await;
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     report["steps"].as_array().expect("a list").clone()
+}
+
+/// Runs `rmq` for the topic `retried`.
+async fn run(cluster: &Cluster, (name, secret): Credentials<'_>, line: &str) -> Output {
+    let line = format!("{line} -t retried -n {} --access-key {name}", cluster.namesrv());
+    let mut command = Command::from(rmq::command());
+    command.args(line.split(' ')).env("RMQ_SECRET_KEY", secret).kill_on_drop(true);
+    timeout(PATIENCE, command.output()).await.expect("an end in time").expect("the program starts")
 }
