@@ -7,6 +7,7 @@ pub(crate) mod log_position;
 pub(crate) mod message_copy;
 pub(crate) mod name_server_list;
 pub(crate) mod name_server_queries;
+pub(crate) mod optional;
 pub(crate) mod queue_offsets;
 pub(crate) mod read_limits;
 pub(crate) mod retry;

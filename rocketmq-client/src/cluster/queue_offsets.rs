@@ -1,21 +1,15 @@
 //! Requests about the offsets of one queue, whose results are the same at every version.
 
-use std::{
-    borrow::Cow,
-    collections::BTreeMap,
-    error::Error,
-    ops::Range,
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{borrow::Cow, collections::BTreeMap, error::Error, ops::Range, sync::Arc, time::UNIX_EPOCH};
 
 use bytes::Bytes;
-use rocketmq_transport::{
-    CallOptions, Excerpt, FieldError, LateAnswer, Peer, Stage, Transport, TransportErrorKind,
-};
+use rocketmq_transport::{CallOptions, Excerpt, FieldError, LateAnswer, Peer, Transport};
 use tokio::time::Instant;
 
-use super::retry::retry_after;
+use super::{
+    optional::{is_unanswered, may_stay_unanswered},
+    retry::retry_after,
+};
 use crate::{
     compatibility::{Feature, ServerVersion},
     error::operation::OperationError,
@@ -91,9 +85,8 @@ impl QueueOffsets<'_> {
     /// The same queue for a request that Java's consumers do not make, and that a server may therefore ignore. The request gets half of the
     /// time that is left. Its missing response neither counts as silence of the server, nor is it awaited later.
     fn optional(&self) -> Self {
-        let mut options = self.options;
+        let mut options = may_stay_unanswered(self.options);
         options.deadline = options.deadline.capped(options.deadline.remaining(Instant::now()) / 2);
-        options.suspend = options.deadline.budget().saturating_add(Duration::from_secs(1));
         Self { options, on_late: None, ..*self }
     }
 
@@ -309,12 +302,6 @@ fn may_pass(error: &OperationError) -> bool {
         OperationError::Answer { code: code::NO_PERMISSION, .. } => false,
         error => retry_after(error).is_some(),
     }
-}
-
-/// Whether the server has got a request, and its time has ended without a response.
-pub(crate) fn is_unanswered(error: &OperationError) -> bool {
-    matches!(error, OperationError::Transport(error)
-        if matches!(error.kind(), TransportErrorKind::DeadlineExpired) && error.stage() == Stage::AwaitingResponse)
 }
 
 fn unreadable(error: FieldError) -> OperationError {

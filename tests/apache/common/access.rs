@@ -6,7 +6,10 @@ mod pop;
 use std::{net::SocketAddr, num::NonZeroU16, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use rocketmq_client::{BrokerSelection, Client, Message, Producer, ReceiveError, SendErrorKind};
+use rocketmq_client::{
+    BrokerSelection, Client, Message, MessageFilter, Producer, QueuePosition, ReceiveError, SendErrorKind,
+    SendOptions,
+};
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, wait_for};
 use rocketmq_transport::{
     AclSigner, CallOptions, Certainty, Code, Fields, Header, Request, RequestDeadline, Transport,
@@ -15,6 +18,7 @@ use rocketmq_transport::{
 
 use crate::{
     admin::doctor::assert_access_findings,
+    group::settings::next as next_delivery,
     pop::basics::{from_start, next, refusal},
     pull::basics as pull,
     support::{
@@ -38,6 +42,8 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
             {"resource":"Topic:retried","actions":["PUB","SUB"],"decision":"ALLOW"},
             {"resource":"Group:entitled","actions":["SUB"],"decision":"ALLOW"},
             {"resource":"Group:entitled_retried","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Topic:lost","actions":["SUB"],"decision":"ALLOW"},
+            {"resource":"Group:rewound","actions":["SUB"],"decision":"ALLOW"},
             {"resource":"Group:missing","actions":["SUB"],"decision":"ALLOW"},
             {"resource":"Group:readers","actions":["SUB"],"decision":"ALLOW"}]}]}"#;
         call_as("root", broker, CREATE_ACL, ("subject", "User:alice"), acl).await;
@@ -66,9 +72,45 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     assert!(matches!(error, ReceiveError::Refused(_)) && error.to_string().contains(remark), "{error}");
     group::on_one_thread(pop::assert_right_for_retries(&cluster, ("alice", "alicesecret")));
     pop::assert_look_as_the_group(&cluster, ("alice", "alicesecret")).await;
+    assert_lost_messages_need_no_further_right(&cluster).await;
     group::on_one_thread(assert_members_of_version_five(&cluster));
     assert_access_findings(&cluster, "root", "alice", &["forbidden"; 2]).await;
     assert_logs_are_explained(&cluster, "root", "alice").await;
+}
+
+/// The queue of a running member loses all its messages, and three new ones take their offsets.
+async fn assert_lost_messages_need_no_further_right(cluster: &Cluster) {
+    let producer = producer_of(cluster, Some(("root", "rootsecret"))).await;
+    let send = async |body: &'static str, queue| {
+        let mut options = SendOptions::default();
+        options.queue = queue;
+        producer
+            .send_with(Message::new("lost", body), options)
+            .await
+            .unwrap_or_else(|error| panic!("{error}"))
+    };
+    let queue = send("old", None).await.queue().clone();
+    for _ in 0..4 {
+        send("old", Some(queue.clone())).await;
+    }
+    let member = client_of(cluster, ("alice", "alicesecret")).group_consumer("rewound");
+    let member = member.subscribe("lost", MessageFilter::All).wait_for_topic().start(QueuePosition::Earliest);
+    let member = member.poll_time(Duration::from_secs(1)).build().expect("the settings are valid");
+    let receive = async |count, body: &str| {
+        for offset in 0..count {
+            let delivery = next_delivery(&member).await;
+            assert_eq!((delivery.queue_offset(), &delivery.body()[..]), (offset, body.as_bytes()));
+            delivery.ack();
+        }
+    };
+    receive(5, "old").await;
+    let broker = cluster.brokers()[usize::from(queue.broker() == "broker-b")];
+    call_as("root", broker, DELETE_TOPIC_IN_BROKER, ("topic", "lost"), "").await;
+    for _ in 0..3 {
+        send("new", Some(queue.clone())).await;
+    }
+    receive(3, "new").await;
+    member.shutdown(BUDGET).await;
 }
 
 async fn assert_members_of_version_five(cluster: &Cluster) {
@@ -261,5 +303,6 @@ accounts:
 
 // Names from Apache's `RequestCode`.
 const UPDATE_BROKER_CONFIG: Code = Code(25);
+const DELETE_TOPIC_IN_BROKER: Code = Code(215);
 const CREATE_USER: Code = Code(3001);
 const CREATE_ACL: Code = Code(3006);

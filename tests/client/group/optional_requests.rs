@@ -1,4 +1,6 @@
 //! The requests of a member that Java's push consumer does not make. A hosted service or access control may not serve them.
+//!
+//! The settings of the group are only read for a send-back: see `consumers/failed_messages.rs`.
 
 use std::{future::ready, time::Duration};
 
@@ -12,11 +14,8 @@ use crate::{
     support::{
         group_brokers::{ASSIGNMENT, CONNECTIONS, LOCK, UNLOCK},
         group_network::{Cluster, Fault, Host, owned, record_of, run, started, within},
-        network::GROUP_SETTINGS,
     },
 };
-
-const ALL_GROUP_SETTINGS: i32 = 201;
 
 const REFUSED: Fault = Fault::Refuse(16, "User:alice has no permission to access Group:billing");
 const UNKNOWN: Fault = Fault::Refuse(3, "request type not supported");
@@ -44,8 +43,6 @@ table! {
     handover_unlock: UNLOCK,
     connections_of_the_group: CONNECTIONS,
     request_mode: ASSIGNMENT,
-    settings_of_the_group: GROUP_SETTINGS,
-    settings_of_all_groups: ALL_GROUP_SETTINGS,
 }
 
 /// A member whose requests with `code` meet `fault` takes queues from healthy members, and gives queues to them.
@@ -54,10 +51,6 @@ async fn the_member_goes_on_and_warns_once(code: i32, fault: Fault) {
     let cluster = Cluster::with(2, 0);
     let host = cluster.host();
     host.fail(code, fault);
-    if code == ALL_GROUP_SETTINGS {
-        // The member only asks for all groups if the broker does not know the request for one.
-        host.fail(GROUP_SETTINGS, UNKNOWN);
-    }
     let mut other = join(&cluster, &cluster.host()).await;
     let member = join(&cluster, &host).await;
     let connection = connection_of(&cluster, &member);

@@ -23,7 +23,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{Peer, RequestDeadline};
+use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -32,7 +32,7 @@ use super::{
     request::PullTarget,
 };
 use crate::{
-    cluster::{queue_offsets::QueueOffsets, retry::call_options},
+    cluster::{optional::optional_call, queue_offsets::QueueOffsets},
     consumer::{
         error::ReceiveError,
         filter::MessageFilter,
@@ -276,14 +276,13 @@ async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Res
     let Queue { fetcher, name, .. } = master.queue;
     let topic = fetcher.client.routes.namespace().qualify(name.topic());
     let at = QueueOffsets {
-        // A request that gets no response retires its connection, and the first connection has the membership.
-        transport: &fetcher.client.bulk,
+        transport: &fetcher.client.transport,
         log: &fetcher.client.log,
         peer: &master.peer,
         broker: name.broker(),
         topic: &topic,
         queue_id: name.id().cast_signed(),
-        options: master.options,
+        options: optional_call(TIMEOUT),
         on_late: None,
     };
     let stored_ms = known.stored_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
@@ -379,8 +378,8 @@ async fn first_new<F: Future<Output = Result<Option<Origin>, OperationError>>>(
 
 /// When the server of `queue` at `peer` was started. Warns if it does not tell, which needs a right on the cluster.
 async fn boot_time(client: &ClientCore, peer: &Peer, queue: &MessageQueue) -> Option<SystemTime> {
-    let options = call_options(RequestDeadline::after(TIMEOUT));
-    let info = operation::call(&client.bulk, peer, &GetRuntimeInfo, Bytes::new(), options).await;
+    let info =
+        operation::call(&client.transport, peer, &GetRuntimeInfo, Bytes::new(), optional_call(TIMEOUT)).await;
     let table = info.as_ref().ok().and_then(|info| Some(&info.as_ref().ok()?.table));
     let boot_ms = table.and_then(|table| table.get("bootTimestamp")?.parse().ok());
     let booted = boot_ms.and_then(|boot_ms| UNIX_EPOCH.checked_add(Duration::from_millis(boot_ms)));
@@ -416,7 +415,7 @@ pub(crate) async fn commit_within_queues(
                 name.id().cast_signed(),
                 offset,
             );
-            let options = call_options(RequestDeadline::after(TIMEOUT));
+            let options = optional_call(TIMEOUT);
             let completed = client.bulk.call_with_resend(peer, pull.request(Bytes::new()), options).await?;
             let (status, response) = PullRequest::outcome(&completed.response)?;
             Ok(Origin::of(status, &response, offset))

@@ -1,17 +1,15 @@
-//! The requests of a member that Java's push consumer does not make.
+//! The [optional requests](crate::cluster::optional) that a member repeats as long as it runs.
 //!
-//! A hosted service or access control may allow only Java's requests, so a member depends on no other one. A server may refuse such a
-//! request, not know it, or never answer it. In each case the member goes on without the response, warns once, and asks that server less and
-//! less often.
+//! If a server does not serve one, the member goes on without the response, warns once, and asks that server less and less often.
 
 use std::{collections::HashMap, time::Duration};
 
-use rocketmq_transport::{CallOptions, Peer, Stage, TransportErrorKind};
+use rocketmq_transport::Peer;
 use tokio::time::Instant;
 
 use crate::{
+    cluster::optional::is_unserved,
     error::operation::OperationError,
-    protocol::status::StatusClass,
     runtime::{sync::Mutex, time::Backoff},
 };
 
@@ -92,27 +90,6 @@ impl History {
             .insert(peer.clone(), Pause { until: now + lengths.next(), error: error.clone(), lengths });
         !std::mem::replace(&mut self.has_warned, true)
     }
-}
-
-/// Whether a server has refused a request, does not know it, or has not answered it. A server that is busy or unreachable may still serve it.
-pub(super) fn is_unserved(error: &OperationError) -> bool {
-    match error {
-        OperationError::Answer { code, remark } => {
-            !matches!(StatusClass::of(*code, remark), StatusClass::Unavailable | StatusClass::Misdirected)
-        }
-        OperationError::Transport(error) => {
-            matches!(error.kind(), TransportErrorKind::DeadlineExpired)
-                && error.stage() == Stage::AwaitingResponse
-        }
-        error => matches!(error, OperationError::Unsupported(_) | OperationError::Unreadable { .. }),
-    }
-}
-
-/// Changes `options` so that a missing response does not count as silence. The transport would otherwise retire the connection, and the
-/// member would lose its registration with it.
-pub(super) const fn may_stay_unanswered(mut options: CallOptions) -> CallOptions {
-    options.suspend = Duration::MAX;
-    options
 }
 
 /// The first pause is short, because the server may only have been slow.

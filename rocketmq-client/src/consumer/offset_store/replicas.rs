@@ -19,7 +19,7 @@ use rocketmq_transport::{Peer, RequestDeadline, Transport};
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    cluster::{queue_offsets::QueueOffsets, retry::call_options, routes::Routes},
+    cluster::{optional::optional_call, queue_offsets::QueueOffsets, retry::call_options, routes::Routes},
     core::ClientCore,
     error::operation::OperationError,
     message::queue::MessageQueue,
@@ -144,7 +144,7 @@ impl ReplicaCopies {
             broker: queue.broker(),
             topic: &topic,
             queue_id: queue.id().cast_signed(),
-            options: call_options(RequestDeadline::after(TIMEOUT)),
+            options: optional_call(TIMEOUT),
             on_late: None,
         };
         let end = match self.end(&at, &group, offset).await {
@@ -184,7 +184,7 @@ impl ReplicaCopies {
         }
         let pull = PullRequest::new(group.into(), at.topic.into(), at.broker, at.queue_id, offset);
         let pull = PullRequest { subscription: UNUSED_TAG.into(), ..pull };
-        let options = call_options(RequestDeadline::after(TIMEOUT));
+        let options = optional_call(TIMEOUT);
         let response = self.transport.call_with_resend(at.peer, pull.request(Bytes::new()), options).await;
         let end = response.map_err(OperationError::from).and_then(|it| PullRequest::outcome(&it.response));
         self.pulls_for_ends.store(end.is_ok(), Relaxed);

@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use rocketmq_transport::{CallOptions, Code, Excerpt, Peer, RequestDeadline};
+use rocketmq_transport::{Code, Excerpt, Peer};
 
 use crate::{
     cluster::{
-        queue_offsets::{QueueOffsets, is_unanswered},
-        retry::{call_options, retry_after},
+        optional::{is_unanswered, optional_call},
+        queue_offsets::QueueOffsets,
+        retry::retry_after,
     },
     consumer::offset_store::OffsetStore,
     error::operation::OperationError,
@@ -132,13 +133,6 @@ fn may_pass(error: &OperationError) -> bool {
         OperationError::Answer { .. } => retry_after(error).is_some(),
         error => !matches!(error, OperationError::Unreadable { .. }),
     }
-}
-
-/// For a request that Java's POP consumer does not make. Its missing response does not count as silence of the broker.
-fn optional_call(timeout: Duration) -> CallOptions {
-    let mut options = call_options(RequestDeadline::after(timeout));
-    options.suspend = 2 * timeout;
-    options
 }
 
 const STATISTICS_TIMEOUT: Duration = Duration::from_secs(2);

@@ -19,6 +19,7 @@ use crate::{
     cluster::{
         log_position::is_at_its_position,
         message_copy::{CopyTarget, MessageCopy},
+        optional::may_stay_unanswered,
         retry::{BrokerRetry, call_options, combined},
         retry_queues::{RetryQueues, SendBackSafety},
         routes::Routes,
@@ -132,7 +133,8 @@ impl RetrySender {
         master: &Peer,
         deadline: RequestDeadline,
     ) -> bool {
-        let (namespace, options) = (self.routes.namespace(), call_options(deadline));
+        let namespace = self.routes.namespace();
+        let options = may_stay_unanswered(call_options(deadline));
         let group = namespace.qualify(&self.group);
         let broker = message.queue().broker();
         let checked = tokio::try_join!(

@@ -13,12 +13,13 @@ use rocketmq_transport::Peer;
 use tokio::time::Instant;
 
 use crate::{
+    cluster::optional::{is_unserved, may_stay_unanswered},
     consumer::{
         error::ReceiveError,
         fetch::buffer::LOCK_LIFE,
         group::{
             member::{LATE_REQUEST, Member, control_options, with_second_attempt},
-            optional::{OptionalRequest, is_unserved, may_stay_unanswered},
+            optional::OptionalRequest,
         },
     },
     error::operation::OperationError,

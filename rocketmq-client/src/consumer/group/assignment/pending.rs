@@ -5,11 +5,9 @@ use std::{collections::HashSet, time::Duration};
 use tokio::time::Instant;
 
 use crate::{
+    cluster::optional::is_unserved,
     consumer::{
-        error::ReceiveError,
-        fetch::buffer::LOCK_LIFE,
-        group::{member::Member, optional::is_unserved},
-        long_poll::report_failure,
+        error::ReceiveError, fetch::buffer::LOCK_LIFE, group::member::Member, long_poll::report_failure,
         monitor::SourceMonitor,
     },
     message::queue::MessageQueue,

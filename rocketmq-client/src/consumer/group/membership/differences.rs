@@ -10,9 +10,10 @@ use rocketmq_transport::{Excerpt, Peer};
 
 use crate::{
     address::identity::takes_a_share,
+    cluster::optional::may_stay_unanswered,
     consumer::group::{
         member::{Member, control_options},
-        optional::{OptionalRequest, may_stay_unanswered},
+        optional::OptionalRequest,
     },
     error::operation::OperationError,
     message::queue::RETRY_PREFIX,

@@ -6,9 +6,10 @@ use rocketmq_transport::{Excerpt, Peer};
 use tokio::time::sleep;
 
 use crate::{
+    cluster::optional::may_stay_unanswered,
     consumer::group::{
         member::{Member, control_options},
-        optional::{OptionalRequest, may_stay_unanswered},
+        optional::OptionalRequest,
     },
     error::operation::OperationError,
     protocol::{
