@@ -10,7 +10,7 @@ use crate::{
     pull::scripted::{SECOND, queue},
     support::{
         group_brokers::{MAX_OFFSET, MIN_OFFSET, OFFSET_AT_TIME, RUNTIME_INFO},
-        group_network::{Cluster, Fault, Host, logged},
+        group_network::{Cluster, Fault, GROUP, Host, logged},
     },
 };
 
@@ -129,6 +129,17 @@ async fn an_offset_past_the_end_skips_nothing_with_the_rights_of_java() {
         sleep(60 * SECOND).await;
         assert_eq!(processed.offsets(), Vec::from_iter(first..200 + added as i64), "{fault:?}");
         assert_eq!(warnings(&log, "does not tell when it was started"), 1, "{fault:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pop_consumer_whose_offset_is_past_the_end_skips_nothing_with_the_rights_of_java() {
+    for fault in OPTIONAL {
+        let cluster = after_election(3).await;
+        let client = restricted(&cluster, fault).client().build().unwrap();
+        let processed = Processed::of(client.consumer(GROUP, "orders").build().unwrap(), Duration::ZERO);
+        sleep(60 * SECOND).await;
+        assert_eq!(processed.offsets(), [200, 201, 202], "{fault:?}");
     }
 }
 

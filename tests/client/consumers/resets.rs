@@ -34,7 +34,7 @@ impl Processed {
         Self::of(builder.start(QueuePosition::Earliest).build().unwrap(), work)
     }
 
-    fn of<C: MessageConsumer + 'static>(consumer: C, work: Duration) -> Self {
+    pub(super) fn of<C: MessageConsumer + 'static>(consumer: C, work: Duration) -> Self {
         let processed = Self::default();
         let offsets = Arc::clone(&processed.0);
         tokio::spawn(async move {

@@ -23,6 +23,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep};
 
@@ -50,7 +51,7 @@ use crate::{
     protocol::{
         admin::runtime_info::GetRuntimeInfo,
         consume::pull::{PullRequest, PullResponse, PullStatus},
-        offsets::offset::SearchOffset,
+        offsets::offset::{MaxOffset, SearchOffset},
         operation::{self, Operation},
     },
     runtime::sync::Mutex,
@@ -275,20 +276,30 @@ impl LossWatch<'_> {
 async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Result<bool, OperationError> {
     let Queue { fetcher, name, .. } = master.queue;
     let topic = fetcher.client.routes.namespace().qualify(name.topic());
-    let at = QueueOffsets {
-        transport: &fetcher.client.transport,
-        log: &fetcher.client.log,
-        peer: &master.peer,
-        broker: name.broker(),
-        topic: &topic,
-        queue_id: name.id().cast_signed(),
-        options: optional_call(TIMEOUT),
-        on_late: None,
-    };
+    let at = optional_offsets(&fetcher.client, &master.peer, name, &topic);
     let stored_ms = known.stored_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let timestamp = i64::try_from(stored_ms + 1).ok();
     let named = at.offset(&SearchOffset { timestamp, ..at.header() }).await?;
     Ok(named > Some(0))
+}
+
+/// For requests about `queue` that `peer` may leave unanswered. They take no read permit, which would then delay the commits of the queue.
+fn optional_offsets<'a>(
+    client: &'a ClientCore,
+    peer: &'a Peer,
+    queue: &'a MessageQueue,
+    qualified_topic: &'a str,
+) -> QueueOffsets<'a> {
+    QueueOffsets {
+        transport: &client.transport,
+        log: &client.log,
+        peer,
+        broker: queue.broker(),
+        topic: qualified_topic,
+        queue_id: queue.id().cast_signed(),
+        options: optional_call(TIMEOUT),
+        on_late: None,
+    }
 }
 
 /// Reads `known` again. Returns the response if the queue ends before that message, or has another one in its place.
@@ -396,38 +407,55 @@ pub(crate) async fn commit_within_queues(
     peer: &Peer,
     used: Vec<(MessageQueue, i64)>,
 ) -> Result<(), OffsetError> {
+    let commits = Vec::from_iter(
+        used.into_iter().map(|(queue, offset)| commit_within_queue(store, peer, queue, offset)),
+    );
+    stream::iter(commits).buffer_unordered(MAX_POP_QUEUES).try_collect().await
+}
+
+async fn commit_within_queue(
+    store: &OffsetStore,
+    peer: &Peer,
+    queue: MessageQueue,
+    offset: i64,
+) -> Result<(), OffsetError> {
     let client = &store.client;
-    let ends = store.offsets_for(used.len()).latest(used.iter().map(|(queue, _)| queue.clone())).await;
-    for ((queue, offset), (_, end)) in used.into_iter().zip(ends) {
-        let end = end?;
-        if offset <= end {
-            continue;
+    let group = client.routes.namespace().qualify(&store.group);
+    let topic = client.routes.namespace().qualify(queue.topic());
+    let at = optional_offsets(client, peer, &queue, &topic);
+    // The request for the end needs the right `GET`. Without it, a pull tells.
+    if at.offset::<MaxOffset<'_>>(&at.header()).await.is_ok_and(|end| Some(offset) <= end) {
+        return Ok(());
+    }
+    let pull = |offset| {
+        let pull =
+            PullRequest::new(group.clone(), topic.clone(), queue.broker(), queue.id().cast_signed(), offset);
+        async move {
+            let call = client.bulk.call_with_resend(peer, pull.request(Bytes::new()), optional_call(TIMEOUT));
+            let (status, response) = PullRequest::outcome(&call.await?.response)?;
+            Ok((Origin::of(status, &response, offset), response))
         }
-        let first = QueuePosition::Earliest.find(&store.offsets, &queue).await?;
-        let namespace = client.routes.namespace();
-        let (group, topic) = (&namespace.qualify(&store.group), &namespace.qualify(queue.topic()));
-        let name = &queue;
-        let read = |offset| async move {
-            let pull = PullRequest::new(
-                group.clone(),
-                topic.clone(),
-                name.broker(),
-                name.id().cast_signed(),
-                offset,
-            );
-            let options = optional_call(TIMEOUT);
-            let completed = client.bulk.call_with_resend(peer, pull.request(Bytes::new()), options).await?;
-            let (status, response) = PullRequest::outcome(&completed.response)?;
-            Ok(Origin::of(status, &response, offset))
-        };
-        let next_offset = first_after_outage(offset, first..end, boot_time(client, peer, name), read).await;
-        let next_offset = next_offset.map_err(OffsetError::Operation)?;
+    };
+    // Some brokers continue POP where the last pull of the group has ended. So the last pull is always that of the message before the offset.
+    let search = async {
+        let (_, PullResponse { min_offset, max_offset, .. }) = pull(offset - 1).await?;
+        if offset <= max_offset {
+            return Ok(None);
+        }
+        let read = |offset| pull(offset).map_ok(|(origin, _)| origin);
+        let next_offset =
+            first_after_outage(offset, min_offset..max_offset, boot_time(client, peer, &queue), read).await?;
+        pull(next_offset - 1).await.map(|_| Some(next_offset))
+    };
+    if let Some(next_offset) = search.await.map_err(OffsetError::Operation)? {
         single(store.commit(vec![(queue.clone(), next_offset)]).await)?;
         log_move(&queue, Some(offset), next_offset, "truncated");
     }
     Ok(())
 }
 
+/// How many queues of a POP group are checked at the same time.
+const MAX_POP_QUEUES: usize = 8;
 /// The time limit of one request.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_CHECK: Duration = Duration::from_secs(1);
