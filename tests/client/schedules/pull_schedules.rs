@@ -12,7 +12,7 @@ use rocketmq_transport::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    pull::scripted::{is_check, pull},
+    pull::scripted::{is_check, number},
     support::{
         network::{COMMIT, COMMITTED, MS, Network, PULL, Reply, answer, lock},
         records::{Popped, Pulled},
@@ -82,6 +82,14 @@ fn visible_from(offset: i64) -> i64 {
     (offset..).find(|offset| is_visible(*offset)).expect("there are many")
 }
 
+/// Up to this number of visible `records` for `pull`. They have no gap, since they end before the next message that does not pass.
+fn visible(pull: &Command, records: i64) -> Pulled {
+    let first = visible_from(number(pull, "queueOffset"));
+    let records = (0..records).take_while(|record| is_visible(first + record)).count() as i64;
+    let (queue, messages) = (number(pull, "queueId") as i32, Popped::singles(first, records));
+    Pulled { queue, messages, next: first + records, range: (0, i64::MAX), suggested: 0 }
+}
+
 /// A pull whose messages take room in the buffer of the consumer.
 #[derive(Clone, Copy, Debug)]
 struct Request {
@@ -111,17 +119,25 @@ struct Ledger {
 }
 
 impl Ledger {
-    /// The number of messages that the consumer has requested or buffered at `now`.
-    fn taken(&self, now: Instant) -> usize {
-        let taken = self.requests.iter().map(|request| match request.delivered {
-            Some((from, to, at)) if at <= now + MS => {
-                let next = self.seen.get(&request.queue).map_or(0, |seen| seen.next);
-                (from.max(next)..to).filter(|offset| is_visible(*offset)).count()
+    /// The number of messages that the consumer has requested or buffered at `now`. Those of a paused queue count only up to its share of
+    /// the `window`, so that they do not keep the other queues from being read.
+    fn taken(&self, now: Instant, window: usize) -> usize {
+        let of_queue = |queue| {
+            let (next, is_paused) =
+                self.seen.get(&queue).map_or((0, false), |seen| (seen.next, seen.is_paused));
+            let (mut buffered, mut requested) = (0, 0);
+            for request in self.requests.iter().filter(|request| request.queue == queue) {
+                match request.delivered {
+                    Some((from, to, at)) if at <= now + MS => {
+                        buffered += (from.max(next)..to).filter(|offset| is_visible(*offset)).count();
+                    }
+                    _ if now < request.end_at => requested += request.requested,
+                    _ => {}
+                }
             }
-            _ if now < request.end_at => request.requested,
-            _ => 0,
-        });
-        taken.sum()
+            requested + if is_paused { buffered.min(window / QUEUES as usize) } else { buffered }
+        };
+        (0..QUEUES).map(of_queue).sum()
     }
 
     fn pull(&mut self, request: &Command, act: Act, window: usize) -> Reply {
@@ -131,26 +147,18 @@ impl Ledger {
         let queue = u32::try_from(field("queueId")).expect("a small number");
         let poll_time = Duration::from_millis(field("suspendTimeoutMillis").cast_unsigned());
         let requested = usize::try_from(most).expect("a positive number");
-        let taken = self.taken(now);
+        let taken = self.taken(now, window);
         if requested + taken > window {
             self.violations.push(format!("{requested} requested in addition to {taken}"));
         }
-        let pulled = |records: i64| {
-            let first = visible_from(offset);
-            // One response has no gap, since it ends before the next message that does not pass.
-            let records = (0..records).take_while(|record| is_visible(first + record)).count() as i64;
-            let (next, messages) = (first + records, Popped::singles(first, records));
-            let queue = queue.cast_signed();
-            Pulled { queue, messages, next, range: (0, i64::MAX), suggested: 0 }
-        };
         let (reply, delivered, end_at) = match act {
             Act::Deliver(wait, messages) => {
-                let pulled = pulled(messages.min(most));
+                let pulled = visible(request, messages.min(most));
                 let delivered = (pulled.messages.first, pulled.next, now + wait);
                 (Reply::Pulled(wait, 0, "FOUND", pulled), Some(delivered), now + wait)
             }
             Act::Hold => {
-                let pulled = Pulled { next: offset, ..pulled(0) };
+                let pulled = Pulled { next: offset, ..visible(request, 0) };
                 (Reply::Pulled(poll_time, 19, "OFFSET_OVERFLOW_ONE", pulled), None, now + poll_time)
             }
             Act::Silence => (Reply::Silence, None, now + poll_time + Duration::from_secs(10)),
@@ -229,7 +237,7 @@ async fn apply(steps: &[Step], consumer: &PullConsumer, ledger: &Mutex<Ledger>) 
             }
             Step::Pause(id) => {
                 consumer.pause(queue(id));
-                lock(ledger).interrupt(id).is_paused = true;
+                lock(ledger).seen.entry(id).or_default().is_paused = true;
             }
             Step::Resume(id) => {
                 consumer.resume(queue(id));
@@ -253,7 +261,7 @@ async fn run(window: usize, max_pulls: usize, steps: Vec<Step>, acts: Vec<Act>) 
         let mut ledger = lock(&log);
         match request.code().0 {
             // It checks that the queue still has its last message, and buffers nothing.
-            PULL if is_check(request) && is_visible(field("queueOffset")) => pull(request, 0, i64::MAX),
+            PULL if is_check(request) => Reply::Pulled(Duration::ZERO, 0, "FOUND", visible(request, 1)),
             PULL => {
                 let act = acts.get(ledger.pulls).copied().unwrap_or(Act::Hold);
                 ledger.pulls += 1;
