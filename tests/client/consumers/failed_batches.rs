@@ -27,8 +27,6 @@ use crate::{
 struct Calls {
     processed: Processed,
     count: Arc<AtomicUsize>,
-    /// The calls that began with a message in its first attempt.
-    first_attempts: Arc<AtomicUsize>,
 }
 
 impl Calls {
@@ -47,7 +45,6 @@ fn run(
     let (shared, verdict) = (calls.clone(), Arc::new(verdict));
     let handler = move |batch: Vec<ReceivedMessage>| {
         let messages = Vec::from_iter(batch.iter().map(|it| cluster.brokers().log[record_of(it)].message));
-        shared.first_attempts.fetch_add(usize::from(batch[0].attempt() == 1), Relaxed);
         let (calls, verdict) = (shared.clone(), verdict.clone());
         async move {
             calls.count.fetch_add(1, Relaxed);
@@ -57,6 +54,12 @@ fn run(
     };
     drop(consumer.spawn_batches(count(4), count(50), 100 * MS, handler));
     calls
+}
+
+/// Lets the brokers keep a failed message back for its retry delay.
+fn with_delays(cluster: Cluster) -> Cluster {
+    cluster.brokers().delays_copies = true;
+    cluster
 }
 
 fn dead_letters(cluster: &Cluster) -> BTreeSet<usize> {
@@ -107,13 +110,13 @@ async fn a_series_of_bad_messages_takes_no_good_one_along() {
         let calls = run(&cluster, &consumer, failing_for(SERIES, FAILURES[1]));
         only_bad_ones_die(&cluster, &calls, SERIES).await;
     });
-    // Without a limit of attempts, nothing but narrowing frees the good ones.
+    // Without a limit of attempts, nothing but narrowing frees the good ones. It tries a few messages by chance every 5 s.
     for_each_consumer!(
-        Cluster::with(1, 30),
+        with_delays(Cluster::with(1, 30)),
         |builder| builder.max_attempts(1_000).retry_delays([SECOND]),
         |cluster, _, client, consumer| {
             let calls = run(&cluster, &consumer, failing_for(SERIES, FAILURES[0]));
-            assert!(within(120 * SECOND, || calls.processed.len() == 10).await, "{}", calls.processed.len());
+            assert!(within(900 * SECOND, || calls.processed.len() == 10).await, "{}", calls.processed.len());
         }
     );
 }
@@ -191,14 +194,12 @@ fn failing_until(end: Duration) -> impl Fn(&[usize]) -> Result<(), HandlerError>
 #[tokio::test(start_paused = true)]
 async fn an_outage_is_no_burst_of_calls() {
     for_each_consumer!(
-        Cluster::with(4, 250),
+        with_delays(Cluster::with(4, 250)),
         |builder| builder.retry_delays([10 * SECOND]).max_attempts(1_000),
         |cluster, _, client, consumer| {
             let calls = run(&cluster, &consumer, failing_until(5 * SECOND));
             sleep(5 * SECOND).await;
-            // The model repeats the messages of a member without a delay.
-            let first_attempts = calls.first_attempts.load(Relaxed);
-            assert!(first_attempts < 70, "{first_attempts} calls for 20 batches");
+            assert!(calls.count() < 70, "{} calls for 20 batches", calls.count());
             only_bad_ones_die(&cluster, &calls, &[]).await;
         }
     );

@@ -90,6 +90,10 @@ pub(crate) struct Brokers {
     pub(crate) replicas_correct_offsets: bool,
     /// Whether pulls that only look at a message are refused, as the flow control of cold data can.
     pub(crate) refuses_checks: bool,
+    /// Whether the copy of a failed message is stored only after its delay.
+    pub(crate) delays_copies: bool,
+    /// The copies whose delay has yet to begin.
+    pub(crate) delayed: Vec<(Duration, Record)>,
     /// The number of messages in all responses to pulls.
     pub(crate) served: usize,
     /// Wakes the held POPs, because a message or a lease is new.
@@ -231,7 +235,7 @@ impl Brokers {
         })
     }
 
-    fn store(&mut self, record: Record) -> &mut Record {
+    pub(crate) fn store(&mut self, record: Record) -> &mut Record {
         let stored_ms = self.now_ms(record.queue.broker());
         let stored_by = self.master(record.queue.broker()).port;
         let (index, queue) = (self.log.len(), self.queues.entry(record.queue.clone()).or_default());

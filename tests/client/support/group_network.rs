@@ -157,6 +157,17 @@ impl Cluster {
         Some(self.brokers().respond(&caller, &pull))
     }
 
+    /// Stores each delayed copy when its time has come.
+    fn begin_delays(&self) {
+        for (delay, copy) in self.brokers().delayed.drain(..) {
+            let cluster = self.clone();
+            tokio::spawn(async move {
+                sleep(delay).await;
+                cluster.brokers().store(copy);
+            });
+        }
+    }
+
     /// Waits until a POP is due.
     async fn hold_pop(&self, broker: &str, pop: &Command) {
         let deadline = Instant::now() + Duration::from_millis(number(pop, "pollTime").cast_unsigned());
@@ -328,7 +339,9 @@ impl Connection {
             POP => cluster.hold_pop(&self.server.broker, &request).await,
             _ => {}
         }
-        Some(cluster.brokers().respond(caller, &request))
+        let response = cluster.brokers().respond(caller, &request);
+        cluster.begin_delays();
+        Some(response)
     }
 }
 

@@ -1,8 +1,8 @@
 //! What brokers do with a failed message: a send-back, or a copy that is sent to the group's retry topic or dead letters.
 //!
-//! A copy can be pulled at once, whatever its delay.
+//! A copy can be pulled at once, whatever its delay, unless a test sets [`Brokers::delays_copies`].
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Command, Response};
@@ -101,6 +101,9 @@ impl Brokers {
         let offset = self.queues.get(&queue).map_or(0, |queue| queue.records.len());
         if topic.starts_with(DLQ) || is_exhausted || self.has_lock(group, broker) {
             self.dead_letters.push(Record { queue: dead_letter_queue(group, broker), ..copy });
+        } else if let Some(level) = properties.get("DELAY").filter(|_| self.delays_copies) {
+            let level: usize = level.parse().expect("a number");
+            self.delayed.push((Duration::from_secs(DELAY_SECONDS[level - 1]), copy));
         } else {
             self.store(copy);
         }
@@ -127,3 +130,5 @@ fn dead_letter_queue(group: &str, broker: &str) -> MessageQueue {
 
 const RETRY: &str = "%RETRY%";
 const DLQ: &str = "%DLQ%";
+/// The first delay levels of a broker.
+const DELAY_SECONDS: [u64; 6] = [1, 5, 10, 30, 60, 120];
