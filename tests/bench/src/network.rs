@@ -88,7 +88,7 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
         (Scenario::TunedBroker, CONSUMER_LOAD, tuned, INFORMATIVE),
         (Scenario::Waiting, WAITING_LOAD, programs(&[GROUP, PULL, ALONE], []), JUDGED),
         (Scenario::Sends, PRODUCER_LOADS[2], single, INFORMATIVE),
-        (Scenario::Submits, SUBMIT_LOAD, batches, JUDGED),
+        (Scenario::Submits, SUBMIT_LOAD, batches, CLOSE),
         (Scenario::Shared, CONSUMER_LOAD, programs(&[SHARED, OWN], []), TAIL),
         (Scenario::Pop, CONSUMER_LOAD, beside_java(&[POP, RMQ_POP]), JUDGED),
         (Scenario::PopWaiting, WAITING_LOAD, programs(&[POP, ALONE], []), JUDGED),
@@ -182,6 +182,8 @@ const JAVA_TUNED: &str = "java-tuned";
 /// Rounds and milliseconds of each run if a target depends on it.
 const JUDGED: (usize, u64) = (3, 1_500);
 const INFORMATIVE: (usize, u64) = (3, 700);
+/// The broker takes most of the CPU time, so the clients differ by less than two rounds of one client do.
+const CLOSE: (usize, u64) = (11, 1_500);
 /// A p99 needs thousands of times in each run, and many rounds, because one pause of the broker can decide it.
 const TAIL: (usize, u64) = (7, 2_500);
 
