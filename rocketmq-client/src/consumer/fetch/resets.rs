@@ -166,18 +166,21 @@ impl Reading<'_> {
         }
         match self.queue.update(|state| self.apply(state, is_foreign(state))).flatten() {
             Some(Finding::Moved { from, to, cause }) => log_move(name, Some(from), to, cause),
-            Some(Finding::EarlierCommit { confirmed }) => {
-                if fetcher.client.log.is_due(&format!("earlier commit {} {}", fetcher.group, name.broker())) {
-                    tracing::warn!(
-                        group = %fetcher.group,
-                        queue = %name,
-                        offset = self.offset,
-                        confirmed,
-                        "the broker has gone back to an earlier commit: the consumer goes on, so repeat a reset to this offset"
-                    );
-                }
-            }
+            Some(Finding::EarlierCommit { confirmed }) => self.warn_of_earlier_commit(confirmed),
             None => {}
+        }
+    }
+
+    fn warn_of_earlier_commit(&self, confirmed: i64) {
+        let Queue { fetcher, name, .. } = self.queue;
+        if fetcher.client.log.is_due(&format!("earlier commit {} {}", fetcher.group, name.broker())) {
+            tracing::warn!(
+                group = %fetcher.group,
+                queue = %name,
+                offset = self.offset,
+                confirmed,
+                "the broker has gone back to an earlier commit: the consumer goes on, so repeat a reset to this offset"
+            );
         }
     }
 
