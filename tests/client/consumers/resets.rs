@@ -6,7 +6,7 @@ use std::{
 };
 
 use rocketmq_client::{GroupConsumer, MessageConsumer, MessageDelivery, QueuePosition};
-use rocketmq_transport::test_support::LogSink;
+use rocketmq_transport::{Command, test_support::LogSink};
 use tokio::time::sleep;
 
 use crate::{
@@ -30,8 +30,8 @@ impl Processed {
                 work,
             );
         }
-        let builder = host.client().build().unwrap().pull_consumer(GROUP, "orders");
-        Self::of(builder.start(QueuePosition::Earliest).build().unwrap(), work)
+        let builder = host.client().build().expect("valid settings").pull_consumer(GROUP, "orders");
+        Self::of(builder.start(QueuePosition::Earliest).build().expect("valid settings"), work)
     }
 
     pub(super) fn of<C: MessageConsumer + 'static>(consumer: C, work: Duration) -> Self {
@@ -108,10 +108,13 @@ async fn a_commit_that_arrives_after_later_ones_is_no_reset() {
         let host = cluster.host();
         let processed = Processed::by(&host, is_member, SECOND).await;
         sleep(2 * SECOND).await;
-        let before = host.seen(COMMIT).len();
+        // A member also commits its retry queue.
+        let of_orders = |commit: &Command| commit.field("topic").as_deref() == Some("orders");
+        let commits = || Vec::from_iter(host.seen(COMMIT).into_iter().filter(of_orders));
+        let before = commits().len();
         host.fail(COMMIT, Fault::Lose);
-        assert!(within(10 * SECOND, || host.seen(COMMIT).len() > before).await);
-        let late = number(&host.seen(COMMIT)[before], "commitOffset") as usize;
+        assert!(within(10 * SECOND, || commits().len() > before).await);
+        let late = number(&commits()[before], "commitOffset") as usize;
         host.heal();
         host.cut();
         assert!(within(20 * SECOND, || cluster.committed(0) > late + 5).await);
