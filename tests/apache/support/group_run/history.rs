@@ -221,7 +221,10 @@ fn check_dead_letter(sent: &Sent, dead: &[Dumped]) -> Result<(), String> {
 /// Without those that only tell how the letter got to its broker, as a send-back or as a copy.
 fn property_names(letter: &Dumped) -> impl Iterator<Item = &String> {
     const OF_THE_WAY: [&str; 6] = ["CLUSTER", "MSG_REGION", "TRACE_ON", "REAL_QID", "REAL_TOPIC", "WAIT"];
-    letter.properties.keys().filter(|name| !OF_THE_WAY.contains(&name.as_str()))
+    // A send-back at version 4 leaves a delay of zero.
+    let properties =
+        letter.properties.iter().filter(|(name, value)| (name.as_str(), value.as_str()) != ("DELAY", "0"));
+    properties.map(|(name, _)| name).filter(|name| !OF_THE_WAY.contains(&name.as_str()))
 }
 
 fn ensure(holds: bool, finding: impl FnOnce() -> String) -> Result<(), String> {
