@@ -221,9 +221,9 @@ fn check_dead_letter(sent: &Sent, dead: &[Dumped]) -> Result<(), String> {
 /// Without those that only tell how the letter got to its broker, as a send-back or as a copy.
 fn property_names(letter: &Dumped) -> impl Iterator<Item = &String> {
     const OF_THE_WAY: [&str; 6] = ["CLUSTER", "MSG_REGION", "TRACE_ON", "REAL_QID", "REAL_TOPIC", "WAIT"];
-    // A send-back at version 4 leaves a delay of zero.
-    let properties =
-        letter.properties.iter().filter(|(name, value)| (name.as_str(), value.as_str()) != ("DELAY", "0"));
+    // Brokers switch the delay of a dead letter off with 0 or -1, depending on its way.
+    let is_off = |name: &str, value: &str| name == "DELAY" && matches!(value, "0" | "-1");
+    let properties = letter.properties.iter().filter(move |(name, value)| !is_off(name, value));
     properties.map(|(name, _)| name).filter(|name| !OF_THE_WAY.contains(&name.as_str()))
 }
 
