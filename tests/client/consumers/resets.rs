@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use crate::{
     pull::scripted::{SECOND, number, queue},
     support::{
+        group_brokers::OFFSET_AT_TIME,
         group_network::{Cluster, Fault, GROUP, Host, logged, started, within},
         network::{COMMIT, MS, lock},
     },
@@ -146,5 +147,59 @@ async fn a_reset_that_no_pull_of_a_running_consumer_is_told_is_followed() {
         host.path().refuses_connections = false;
         sleep(60 * SECOND).await;
         assert_eq!(processed.offsets(), Vec::from_iter(90..100), "member: {is_member}, restart: {restarts}");
+    }
+}
+
+/// A Java member does not wait at a hand-over, and commits after the next owner has begun.
+#[tokio::test(start_paused = true)]
+async fn a_late_commit_of_the_previous_owner_repeats_nothing() {
+    for (is_member, late) in [(true, 20), (true, 23), (false, 23)] {
+        let (log, cluster) = (LogSink::install(), cluster(100));
+        cluster.brokers().queue(&queue(0)).committed = Some(20);
+        let processed = Processed::by(&cluster.host(), is_member, 200 * MS).await;
+        assert!(within(20 * SECOND, || cluster.committed(0) > 30).await);
+        cluster.brokers().queue(&queue(0)).committed = Some(late);
+        sleep(100 * SECOND).await;
+        assert_eq!(processed.offsets(), Vec::from_iter(20..100), "member: {is_member}");
+        assert!(!logged(&log, "continues at another offset"));
+        assert!(logged(&log, "another consumer may have committed"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_follows_a_previous_owner_that_is_ahead_and_calls_it_no_reset() {
+    let (log, cluster) = (LogSink::install(), cluster(100));
+    let processed = Processed::by(&cluster.host(), true, SECOND).await;
+    sleep(SECOND).await;
+    cluster.brokers().queue(&queue(0)).committed = Some(90);
+    sleep(30 * SECOND).await;
+    assert!(processed.offsets().is_sorted_by(|earlier, later| earlier < later));
+    assert_eq!(cluster.committed(0), 100);
+    assert!(logged(&log, "continues at another offset") && !logged(&log, "reset"));
+}
+
+/// Version 4 sends a reset to the members, and the operator's tool also commits it. A member can see either of them first.
+#[tokio::test(start_paused = true)]
+async fn a_reset_that_is_both_sent_and_stored_is_followed_once() {
+    const VERSION_4_9_7: i16 = 407;
+    for is_stored_first in [true, false] {
+        let cluster = cluster(90);
+        sleep(SECOND).await;
+        cluster.fill(&queue(0), 10);
+        cluster.brokers().version = Some(VERSION_4_9_7);
+        cluster.brokers().queue(&queue(0)).committed = Some(100);
+        let host = cluster.host();
+        let processed = Processed::by(&host, true, Duration::ZERO).await;
+        // The member reads the stored offset 3 s after its start.
+        sleep(2_600 * MS).await;
+        host.fail(OFFSET_AT_TIME, Fault::Delay(800 * MS));
+        let time_ms = cluster.brokers().log[90].stored_ms;
+        cluster.brokers().announce_reset_by_time(&queue(0), 90, time_ms);
+        if !is_stored_first {
+            sleep(8 * SECOND).await;
+        }
+        cluster.brokers().queue(&queue(0)).committed = Some(90);
+        sleep(60 * SECOND).await;
+        assert_eq!(processed.offsets(), Vec::from_iter(90..100), "stored first: {is_stored_first}");
     }
 }

@@ -74,6 +74,8 @@ pub(crate) struct Brokers {
     /// The holder and the last renewal, by group and queue.
     pub(crate) locks: BTreeMap<(String, MessageQueue), (String, Instant)>,
     pub(crate) dead_letters: Vec<Record>,
+    /// The number of the version that the servers name. Default: that of the client.
+    pub(crate) version: Option<i16>,
     pub(crate) loses_notices: bool,
     /// What no client may cause.
     pub(crate) violations: Vec<String>,
@@ -267,11 +269,21 @@ impl Brokers {
 
     /// Tells the members that an operator has moved the group, as version 4 does.
     pub(crate) fn announce_reset(&self, queue: &MessageQueue, offset: usize) {
+        self.announce_reset_by_time(queue, offset, 0);
+    }
+
+    /// The same for a reset to `time_ms`, for which the broker has found `offset`.
+    pub(crate) fn announce_reset_by_time(&self, queue: &MessageQueue, offset: usize, time_ms: i64) {
+        let time_ms = time_ms.to_string();
         let name = json!({"brokerName": queue.broker(), "queueId": queue.id(), "topic": queue.topic()});
         let body = Bytes::from(format!(r#"{{"offsetTable":{{{name}:{offset}}}}}"#));
         for member in self.members_at(&self.master(queue.broker())) {
-            let fields =
-                [("topic", queue.topic()), ("group", &member.group), ("timestamp", "0"), ("isForce", "true")];
+            let fields = [
+                ("topic", queue.topic()),
+                ("group", &member.group),
+                ("timestamp", &time_ms),
+                ("isForce", "true"),
+            ];
             let request = Request { code: Code(RESET), header: &header(fields), body: body.clone() };
             member.caller.client.notify(&request);
         }

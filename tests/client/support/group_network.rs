@@ -253,6 +253,7 @@ impl Host {
             Connection { host: self.clone(), id, server: server.clone(), caller: OnceLock::new() };
         let mut config = ServerConfig::default();
         config.max_drain = Duration::ZERO;
+        config.version = self.cluster.brokers().version.unwrap_or(config.version);
         tokio::select! {
             biased;
             () = self.cut.notified() => {}

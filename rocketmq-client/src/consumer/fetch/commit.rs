@@ -165,8 +165,7 @@ impl Commit {
                 Written::Ignored if state.phase() != Phase::Active => state.stored.confirm(*offset),
                 Written::Ignored => {
                     state.stored.reject();
-                    // Another pull may be told of the reset first.
-                    state.stored.watch(Instant::now());
+                    state.stored.expect_reset(Instant::now());
                     ignored.push(queue.clone());
                 }
                 Written::Failed(certainty) => {

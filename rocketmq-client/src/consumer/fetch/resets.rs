@@ -10,8 +10,11 @@
 //! The stored offset is read for two kinds of queue. An *idle* queue makes no pulls, because it is full or paused. A *watched* queue may have
 //! a pull at the broker whose response nobody reads: one of its previous owner, or of a connection that has ended. That pull uses a reset up.
 //!
-//! An offset that the consumer may have stored is never evidence, because a broker returns to such offsets by itself: after a restart or an
-//! election, or when a commit arrives late. So a reset to exactly such an offset is missed if it is used up, and gets a warning.
+//! A stored offset repeats no message if it can be an ordinary commit. A reset to such an offset is missed if it is used up, and gets a warning.
+//!
+//! - The consumer may have stored it. A broker returns to such offsets after a restart or an election, or when a commit arrives late.
+//! - Another owner of the queue may have stored it, because it is not before the offset at which the watch began. Java's members commit
+//!   after their successor has begun. If that owner is ahead, the queue follows it.
 
 use std::{
     sync::{Arc, Weak},
@@ -43,13 +46,22 @@ use crate::{
 };
 
 /// Follows a reset that a broker has sent to the consumers. A queue that the consumer does not have yet begins there.
-pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: i64) {
-    let offset = fetcher.update(|buffer| {
-        let offset = buffer.find(&name).and_then(|id| buffer.get(id)?.offset());
+///
+/// The operator's tool also stores the offset, so the queue may have followed since the request has `arrived`.
+pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: i64, arrived: Instant) {
+    let moved_from = fetcher.update(|buffer| {
+        let queue = buffer.find(&name).and_then(|id| buffer.get(id));
+        let last_reset = queue.and_then(|queue| queue.last_reset);
+        if last_reset.is_some_and(|last| last.offset == next_offset && last.at > arrived) {
+            return None;
+        }
+        let offset = queue.and_then(QueueState::offset);
         buffer.move_queue(name.clone(), Move::Reset(next_offset), Instant::now());
-        offset
+        Some(offset)
     });
-    log_move(&name, offset, next_offset, "reset");
+    if let Some(offset) = moved_from {
+        log_move(&name, offset, next_offset, "reset");
+    }
 }
 
 /// Sends `request` to the master at `peer`, and follows a reset that the response names. That also happens if this future is dropped or
@@ -153,6 +165,8 @@ enum Finding {
     Moved { from: i64, to: i64, cause: &'static str },
     /// The broker has an offset of this consumer from before the last one that it has confirmed.
     EarlierCommit { confirmed: i64 },
+    /// The broker has an offset that the queue has passed, and that another owner may have committed.
+    OtherCommit,
 }
 
 impl Reading<'_> {
@@ -167,6 +181,7 @@ impl Reading<'_> {
         match self.queue.update(|state| self.apply(state, is_foreign(state))).flatten() {
             Some(Finding::Moved { from, to, cause }) => log_move(name, Some(from), to, cause),
             Some(Finding::EarlierCommit { confirmed }) => self.warn_of_earlier_commit(confirmed),
+            Some(Finding::OtherCommit) => self.warn_of_other_commit(),
             None => {}
         }
     }
@@ -184,8 +199,21 @@ impl Reading<'_> {
         }
     }
 
+    fn warn_of_other_commit(&self) {
+        let Queue { fetcher, name, .. } = self.queue;
+        if fetcher.client.log.is_due(&format!("other commit {} {}", fetcher.group, name.broker())) {
+            tracing::warn!(
+                group = %fetcher.group,
+                queue = %name,
+                offset = self.offset,
+                "another consumer may have committed an earlier offset: this one goes on, so repeat a reset to that offset"
+            );
+        }
+    }
+
     fn apply(&self, state: &mut QueueState, is_foreign: bool) -> Option<Finding> {
         let is_watched = state.stored.is_watched();
+        let may_be_commit = self.offset.is_some_and(|stored| state.stored.may_be_of_other_owner(stored));
         let is_first_at_master = std::mem::take(&mut state.stored.is_provisional);
         state.stored.looked(self.at);
         let (stored, offset) =
@@ -208,13 +236,22 @@ impl Reading<'_> {
         if !is_watched || stored == offset || (stored > offset && !may_skip) {
             return None;
         }
+        if may_be_commit && state.has_passed(stored) {
+            // The next commit replaces the offset.
+            state.stored.read(stored);
+            return Some(Finding::OtherCommit);
+        }
         state.reset(state.epoch(), stored, Instant::now());
         state.stored.read(stored);
         if shares_queues {
             // Two consumers must not set each other back again and again.
             state.stored.end_watch();
         }
-        Some(Finding::Moved { from: offset, to: stored, cause: "reset" })
+        Some(Finding::Moved {
+            from: offset,
+            to: stored,
+            cause: if may_be_commit { "stored" } else { "reset" },
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Handling, Peer, PeerRequestHandler, Response};
+use tokio::time::Instant;
 
 use self::running_info::{offsets, running_info};
 use super::member::Member;
@@ -58,6 +59,7 @@ impl Member {
         let Some(reset) = ResetOffsets::decode(request) else {
             return tracing::warn!(peer = %broker, "a reset of offsets cannot be read and is not followed");
         };
+        let arrived = Instant::now();
         for topic in &self.fetcher.topics {
             // A queue in the share may still be on its way from its previous owner.
             let is_own = |queue: &_| {
@@ -72,7 +74,7 @@ impl Member {
                 Offsets::repeated(Arc::clone(&self.client)).after_resets(&self.group, own).await
             {
                 if is_own(&queue) {
-                    resets::follow_pushed(&self.fetcher, queue, offset);
+                    resets::follow_pushed(&self.fetcher, queue, offset, arrived);
                 }
             }
         }

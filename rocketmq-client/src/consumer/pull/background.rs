@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use super::message::{UnackedMessage, first_unacked};
 use crate::{
@@ -76,9 +79,11 @@ async fn warn_of_dropped(fetcher: &Fetcher) {
 async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
     let offsets = Offsets::repeated(Arc::clone(&fetcher.client));
     loop {
-        for (queue, offset) in offsets.after_resets(&fetcher.group, subscription.next_reset().await).await {
+        let pushed = subscription.next_reset().await;
+        let arrived = Instant::now();
+        for (queue, offset) in offsets.after_resets(&fetcher.group, pushed).await {
             if fetcher.window.read(|buffer| buffer.find(&queue).is_some()) {
-                resets::follow_pushed(fetcher, queue, offset);
+                resets::follow_pushed(fetcher, queue, offset, arrived);
             }
         }
     }

@@ -230,6 +230,11 @@ impl QueueState {
         }
     }
 
+    /// Whether a move to `offset` could repeat a message.
+    pub(crate) fn has_passed(&self, offset: i64) -> bool {
+        offset < self.begun_to || Some(offset) < self.offset()
+    }
+
     /// Whether the broker has the offset to commit. `None` if there is none.
     pub(crate) fn is_committed(&self) -> Option<bool> {
         Some(self.stored.has(self.offset()?))

@@ -41,6 +41,9 @@ struct Watch {
     until: Instant,
     /// The end of the queue when the watch began. A message from there on ends all pulls that were held.
     end: Option<i64>,
+    /// The lowest offset that another owner of the queue can commit: where the group was when the watch began. `None` if the broker has
+    /// said that a reset is pending.
+    shared_from: Option<i64>,
 }
 
 /// Commits.
@@ -109,6 +112,9 @@ impl StoredOffset {
         self.remember(offset);
         self.confirmed = None;
         self.is_provisional = false;
+        if let Some(watch) = &mut self.watch {
+            watch.shared_from = Some(offset);
+        }
         if let Some(commit) = &mut self.in_flight {
             commit.is_overtaken = true;
         }
@@ -135,7 +141,18 @@ impl StoredOffset {
 impl StoredOffset {
     /// Begins a watch, because the broker may hold a pull from before `now`.
     pub(crate) fn watch(&mut self, now: Instant) {
-        self.watch = Some(Watch { until: now + MAX_HOLD, end: None });
+        let shared_from = self.watch.map_or(self.last_known(), |watch| watch.shared_from);
+        self.watch = Some(Watch { until: now + MAX_HOLD, end: None, shared_from });
+    }
+
+    /// Begins a watch, because the broker has said at `now` that a reset is pending. Another pull may be told of it first.
+    pub(crate) fn expect_reset(&mut self, now: Instant) {
+        self.watch = Some(Watch { until: now + MAX_HOLD, end: None, shared_from: None });
+    }
+
+    /// Whether a member that has had the queue before or during the watch can have committed `offset`.
+    pub(crate) fn may_be_of_other_owner(&self, offset: i64) -> bool {
+        self.watch.and_then(|watch| watch.shared_from).is_some_and(|from| from <= offset)
     }
 
     /// Records that a pull has ended without a response at `now`. The broker may still hold the pull, or may have been replaced.
