@@ -13,7 +13,10 @@ use super::{
 use crate::{
     compatibility::{Feature, ServerVersion},
     error::operation::OperationError,
-    message::received::{DecodeLimits, decode_packed},
+    message::{
+        queue::MessageQueue,
+        received::{DecodeLimits, decode_packed},
+    },
     observe::log::FailureLogger,
     protocol::{
         admin::{group_progress::GetTimeSpans, topic_stats::GetTopicStats},
@@ -41,7 +44,19 @@ pub(crate) struct QueueOffsets<'a> {
     pub(crate) on_late: Option<&'a (dyn Fn(LateAnswer) + Sync)>,
 }
 
-impl QueueOffsets<'_> {
+impl<'a> QueueOffsets<'a> {
+    /// For a queue, whose `topic` has the namespace. The requests take no read permit, so an unanswered one delays no commit.
+    pub(crate) fn of(
+        transport: &'a Transport,
+        log: &'a FailureLogger,
+        peer: &'a Peer,
+        (queue, topic): (&'a MessageQueue, &'a str),
+        options: CallOptions,
+    ) -> Self {
+        let queue_id = queue.id().cast_signed();
+        Self { transport, log, peer, broker: queue.broker(), topic, queue_id, options, on_late: None }
+    }
+
     /// The header of a request for this queue without a time.
     pub(crate) const fn header<const CODE: i32>(&self) -> OffsetRequest<'_, CODE> {
         let (topic, broker) = (Cow::Borrowed(self.topic), Cow::Borrowed(self.broker));

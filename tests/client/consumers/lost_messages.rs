@@ -135,12 +135,27 @@ async fn an_offset_past_the_end_skips_nothing_with_the_rights_of_java() {
 #[tokio::test(start_paused = true)]
 async fn a_pop_consumer_whose_offset_is_past_the_end_skips_nothing_with_the_rights_of_java() {
     for fault in OPTIONAL {
+        let log = LogSink::install();
         let cluster = after_election(3).await;
         let client = restricted(&cluster, fault).client().build().unwrap();
         let processed = Processed::of(client.consumer(GROUP, "orders").build().unwrap(), Duration::ZERO);
         sleep(60 * SECOND).await;
         assert_eq!(processed.offsets(), [200, 201, 202], "{fault:?}");
+        assert_eq!(warnings(&log, "does not name the end of a queue"), 1, "{fault:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pop_consumer_asks_a_busy_broker_for_the_end_of_a_queue_again() {
+    let (log, cluster) = (LogSink::install(), cluster(1, 3));
+    cluster.brokers().queue(&queue(0)).committed = Some(2);
+    let host = cluster.host();
+    host.fail(MAX_OFFSET, Fault::RefuseOnce(2));
+    let consumer = host.client().build().unwrap().consumer(GROUP, "orders").build().unwrap();
+    let processed = Processed::of(consumer, Duration::ZERO);
+    sleep(60 * SECOND).await;
+    assert_eq!((processed.offsets(), host.seen(MAX_OFFSET).len()), (vec![2], 2));
+    assert_eq!(warnings(&log, "does not name the end of a queue"), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -24,7 +24,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
-use rocketmq_transport::Peer;
+use rocketmq_transport::{Excerpt, Peer};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -33,7 +33,10 @@ use super::{
     request::PullTarget,
 };
 use crate::{
-    cluster::{optional::optional_call, queue_offsets::QueueOffsets},
+    cluster::{
+        optional::{is_unserved, optional_call},
+        queue_offsets::QueueOffsets,
+    },
     consumer::{
         error::ReceiveError,
         filter::MessageFilter,
@@ -276,30 +279,17 @@ impl LossWatch<'_> {
 async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Result<bool, OperationError> {
     let Queue { fetcher, name, .. } = master.queue;
     let topic = fetcher.client.routes.namespace().qualify(name.topic());
-    let at = optional_offsets(&fetcher.client, &master.peer, name, &topic);
+    let at = QueueOffsets::of(
+        &fetcher.client.transport,
+        &fetcher.client.log,
+        &master.peer,
+        (name, &topic),
+        optional_call(TIMEOUT),
+    );
     let stored_ms = known.stored_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let timestamp = i64::try_from(stored_ms + 1).ok();
     let named = at.offset(&SearchOffset { timestamp, ..at.header() }).await?;
     Ok(named > Some(0))
-}
-
-/// For requests about `queue` that `peer` may leave unanswered. They take no read permit, which would then delay the commits of the queue.
-fn optional_offsets<'a>(
-    client: &'a ClientCore,
-    peer: &'a Peer,
-    queue: &'a MessageQueue,
-    qualified_topic: &'a str,
-) -> QueueOffsets<'a> {
-    QueueOffsets {
-        transport: &client.transport,
-        log: &client.log,
-        peer,
-        broker: queue.broker(),
-        topic: qualified_topic,
-        queue_id: queue.id().cast_signed(),
-        options: optional_call(TIMEOUT),
-        on_late: None,
-    }
 }
 
 /// Reads `known` again. Returns the response if the queue ends before that message, or has another one in its place.
@@ -422,9 +412,8 @@ async fn commit_within_queue(
     let client = &store.client;
     let group = client.routes.namespace().qualify(&store.group);
     let topic = client.routes.namespace().qualify(queue.topic());
-    let at = optional_offsets(client, peer, &queue, &topic);
-    // The request for the end needs the right `GET`. Without it, a pull tells.
-    if at.offset::<MaxOffset<'_>>(&at.header()).await.is_ok_and(|end| Some(offset) <= end) {
+    let at = QueueOffsets::of(&client.transport, &client.log, peer, (&queue, &topic), optional_call(TIMEOUT));
+    if Some(offset) <= named_end(at).await.map_err(OffsetError::Operation)? {
         return Ok(());
     }
     let pull = |offset| {
@@ -452,6 +441,20 @@ async fn commit_within_queue(
         log_move(&queue, Some(offset), next_offset, "truncated");
     }
     Ok(())
+}
+
+/// The end of a queue. `None` if the broker does not serve that request, as without the right `GET`.
+async fn named_end(at: QueueOffsets<'_>) -> Result<Option<i64>, OperationError> {
+    match at.offset::<MaxOffset<'_>>(&at.header()).await {
+        Err(error) if is_unserved(&error) => {
+            if at.log.is_first_of("end of a queue", at.broker) {
+                let broker = Excerpt::name(at.broker);
+                tracing::warn!(%broker, %error, "the broker does not name the end of a queue: a start pulls one message to learn it");
+            }
+            Ok(None)
+        }
+        end => end,
+    }
 }
 
 /// How many queues of a POP group are checked at the same time.

@@ -137,16 +137,13 @@ impl ReplicaCopies {
     async fn copy(&self, replica: &Peer, queue: &MessageQueue, offset: i64) -> Result<i64, OperationError> {
         let namespace = self.routes.namespace();
         let (group, topic) = (namespace.qualify(&self.group), namespace.qualify(queue.topic()));
-        let at = QueueOffsets {
-            transport: &self.transport,
-            log: self.routes.log(),
-            peer: replica,
-            broker: queue.broker(),
-            topic: &topic,
-            queue_id: queue.id().cast_signed(),
-            options: optional_call(TIMEOUT),
-            on_late: None,
-        };
+        let at = QueueOffsets::of(
+            &self.transport,
+            self.routes.log(),
+            replica,
+            (queue, &topic),
+            optional_call(TIMEOUT),
+        );
         let end = match self.end(&at, &group, offset).await {
             Ok(end) => end.max(0),
             // Without a copy, the group could look new after an election and skip its whole backlog.

@@ -61,16 +61,14 @@ async fn rewind_queue(
 ) -> Result<(), OffsetError> {
     let (client, group) = (&store.client, &*store.group);
     let namespace = client.routes.namespace();
-    let at = QueueOffsets {
-        transport: &client.transport,
-        log: &client.log,
+    let qualified = namespace.qualify(queue.topic());
+    let at = QueueOffsets::of(
+        &client.transport,
+        &client.log,
         peer,
-        broker: queue.broker(),
-        topic: &namespace.qualify(queue.topic()),
-        queue_id: queue.id().cast_signed(),
-        options: optional_call(PULL_TIMEOUT),
-        on_late: None,
-    };
+        (&queue, &qualified),
+        optional_call(PULL_TIMEOUT),
+    );
     let Err(error) = at.rewind_pulls(&namespace.qualify(group), offset).await else { return Ok(()) };
     if is_unanswered(&error) && !is_known {
         // The broker ignores pulls only if it still responds to another request.
