@@ -27,6 +27,7 @@ use crate::{
         json::JsonBody,
         operation::{self, Operation},
     },
+    runtime::time::until,
 };
 
 /// What a server has said about the members.
@@ -129,10 +130,13 @@ impl Membership {
 
     /// Waits for `time`, or until the registered connection ends.
     async fn pause(&self, time: Duration) {
-        let until = Instant::now() + time;
-        let was_current = self.is_current();
-        while Instant::now() < until && self.is_current() == was_current {
-            sleep_until(until.min(Instant::now() + CONNECTION_CHECK)).await;
+        let end = Instant::now() + time;
+        match self.connection.filter(|_| self.is_current()) {
+            Some(connection) => {
+                _ = until(Some(end), self.member.client.transport.connection_ended(&self.peer, connection))
+                    .await
+            }
+            None => sleep_until(end).await,
         }
     }
 
