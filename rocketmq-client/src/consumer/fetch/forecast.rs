@@ -13,6 +13,8 @@ pub(super) struct Forecast {
     pub(super) depth: Depth,
     /// `None` while the offsets of later pulls cannot be predicted.
     pub(super) stride: Option<Stride>,
+    /// The offsets that the last response has covered.
+    last_reach: i64,
 }
 
 /// The expected size of a response.
@@ -47,9 +49,13 @@ impl Forecast {
         if pulled.next_offset >= pulled.end || offsets <= 0 || was_small {
             return;
         }
+        let is_steady = std::mem::replace(&mut self.last_reach, offsets) == offsets;
         self.stride = Some(if offsets <= messages as i64 {
             let offsets = offsets.min(MAX_STRIDE as i64);
             Stride { messages: offsets as usize, offsets, bytes }
+        } else if is_steady && messages < asked.messages {
+            // Few messages pass the filter, so each response ends at the broker's limit of a search.
+            Stride { messages: asked.messages, offsets, bytes }
         } else {
             // The next response may cover fewer offsets. An overlap costs some bytes, but a gap costs a round trip.
             Stride { messages: asked.messages, offsets: offsets - offsets / 4, bytes }
