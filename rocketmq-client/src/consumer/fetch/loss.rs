@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     buffer::{Content, Epoch, QueueState, StoredMessage},
     fetcher::Queue,
-    request::PullTarget,
+    request::{PullTarget, READ_TIMEOUT},
 };
 use crate::{
     cluster::{
@@ -247,9 +247,7 @@ impl LossWatch<'_> {
         let (checked, master) = before.checked.zip(PullTarget::master(self.queue))?;
         let may_search = !before.needs_read && Instant::now() >= *next_search;
         let searched = if may_search { has_older_message(&master, checked).await } else { Ok(false) };
-        // The search may have used up the time of `master`.
-        let is_lost = !matches!(searched, Ok(true))
-            && is_gone(&PullTarget::master(self.queue)?, checked).await.ok()?.is_some();
+        let is_lost = !matches!(searched, Ok(true)) && is_gone(&master, checked).await.ok()?.is_some();
         let Queue { fetcher, name, .. } = self.queue;
         if let Err(error) = searched {
             *next_search = Instant::now() + SEARCH_PAUSE;
@@ -420,7 +418,8 @@ async fn commit_within_queue(
         let pull =
             PullRequest::new(group.clone(), topic.clone(), queue.broker(), queue.id().cast_signed(), offset);
         async move {
-            let call = client.bulk.call_with_resend(peer, pull.request(Bytes::new()), optional_call(TIMEOUT));
+            let call =
+                client.bulk.call_with_resend(peer, pull.request(Bytes::new()), optional_call(READ_TIMEOUT));
             let (status, response) = PullRequest::outcome(&call.await?.response)?;
             Ok((Origin::of(status, &response, offset), response))
         }
@@ -459,7 +458,7 @@ async fn named_end(at: QueueOffsets<'_>) -> Result<Option<i64>, OperationError> 
 
 /// How many queues of a POP group are checked at the same time.
 const MAX_POP_QUEUES: usize = 8;
-/// The time limit of one request.
+/// The time limit of a request that returns no message.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// The interval of the checks, and the longest time without a pull that needs no check. No broker restarts that quickly.

@@ -40,7 +40,7 @@ impl<'a> PullTarget<'a> {
     pub(super) fn master(queue: &'a Queue) -> Option<Self> {
         let peer = queue.master()?;
         let (epoch, options) =
-            (queue.read(QueueState::epoch)?, call_options(RequestDeadline::after(TIMEOUT)));
+            (queue.read(QueueState::epoch)?, call_options(RequestDeadline::after(READ_TIMEOUT)));
         Some(Self { queue, epoch, id: BrokerData::MASTER, peer, options })
     }
 
@@ -101,5 +101,6 @@ impl<'a> PullTarget<'a> {
     }
 }
 
-/// The time limit of a request beside the pulls.
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// The time limit for reading one message beside the pulls. It may have 4 MiB, and wait behind other responses on a slow link. A read that
+/// runs out of time has still used the link, and would be repeated for ever.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);
