@@ -2,6 +2,5 @@
 
 mod consumer_schedules;
 pub(crate) mod delivery_schedules;
-mod group_schedules;
 mod pipeline_schedules;
 mod pull_schedules;

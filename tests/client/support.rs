@@ -5,3 +5,4 @@ pub(crate) mod group_network;
 pub(crate) mod link;
 pub(crate) mod network;
 pub(crate) mod records;
+pub(crate) mod values;

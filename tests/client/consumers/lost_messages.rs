@@ -1,7 +1,8 @@
 //! What it costs to notice that a broker has lost messages, and where a consumer continues then.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use rocketmq_client::Message;
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::sleep;
 
@@ -9,8 +10,9 @@ use super::resets::Processed;
 use crate::{
     pull::scripted::{SECOND, queue},
     support::{
-        group_brokers::{MAX_OFFSET, MIN_OFFSET, OFFSET_AT_TIME, RUNTIME_INFO},
+        group_brokers::{MAX_OFFSET, MESSAGE, MIN_OFFSET, OFFSET_AT_TIME, RUNTIME_INFO, body_of},
         group_network::{Cluster, Fault, GROUP, Host, logged},
+        link::Link,
     },
 };
 
@@ -195,4 +197,28 @@ async fn a_check_that_is_refused_holds_up_no_message_and_is_made_later() {
     sleep(30 * SECOND).await;
     assert_eq!(processed.take(), [19, 20, 21]);
     assert!(logged(&log, "truncated"));
+}
+
+/// Without the right `GET`, the start pulls the message before its offset, which takes eight seconds here.
+#[tokio::test(start_paused = true)]
+async fn a_pop_consumer_starts_behind_a_large_message_on_a_slow_link_and_delays_no_send() {
+    for is_restricted in [false, true] {
+        let cluster = cluster(1, 1);
+        cluster.brokers().log[0].body = body_of(4 << 20);
+        cluster.brokers().queue(&queue(0)).committed = Some(1);
+        let host = if is_restricted { restricted(&cluster, OPTIONAL[0]) } else { cluster.host() };
+        let link = Link::new(host.clone(), Duration::ZERO);
+        link.set_bandwidth(500_000);
+        let client = host.client().connector(Arc::new(link)).build().unwrap();
+        let processed = Processed::of(client.consumer(GROUP, "orders").build().unwrap(), Duration::ZERO);
+        let producer = client.producer("shop").build().unwrap();
+        for _ in 0..40 {
+            producer
+                .send(Message::new("orders", "apple").with_property(MESSAGE, "0").unwrap())
+                .await
+                .unwrap();
+            sleep(SECOND).await;
+        }
+        assert_eq!(processed.offsets(), Vec::from_iter(1..=40), "restricted: {is_restricted}");
+    }
 }

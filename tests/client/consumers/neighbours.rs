@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     future::pending,
-    num::NonZeroUsize,
     pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
@@ -16,6 +15,7 @@ use rocketmq_client::{
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::{Instant, sleep, timeout};
 
+pub(crate) use crate::support::values::count;
 use crate::{
     pull::scripted::{SECOND, is_check, queue},
     support::{
@@ -75,10 +75,6 @@ impl Processed {
         distinct.dedup();
         self.len() - distinct.len()
     }
-}
-
-pub(crate) fn count(number: usize) -> NonZeroUsize {
-    NonZeroUsize::new(number).expect("not zero")
 }
 
 /// One queue whose messages have the keys that `key` gives for their offsets.

@@ -92,7 +92,7 @@ async fn join(cluster: &Cluster, host: &Host) -> GroupConsumer {
 fn connection_of(cluster: &Cluster, member: &GroupConsumer) -> usize {
     let brokers = cluster.brokers();
     let index = brokers.ids("a").iter().position(|id| id == member.member_id()).expect("a listed member");
-    *brokers.members.keys().nth(index).expect("a connection for each id")
+    brokers.member_connections()[index]
 }
 
 /// Sends a message to each queue, and waits until the messages and their retries are committed. Then lets a minute pass.

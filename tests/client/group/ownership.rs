@@ -133,7 +133,7 @@ async fn a_broker_that_is_slow_after_a_hand_over_keeps_the_connection_of_the_mem
         let cluster = Cluster::with(2, 0);
         let host = cluster.host();
         let _consumer = started(host.member()).await;
-        let connections = || Vec::from_iter(cluster.brokers().members.keys().copied());
+        let connections = || cluster.brokers().member_connections();
         let (before, reads) = (connections(), host.seen(COMMITTED).len());
         host.fail(ANY, Fault::Delay(delay));
         assert!(!within(40 * SECOND, || connections() != before).await, "{delay:?}");
@@ -207,7 +207,7 @@ async fn an_id_is_never_listed_twice_while_a_connection_drains() {
         let host = cluster.host();
         host.path().linger = 20 * SECOND;
         let consumer = started(host.member()).await;
-        let connections = || Vec::from_iter(cluster.brokers().members.keys().copied());
+        let connections = || cluster.brokers().member_connections();
         let before = connections();
         host.fail(code, fault);
         sleep(35 * SECOND).await;

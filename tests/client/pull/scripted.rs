@@ -2,30 +2,18 @@
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
-use rocketmq_client::{
-    Client, MessageQueue, PullConsumer, PullConsumerBuilder, PulledMessage, QueuePosition,
-};
+use rocketmq_client::{Client, PullConsumer, PullConsumerBuilder, PulledMessage, QueuePosition};
 use rocketmq_transport::{Command, test_support::LogSink};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::Level;
 
+pub(crate) use crate::support::values::{SECOND, is_check, number, queue};
 use crate::support::{
     network::{
         ACK, COMMIT, COMMITTED, MS, Network, ONE_BROKER, PULL, Reply, Scripted, TWO_BROKERS, answer, lock,
     },
     records::{Popped, Pulled},
 };
-
-pub(crate) const SECOND: Duration = Duration::from_secs(1);
-
-pub(crate) fn number(request: &Command, field: &str) -> i64 {
-    request.field(field).and_then(|value| value.parse().ok()).expect("a number")
-}
-
-/// Whether a pull only looks at one message, and buffers nothing.
-pub(crate) fn is_check(request: &Command) -> bool {
-    number(request, "sysFlag") & 2 == 0 && number(request, "maxMsgNums") == 1
-}
 
 /// The reply of a broker whose queue has the offsets `first..end`.
 pub(crate) fn pull(request: &Command, first: i64, end: i64) -> Reply {
@@ -81,10 +69,6 @@ pub(crate) fn broker(
 
 pub(crate) fn builder(client: &Client) -> PullConsumerBuilder {
     client.pull_consumer("audit", "orders").queues([queue(0)])
-}
-
-pub(crate) fn queue(id: u32) -> MessageQueue {
-    MessageQueue::new("orders", "a", id)
 }
 
 pub(crate) async fn receive(consumer: &PullConsumer) -> PulledMessage {

@@ -1,48 +1,84 @@
-//! Guarantees of all consumers for any schedule of members, brokers and operators:
+//! One simulation of clients, brokers and operators in paused time, and the guarantees that hold in any of its schedules:
 //!
-//! - A group gets every stored message from its first start on, and with `Latest` no older one of an old queue.
-//! - A failed message comes again or becomes a dead letter, whatever the broker does with a send-back.
-//! - A reset is followed in every state of a queue.
+//! - I25: a group gets every stored message from its first start on, and with `Latest` no older one of an old queue.
+//! - I26: a failed message comes again or becomes a dead letter, whatever the broker does with a send-back.
+//! - I27: a reset is followed in every state of a queue.
 //! - I28: a healthy message is processed in bounded time, and never becomes a dead letter, whatever other messages do.
-//! - I29: no consumer fails or waits because of another one of its client.
+//! - I29: no producer or consumer fails or waits because of another one of its client.
+//! - I30: a committed transaction is delivered, and no other one.
+//! - I31: each duplicate has a cause.
+//! - No offset passes an unfinished message, each queue gets one owner, and ordered members keep the order.
+//! - Requests, fetched bytes, tasks and memory stay within their bounds.
 //!
-//! A seed fixes the steps. The order of simultaneous events also depends on hashes and on the runtime, so a failure shows its history.
-//! `SEEDS=17` or `SEEDS=0..500` in the environment chooses the seeds of the random schedules.
+//! A seed becomes the steps of a [`schedule`]. The [`simulation`] applies them to the model of the brokers and to each [`process`]. Its
+//! [`producers`], and the [`application`] behind its [`consumers`], tell the [`judge`] what they see.
+//!
+//! The order of simultaneous events also depends on hashes and on the runtime, so a failure shows its [`history`].
+//! `SEEDS=17` or `SEEDS=0..500` in the environment chooses the seeds of the random schedules, and `HOURS` the time that a service runs.
 
 mod application;
+mod consumers;
+mod history;
 mod judge;
-mod member;
+mod process;
+mod producers;
 mod schedule;
 mod simulation;
 
-use std::{env, ops::Range};
-
-use rocketmq_transport::test_support::LogSink;
-use tracing::Level;
+use std::{env, fs, ops::Range, time::Duration};
 
 use self::{
     judge::Violation,
-    schedule::{Age, Defect, Election, Hazard, Kind, QueueState, Reset, Schedule, Step},
+    schedule::{
+        Age, Defect, Election, Hazard, Kind, Profile, QueueState, Reset, Schedule, Step,
+        service::{Backlog, CLICKS, EVENTS, ORDERS, ServiceStep},
+    },
     simulation::{Outcome, simulate},
 };
-use crate::{pull::scripted::SECOND, support::group_brokers::SendBacks};
+use crate::support::{
+    group_brokers::SendBacks,
+    values::{HOUR, MINUTE, SECOND},
+};
 
-/// Runs all schedules, and prints each one that fails with its history and the log of its clients.
+/// Runs all schedules. Of each one that fails, it writes the history to a file, and prints the part before the first violation.
 fn check(schedules: impl IntoIterator<Item = Schedule>) {
     let mut failures = Vec::new();
     for schedule in schedules {
-        let log = LogSink::install();
-        let Outcome { violations, history } = simulate(&schedule);
+        let Outcome { violations, history, summary } = simulate(&schedule);
+        let Schedule { profile, kind, seed, .. } = schedule;
+        if profile == Profile::Service {
+            println!("seed {seed}: {summary}");
+        }
         if !violations.is_empty() {
-            let failure = format!("{:?}, seed {}: {violations:?}", schedule.kind, schedule.seed);
-            eprintln!("{failure}\n{schedule:?}\n  {}\n", history.join("\n  "));
-            for line in log.lines().iter().filter(|line| line.level <= Level::INFO) {
-                eprintln!("  {} {:?}", line.message, line.fields);
-            }
-            failures.push(failure);
+            let test = std::thread::current()
+                .name()
+                .and_then(|name| name.rsplit(':').next())
+                .unwrap_or_default()
+                .to_owned();
+            let file = format!("{}/{test}-{kind:?}-{seed}.log", env!("CARGO_TARGET_TMPDIR"));
+            fs::write(&file, history.join("\n")).expect("the folder exists");
+            let first =
+                history.iter().position(|line| line.contains("VIOLATION")).expect("the judge notes each");
+            eprintln!("  {}\n", history[first.saturating_sub(300)..=first].join("\n  "));
+            failures.push(format!("{kind:?}, seed {seed}: {violations:?}, see {file}"));
         }
     }
     assert!(failures.is_empty(), "these schedules fail:\n{}", failures.join("\n"));
+}
+
+/// Two in five of the schedules are graceful.
+fn check_members(kind: Kind) {
+    check(seeds(MEMBER_SCHEDULES).map(|seed| Schedule::of_members(kind, seed, seed % 5 < 2)));
+}
+
+/// Runs the seeds whose service has this number of `processes`.
+fn check_service(processes: u64) {
+    let hours = env::var("HOURS").map_or(1, |hours| hours.parse().expect("HOURS is a number"));
+    check(
+        seeds(3)
+            .filter(|seed| 2 + seed % 3 == processes)
+            .map(|seed| Schedule::of_service(seed, hours * HOUR)),
+    );
 }
 
 fn check_seeds(kind: Kind) {
@@ -193,11 +229,98 @@ fn the_judge_finds_planted_faults_in_each_kind_of_consumer() {
         };
         for kind in Kind::ALL.into_iter().filter(is_possible) {
             let schedule = Schedule { defect: Some(defect), ..Schedule::scripted(kind, &[step]) };
-            let Outcome { violations, history } = simulate(&schedule);
+            let Outcome { violations, history, .. } = simulate(&schedule);
             assert!(violations.keys().eq([&expected]), "{schedule:?}: {violations:?} in {history:#?}");
         }
     }
 }
 
+#[test]
+fn unordered_members_finish_every_message_of_every_queue() {
+    check_members(Kind::Group);
+}
+
+#[test]
+fn ordered_members_also_keep_the_order_of_each_queue() {
+    check_members(Kind::OrderedGroup);
+}
+
+#[test]
+fn members_ordered_by_key_also_keep_the_order_of_each_key() {
+    check_members(Kind::KeyOrderedGroup);
+}
+
+#[test]
+fn the_judge_finds_planted_faults_in_members() {
+    for (defect, kind, expected) in [
+        (Defect::AckOfFailures, Kind::Group, "passes the unfinished message"),
+        (Defect::NoOrder, Kind::KeyOrderedGroup, "overtakes"),
+        (Defect::NoOrder, Kind::OrderedGroup, "without the lock"),
+        (Defect::NoCommits, Kind::Group, "is a duplicate"),
+        (Defect::IdleMember, Kind::Group, "has 0 owners"),
+    ] {
+        let schedules =
+            (0..20).map(|seed| Schedule { defect: Some(defect), ..Schedule::of_members(kind, seed, true) });
+        let mut cases = schedules.flat_map(|schedule| simulate(&schedule).violations.into_values());
+        assert!(cases.any(|case| case.contains(expected)), "{defect:?}");
+    }
+}
+
+#[test]
+fn a_service_of_two_processes_keeps_the_guarantees() {
+    check_service(2);
+}
+
+#[test]
+fn a_service_of_three_processes_keeps_the_guarantees() {
+    check_service(3);
+}
+
+#[test]
+fn a_service_of_four_processes_keeps_the_guarantees() {
+    check_service(4);
+}
+
+#[test]
+fn a_service_recovers_from_any_faults() {
+    check(seeds(SCHEDULES / 4).map(|seed| Schedule::of_service_faults(seed, 20 * MINUTE)));
+}
+
+#[test]
+fn a_backlog_behind_a_sparse_filter_is_fetched_once() {
+    check([Schedule::scripted_service(&[Step::Service(ServiceStep::Backlog(CLICKS, Backlog::Sparse))])]);
+}
+
+/// A new consumer reads the message before its offset, which takes over four seconds here.
+#[test]
+fn a_large_last_message_on_a_slow_link_is_not_fetched_again_and_again() {
+    check([ORDERS, EVENTS].map(|topic| {
+        Schedule::scripted_service(&[
+            Step::Service(ServiceStep::Bandwidth(1_000_000)),
+            Step::Service(ServiceStep::Backlog(topic, Backlog::Large)),
+            Step::Sleep(MINUTE),
+            Step::Leave(30 * SECOND),
+            Step::Sleep(10 * MINUTE),
+        ])
+    }));
+}
+
+#[test]
+fn the_judge_finds_planted_faults_in_a_service() {
+    let [census, churn, abandon] =
+        [ServiceStep::Census, ServiceStep::Churn(100), ServiceStep::AbandonPayments].map(Step::Service);
+    for (defect, steps, expected) in [
+        (Defect::NoChecker, &[abandon, Step::Crash(Duration::ZERO)][..], Violation::Transaction),
+        (Defect::Polling, &[Step::Sleep(MINUTE)], Violation::Cost),
+        (Defect::LeakedProducers, &[census, churn, census], Violation::Growth),
+    ] {
+        let Outcome { violations, summary, .. } =
+            simulate(&Schedule { defect: Some(defect), ..Schedule::scripted_service(steps) });
+        assert!(violations.keys().eq([&expected]), "{defect:?}: {violations:?} after {summary}");
+    }
+}
+
+/// For each order of a group.
+const MEMBER_SCHEDULES: u64 = if cfg!(feature = "slow") { 334 } else { 15 };
 /// For each kind of consumer.
 const SCHEDULES: u64 = if cfg!(feature = "slow") { 400 } else { 8 };

@@ -1,33 +1,37 @@
-//! A model of what brokers keep for one consumer group: messages, offsets, members and locks.
+//! A model of what brokers keep: messages, offsets, clients, locks and transactions.
+//!
+//! A queue has one committed offset, so each topic is read by one group.
 
+mod clients;
 mod pop;
 mod retries;
+mod sends;
 mod servers;
 mod tests;
+mod transactions;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_client::MessageQueue;
-use rocketmq_transport::{ClientHandle, Code, Command, Fields, Header, Request, Response};
+use rocketmq_transport::{Code, Command, Fields, Header, Request, Response};
 use serde_json::{Value, json};
 use tokio::{sync::Notify, time::Instant};
 
-use self::{
-    pop::Lease,
-    servers::{Broker, Created},
-};
 pub(crate) use self::{
+    clients::Caller,
     retries::{SendBacks, retry_queue},
+    sends::{MESSAGE, REPLY_TOPIC, body_of},
     servers::{Server, UPTIME_MS},
 };
+use self::{
+    clients::Registrations,
+    pop::Lease,
+    servers::{Broker, Created},
+    transactions::HalfMessage,
+};
 use crate::{
-    pull::scripted::{is_check, number},
+    support::values::{is_check, number},
     support::{
         network::{
             ACK, BATCH_ACK, CHANGE_TIME, COMMIT, COMMITTED, GROUP_SETTINGS, HEARTBEAT, MEMBERS, POP, PULL,
@@ -37,8 +41,6 @@ use crate::{
     },
 };
 
-/// A group whose consumers share a client with those of the one that is modelled. Its members are not listed.
-pub(crate) const NEIGHBOUR: &str = "audit";
 pub(crate) const SEND_BACK: i32 = 36;
 pub(crate) const LOCK: i32 = 41;
 pub(crate) const UNLOCK: i32 = 42;
@@ -48,7 +50,8 @@ pub(crate) const RUNTIME_INFO: i32 = 28;
 pub(crate) const OFFSET_AT_TIME: i32 = 29;
 pub(crate) const MAX_OFFSET: i32 = 30;
 pub(crate) const MIN_OFFSET: i32 = 31;
-const MEMBERS_CHANGED: i32 = 40;
+pub(crate) const END_TRANSACTION: i32 = 37;
+const SEND_REPLY: i32 = 325;
 const RESET: i32 = 220;
 
 /// Its pulls are not told the resets of the modelled group.
@@ -67,8 +70,8 @@ pub(crate) struct Brokers {
     /// The index of a record is its offset in the log, and its property `RECORD`.
     pub(crate) log: Vec<Record>,
     pub(crate) queues: BTreeMap<MessageQueue, Queue>,
-    /// The members by their connection.
-    pub(crate) members: BTreeMap<usize, Registered>,
+    /// The members of consumer groups.
+    pub(crate) members: Registrations,
     /// Members that all brokers list, and that do nothing.
     pub(crate) other_members: Vec<String>,
     /// The holder and the last renewal, by group and queue.
@@ -96,13 +99,29 @@ pub(crate) struct Brokers {
     pub(crate) delays_copies: bool,
     /// The copies whose delay has yet to begin.
     pub(crate) delayed: Vec<(Duration, Record)>,
-    /// The number of messages in all responses to pulls.
+    /// The number of copies whose delay has begun and not ended.
+    pub(crate) running_delays: usize,
+    /// The number of messages in all responses to pulls and POPs.
     pub(crate) served: usize,
+    /// The length of their bodies.
+    pub(crate) served_bytes: usize,
+    /// The number of requests and dials that clients have made.
+    pub(crate) requests: usize,
+    /// Until then, sends get the status with which hosted services throttle.
+    pub(crate) throttled_until: Option<Instant>,
+    /// The setting `maxMessageSize`. Default: no limit.
+    pub(crate) max_message_size: Option<usize>,
+    /// The messages of undecided transactions, by their offsets.
+    pub(crate) half_messages: BTreeMap<usize, HalfMessage>,
     /// Wakes the held POPs, because a message or a lease is new.
     pub(crate) changed: Arc<Notify>,
     /// Wakes all connections, because a server has stopped.
     pub(crate) went_down: Arc<Notify>,
     settings: BTreeMap<String, Broker>,
+    producers: Registrations,
+    /// The connection over which a broker passes replies on, by broker and client id.
+    reply_connections: BTreeMap<(String, String), Caller>,
+    next_half_offset: usize,
     leases: Vec<Lease>,
     created: Created,
 }
@@ -120,6 +139,8 @@ pub(crate) enum PullResponses {
     Long,
     /// Only the messages that [pass](Self::passes), within the next 100 offsets.
     Filtered,
+    /// With Apache's defaults: up to 32 messages or 256 KiB with the subscribed tag, within the next 800 offsets.
+    Apache,
 }
 
 impl PullResponses {
@@ -135,6 +156,7 @@ impl PullResponses {
             Self::Limited(limit) => offset + requested.min(limit),
             Self::Short if is_unusual => offset + fastrand::usize(1..=usual),
             Self::Long if is_unusual && requested > 1 => offset + usual + fastrand::usize(1..80),
+            Self::Apache => offset + 800,
             Self::Short | Self::Long => offset + usual,
             Self::Filtered => {
                 1 + (offset..offset + 100).filter(|at| self.passes(*at)).nth(usual - 1).unwrap_or(offset + 99)
@@ -145,10 +167,13 @@ impl PullResponses {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
-    /// The index of the first record of the message. Copies have that of their original.
+    /// The index of the first record of the message, or the property [`MESSAGE`] of a send. Copies have that of their original.
     pub(crate) message: usize,
     pub(crate) queue: MessageQueue,
     pub(crate) key: String,
+    pub(crate) tag: Option<String>,
+    /// Further properties, encoded.
+    properties: String,
     pub(crate) body: Bytes,
     pub(crate) sys_flag: i32,
     /// The topic that the message was sent to.
@@ -164,6 +189,26 @@ pub(crate) struct Record {
     is_lost: bool,
 }
 
+impl Record {
+    fn new(message: usize, queue: &MessageQueue, key: String) -> Self {
+        Self {
+            message,
+            queue: queue.clone(),
+            key,
+            tag: None,
+            properties: String::new(),
+            body: Bytes::from_static(b"two apples"),
+            sys_flag: 0,
+            origin: queue.topic().to_owned(),
+            retries: 0,
+            is_finished: false,
+            stored_ms: 0,
+            stored_by: 0,
+            is_lost: false,
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     /// Indexes into the log.
@@ -171,6 +216,10 @@ pub(crate) struct Queue {
     /// The offset of the first message that has not expired.
     pub(crate) first: usize,
     pub(crate) committed: Option<usize>,
+    /// The committed offset that the master has on its disk.
+    saved: Option<usize>,
+    /// The messages before this offset are known to be finished.
+    pub(crate) finished_to: usize,
     /// The end of the last response with messages.
     pub(crate) pulled: usize,
     /// An offset of an operator, which the next pull is told.
@@ -200,21 +249,6 @@ impl Queue {
     }
 }
 
-#[derive(Debug)]
-pub(crate) struct Registered {
-    id: String,
-    group: String,
-    pub(crate) caller: Caller,
-}
-
-/// A connection to a broker.
-#[derive(Clone, Debug)]
-pub(crate) struct Caller {
-    pub(crate) connection: usize,
-    pub(crate) server: Server,
-    pub(crate) client: ClientHandle,
-}
-
 impl Brokers {
     pub(crate) fn queue(&mut self, queue: &MessageQueue) -> &mut Queue {
         self.queues.get_mut(queue).expect("the queue exists")
@@ -222,44 +256,22 @@ impl Brokers {
 
     /// Stores a message with the sharding key `key`.
     pub(crate) fn send(&mut self, queue: &MessageQueue, key: impl ToString) -> &mut Record {
-        self.store(Record {
-            message: self.log.len(),
-            queue: queue.clone(),
-            key: key.to_string(),
-            body: Bytes::from_static(b"two apples"),
-            sys_flag: 0,
-            origin: queue.topic().to_owned(),
-            retries: 0,
-            is_finished: false,
-            stored_ms: 0,
-            stored_by: 0,
-            is_lost: false,
-        })
+        self.store(Record::new(self.log.len(), queue, key.to_string()))
     }
 
     pub(crate) fn store(&mut self, record: Record) -> &mut Record {
         let stored_ms = self.now_ms(record.queue.broker());
         let stored_by = self.master(record.queue.broker()).port;
-        let (index, queue) = (self.log.len(), self.queues.entry(record.queue.clone()).or_default());
+        let index = self.log.len();
+        let entry = self.queues.entry(record.queue.clone());
+        // All records of a queue share the memory of its name.
+        let name = entry.key().clone();
+        let queue = entry.or_default();
         queue.records.push(index);
         queue.arrived.notify_waiters();
         self.changed.notify_waiters();
-        self.log.push(Record { stored_ms, stored_by, is_lost: false, ..record });
+        self.log.push(Record { queue: name, stored_ms, stored_by, is_lost: false, ..record });
         &mut self.log[index]
-    }
-
-    /// The ids of the members at the master of `broker`.
-    pub(crate) fn ids(&self, broker: &str) -> Vec<String> {
-        self.ids_at(&self.master(broker))
-    }
-
-    fn ids_at(&self, server: &Server) -> Vec<String> {
-        let registered = self.members_at(server).map(|member| &member.id);
-        registered.chain(&self.other_members).cloned().collect()
-    }
-
-    fn members_at(&self, server: &Server) -> impl Iterator<Item = &Registered> {
-        self.members.values().filter(move |member| member.caller.server == *server)
     }
 
     pub(crate) fn lock_holder(&self, group: &str, queue: &MessageQueue) -> Option<&str> {
@@ -318,15 +330,17 @@ impl Brokers {
                 return status(2, "This consumer group is reading cold data. It has been flow control");
             }
             HEARTBEAT => self.register(caller, request),
-            UNREGISTER if text(request, "consumerGroup") == NEIGHBOUR => {}
-            UNREGISTER => self.unregister(caller.connection),
-            MEMBERS if self.ids_at(server).is_empty() => return status(1, "no consumer for this group"),
-            MEMBERS => return with_body(json!({"consumerIdList": self.ids_at(server)})),
+            UNREGISTER => self.unregister(caller, request),
+            MEMBERS => return self.list_members(server, request),
             // The model keeps neither the subscriptions of members nor the mode of the group.
             CONNECTIONS | ASSIGNMENT => return with_body(json!({})),
             LOCK | UNLOCK => return self.change_locks(request),
             SEND_BACK => return self.send_back(broker, request),
-            SEND => return self.send_copy(broker, request),
+            SEND if Some(Instant::now()) < self.throttled_until => return status(215, "flow control"),
+            SEND if text(request, "b").starts_with('%') => return self.send_copy(broker, request),
+            SEND => return self.store_sent(broker, request),
+            SEND_REPLY => return self.pass_reply_on(broker, request),
+            END_TRANSACTION => return self.end_transaction(request),
             GROUP_SETTINGS => return self.group_settings(broker, request),
             RUNTIME_INFO => return self.runtime_info(server),
             POP => return self.pop(broker, request),
@@ -380,10 +394,13 @@ impl Brokers {
     fn commit(&mut self, name: &MessageQueue, at_replica: bool, offset: usize) -> Response {
         let queue = self.queues.get_mut(name).expect("the queue exists");
         let is_finished = |at: &usize| queue.records.get(*at).is_some_and(|it| self.log[*it].is_finished);
-        if !self.allows_skips
-            && let Some(at) = (queue.first..offset).find(|at| !is_finished(at))
-        {
-            self.violations.push(format!("offset {offset} of {name} passes the unfinished message {at}"));
+        if !self.allows_skips {
+            match (queue.first.max(queue.finished_to)..offset).find(|at| !is_finished(at)) {
+                Some(at) => self
+                    .violations
+                    .push(format!("offset {offset} of {name} passes the unfinished message {at}")),
+                None => queue.finished_to = queue.finished_to.max(offset),
+            }
         }
         if at_replica {
             queue.replica_committed = Some(offset);
@@ -399,7 +416,7 @@ impl Brokers {
         let (offset, first, end) = (asked.max(0) as usize, queue.first(at_replica), queue.end(at_replica));
         let reset = queue.reset.take_if(|_| !at_replica && text(request, "consumerGroup") != TOOLS_GROUP);
         queue.committed = reset.or(queue.committed);
-        let (code, remark, next) = match reset {
+        let (code, remark, mut next) = match reset {
             Some(reset) => (21, "OFFSET_RESET", reset),
             None if (queue.first..first).contains(&offset) => {
                 (20, "OFFSET_TOO_SMALL", if replicas_correct_offsets { first } else { offset })
@@ -411,12 +428,13 @@ impl Brokers {
         };
         let mut body = Vec::new();
         if code == 0 {
+            let offsets;
+            (offsets, next) = self.select(name, offset..next, request);
             if !is_check(request) {
-                queue.pulled = next;
+                self.queue(name).pulled = next;
             }
-            for offset in (offset..next).filter(|offset| responses.passes(*offset)) {
-                body.extend(self.encode(name, offset, String::new()));
-                self.served += 1;
+            for offset in offsets.into_iter().filter(|offset| responses.passes(*offset)) {
+                body.append(&mut self.encode(name, offset, String::new()));
             }
         }
         let (code, remark) =
@@ -431,11 +449,38 @@ impl Brokers {
         Response { header: Box::new(header(fields)), body: body.into(), ..status(code, remark) }
     }
 
-    /// The record at `offset`, with its own properties after `properties`.
-    fn encode(&self, queue: &MessageQueue, offset: usize, mut properties: String) -> Vec<u8> {
+    /// Those of `offsets` that the response to a pull or POP has, and the offset at which the next one continues.
+    fn select(&self, name: &MessageQueue, offsets: Range<usize>, request: &Command) -> (Vec<usize>, usize) {
+        if self.responses != PullResponses::Apache {
+            return (offsets.clone().collect(), offsets.end);
+        }
+        let tag = request.field("subscription").filter(|tag| tag != "*");
+        let most = size(request, "maxMsgNums").min(32);
+        let records = &self.queues[name].records;
+        let mut selected = Vec::new();
+        let mut bytes = 0;
+        for offset in offsets.clone() {
+            let record = &self.log[records[offset]];
+            if selected.len() == most || (!selected.is_empty() && bytes + record.body.len() > 256 << 10) {
+                return (selected, offset);
+            }
+            if tag.is_none() || tag.as_deref() == record.tag.as_deref() {
+                selected.push(offset);
+                bytes += record.body.len();
+            }
+        }
+        (selected, offsets.end)
+    }
+
+    /// Serves the record at `offset`, with its own properties after `properties`.
+    fn encode(&mut self, queue: &MessageQueue, offset: usize, mut properties: String) -> Vec<u8> {
         let index = self.queues[queue].records[offset];
-        let Record { message, key, body, sys_flag, origin, retries, stored_ms, stored_by, .. } =
+        let Record { message, key, tag, body, sys_flag, origin, retries, stored_ms, stored_by, .. } =
             &self.log[index];
+        self.served += 1;
+        self.served_bytes += body.len();
+        properties += &self.log[index].properties;
+        properties.extend(tag.iter().map(|tag| format!("TAGS\u{1}{tag}\u{2}")));
         properties +=
             &format!("RECORD\u{1}{index}\u{2}__SHARDINGKEY\u{1}{key}\u{2}UNIQ_KEY\u{1}{message:X}\u{2}");
         if origin != queue.topic() {
@@ -452,42 +497,6 @@ impl Brokers {
         record[STORE_TIME].copy_from_slice(&stored_ms.to_be_bytes());
         record[STORE_PORT].copy_from_slice(&u32::from(*stored_by).to_be_bytes());
         record
-    }
-
-    fn register(&mut self, caller: &Caller, request: &Command) {
-        let body: Value = serde_json::from_slice(request.body()).expect("JSON");
-        let mut groups = body["consumerDataSet"].as_array().into_iter().flatten().map(|it| &it["groupName"]);
-        let Some(group) = groups.find(|name| *name != NEIGHBOUR).and_then(Value::as_str) else { return };
-        if self.broker(&caller.server.broker).lacks_group {
-            return;
-        }
-        self.create_retry_topic(group, &caller.server.broker);
-        let member =
-            Registered { id: string(&body["clientID"]), group: group.into(), caller: caller.clone() };
-        if self.members.insert(caller.connection, member).is_none() {
-            self.notify_at(&caller.server);
-        }
-        let ids = self.ids_at(&caller.server);
-        if BTreeSet::from_iter(&ids).len() < ids.len() {
-            self.violations.push(format!("an id is listed twice: {ids:?}"));
-        }
-    }
-
-    pub(crate) fn unregister(&mut self, connection: usize) {
-        if let Some(member) = self.members.remove(&connection) {
-            self.notify_at(&member.caller.server);
-        }
-    }
-
-    pub(crate) fn notify(&self, broker: &str) {
-        self.notify_at(&self.master(broker));
-    }
-
-    fn notify_at(&self, server: &Server) {
-        for member in self.members_at(server).filter(|_| !self.loses_notices) {
-            let header = &header([("consumerGroup", &member.group)]);
-            member.caller.client.notify(&Request { code: Code(MEMBERS_CHANGED), header, body: Bytes::new() });
-        }
     }
 
     fn change_locks(&mut self, request: &Command) -> Response {

@@ -28,7 +28,7 @@ use tokio::{
 };
 
 use crate::{
-    pull::scripted::{SECOND, is_check, number, queue},
+    support::values::{SECOND, is_check, number, queue},
     support::{
         group_brokers::{Brokers, Caller, Server, status, text, with_body},
         network::{MS, POP, PULL, ROUTE, lock, seed_once},
@@ -58,6 +58,8 @@ pub(crate) struct Host {
 #[derive(Debug, Default)]
 pub(crate) struct Path {
     pub(crate) refuses_connections: bool,
+    /// Dials get no answer.
+    pub(crate) is_partitioned: bool,
     /// The name server repeats the routes that it has told this host.
     pub(crate) has_stale_routes: bool,
     /// Each request and each response takes a random time up to this number of milliseconds.
@@ -69,6 +71,8 @@ pub(crate) struct Path {
     /// The only broker to which the faults apply. Default: all.
     pub(crate) faulty_broker: Option<&'static str>,
     pub(crate) seen: Vec<Command>,
+    /// Whether requests and routes are not recorded, so that the host can run for days.
+    pub(crate) keeps_no_history: bool,
     /// The numbers of the pulls and POPs of `orders` in flight, by their queue id, and the highest of them so far.
     in_flight: (HashMap<i64, usize>, usize),
     faults: HashMap<i32, Fault>,
@@ -135,6 +139,21 @@ impl Cluster {
         Host { cluster: self.clone(), path: Arc::default(), cut: Arc::default() }
     }
 
+    /// Runs the timers of the brokers, at Apache's intervals. Never ends.
+    pub(crate) async fn run_timers(self) {
+        for seconds in (5_u64..).step_by(5) {
+            sleep(5 * SECOND).await;
+            let mut brokers = self.brokers();
+            brokers.save_offsets();
+            if seconds.is_multiple_of(10) {
+                brokers.expire_clients();
+            }
+            if seconds.is_multiple_of(30) {
+                brokers.check_transactions();
+            }
+        }
+    }
+
     /// Waits until `server` has stopped.
     async fn stopped(&self, server: &Server) {
         let went_down = self.brokers().went_down.clone();
@@ -159,10 +178,13 @@ impl Cluster {
 
     /// Stores each delayed copy when its time has come.
     fn begin_delays(&self) {
-        for (delay, copy) in self.brokers().delayed.drain(..) {
+        let mut brokers = self.brokers();
+        brokers.running_delays += brokers.delayed.len();
+        for (delay, copy) in brokers.delayed.drain(..) {
             let cluster = self.clone();
             tokio::spawn(async move {
                 sleep(delay).await;
+                cluster.brokers().running_delays -= 1;
                 cluster.brokers().store(copy);
             });
         }
@@ -249,24 +271,36 @@ impl Host {
 
     async fn serve(self, server: Server, stream: Stream) {
         let id = self.cluster.connections.fetch_add(1, Ordering::Relaxed);
-        let connection =
-            Connection { host: self.clone(), id, server: server.clone(), caller: OnceLock::new() };
+        let close = Arc::<Notify>::default();
+        let connection = Connection {
+            host: self.clone(),
+            id,
+            server: server.clone(),
+            close: close.clone(),
+            caller: OnceLock::new(),
+        };
         let mut config = ServerConfig::default();
+        // Brokers do not limit their responses.
+        config.limits.max_frame_bytes = 256 << 20;
         config.max_drain = Duration::ZERO;
         config.version = self.cluster.brokers().version.unwrap_or(config.version);
         tokio::select! {
             biased;
             () = self.cut.notified() => {}
+            () = close.notified() => {}
             () = self.cluster.stopped(&server) => {}
             _ = serve(stream, SocketAddr::from(([127, 0, 0, 1], 1)), Arc::new(connection), config) => {}
         }
         let linger = self.path().linger;
         wait(linger).await;
-        self.cluster.brokers().unregister(id);
+        self.cluster.brokers().forget_clients(|caller| caller.connection == id);
     }
 
     fn route(&self, topic: String) -> Response {
         let mut path = self.path();
+        if path.keeps_no_history {
+            path.routes.clear();
+        }
         if !(path.has_stale_routes && path.routes.contains_key(&topic)) {
             path.routes.insert(topic.clone(), self.cluster.brokers().route(&topic));
         }
@@ -292,6 +326,10 @@ impl Connector for Host {
         Box::pin(async move {
             let (broker, port) = peer.as_str().split_once(':').expect("a port");
             let server = Server { broker: broker.to_owned(), port: port.parse().expect("a number") };
+            self.cluster.brokers().requests += 1;
+            if self.path().is_partitioned {
+                return pending().await;
+            }
             if self.path().refuses_connections || self.cluster.brokers().is_down(&server) {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
@@ -307,6 +345,7 @@ struct Connection {
     host: Host,
     id: usize,
     server: Server,
+    close: Arc<Notify>,
     caller: OnceLock<Caller>,
 }
 
@@ -314,7 +353,10 @@ impl Connection {
     /// Records `request`, and returns its fault.
     fn admit(&self, request: &Command) -> Option<Fault> {
         let (mut path, code) = (self.host.path(), request.code().0);
-        path.seen.push(request.clone());
+        self.host.cluster.brokers().requests += 1;
+        if !path.keeps_no_history {
+            path.seen.push(request.clone());
+        }
         if path.faulty_broker.is_some_and(|broker| broker != self.server.broker) {
             return None;
         }
@@ -369,7 +411,12 @@ impl Handler for Connection {
     }
 
     fn connected(&self, _: SocketAddr, client: ClientHandle) {
-        self.caller.get_or_init(|| Caller { connection: self.id, server: self.server.clone(), client });
+        self.caller.get_or_init(|| Caller {
+            connection: self.id,
+            server: self.server.clone(),
+            client,
+            close: self.close.clone(),
+        });
     }
 }
 

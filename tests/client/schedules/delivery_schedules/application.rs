@@ -1,16 +1,21 @@
-//! The handler of all members, which tells the judge what it is given.
+//! The handler of all consumers, which tells the judge what it is given.
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    time::Duration,
 };
 
-use rocketmq_client::{HandlerError, ReceivedMessage};
-use tokio::{sync::watch, time::sleep};
+use rocketmq_client::{HandlerError, MessageQueue, ReceivedMessage};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until},
+};
 
 use super::{
-    judge::Judge,
-    schedule::{Defect, Kind, Schedule},
+    history::History,
+    judge::{Cause, Delivery, Judge, Violation},
+    schedule::{Defect, Group, Kind, Profile, Schedule},
 };
 use crate::support::{
     group_network::{Cluster, record_of},
@@ -26,25 +31,37 @@ pub(super) enum Fate {
     Poison,
     /// Its handler does not end until it gets another fate.
     Hangs,
+    /// Its first call takes this time.
+    Takes(Duration),
 }
 
+/// What all processes share.
 pub(super) struct Application {
-    pub(super) kind: Kind,
+    pub(super) profile: Profile,
     pub(super) defect: Option<Defect>,
-    pub(super) has_batches: bool,
+    /// Whether a call of `start` has succeeded.
+    pub(super) has_started: watch::Sender<bool>,
     cluster: Cluster,
     judge: Mutex<Judge>,
     fates: Mutex<BTreeMap<usize, Fate>>,
     /// Whether handlers wait before they do anything with their message.
     is_blocked: watch::Sender<bool>,
+    /// Until then, each handler fails.
+    fails_until: Mutex<Instant>,
 }
 
 impl Application {
-    pub(super) fn new(schedule: &Schedule, cluster: Cluster) -> Arc<Self> {
-        let (judge, fates, is_blocked) =
-            (Mutex::new(Judge::new()), Mutex::default(), watch::Sender::new(false));
-        let Schedule { kind, defect, has_batches, .. } = *schedule;
-        Arc::new(Self { kind, defect, has_batches, cluster, judge, fates, is_blocked })
+    pub(super) fn new(schedule: &Schedule, cluster: Cluster, history: History) -> Arc<Self> {
+        Arc::new(Self {
+            profile: schedule.profile,
+            defect: schedule.defect,
+            has_started: watch::Sender::new(false),
+            cluster,
+            judge: Mutex::new(Judge::new(history, schedule.profile == Profile::Service)),
+            fates: Mutex::default(),
+            is_blocked: watch::Sender::new(false),
+            fails_until: Mutex::new(Instant::now()),
+        })
     }
 
     pub(super) fn judge(&self) -> MutexGuard<'_, Judge> {
@@ -55,59 +72,162 @@ impl Application {
         lock(&self.fates).insert(message, fate);
     }
 
+    pub(super) fn forget_fates(&self) {
+        lock(&self.fates).clear();
+    }
+
     pub(super) fn block(&self, is_blocked: bool) {
         self.is_blocked.send_replace(is_blocked);
+    }
+
+    pub(super) fn fail_all(&self, time: Duration) {
+        *lock(&self.fails_until) = Instant::now() + time;
     }
 
     pub(super) async fn unblocked(&self) {
         self.is_blocked.subscribe().wait_for(|is_blocked| !is_blocked).await.expect("the sender lives");
     }
 
-    /// Reports a delivery, and returns the name of its message.
-    pub(super) fn receive(&self, member: usize, received: &ReceivedMessage) -> usize {
-        let record = record_of(received);
-        let (message, mut judge) = (self.cluster.brokers().log[record].message, self.judge());
-        judge.note(format!("m{member} gets {message}: {} at {}", received.queue(), received.queue_offset()));
-        judge.delivered(message, record);
-        message
-    }
-
-    /// Processes all of `messages`, or none if one of them fails.
-    pub(super) async fn process(
-        self: Arc<Self>,
-        member: usize,
-        messages: Vec<usize>,
-    ) -> Result<(), HandlerError> {
-        self.unblocked().await;
-        sleep(fastrand::u32(..if fastrand::u8(..20) == 0 { 2_000 } else { 50 }) * MS).await;
-        while messages.iter().any(|message| matches!(self.fate(*message), Fate::Hangs)) {
-            sleep(1_000 * MS).await;
-        }
-        let Some((message, error)) = messages.iter().find_map(|it| Some((*it, self.failure(*it)?))) else {
-            if self.defect == Some(Defect::DeadLettersOfSuccesses) {
-                return Err(HandlerError::dead_letter("planted"));
-            }
-            messages.iter().for_each(|message| self.judge().processed(*message));
-            return Ok(());
-        };
-        self.judge().note(format!("m{member} fails {message}"));
-        self.judge().failed(message);
-        if self.defect == Some(Defect::AckOfFailures) { Ok(()) } else { Err(error) }
-    }
-
     fn fate(&self, message: usize) -> Fate {
         lock(&self.fates).get(&message).copied().unwrap_or(Fate::Fails(0))
     }
+}
+
+/// The handler of one consumer.
+pub(super) struct Handler {
+    pub(super) application: Arc<Application>,
+    pub(super) process: usize,
+    pub(super) group: Group,
+    pub(super) member_id: OnceLock<String>,
+    /// How often the consumer has taken each queue.
+    assignments: Mutex<BTreeMap<MessageQueue, usize>>,
+}
+
+/// A message that a handler has been given.
+#[derive(Clone, Copy)]
+pub(super) struct Taken {
+    message: usize,
+    record: usize,
+}
+
+impl Handler {
+    pub(super) fn new(application: Arc<Application>, process: usize, group: Group) -> Arc<Self> {
+        Arc::new(Self {
+            application,
+            process,
+            group,
+            member_id: OnceLock::new(),
+            assignments: Mutex::default(),
+        })
+    }
+
+    pub(super) fn assigned(&self, queues: &[MessageQueue]) {
+        for queue in queues {
+            self.application.judge().note(format!("p{} takes {queue}", self.process));
+            *lock(&self.assignments).entry(queue.clone()).or_default() += 1;
+        }
+    }
+
+    /// Reports a delivery.
+    pub(super) fn receive(&self, received: &ReceivedMessage) -> Taken {
+        let record = record_of(received);
+        let brokers = self.application.cluster.brokers();
+        let message = brokers.log[record].message;
+        let queue = &brokers.log[record].queue;
+        let assignments = lock(&self.assignments).get(queue).copied().unwrap_or(0);
+        let owner = (self.group.kind != Kind::Pop).then_some((self.process, assignments));
+        let mut judge = self.application.judge();
+        judge.note(format!("p{} gets {message}: {queue} at {}", self.process, received.queue_offset()));
+        judge.delivered(message, Delivery { record, owner, at: Instant::now(), is_finished: false });
+        drop((brokers, judge));
+        // A start or a reset leaves messages unfinished for good.
+        if self.group.kind.is_ordered() && self.application.profile != Profile::Brokers {
+            self.check_order(record, received.queue_offset() as usize);
+        }
+        Taken { message, record }
+    }
+
+    fn check_order(&self, record: usize, offset: usize) {
+        let brokers = self.application.cluster.brokers();
+        let mut judge = self.application.judge();
+        let record = &brokers.log[record];
+        let queue = &brokers.queues[&record.queue];
+        let mut earlier =
+            queue.records[queue.finished_to.min(offset)..offset].iter().map(|it| &brokers.log[*it]);
+        let previous = earlier.rfind(|it| self.group.kind == Kind::OrderedGroup || it.key == record.key);
+        if let Some(overtaken) = previous.filter(|previous| !previous.is_finished) {
+            judge.report(Violation::Order, format!("{} overtakes {}", record.message, overtaken.message));
+        }
+        // A broker forgets its locks when it stops.
+        if brokers.lock_holder(self.group.name, &record.queue) != self.member_id.get().map(String::as_str)
+            && judge.incidents.find(Instant::now(), |cause| cause == Cause::Outage).is_none()
+        {
+            judge.report(
+                Violation::Unlocked,
+                format!("p{} begins {} without the lock", self.process, record.message),
+            );
+        }
+    }
+
+    /// Processes all of `batch`, or none if one of them fails.
+    pub(super) async fn process(self: Arc<Self>, batch: Vec<Taken>) -> Result<(), HandlerError> {
+        let application = &self.application;
+        application.unblocked().await;
+        self.work(&batch).await;
+        let is_down = Instant::now() < *lock(&application.fails_until);
+        let failure = match is_down {
+            true => Some((batch[0].message, "the database is down".into())),
+            false => batch.iter().find_map(|it| Some((it.message, self.failure(it.message)?))),
+        };
+        let Some((culprit, error)) = failure else {
+            if application.defect == Some(Defect::DeadLettersOfSuccesses) {
+                return Err(HandlerError::dead_letter("planted"));
+            }
+            for Taken { message, record } in batch {
+                application.cluster.brokers().log[record].is_finished = true;
+                application.judge().processed(message);
+            }
+            return Ok(());
+        };
+        let mut judge = application.judge();
+        judge.note(format!("p{} fails {culprit}", self.process));
+        batch.iter().for_each(|it| judge.failed(it.message, is_down || it.message == culprit));
+        if application.defect == Some(Defect::AckOfFailures) { Ok(()) } else { Err(error) }
+    }
+
+    /// Takes the time of a call: 75 ms on average, unless the fate of a message says otherwise.
+    async fn work(&self, batch: &[Taken]) {
+        let application = &self.application;
+        sleep(fastrand::u32(..if fastrand::u8(..20) == 0 { 2_000 } else { 50 }) * MS).await;
+        let began = Instant::now();
+        for Taken { message, .. } in batch {
+            if let Fate::Takes(time) = application.fate(*message) {
+                application.set_fate(*message, Fate::Fails(0));
+                application.judge().note(format!("p{} needs {time:?} for {message}", self.process));
+                if time > 5_000 * MS {
+                    application.judge().incidents.add(Cause::SlowHandler, time);
+                    batch.iter().for_each(|it| application.judge().allow_delay(it.message));
+                }
+                sleep_until(began + time).await;
+            }
+            while matches!(application.fate(*message), Fate::Hangs) {
+                sleep(1_000 * MS).await;
+            }
+        }
+    }
 
     fn failure(&self, message: usize) -> Option<HandlerError> {
-        match self.fate(message) {
-            Fate::Fails(0) | Fate::Hangs => None,
+        let application = &self.application;
+        match application.fate(message) {
+            Fate::Fails(0) | Fate::Hangs | Fate::Takes(_) => None,
             Fate::Fails(times) => {
-                self.set_fate(message, Fate::Fails(times - 1));
+                application.set_fate(message, Fate::Fails(times - 1));
                 Some("no stock".into())
             }
-            // Ordered members have no limit of attempts.
-            Fate::Poison if self.kind == Kind::OrderedGroup => Some(HandlerError::dead_letter("invalid")),
+            // Ordered members have no limit of attempts, and the default one of the others takes hours.
+            Fate::Poison if self.group.kind.is_ordered() || application.profile == Profile::Service => {
+                Some(HandlerError::dead_letter("invalid"))
+            }
             Fate::Poison => Some("invalid".into()),
         }
     }

@@ -1,13 +1,22 @@
 //! What a group owes for each message, whichever kind of consumer it has.
 //!
-//! A message is named by the index of its first record in the log. Duplicates are no violation.
+//! A message is named by the index of its first record in the log, or by the number that its producer has given it.
+
+pub(super) mod bounds;
+mod duplicates;
+mod incidents;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Display,
+    time::Duration,
 };
 
 use tokio::time::Instant;
+
+use self::incidents::Incidents;
+pub(super) use self::{duplicates::Delivery, incidents::Cause};
+use super::history::History;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Violation {
@@ -19,10 +28,24 @@ pub(super) enum Violation {
     FailureLost,
     /// I28: a message that has never failed itself has become a dead letter.
     GoodDeadLetter,
-    /// I28: a healthy message waits for another one whose handler hangs.
+    /// I28: a healthy message is not processed in time.
     HeldUp,
-    /// I29: a consumer fails or waits because of another one of its client.
+    /// I29: a producer or consumer fails or waits without a fault, as it would for another one of its client.
     Neighbour,
+    /// I30: a committed transaction is not delivered, another one is, or a checker is asked about one that its process holds open.
+    Transaction,
+    /// I31: a duplicate has no cause.
+    Duplicate,
+    /// A message is delivered although its send has failed as `NotSent` or `Refused`.
+    WrongCertainty,
+    /// A message begins before an earlier one of its queue or key is finished.
+    Order,
+    /// An ordered member begins a message without the lock of its queue.
+    Unlocked,
+    /// A queue stays without an owner, or with several.
+    Ownership,
+    Cost,
+    Growth,
     ResetIgnored,
     /// A consumer has ended, has not started, or does not commit.
     NoProgress,
@@ -35,12 +58,22 @@ pub(super) enum Violation {
 pub(super) enum Duty {
     Required,
     Optional,
-    Forbidden,
+    /// A delivery is this violation.
+    Forbidden(Violation),
 }
 
 #[derive(Debug)]
 struct Message {
     duty: Duty,
+    topic: String,
+    sent: Instant,
+    /// Since when it has had its duty.
+    due_since: Instant,
+    is_transaction: bool,
+    /// Its own handler, key, batch or transaction may take any time.
+    may_be_late: bool,
+    /// The last one, unless it has failed.
+    delivery: Option<Delivery>,
     has_failed: bool,
     /// It was processed, or became a dead letter after a failure.
     is_settled: bool,
@@ -48,7 +81,13 @@ struct Message {
 
 #[derive(Debug)]
 pub(super) struct Judge {
-    began: Instant,
+    /// Whether each message has a deadline.
+    is_timed: bool,
+    /// The time that the handlers of each topic need for the backlogs so far.
+    backlogs: BTreeMap<String, Duration>,
+    pub(super) incidents: Incidents,
+    pub(super) deliveries: usize,
+    pub(super) duplicates: BTreeMap<Cause, usize>,
     messages: BTreeMap<usize, Message>,
     /// The messages that have to be delivered, because a reset has moved the group before them.
     replays: BTreeSet<usize>,
@@ -56,17 +95,35 @@ pub(super) struct Judge {
     passed: BTreeSet<usize>,
     /// The first case of each kind.
     pub(super) violations: BTreeMap<Violation, String>,
-    pub(super) history: Vec<String>,
+    pub(super) history: History,
 }
 
 impl Judge {
-    pub(super) fn new() -> Self {
-        let (messages, replays, passed, violations, history) = Default::default();
-        Self { began: Instant::now(), messages, replays, passed, violations, history }
+    pub(super) fn new(history: History, is_timed: bool) -> Self {
+        Self {
+            is_timed,
+            backlogs: BTreeMap::new(),
+            incidents: Incidents::default(),
+            deliveries: 0,
+            duplicates: BTreeMap::new(),
+            messages: BTreeMap::new(),
+            replays: BTreeSet::new(),
+            passed: BTreeSet::new(),
+            violations: BTreeMap::new(),
+            history,
+        }
     }
 
-    pub(super) fn note(&mut self, event: impl Display) {
-        self.history.push(format!("{:?} {event}", self.began.elapsed()));
+    pub(super) fn note(&self, event: impl Display) {
+        self.history.note(event);
+    }
+
+    /// Forgets all messages and incidents, because nothing is owed or under way. None of these messages may come again.
+    pub(super) fn close_books(&mut self) {
+        self.messages.clear();
+        self.backlogs.clear();
+        self.incidents = Incidents::default();
+        self.history.take();
     }
 
     pub(super) fn report(&mut self, violation: Violation, case: String) {
@@ -74,8 +131,54 @@ impl Judge {
         self.violations.entry(violation).or_insert(case);
     }
 
-    pub(super) fn stored(&mut self, message: usize, duty: Duty) {
-        self.messages.insert(message, Message { duty, has_failed: false, is_settled: false });
+    /// Adds a message that is stored or being sent.
+    pub(super) fn add(&mut self, message: usize, topic: &str, duty: Duty) {
+        let now = Instant::now();
+        let added = Message {
+            duty,
+            topic: topic.to_owned(),
+            sent: now,
+            due_since: now,
+            is_transaction: duty == Duty::Forbidden(Violation::Transaction),
+            may_be_late: false,
+            delivery: None,
+            has_failed: false,
+            is_settled: false,
+        };
+        self.messages.insert(message, added);
+    }
+
+    pub(super) fn set_duty(&mut self, message: usize, duty: Duty) {
+        let known = self.message(message);
+        known.duty = duty;
+        known.due_since = Instant::now();
+        if let (Duty::Forbidden(violation), Some(_)) = (duty, known.delivery) {
+            self.report(violation, format!("{message} was delivered"));
+        }
+    }
+
+    /// Records that a broker has a message. If the outcome of its send was unknown, the group owes it now.
+    pub(super) fn found(&mut self, message: usize) {
+        if self.messages.get(&message).is_some_and(|known| known.duty == Duty::Optional) {
+            self.set_duty(message, Duty::Required);
+        }
+    }
+
+    /// Lifts the deadline of a message.
+    pub(super) fn allow_delay(&mut self, message: usize) {
+        self.message(message).may_be_late = true;
+    }
+
+    /// Extends the deadlines in `topic` by the `time` for a backlog.
+    pub(super) fn allow_backlog(&mut self, topic: &str, time: Duration) {
+        *self.backlogs.entry(topic.to_owned()).or_default() += time;
+    }
+
+    /// Judges the failure of a call that `began` at that time. It needs an incident that `explains` it.
+    pub(super) fn call_failed(&mut self, began: Instant, explains: fn(Cause) -> bool, error: impl Display) {
+        if self.incidents.find(began, explains).is_none() {
+            self.report(Violation::Neighbour, format!("a call fails without a fault: {error}"));
+        }
     }
 
     /// Makes a message optional.
@@ -87,7 +190,7 @@ impl Judge {
     /// Permits a message that was forbidden or passed by a reset.
     pub(super) fn permit(&mut self, message: usize) {
         self.passed.remove(&message);
-        if self.message(message).duty == Duty::Forbidden {
+        if self.message(message).duty == Duty::Forbidden(Violation::Old) {
             self.excuse(message);
         }
     }
@@ -107,21 +210,57 @@ impl Judge {
         self.passed.clear();
     }
 
-    pub(super) fn delivered(&mut self, message: usize, record: usize) {
+    pub(super) fn delivered(&mut self, message: usize, delivery: Delivery) {
+        self.deliveries += 1;
         self.replays.remove(&message);
-        if self.message(message).duty == Duty::Forbidden {
-            self.report(Violation::Old, format!("{message} is from before the start"));
-        } else if self.passed.contains(&record) {
+        if !self.messages.contains_key(&message) {
+            self.add(message, "", Duty::Forbidden(Violation::Duplicate));
+        }
+        if let Duty::Forbidden(violation) = self.message(message).duty {
+            self.report(violation, format!("{message} must not be delivered"));
+        } else if self.passed.contains(&delivery.record) {
             self.report(Violation::ResetIgnored, format!("{message} comes although a reset has passed it"));
+        }
+        let Some(earlier) = self.message(message).delivery.replace(delivery) else { return };
+        match delivery.cause(&earlier, self.messages[&message].sent, &self.incidents) {
+            Some(cause) => *self.duplicates.entry(cause).or_default() += 1,
+            None => self.report(Violation::Duplicate, format!("{message} is a duplicate without a cause")),
         }
     }
 
     pub(super) fn processed(&mut self, message: usize) {
-        self.message(message).is_settled = true;
+        self.check_deadline(message);
+        let known = self.message(message);
+        known.is_settled = true;
+        known.delivery.iter_mut().for_each(|delivery| delivery.is_finished = true);
     }
 
-    pub(super) fn failed(&mut self, message: usize) {
-        self.message(message).has_failed = true;
+    /// Records that a call with the message has failed, so that it has to come again. `is_culprit` is false if another one of its batch is bad.
+    pub(super) fn failed(&mut self, message: usize, is_culprit: bool) {
+        let known = self.message(message);
+        known.has_failed |= is_culprit;
+        known.may_be_late = true;
+        known.delivery = None;
+    }
+
+    pub(super) fn check_deadlines(&mut self) {
+        let unsettled = self.messages.iter().filter(|(_, known)| !known.is_settled);
+        for message in Vec::from_iter(unsettled.map(|(message, _)| *message)) {
+            self.check_deadline(message);
+        }
+    }
+
+    fn check_deadline(&mut self, message: usize) {
+        let known = &self.messages[&message];
+        if !self.is_timed || known.duty != Duty::Required || known.may_be_late || known.is_settled {
+            return;
+        }
+        let backlog = self.backlogs.get(&known.topic).copied().unwrap_or_default();
+        if Instant::now() > self.incidents.deadline(known.due_since, backlog) {
+            let case = format!("{message} of {} has waited for {:?}", known.topic, known.due_since.elapsed());
+            self.report(Violation::HeldUp, case);
+            self.allow_delay(message);
+        }
     }
 
     pub(super) fn dead_letter(&mut self, message: usize) {
@@ -140,14 +279,21 @@ impl Judge {
     pub(super) fn debts(&self) -> Vec<(Violation, String)> {
         let open = self.messages.iter().filter(|(_, it)| it.duty == Duty::Required && !it.is_settled);
         let (failed, missed): (Vec<_>, Vec<_>) = open.partition(|(_, it)| it.has_failed);
+        let (transactions, missed): (Vec<_>, Vec<_>) =
+            missed.into_iter().partition(|(_, it)| it.is_transaction);
         let names = |messages: Vec<(&usize, _)>| messages.into_iter().map(|(name, _)| *name).collect();
-        let debts: [(_, Vec<_>, _); 3] = [
+        let debts: [(_, Vec<_>, _); 4] = [
+            (Violation::Transaction, names(transactions), "committed, and never delivered"),
             (Violation::Missed, names(missed), "never delivered"),
             (Violation::FailureLost, names(failed), "failed, and neither processed nor dead letters"),
             (Violation::ResetIgnored, self.replays.iter().copied().collect(), "not delivered after a reset"),
         ];
         let debts = debts.into_iter().filter(|(_, messages, _)| !messages.is_empty());
-        debts.map(|(violation, messages, text)| (violation, format!("{text}: {messages:?}"))).collect()
+        debts
+            .map(|(violation, messages, text)| {
+                (violation, format!("{} {text}, first {}", messages.len(), messages[0]))
+            })
+            .collect()
     }
 
     fn message(&mut self, message: usize) -> &mut Message {

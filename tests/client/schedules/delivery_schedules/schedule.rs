@@ -1,14 +1,18 @@
 //! The steps of a simulation, and how a seed chooses them.
 
+mod members;
+pub(super) mod service;
+
 use std::time::Duration;
 
 use fastrand::Rng;
 
+use self::service::ServiceStep;
 use crate::{
-    pull::scripted::SECOND,
+    support::values::SECOND,
     support::{
         group_brokers::{LOCK, SendBacks},
-        group_network::{ANY, Fault},
+        group_network::{ANY, Fault, GROUP},
         network::{COMMIT, COMMITTED, HEARTBEAT, MS, POP, PULL, ROUTE, SEND},
     },
 };
@@ -17,6 +21,8 @@ use crate::{
 pub(super) struct Schedule {
     /// Also decides what the steps leave open, such as the member or the queue.
     pub(super) seed: u64,
+    pub(super) profile: Profile,
+    /// The kind of the only group. A service has groups of all kinds.
     pub(super) kind: Kind,
     /// The brokers at the beginning. Each has two queues and a replica.
     pub(super) brokers: &'static [&'static str],
@@ -28,6 +34,37 @@ pub(super) struct Schedule {
     pub(super) defect: Option<Defect>,
 }
 
+/// What a schedule concentrates on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Profile {
+    /// One group for some minutes, whose brokers lose, expire and reset.
+    Brokers,
+    /// One group with two topics and small limits, whose members come and go within milliseconds.
+    Members {
+        /// No member crashes and no request fails, so nothing may be repeated. Handlers still fail, notices are lost and routes are stale.
+        is_graceful: bool,
+    },
+    /// Processes with all roles and default settings, for hours or days.
+    Service,
+}
+
+/// A consumer group, and how its consumers are built.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Group {
+    pub(super) name: &'static str,
+    pub(super) topics: &'static [&'static str],
+    pub(super) kind: Kind,
+    pub(super) tag: Option<&'static str>,
+    /// The size of the handlers' batches, and how long one waits.
+    pub(super) batch: Option<(usize, Duration)>,
+}
+
+impl Group {
+    const fn new(name: &'static str, topics: &'static [&'static str], kind: Kind) -> Self {
+        Self { name, topics, kind, tag: None, batch: None }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Group,
@@ -35,10 +72,20 @@ pub(super) enum Kind {
     /// One consumer at a time.
     Pull,
     Pop,
+    KeyOrderedGroup,
 }
 
 impl Kind {
+    /// The kinds that differ in how they treat brokers.
     pub(super) const ALL: [Self; 4] = [Self::Group, Self::OrderedGroup, Self::Pull, Self::Pop];
+
+    pub(super) const fn is_ordered(self) -> bool {
+        matches!(self, Self::OrderedGroup | Self::KeyOrderedGroup)
+    }
+
+    pub(super) const fn divides_queues(self) -> bool {
+        !matches!(self, Self::Pull | Self::Pop)
+    }
 }
 
 /// The first start of the group.
@@ -68,6 +115,18 @@ pub(super) enum Defect {
     OneHandler,
     /// A neighbour only takes a message while the handlers of its member run.
     SharedHandlers,
+    /// Members are concurrent although the order matters.
+    NoOrder,
+    /// Commits are confirmed and not stored.
+    NoCommits,
+    /// A member is listed that takes no queues.
+    IdleMember,
+    /// No producer has a transaction checker.
+    NoChecker,
+    /// A process reads the offsets of a topic ten times a second.
+    Polling,
+    /// Producers that are no longer needed are never dropped.
+    LeakedProducers,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -77,9 +136,18 @@ pub(super) enum Step {
     Send(usize),
     /// A pull consumer replaces the one that runs.
     Join,
-    Leave,
-    Crash,
-    Cut,
+    /// A shutdown with this bound.
+    Leave(Duration),
+    /// Brokers notice it after this time, unless the client expires first.
+    Crash(Duration),
+    /// The connections of a process end. Brokers notice it after this time.
+    Cut(Duration),
+    /// Whether brokers fail to tell members of each other.
+    LoseNotices(bool),
+    /// Whether a process keeps getting the routes that it has.
+    StaleRoutes(bool),
+    /// The consumers of a process pause for some time.
+    Pause(Duration),
     /// The requests of a member with a code fail for some time.
     Fail(i32, Fault, Duration),
     StopGroup,
@@ -105,6 +173,7 @@ pub(super) enum Step {
     Hang,
     /// While the handlers of the group wait, the client of a member reads a backlog of another topic. Then that consumer stays, with a full buffer.
     Neighbour,
+    Service(ServiceStep),
 }
 
 /// The state of a queue's first message.
@@ -214,6 +283,7 @@ impl Schedule {
         let (brokers, start, steps) = (&["a", "b"], Start::Quiet, steps.to_vec());
         Self {
             seed: 0,
+            profile: Profile::Brokers,
             kind,
             brokers,
             has_wrong_clocks: false,
@@ -243,26 +313,41 @@ impl Schedule {
             _ => Start::Quiet,
         };
         let brokers = pick(&mut rng, [&["a"][..], &["a", "b"]]);
-        Self { seed, kind, brokers, has_wrong_clocks, has_batches: false, start, steps, defect: None }
+        Self { seed, brokers, has_wrong_clocks, start, ..Self::scripted(kind, &steps) }
+    }
+
+    pub(super) fn groups(&self) -> Vec<Group> {
+        let topics: &[_] = match self.profile {
+            Profile::Brokers => &["orders"],
+            Profile::Members { .. } => &["orders", "refunds"],
+            Profile::Service => return service::GROUPS.to_vec(),
+        };
+        vec![Group {
+            batch: self.has_batches.then_some((8, 50 * MS)),
+            ..Group::new(GROUP, topics, self.kind)
+        }]
     }
 }
 
 fn ordinary_steps(rng: &mut Rng) -> Vec<Step> {
     match rng.u8(..10) {
         0..3 => vec![Step::Join],
-        3 => vec![Step::Join, Step::Leave],
-        4 => vec![Step::Leave, Step::Join],
-        5 => vec![Step::Crash, Step::Join],
-        6 => vec![Step::Cut],
+        3 => vec![Step::Join, Step::Leave(10 * SECOND)],
+        4 => vec![Step::Leave(10 * SECOND), Step::Join],
+        5 => vec![Step::Crash(Duration::ZERO), Step::Join],
+        6 => vec![Step::Cut(Duration::ZERO)],
         7 => while_stopped(Step::Send(4), rng),
         _ => {
             let codes = [ANY, ROUTE, HEARTBEAT, LOCK, PULL, POP, COMMIT, COMMITTED, SEND];
-            let delay = rng.u32(..5_000) * MS;
-            let faults =
-                [Fault::Lose, Fault::Refuse(2, "busy"), Fault::Delay(delay), Fault::DelayResponse(delay)];
+            let faults = request_faults(rng);
             vec![Step::Fail(pick(rng, codes), pick(rng, faults), pick(rng, [1, 4, 10]) * SECOND)]
         }
     }
+}
+
+fn request_faults(rng: &mut Rng) -> [Fault; 4] {
+    let delay = rng.u32(..5_000) * MS;
+    [Fault::Lose, Fault::Refuse(2, "busy"), Fault::Delay(delay), Fault::DelayResponse(delay)]
 }
 
 fn while_stopped(step: Step, rng: &mut Rng) -> Vec<Step> {

@@ -3,9 +3,13 @@
 //! What no client can prevent is either not generated or excused, each with a comment at its step. All routes show all brokers, also
 //! while a master is down: a group whose only offsets are at a broker that no route shows would look new.
 
+mod audit;
 mod elections;
+mod growth;
 mod neighbours;
+mod processes;
 mod resets;
+mod service;
 
 use std::{
     collections::BTreeMap,
@@ -14,32 +18,39 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use allocation_counter::measure;
 use fastrand::Rng;
 use rocketmq_client::MessageQueue;
 use tokio::{
-    sync::watch,
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
+use self::{audit::Period, growth::Census};
 use super::{
     application::{Application, Fate},
-    judge::{Duty, Violation},
-    member::{Member, SMALL_BUFFER},
-    schedule::{Age, Defect, Kind, QueueState, Reset, Schedule, Start, Step, pick},
-};
-use crate::{
-    pull::scripted::SECOND,
-    support::{
-        group_brokers::{SendBacks, UPTIME_MS},
-        group_network::{ANY, Cluster, Fault, within},
-        network::{MS, seed_once},
+    history::History,
+    judge::{Cause, Duty, Violation},
+    process::Process,
+    producers::Traffic,
+    schedule::{
+        Age, Defect, Kind, Profile, Schedule, Start, Step, pick,
+        service::{ServiceStep, TAG},
     },
+};
+use crate::support::{
+    group_brokers::{SendBacks, UPTIME_MS},
+    group_network::{ANY, Cluster, Fault, within},
+    network::{MS, seed_once},
+    values::SECOND,
 };
 
 pub(super) struct Outcome {
     pub(super) violations: BTreeMap<Violation, String>,
+    /// Since the last audit, if there was one.
     pub(super) history: Vec<String>,
+    /// The figures of the run, in one line.
+    pub(super) summary: String,
 }
 
 /// Runs `schedule` up to its first step with a violation.
@@ -48,77 +59,101 @@ pub(super) fn simulate(schedule: &Schedule) -> Outcome {
     seed_once();
     fastrand::seed(schedule.seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    runtime.expect("a runtime").block_on(async {
-        let mut simulation = Simulation::new(schedule);
-        simulation.start().await;
-        for step in schedule.steps.iter().chain(&[Step::Settle]) {
-            if !simulation.has_failed() {
-                simulation.apply(*step).await;
-            }
+    let runtime = runtime.expect("a runtime");
+    let _context = runtime.enter();
+    let began = Instant::now();
+    let history = History::new();
+    let _log = history.capture_log();
+    let mut simulation = Simulation::new(schedule, history.clone());
+    let mut heap = measure(|| runtime.block_on(simulation.start())).bytes_current;
+    let last =
+        if schedule.profile == Profile::Service { Step::Service(ServiceStep::Audit) } else { Step::Settle };
+    for step in schedule.steps.iter().chain(&[last]) {
+        if simulation.has_failed() {
+            break;
         }
-        let mut judge = simulation.application.judge();
-        for request in take(&mut simulation.cluster.brokers().violations) {
-            // Only the members of a group divide queues by their ids.
-            if matches!(schedule.kind, Kind::Group | Kind::OrderedGroup) || !request.contains("listed twice")
-            {
-                judge.report(Violation::BadRequest, request);
-            }
+        heap += measure(|| runtime.block_on(simulation.apply(*step))).bytes_current;
+        simulation.report_bad_requests();
+        if matches!(step, Step::Service(ServiceStep::Census)) {
+            simulation.count(heap);
         }
-        Outcome { violations: judge.violations.clone(), history: judge.history.clone() }
-    })
+    }
+    let judge = simulation.application.judge();
+    let summary = format!(
+        "{:.1} h, {} deliveries, duplicates {:?}, {:?}",
+        began.elapsed().as_secs_f64() / 3_600.0,
+        judge.deliveries,
+        judge.duplicates,
+        simulation.censuses
+    );
+    Outcome { violations: judge.violations.clone(), history: history.take(), summary }
 }
 
 struct Simulation<'a> {
     schedule: &'a Schedule,
     application: Arc<Application>,
+    traffic: Arc<Traffic>,
     cluster: Cluster,
     rng: Rng,
-    /// Those of the topic.
+    /// Those of the topics that the groups read.
     queues: Vec<MessageQueue>,
-    members: Vec<Member>,
-    /// How many members there have been.
+    processes: Vec<Process>,
+    /// How many processes there have been.
     joined: usize,
-    /// Whether a call of `start` has succeeded.
-    has_started: watch::Sender<bool>,
     leaving: JoinSet<()>,
     /// The ends of faults and outages.
     healing: JoinSet<()>,
+    /// The bytes per second of each link of a service.
+    bandwidth: u32,
+    period: Period,
+    censuses: Vec<Census>,
 }
 
 impl<'a> Simulation<'a> {
-    fn new(schedule: &'a Schedule) -> Self {
+    fn new(schedule: &'a Schedule, history: History) -> Self {
         let cluster = Cluster::default();
-        cluster.brokers().allows_skips = true;
-        cluster.brokers().names_zero_only_if_young = true;
+        cluster.brokers().allows_skips = schedule.profile == Profile::Brokers;
+        cluster.brokers().names_zero_only_if_young = !matches!(schedule.profile, Profile::Members { .. });
+        let application = Application::new(schedule, cluster.clone(), history);
         Self {
             schedule,
-            application: Application::new(schedule, cluster.clone()),
+            traffic: Traffic::new(Arc::clone(&application)),
+            application,
             cluster,
             rng: Rng::with_seed(schedule.seed),
             queues: Vec::new(),
-            members: Vec::new(),
+            processes: Vec::new(),
             joined: 0,
-            has_started: watch::Sender::new(false),
             leaving: JoinSet::new(),
             healing: JoinSet::new(),
+            bandwidth: service::FULL_BANDWIDTH,
+            period: Period::new(0),
+            censuses: Vec::new(),
         }
+    }
+
+    fn report_bad_requests(&self) {
+        for request in take(&mut self.cluster.brokers().violations) {
+            self.application.judge().report(Violation::BadRequest, request);
+        }
+    }
+
+    /// Tells the judge of a fault or a change that begins now.
+    fn incident(&self, cause: Cause, time: Duration) {
+        self.application.judge().incidents.add(cause, time);
     }
 
     fn has_failed(&self) -> bool {
         !self.application.judge().violations.is_empty()
     }
 
-    /// Creates the topic, and starts the group.
+    /// Creates the topics, and starts the groups.
     async fn start(&mut self) {
-        for broker in self.schedule.brokers {
-            let old = self.add_queue(broker);
-            self.store_old_messages(&old);
-            let other = self.add_queue(broker);
-            match self.rng.u8(..3) {
-                0 => self.store_old_messages(&other),
-                1 => _ = self.store(&other, 2),
-                _ => {}
-            }
+        tokio::spawn(self.cluster.clone().run_timers());
+        match self.schedule.profile {
+            Profile::Brokers => self.create_old_topic(),
+            Profile::Members { .. } => return self.start_members(),
+            Profile::Service => return self.start_service().await,
         }
         self.join();
         let Schedule { start, kind, .. } = *self.schedule;
@@ -127,7 +162,7 @@ impl<'a> Simulation<'a> {
             Start::Slow => self.fail(ANY, Fault::Delay(1_500 * MS), 12 * SECOND),
             _ => {}
         }
-        let (mut has_started, mut pause) = (self.has_started.subscribe(), 5 * MS);
+        let (mut has_started, mut pause) = (self.application.has_started.subscribe(), 5 * MS);
         while timeout(pause, has_started.wait_for(|it| *it)).await.is_err() {
             if pause > 30 * SECOND {
                 return self.application.judge().report(Violation::NoProgress, "no start succeeds".into());
@@ -140,6 +175,33 @@ impl<'a> Simulation<'a> {
         }
     }
 
+    /// The steps begin at once. All queues are new, so the group owes each message.
+    fn start_members(&mut self) {
+        for (topic, broker) in [("orders", "a"), ("orders", "a"), ("orders", "b"), ("refunds", "b")] {
+            self.add_queue(topic, broker);
+        }
+        self.cluster.brokers().loses_notices = self.rng.bool();
+        if self.schedule.defect == Some(Defect::IdleMember) {
+            self.cluster.brokers().other_members.push("0@idle".into());
+        }
+        self.application.has_started.send_replace(true);
+        self.join();
+        self.join();
+    }
+
+    fn create_old_topic(&mut self) {
+        for broker in self.schedule.brokers {
+            let old = self.add_queue("orders", broker);
+            self.store_old_messages(&old);
+            let other = self.add_queue("orders", broker);
+            match self.rng.u8(..3) {
+                0 => self.store_old_messages(&other),
+                1 => _ = self.store(&other, 2),
+                _ => {}
+            }
+        }
+    }
+
     /// Makes `name` an old queue, with messages from before the brokers were last started.
     fn store_old_messages(&mut self, name: &MessageQueue) {
         let messages = self.store(name, 6);
@@ -149,7 +211,7 @@ impl<'a> Simulation<'a> {
             // A start with faults may be in doubt. POP is documented to begin with the last message.
             let is_last_of_pop = self.schedule.kind == Kind::Pop && messages.last() == Some(&message);
             if self.schedule.start != Start::Slow && !is_last_of_pop {
-                self.application.judge().stored(message, Duty::Forbidden);
+                self.application.judge().set_duty(message, Duty::Forbidden(Violation::Old));
             }
         }
         let queue = brokers.queue(name);
@@ -163,13 +225,13 @@ impl<'a> Simulation<'a> {
             Step::Send(count) => self.send(count),
             Step::Join if self.schedule.kind == Kind::Pull => self.restart_group().await,
             Step::Join => self.join(),
-            Step::Leave | Step::Crash | Step::Cut | Step::Fail(..) if self.members.is_empty() => {}
-            Step::Leave => {
-                let member = self.remove_member();
-                self.leaving.spawn(member.leave());
-            }
-            Step::Crash => self.remove_member().crash(),
-            Step::Cut => self.members[self.rng.usize(..self.members.len())].host.cut(),
+            Step::Leave(_) | Step::Crash(_) | Step::Cut(_) | Step::Fail(..) if self.processes.is_empty() => {}
+            Step::Leave(bound) => self.leave(bound),
+            Step::Crash(unnoticed) => self.crash(unnoticed),
+            Step::Cut(unnoticed) => self.cut(unnoticed),
+            Step::LoseNotices(loses) => self.cluster.brokers().loses_notices = loses,
+            Step::StaleRoutes(are_stale) => self.any_process().host.path().has_stale_routes = are_stale,
+            Step::Pause(time) => self.pause(time),
             Step::Fail(code, fault, time) => self.fail(code, fault, time),
             Step::StopGroup => self.stop_group().await,
             Step::Settle => self.settle().await,
@@ -187,6 +249,7 @@ impl<'a> Simulation<'a> {
             Step::Reset(reset) => self.reset(reset).await,
             Step::Hang => self.hang().await,
             Step::Neighbour => self.add_neighbour().await,
+            Step::Service(step) => self.apply_to_service(step).await,
         }
     }
 
@@ -201,10 +264,15 @@ impl<'a> Simulation<'a> {
             return Vec::new();
         }
         let offset = brokers.queue(queue).records.len();
-        let messages = Vec::from_iter((0..count).map(|key| brokers.send(queue, key).message));
-        let duty = if *self.has_started.borrow() { Duty::Required } else { Duty::Optional };
-        messages.iter().for_each(|message| judge.stored(*message, duty));
-        judge.note(format!("{queue} stores {messages:?} from offset {offset}"));
+        let store = |number| {
+            let record = brokers.send(queue, if count == 1 { fastrand::usize(..3) } else { number });
+            record.tag = Some(TAG.to_owned());
+            record.message
+        };
+        let messages = Vec::from_iter((0..count).map(store));
+        let duty = if *self.application.has_started.borrow() { Duty::Required } else { Duty::Optional };
+        messages.iter().for_each(|message| judge.add(*message, queue.topic(), duty));
+        judge.note(format!("{queue} stores {count} from offset {offset} on, first {:?}", messages.first()));
         messages
     }
 
@@ -215,59 +283,11 @@ impl<'a> Simulation<'a> {
                 // A pull consumer has no dead letters.
                 0 if self.schedule.kind != Kind::Pull => Fate::Poison,
                 0..3 => Fate::Fails(self.rng.u32(1..3)),
+                3 if self.schedule.profile != Profile::Brokers => Fate::Takes(self.rng.u32(..3_000) * MS),
                 _ => Fate::Fails(0),
             };
             self.store(&queue, 1).into_iter().for_each(|message| self.application.set_fate(message, fate));
         }
-    }
-
-    fn join(&mut self) {
-        let needs_full_buffer = self.schedule.steps.iter().any(|step| {
-            matches!(step, Step::Reset(Reset { state: QueueState::Stuck | QueueState::Full, .. }))
-        });
-        let (host, buffered) = (self.cluster.host(), if needs_full_buffer { SMALL_BUFFER } else { 1_024 });
-        host.path().max_latency = pick(&mut self.rng, [0, 3, 50]);
-        self.joined += 1;
-        self.application.judge().note(format!("m{} joins", self.joined));
-        let (application, has_started) = (self.application.clone(), self.has_started.clone());
-        self.members.push(Member::spawn(self.joined, host, buffered, application, has_started));
-    }
-
-    fn remove_member(&mut self) -> Member {
-        let member = self.members.remove(self.rng.usize(..self.members.len()));
-        self.application.judge().note(format!("m{} goes", member.number));
-        member
-    }
-
-    /// Lets all but `count` members leave, and waits until they have exited.
-    async fn keep_members(&mut self, count: usize) {
-        while self.members.len() > count {
-            let member = self.remove_member();
-            self.leaving.spawn(member.leave());
-        }
-        take(&mut self.leaving).join_all().await;
-    }
-
-    async fn stop_group(&mut self) {
-        self.keep_members(0).await;
-        if self.schedule.defect == Some(Defect::RestartAtEnd) {
-            self.send(4);
-            self.cluster.brokers().queues.values_mut().for_each(|it| it.committed = Some(it.records.len()));
-        }
-    }
-
-    async fn restart_group(&mut self) {
-        self.stop_group().await;
-        self.join();
-    }
-
-    fn fail(&mut self, code: i32, fault: Fault, time: Duration) {
-        let Member { host, number, .. } = &self.members[self.rng.usize(..self.members.len())];
-        let (host, broker) = (host.clone(), pick(&mut self.rng, [None, Some("a")]));
-        self.application.judge().note(format!("m{number} has {fault:?} for {code} at {broker:?}"));
-        host.path().faulty_broker = broker;
-        host.fail(code, fault);
-        self.heal_after(time, move || host.heal());
     }
 
     fn heal_after(&mut self, time: Duration, heal: impl FnOnce() + Send + 'static) {
@@ -277,9 +297,10 @@ impl<'a> Simulation<'a> {
         });
     }
 
-    fn add_queue(&mut self, broker: &str) -> MessageQueue {
-        let id = self.queues.iter().filter(|queue| queue.broker() == broker).count();
-        if id == 0 {
+    fn add_queue(&mut self, topic: &str, broker: &str) -> MessageQueue {
+        let id =
+            self.queues.iter().filter(|queue| (queue.topic(), queue.broker()) == (topic, broker)).count();
+        if self.queues.iter().all(|queue| queue.broker() != broker) {
             let is_ahead = self.schedule.seed.count_ones().is_multiple_of(2) == (broker == "a");
             let error = if is_ahead { 300 } else { -300 };
             // A right clock is a minute ahead, because only the client's clock runs while this test is starved.
@@ -291,7 +312,7 @@ impl<'a> Simulation<'a> {
                 self.schedule.steps.iter().any(|it| matches!(it, Step::Elect(_) | Step::Outage(_)));
             settings.epoch_ms = now_ms + minutes * 60_000;
         }
-        let queue = MessageQueue::new("orders", broker, id as u32);
+        let queue = MessageQueue::new(topic, broker, id as u32);
         self.cluster.fill(&queue, 0);
         self.queues.push(queue.clone());
         queue
@@ -301,7 +322,8 @@ impl<'a> Simulation<'a> {
         if self.cluster.brokers().broker(broker).is_master_down {
             return;
         }
-        let queue = self.add_queue(broker);
+        let topics = self.schedule.groups()[0].topics;
+        let queue = self.add_queue(topics[self.queues.len() % topics.len()], broker);
         self.store(&queue, 4);
         self.cluster.brokers().queue(&queue).is_on_disk = age == Age::OnDisk;
         if age == Age::Expired {
@@ -310,6 +332,7 @@ impl<'a> Simulation<'a> {
     }
 
     fn add_refusing_broker(&mut self, time: Duration) {
+        self.incident(Cause::Network, time);
         self.grow("d", Age::Young);
         self.cluster.brokers().broker_mut("d").lacks_group = true;
         let cluster = self.cluster.clone();
@@ -346,13 +369,24 @@ impl<'a> Simulation<'a> {
 
     /// Ends the faults, and waits until the group owes nothing and has committed a new message of each queue. Reports what is left.
     async fn settle(&mut self) {
+        self.end_faults().await;
+        let limit = if self.schedule.profile == Profile::Brokers { 180 } else { 120 } * SECOND;
+        within(limit, || self.debts().is_empty()).await;
+        self.report_debts();
+    }
+
+    /// Waits for the ends of faults and shutdowns. Then stores a message in each queue, which shows that its owner reads it.
+    async fn end_faults(&mut self) {
         take(&mut self.healing).join_all().await;
         take(&mut self.leaving).join_all().await;
-        if self.members.is_empty() {
+        if self.processes.is_empty() {
             self.join();
         }
+        self.processes.iter().for_each(|process| process.host.path().has_stale_routes = false);
         self.queues.iter().for_each(|queue| _ = self.store(queue, 1));
-        within(180 * SECOND, || self.debts().is_empty()).await;
+    }
+
+    fn report_debts(&self) {
         for (violation, case) in self.debts() {
             self.application.judge().report(violation, case);
         }
@@ -368,15 +402,28 @@ impl<'a> Simulation<'a> {
     }
 
     fn debts(&self) -> Vec<(Violation, String)> {
-        let (brokers, mut judge) = (self.cluster.brokers(), self.application.judge());
+        let brokers = self.cluster.brokers();
+        let mut judge = self.application.judge();
         brokers.dead_letters.iter().for_each(|letter| judge.dead_letter(letter.message));
-        let (debts, queues) = (judge.debts(), self.queues.iter().map(|name| (name, &brokers.queues[name])));
-        if !debts.is_empty() {
-            return debts;
+        let mut debts = judge.debts();
+        let owes_messages = !debts.is_empty();
+        let consumers = self.processes.iter().flat_map(|process| &process.consumers);
+        let assigned = Vec::from_iter(consumers.flat_map(|consumer| consumer.assignment()));
+        for group in self.schedule.groups() {
+            // Where the number of retry queues changes, some of them have no reader.
+            let retry_topic = format!("%RETRY%{}", group.name);
+            let is_retry =
+                |topic: &str| self.schedule.profile != Profile::Brokers && topic.starts_with(&retry_topic);
+            let is_read = |topic| group.topics.contains(&topic) || is_retry(topic);
+            for (name, queue) in brokers.queues.iter().filter(|(name, _)| is_read(name.topic())) {
+                let owners = assigned.iter().filter(|it| *it == name).count();
+                if group.kind.divides_queues() && owners != 1 {
+                    debts.push((Violation::Ownership, format!("{name} has {owners} owners")));
+                } else if !owes_messages && queue.committed.unwrap_or(0) != queue.records.len() {
+                    debts.push((Violation::NoProgress, format!("{name} stays at {:?}", queue.committed)));
+                }
+            }
         }
-        let behind = queues.filter(|(_, queue)| queue.committed != Some(queue.records.len()));
-        behind
-            .map(|(name, it)| (Violation::NoProgress, format!("{name} stays at {:?}", it.committed)))
-            .collect()
+        debts
     }
 }

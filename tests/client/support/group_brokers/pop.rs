@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{Brokers, Record, header, queue_of, size, status, string, text};
-use crate::pull::scripted::number;
+use crate::support::values::number;
 
 /// A delivery that is not acked.
 #[derive(Debug)]
@@ -34,6 +34,11 @@ impl Brokers {
         self.leases.iter().filter(|lease| lease.is_counted).count()
     }
 
+    /// Whether a message is invisible, and may come again.
+    pub(crate) fn has_leases(&self) -> bool {
+        !self.leases.is_empty()
+    }
+
     /// Until when a POP is held at most, if there is no message for it.
     pub(crate) fn hold_pop(&mut self, broker: &str, pop: &Command, deadline: Instant) -> Option<Instant> {
         self.revive(broker);
@@ -57,14 +62,15 @@ impl Brokers {
         for name in names {
             let is_retry = name.topic() != text(request, "topic");
             let start = self.pop_offset(&name, is_retry || number(request, "initMode") == 0);
+            let (_, next) =
+                self.select(&name, start..self.queues[&name].records.len().min(start + room), request);
             let queue = self.queue(&name);
-            let next = queue.records.len().min(start + room);
             queue.committed = Some(next);
             (room, rest) = (room - (next - start), rest + queue.records.len() - next);
             for offset in start..next {
                 let place = format!("{} {broker} {} {offset}", u8::from(is_retry), name.id());
                 let handle = format!("POP_CK\u{1}{start} {pop_time} {invisible_ms} 1 {place}\u{2}");
-                body.extend(self.encode(&name, offset, handle));
+                body.append(&mut self.encode(&name, offset, handle));
                 self.lease(Handle { queue: name.clone(), offset, pop_time }, request);
             }
         }

@@ -2,14 +2,14 @@
 //!
 //! A copy can be pulled at once, whatever its delay, unless a test sets [`Brokers::delays_copies`].
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Command, Response};
 use serde_json::json;
 
-use super::{Brokers, Record, header, size, status, text, with_body};
-use crate::pull::scripted::number;
+use super::{Brokers, Record, sends::decode_properties, size, status, text, with_body};
+use crate::support::values::number;
 
 /// How a broker responds to send-backs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub(crate) enum SendBacks {
     Accepted,
     /// Its store refuses them.
     Refused,
-    /// `brokerPermission=4`: it refuses them, and routes show its queues as not writable. It still stores what is sent to it.
+    /// `brokerPermission=4`: it refuses them, and routes show its queues as not writable. It still stores copies of failed messages.
     ReadOnly,
 }
 
@@ -75,8 +75,7 @@ impl Brokers {
     /// An ordinary send, which creates a missing topic. The property `RECORD` tells the original.
     pub(super) fn send_copy(&mut self, broker: &str, request: &Command) -> Response {
         let (topic, properties) = (text(request, "b"), text(request, "i"));
-        let properties: HashMap<_, _> =
-            properties.split('\u{2}').filter_map(|pair| pair.split_once('\u{1}')).collect();
+        let properties = decode_properties(&properties);
         let original = properties.get("RECORD").and_then(|index| index.parse::<usize>().ok());
         let (Some(original), Some(group)) = (original, topic.strip_prefix(RETRY).or(topic.strip_prefix(DLQ)))
         else {
@@ -107,10 +106,7 @@ impl Brokers {
         } else {
             self.store(copy);
         }
-        let id = format!("0A00000100002A9F{:016X}", self.log.len());
-        let fields =
-            [("msgId", id), ("queueId", queue.id().to_string()), ("queueOffset", offset.to_string())];
-        Response { header: Box::new(header(fields)), ..status(0, "") }
+        self.receipt(&queue, offset, 1)
     }
 
     fn has_lock(&self, group: &str, broker: &str) -> bool {
@@ -130,5 +126,6 @@ fn dead_letter_queue(group: &str, broker: &str) -> MessageQueue {
 
 const RETRY: &str = "%RETRY%";
 const DLQ: &str = "%DLQ%";
-/// The first delay levels of a broker.
-const DELAY_SECONDS: [u64; 6] = [1, 5, 10, 30, 60, 120];
+/// The delay levels of a broker.
+const DELAY_SECONDS: [u64; 18] =
+    [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1_200, 1_800, 3_600, 7_200];

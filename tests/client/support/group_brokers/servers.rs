@@ -9,13 +9,15 @@ use rocketmq_transport::Response;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::{Brokers, Queue, retries::SendBacks, with_body};
+use super::{Brokers, Queue, retries::SendBacks, sends::CLUSTER, with_body};
 
 /// The servers that share a broker name, and their settings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Broker {
     pub(crate) has_replica: bool,
     pub(crate) is_master_down: bool,
+    /// The name server has removed it from all routes.
+    pub(crate) is_unlisted: bool,
     /// The time of its clock when the cluster was made, in milliseconds since the Unix epoch.
     pub(crate) epoch_ms: i64,
     pub(crate) send_backs: SendBacks,
@@ -34,6 +36,7 @@ impl Default for Broker {
         Self {
             has_replica: false,
             is_master_down: false,
+            is_unlisted: false,
             epoch_ms: 1_700_000_000_005,
             send_backs: SendBacks::Accepted,
             retry_queues: 1,
@@ -96,11 +99,23 @@ impl Brokers {
         self.queues_at(broker).for_each(|(_, queue)| queue.replica_committed = queue.committed);
     }
 
+    /// Writes the offsets of all masters to their disks.
+    pub(crate) fn save_offsets(&mut self) {
+        self.queues.values_mut().for_each(|queue| queue.saved = queue.committed);
+    }
+
+    /// Takes back the commits that the master of `broker` has not saved, as a kill does.
+    pub(crate) fn lose_unsaved_offsets(&mut self, broker: &str) {
+        self.queues_at(broker).for_each(|(_, queue)| queue.committed = queue.saved);
+    }
+
     /// Ends the master with its connections, and with what it has only in memory.
     pub(crate) fn stop_master(&mut self, broker: &str) {
         self.broker_mut(broker).is_master_down = true;
         self.locks.retain(|(_, queue), _| queue.broker() != broker);
         self.queues_at(broker).for_each(|(_, queue)| queue.reset = None);
+        let master = self.master(broker);
+        self.forget_clients(|caller| caller.server == master);
         self.went_down.notify_waiters();
     }
 
@@ -108,6 +123,7 @@ impl Brokers {
         let (now, settings) = (self.now_ms(broker), self.broker_mut(broker));
         settings.restarted_ms[usize::from(settings.master_port) - 1] = Some(now);
         settings.is_master_down = false;
+        settings.is_unlisted = false;
     }
 
     /// Makes the replica the master. The stopped master returns as its replica. Returns the records that are lost.
@@ -128,12 +144,12 @@ impl Brokers {
     /// The route of `topic`, if it exists.
     pub(crate) fn route(&self, topic: &str) -> Option<String> {
         let all = self.queues.keys().chain(self.dead_letters.iter().map(|letter| &letter.queue));
-        let queues = all.filter(|queue| queue.topic() == topic);
+        let queues = all.filter(|queue| queue.topic() == topic && !self.broker(queue.broker()).is_unlisted);
         let counts: BTreeMap<_, _> = queues.map(|queue| (queue.broker(), queue.id() + 1)).collect();
         let datas = counts.iter().map(|(name, count)| {
             let perm = if self.broker(name).send_backs == SendBacks::ReadOnly { 4 } else { 6 };
             (
-                json!({"brokerName": name, "brokerAddrs": self.addresses(name)}),
+                json!({"cluster": CLUSTER, "brokerName": name, "brokerAddrs": self.addresses(name)}),
                 json!({"brokerName": name, "perm": perm, "readQueueNums": count, "writeQueueNums": count}),
             )
         });

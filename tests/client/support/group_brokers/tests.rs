@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{OFFSET_AT_TIME, RUNTIME_INFO, UPTIME_MS, header, retry_queue, text};
 use crate::{
-    pull::scripted::{SECOND, queue},
+    support::values::{SECOND, queue},
     support::{
         group_network::{Cluster, GROUP},
         network::{COMMIT, COMMITTED, SEND},

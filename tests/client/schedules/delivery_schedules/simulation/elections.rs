@@ -7,9 +7,12 @@ use tokio::time::sleep;
 
 use super::Simulation;
 use crate::{
-    pull::scripted::SECOND,
-    schedules::delivery_schedules::schedule::{Election, Kind},
+    schedules::delivery_schedules::{
+        judge::Cause,
+        schedule::{Election, Kind},
+    },
     support::group_brokers::Queue,
+    support::values::SECOND,
 };
 
 impl Simulation<'_> {
@@ -21,6 +24,7 @@ impl Simulation<'_> {
     pub(super) fn outage(&mut self, time: Duration) {
         let (cluster, broker) = (self.cluster.clone(), self.any_queue().broker().to_owned());
         if !cluster.brokers().broker(&broker).is_master_down {
+            self.incident(Cause::Outage, time);
             self.stop_master(&broker);
             self.heal_after(time, move || cluster.brokers().restart_master(&broker));
         }
@@ -38,7 +42,7 @@ impl Simulation<'_> {
     /// which stays until it has had the time to notice.
     pub(super) async fn elect(&mut self, Election { lost, copies_offsets, stops_group }: Election) {
         if lost > 0 {
-            self.keep_members(1).await;
+            self.keep_processes(1).await;
         }
         self.settle_ownership().await;
         if self.has_failed() {
@@ -57,6 +61,7 @@ impl Simulation<'_> {
         if copies_offsets {
             self.cluster.brokers().copy_offsets(&broker);
         }
+        self.incident(Cause::Operator, 8 * SECOND);
         self.stop_master(&broker);
         sleep(self.rng.u32(1..8) * SECOND).await;
         let lost = self.cluster.brokers().elect(&broker);

@@ -7,13 +7,13 @@ use tokio::time::timeout;
 
 use super::Simulation;
 use crate::{
-    pull::scripted::SECOND,
     schedules::delivery_schedules::{
         application::Fate,
-        judge::Violation,
+        judge::{Cause, Violation},
         schedule::{Defect, Kind},
     },
-    support::{group_brokers::NEIGHBOUR, group_network::within},
+    support::group_network::within,
+    support::values::SECOND,
 };
 
 impl Simulation<'_> {
@@ -27,6 +27,7 @@ impl Simulation<'_> {
         let messages = self.store(&queue, 2_200);
         let Some((hung, healthy)) = messages.split_first() else { return };
         self.application.set_fate(*hung, Fate::Hangs);
+        self.incident(Cause::SlowHandler, 180 * SECOND);
         let waiting = || self.application.judge().unsettled(healthy);
         if !within(180 * SECOND, || waiting() == 0).await {
             let case = format!("{} messages wait for {hung}", waiting());
@@ -39,9 +40,10 @@ impl Simulation<'_> {
         self.settle().await;
         let topic = format!("audit{}", self.cluster.brokers().log.len());
         self.cluster.fill(&MessageQueue::new(&*topic, "a", 0), 300);
-        let builder = self.members[0].client.pull_consumer(NEIGHBOUR, &*topic).start(QueuePosition::Earliest);
+        let builder = self.processes[0].client.pull_consumer("audit", &*topic).start(QueuePosition::Earliest);
         let (neighbour, application) =
             (builder.max_buffered(64).build().expect("valid settings"), self.application.clone());
+        self.incident(Cause::Database, 20 * SECOND);
         application.block(true);
         self.send(100);
         let reading = async {

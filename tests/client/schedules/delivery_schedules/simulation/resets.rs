@@ -7,13 +7,14 @@ use tokio::time::sleep;
 
 use super::Simulation;
 use crate::{
-    pull::scripted::SECOND,
     schedules::delivery_schedules::{
         application::Fate,
-        member::SMALL_BUFFER,
+        consumers::SMALL_BUFFER,
+        judge::Cause,
         schedule::{Defect, Kind, QueueState, Reset},
     },
     support::network::MS,
+    support::values::SECOND,
 };
 
 /// The time to follow a reset. A held pull takes up to 15 s of it.
@@ -40,6 +41,7 @@ impl Simulation<'_> {
         let passed = &passed[settled.min(offset)..];
         passed.iter().for_each(|message| self.application.judge().excuse(*message));
         replayed.iter().for_each(|message| self.application.judge().expect_replay(*message));
+        self.incident(Cause::Operator, GRACE);
         self.move_group(&name, offset, is_pushed);
         if state == QueueState::Stopped {
             self.join();
@@ -63,7 +65,7 @@ impl Simulation<'_> {
             }
             QueueState::Stopped => self.stop_group().await,
             QueueState::Paused if self.schedule.kind != Kind::Pop => {
-                self.members.iter().for_each(|member| member.set_paused(name, true));
+                self.processes.iter().for_each(|process| process.consumers[0].set_paused(name, true));
             }
             QueueState::Paused | QueueState::Full => self.application.block(true),
             QueueState::Busy | QueueState::Stuck => {}
@@ -79,7 +81,7 @@ impl Simulation<'_> {
     fn release(&self, name: &MessageQueue, backlog: &[usize]) {
         self.application.judge().note("the queue is released");
         self.application.block(false);
-        self.members.iter().for_each(|member| member.set_paused(name, false));
+        self.processes.iter().for_each(|process| process.consumers[0].set_paused(name, false));
         backlog.iter().for_each(|message| self.application.set_fate(*message, Fate::Fails(0)));
     }
 
@@ -91,7 +93,7 @@ impl Simulation<'_> {
         match self.schedule.kind {
             _ if self.schedule.defect == Some(Defect::SwallowedReset) => {}
             Kind::Pop => brokers.store_reset(name, offset),
-            _ if is_pushed && self.members.is_empty() => brokers.queue(name).committed = Some(offset),
+            _ if is_pushed && self.processes.is_empty() => brokers.queue(name).committed = Some(offset),
             Kind::Group | Kind::OrderedGroup if is_pushed => brokers.announce_reset(name, offset),
             _ => brokers.store_reset(name, offset),
         }

@@ -1,0 +1,189 @@
+//! A consumer of any kind, with the settings and the loop that its schedule asks for.
+
+use std::{sync::Arc, time::Duration};
+
+use rocketmq_client::{
+    Client, Consumer, GroupConsumer, HandlerError, MessageConsumer, MessageFilter, MessageQueue, Producer,
+    PullConsumer, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
+};
+use tokio::{task::JoinSet, time::sleep};
+
+use super::{
+    application::Handler,
+    judge::Violation,
+    schedule::{Defect, Group, Kind},
+};
+use crate::support::values::{SECOND, count};
+
+/// Few enough for a backlog to fill the buffer.
+pub(super) const SMALL_BUFFER: usize = 32;
+
+/// Settings with which a short schedule reaches the limits of a consumer. A service has none.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tuning {
+    pub(super) buffered: usize,
+    pub(super) span: Option<u32>,
+    pub(super) handover_timeout: Duration,
+    pub(super) concurrency: usize,
+}
+
+#[derive(Clone)]
+pub(super) enum AnyConsumer {
+    Group(GroupConsumer),
+    Pull(PullConsumer),
+    Pop(Consumer),
+}
+
+impl AnyConsumer {
+    pub(super) fn new(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuning>) -> Self {
+        let Group { name, topics, kind, tag, .. } = handler.group;
+        let told = Arc::clone(handler);
+        let member = client.group_consumer(name).on_assigned(move |queues| told.assigned(queues));
+        let filter = tag.map_or(MessageFilter::All, |tag| MessageFilter::tags([tag]));
+        let mut member = topics.iter().fold(member, |member, topic| member.subscribe(*topic, filter.clone()));
+        let mut pull = client.pull_consumer(name, topics[0]).filter(filter.clone());
+        let mut pop = client.consumer(name, topics[0]).filter(filter);
+        if let Some(Tuning { buffered, span, handover_timeout, .. }) = tuning {
+            member = member.max_buffered(buffered).handover_timeout(handover_timeout);
+            member = span.into_iter().fold(member, |member, span| member.max_span(span));
+            pull = pull.max_buffered(buffered);
+            pop =
+                pop.max_buffered(buffered).invisible_time(10 * SECOND).retry_delays([SECOND]).max_attempts(3);
+        }
+        // A topic has no route while its only broker is down.
+        if tuning.is_none() {
+            member = member.wait_for_topic();
+            pull = pull.wait_for_topic();
+            pop = pop.wait_for_topic();
+        }
+        let defect = handler.application.defect;
+        if defect == Some(Defect::StartAtEarliest) {
+            member = member.start(QueuePosition::Earliest);
+            pull = pull.start(QueuePosition::Earliest);
+            pop = pop.start(StartPosition::Earliest);
+        }
+        let member = match kind {
+            Kind::Pull => return Self::Pull(pull.build().expect("valid settings")),
+            Kind::Pop => return Self::Pop(pop.build().expect("valid settings")),
+            Kind::Group if tuning.is_some() => member.max_attempts(3),
+            Kind::Group => member,
+            _ if defect == Some(Defect::NoOrder) => member,
+            Kind::OrderedGroup => member.ordered(),
+            Kind::KeyOrderedGroup => member.ordered_by_key(),
+        };
+        let member = member.build().expect("valid settings");
+        handler.member_id.get_or_init(|| member.member_id().to_owned());
+        Self::Group(member)
+    }
+
+    /// Calls `start` until a call of any consumer has succeeded. Then consumes, and answers requests with `replier`.
+    pub(super) async fn run(self, handler: Arc<Handler>, concurrency: usize, replier: Option<Producer>) {
+        let Handler { application, process, .. } = &*handler;
+        while !*application.has_started.borrow() {
+            let result = match &self {
+                Self::Group(consumer) => consumer.start().await,
+                Self::Pull(consumer) => consumer.start().await,
+                Self::Pop(consumer) => consumer.start().await,
+            };
+            application.judge().note(format!("p{process} starts: {result:?}"));
+            match result {
+                Ok(()) => _ = application.has_started.send_replace(true),
+                Err(_) => sleep(SECOND).await,
+            }
+        }
+        let ended = match &self {
+            Self::Pull(consumer) if handler.group.batch.is_none() && concurrency > 1 => {
+                receive_all(consumer, &handler).await
+            }
+            Self::Pull(consumer) => run_handlers(consumer, &handler, concurrency, replier).await,
+            Self::Group(consumer) => run_handlers(consumer, &handler, concurrency, replier).await,
+            Self::Pop(consumer) => run_handlers(consumer, &handler, concurrency, replier).await,
+        };
+        match ended {
+            Ok(()) | Err(ReceiveError::Closed) => {}
+            Err(error) => {
+                application.judge().report(Violation::NoProgress, format!("p{process} ends: {error}"))
+            }
+        }
+    }
+
+    pub(super) async fn shutdown(&self, bound: Duration) {
+        match self {
+            Self::Group(consumer) => _ = consumer.shutdown(bound).await,
+            Self::Pull(consumer) => _ = consumer.shutdown(bound).await,
+            Self::Pop(consumer) => _ = consumer.shutdown(bound).await,
+        }
+    }
+
+    /// Has no effect on a POP consumer.
+    pub(super) fn set_paused(&self, queue: &MessageQueue, is_paused: bool) {
+        match (self, [queue.clone()], is_paused) {
+            (Self::Group(consumer), queues, true) => consumer.pause(queues),
+            (Self::Group(consumer), queues, false) => consumer.resume(queues),
+            (Self::Pull(consumer), queues, true) => consumer.pause(queues),
+            (Self::Pull(consumer), queues, false) => consumer.resume(queues),
+            (Self::Pop(_), ..) => {}
+        }
+    }
+
+    pub(super) fn set_all_paused(&self, is_paused: bool) {
+        fn set(consumer: &impl MessageConsumer, is_paused: bool) {
+            if is_paused { consumer.pause_all() } else { consumer.resume_all() }
+        }
+        match self {
+            Self::Group(consumer) => set(consumer, is_paused),
+            Self::Pull(consumer) => set(consumer, is_paused),
+            Self::Pop(consumer) => set(consumer, is_paused),
+        }
+    }
+
+    /// The queues that a member of a group has.
+    pub(super) fn assignment(&self) -> Vec<MessageQueue> {
+        if let Self::Group(consumer) = self { consumer.assignment() } else { Vec::new() }
+    }
+}
+
+async fn run_handlers(
+    consumer: &impl MessageConsumer,
+    handler: &Arc<Handler>,
+    concurrency: usize,
+    replier: Option<Producer>,
+) -> Result<(), ReceiveError> {
+    let call = |batch| call(Arc::clone(handler), batch, replier.clone());
+    match handler.group.batch {
+        Some((max, wait)) => consumer.run_batches(count(concurrency), count(max), wait, call).await.map(drop),
+        None => consumer.run(count(concurrency), |received| call(vec![received])).await.map(drop),
+    }
+}
+
+fn call(
+    handler: Arc<Handler>,
+    batch: Vec<ReceivedMessage>,
+    replier: Option<Producer>,
+) -> impl Future<Output = Result<(), HandlerError>> {
+    let taken = batch.iter().map(|received| handler.receive(received)).collect();
+    async move {
+        if let Some(replier) = replier.filter(|_| batch[0].property("CORRELATION_ID").is_some()) {
+            // The requester reports a missing reply.
+            drop(replier.reply(&batch[0], "12 cents").await);
+        }
+        handler.process(taken).await
+    }
+}
+
+/// Keeps a failed message, and repeats it until it succeeds.
+async fn receive_all(consumer: &PullConsumer, handler: &Arc<Handler>) -> Result<(), ReceiveError> {
+    let mut tasks = JoinSet::new();
+    loop {
+        handler.application.unblocked().await;
+        let pulled = consumer.receive().await?;
+        let handler = Arc::clone(handler);
+        let taken = handler.receive(pulled.message());
+        tasks.spawn(async move {
+            while Arc::clone(&handler).process(vec![taken]).await.is_err() {
+                sleep(SECOND).await;
+            }
+            pulled.ack();
+        });
+    }
+}

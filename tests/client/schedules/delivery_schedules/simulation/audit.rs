@@ -1,0 +1,144 @@
+//! The audit after each episode of a service: nothing is owed, and the cost was within its bounds.
+
+use std::mem::take;
+
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{Simulation, service::FULL_BANDWIDTH};
+use crate::{
+    schedules::delivery_schedules::{
+        judge::{Cause, Delivery, Violation, bounds},
+        schedule::service::PAYMENTS,
+    },
+    support::values::{MINUTE, SECOND},
+};
+
+/// The time since the last audit.
+pub(super) struct Period {
+    began: Instant,
+    first_record: usize,
+    /// The judge knows the records before this one.
+    next_record: usize,
+}
+
+impl Period {
+    pub(super) fn new(first_record: usize) -> Self {
+        Self { began: Instant::now(), first_record, next_record: first_record }
+    }
+}
+
+impl Simulation<'_> {
+    pub(super) async fn audit(&mut self) {
+        self.traffic.load.send_replace(None);
+        self.end_faults().await;
+        // The delays of retries grow with the time for which their messages have failed.
+        let limit = Instant::now() + 10 * MINUTE + 2 * self.period.began.elapsed();
+        loop {
+            let over_at = self.application.judge().incidents.over_at();
+            sleep(10 * SECOND).await;
+            self.read_log();
+            self.application.judge().check_deadlines();
+            self.report_bad_requests();
+            if self.has_failed() {
+                return;
+            }
+            if !self.is_under_way() && self.debts().is_empty() {
+                sleep_until(over_at.max(Instant::now() + 5 * SECOND)).await;
+                break;
+            }
+            if Instant::now() > limit
+                && self.application.judge().incidents.find(Instant::now() - 10 * MINUTE, |_| true).is_none()
+            {
+                self.report_debts();
+                if !self.has_failed() {
+                    self.application
+                        .judge()
+                        .report(Violation::NoProgress, "a call or a message never ends".into());
+                }
+                return;
+            }
+        }
+        self.judge_cost();
+        self.begin_period();
+    }
+
+    /// Forgets the period that has ended, unless its history is needed.
+    pub(super) fn begin_period(&mut self) {
+        if self.has_failed() {
+            return;
+        }
+        self.set_bandwidth(FULL_BANDWIDTH);
+        self.application.judge().close_books();
+        self.application.forget_fates();
+        self.traffic.database.clear();
+        let mut brokers = self.cluster.brokers();
+        brokers.max_message_size = None;
+        (brokers.requests, brokers.served, brokers.served_bytes) = (0, 0, 0);
+        drop(take(&mut brokers.dead_letters));
+        self.period = Period::new(brokers.log.len());
+    }
+
+    /// Whether a producer or a broker has a message that may still be delivered.
+    fn is_under_way(&self) -> bool {
+        let brokers = self.cluster.brokers();
+        self.processes.iter().flat_map(|process| &process.producers).any(|producers| producers.is_busy())
+            || !brokers.half_messages.is_empty()
+            || brokers.running_delays > 0
+            || brokers.has_leases()
+    }
+
+    /// Tells the judge of new records, and reads those of the payments as their service would.
+    fn read_log(&mut self) {
+        let brokers = self.cluster.brokers();
+        let mut judge = self.application.judge();
+        for (index, record) in brokers.log.iter().enumerate().skip(self.period.next_record) {
+            judge.found(record.message);
+            if record.queue.topic() == PAYMENTS {
+                let delivery =
+                    Delivery { record: index, owner: None, at: Instant::now(), is_finished: false };
+                judge.delivered(record.message, delivery);
+                judge.processed(record.message);
+            }
+        }
+        self.period.next_record = brokers.log.len();
+    }
+
+    fn judge_cost(&self) {
+        let brokers = self.cluster.brokers();
+        let mut judge = self.application.judge();
+        let is_calm = judge.incidents.find(self.period.began, Cause::delays_messages).is_none();
+        let wanted = brokers.log[self.period.first_record..].iter().filter(|record| record.tag.is_some());
+        let messages = wanted.clone().count() as f64;
+        let bytes = wanted.map(|record| record.body.len()).sum::<usize>() as f64;
+        let minutes = self.period.began.elapsed().div_duration_f64(MINUTE).max(1.0);
+        let idle = self.processes.len() as f64 * bounds::REQUESTS_PER_PROCESS + bounds::REQUESTS_OF_QUEUES;
+        let requests = minutes * idle + messages * bounds::REQUESTS_PER_MESSAGE;
+        let limits = match is_calm {
+            true => vec![
+                ("requests", brokers.requests, requests),
+                ("fetched messages", brokers.served, messages * bounds::FETCHES),
+                ("fetched bytes", brokers.served_bytes, bytes * bounds::FETCHES),
+            ],
+            false
+                if judge
+                    .incidents
+                    .find(self.period.began, |cause| !matches!(cause, Cause::Deployment | Cause::SlowHandler))
+                    .is_none() =>
+            {
+                vec![
+                    ("requests", brokers.requests, requests * bounds::REQUESTS_IN_FAULTS),
+                    ("fetched bytes", brokers.served_bytes, bytes.max(1e6) * bounds::FETCHES_IN_DEPLOYMENTS),
+                ]
+            }
+            false => vec![("requests", brokers.requests, requests * bounds::REQUESTS_IN_FAULTS)],
+        };
+        for (what, used, limit) in limits {
+            if used as f64 > limit {
+                let case = format!(
+                    "{used} {what} for {messages} messages in {minutes:.1} minutes, limit {limit:.0}"
+                );
+                judge.report(Violation::Cost, case);
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Whether a process that never restarts grows, as topics, producers and consumers come and go.
+
+use std::{error::Error, time::Duration};
+
+use allocation_counter::measure;
+use rocketmq_client::{
+    Message, MessageConsumer, MessageDelivery, MessageFilter, MessageQueue, QueuePosition,
+};
+use tokio::{
+    runtime::Handle,
+    time::{sleep, timeout},
+};
+
+use super::Simulation;
+use crate::{
+    schedules::delivery_schedules::{
+        judge::{Violation, bounds},
+        schedule::Defect,
+    },
+    support::{
+        group_brokers::{MESSAGE, body_of},
+        values::{MINUTE, SECOND},
+    },
+};
+
+/// What the first process has at rest.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Census {
+    /// With those that serve its connections.
+    tasks: usize,
+    /// The bytes that the thread has allocated, without the messages of the brokers. They include each table of the client.
+    heap: i64,
+    peers: usize,
+    requests_in_flight: u64,
+}
+
+impl Simulation<'_> {
+    /// No other message may be stored meanwhile: the records of these topics are removed from the end of the log.
+    pub(super) async fn churn(&mut self, topics: usize) {
+        let records = self.cluster.brokers().log.len();
+        for number in 0..topics {
+            let name = format!("tenant-{records}-{number}");
+            self.cluster.fill(&MessageQueue::new(&*name, "a", 0), 0);
+            let used = timeout(MINUTE, self.use_topic(&name, number)).await;
+            if !matches!(used, Ok(Ok(()))) {
+                return self
+                    .application
+                    .judge()
+                    .report(Violation::Neighbour, format!("{name} ends with {used:?}"));
+            }
+        }
+        // The held requests of the last consumers end first.
+        sleep(MINUTE).await;
+        self.cluster.brokers().queues.retain(|queue, _| !queue.topic().contains("tenant-"));
+        self.cluster.brokers().log.truncate(records);
+        // The client looks the routes up for ten more minutes, which is no idle cost.
+        sleep(11 * MINUTE).await;
+        self.begin_period();
+    }
+
+    /// Sends to the topic `name` with an old and a new producer, and reads it with a new consumer. Their groups have the same name.
+    async fn use_topic(&self, name: &str, number: usize) -> Result<(), Box<dyn Error>> {
+        let process = &self.processes[0];
+        let client = &process.client;
+        let message = Message::new(name, "hello").with_property(MESSAGE, "0")?;
+        let old = &process.producers.as_ref().expect("a service has producers").plain;
+        old.submit(message.clone()).await?.await?;
+        old.submit(message.clone().with_sharding_key(name)?).await?.await?;
+        let new = client.producer(name).build()?;
+        new.send(message).await?;
+        match self.schedule.defect {
+            Some(Defect::LeakedProducers) => std::mem::forget(new),
+            _ if number.is_multiple_of(2) => _ = new.shutdown(3 * SECOND).await,
+            _ => drop(new),
+        }
+        self.cluster.brokers().log.iter_mut().rev().take(3).for_each(|record| record.is_finished = true);
+        match number % 3 {
+            0 => read_three(client.group_consumer(name).subscribe(name, MessageFilter::All).build()?).await,
+            1 => read_three(client.pull_consumer(name, name).start(QueuePosition::Earliest).build()?).await,
+            _ => read_three(client.consumer(name, name).build()?).await,
+        }
+    }
+
+    /// Leaves the first process alone and idle, until it has forgotten what it no longer uses.
+    pub(super) async fn come_to_rest(&mut self) {
+        self.keep_processes(1).await;
+        self.audit().await;
+        // A producer remembers its last 8,192 transactions, and this load would take weeks to reach that limit.
+        let process = &self.processes[0];
+        process
+            .producers
+            .as_ref()
+            .expect("a service has producers")
+            .replace_transactional(&process.client)
+            .await;
+        // The pipes of a link keep the memory of their longest frame.
+        self.cut(Duration::ZERO);
+        sleep(65 * MINUTE).await;
+        self.audit().await;
+        // Requests come and go, so the lowest counts of some seconds are those at rest.
+        let mut census =
+            Census { tasks: usize::MAX, peers: usize::MAX, requests_in_flight: u64::MAX, heap: 0 };
+        for _ in 0..100 {
+            sleep(SECOND / 3).await;
+            let usage = self.processes[0].client.usage();
+            census.tasks = census.tasks.min(Handle::current().metrics().num_alive_tasks());
+            census.peers = census.peers.min(usage.peers.len());
+            census.requests_in_flight = census.requests_in_flight.min(usage.client.requests);
+        }
+        let mut brokers = self.cluster.brokers();
+        brokers.log.iter_mut().for_each(|record| record.body = body_of(record.body.len()));
+        census.heap -= heap_of(&mut brokers.log);
+        census.heap -= brokers.queues.values_mut().map(|queue| heap_of(&mut queue.records)).sum::<i64>();
+        self.censuses.push(census);
+    }
+
+    /// Completes the last census with the bytes that are `allocated`, and compares it with the first one.
+    pub(super) fn count(&mut self, allocated: i64) {
+        let last = self.censuses.last_mut().expect("the process has come to rest");
+        last.heap += allocated;
+        let last = *last;
+        let first = self.censuses[0];
+        if last.tasks > first.tasks
+            || last.peers > first.peers
+            || last.requests_in_flight > first.requests_in_flight
+            || last.heap > first.heap + bounds::HEAP_GROWTH
+        {
+            self.application.judge().report(Violation::Growth, format!("from {first:?} to {last:?}"));
+        }
+    }
+}
+
+async fn read_three(consumer: impl MessageConsumer) -> Result<(), Box<dyn Error>> {
+    for _ in 0..3 {
+        consumer.receive().await?.settle(Ok(())).await?;
+    }
+    consumer.shutdown(3 * SECOND).await;
+    Ok(())
+}
+
+/// Replaces `value` by a copy without spare capacity, and returns the bytes of that copy.
+fn heap_of<T: Clone>(value: &mut T) -> i64 {
+    measure(|| *value = value.clone()).bytes_total.cast_signed()
+}

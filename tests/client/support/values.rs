@@ -1,0 +1,27 @@
+//! Short forms of the values that most tests need.
+
+use std::{num::NonZeroUsize, time::Duration};
+
+use rocketmq_client::MessageQueue;
+use rocketmq_transport::Command;
+
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const HOUR: Duration = Duration::from_secs(3_600);
+
+pub(crate) fn number(request: &Command, field: &str) -> i64 {
+    request.field(field).and_then(|value| value.parse().ok()).expect("a number")
+}
+
+/// Whether a pull only looks at one message, and buffers nothing.
+pub(crate) fn is_check(request: &Command) -> bool {
+    number(request, "sysFlag") & 2 == 0 && number(request, "maxMsgNums") == 1
+}
+
+pub(crate) fn queue(id: u32) -> MessageQueue {
+    MessageQueue::new("orders", "a", id)
+}
+
+pub(crate) fn count(number: usize) -> NonZeroUsize {
+    NonZeroUsize::new(number).expect("not zero")
+}
