@@ -54,6 +54,23 @@ async fn the_messages_of_a_quiet_topic_are_fetched_once() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn one_failed_search_does_not_make_later_messages_be_fetched_twice() {
+    for (fault, most_reads) in [(Fault::RefuseOnce(2), 0), (Fault::LoseOneResponse, 3)] {
+        let cluster = cluster(1, 0);
+        let host = cluster.host();
+        host.fail(OFFSET_AT_TIME, fault);
+        let processed = Processed::by(&host, true, Duration::ZERO).await;
+        for _ in 0..30 {
+            cluster.fill(&queue(0), 1);
+            sleep(7 * SECOND).await;
+        }
+        let served = cluster.brokers().served;
+        assert_eq!(processed.offsets().len(), 30);
+        assert!(served <= 30 + most_reads, "{served} after {fault:?}");
+    }
+}
+
 /// A queue whose first messages have expired is not a new one.
 #[tokio::test(start_paused = true)]
 async fn an_old_queue_needs_no_request_beside_its_pulls() {

@@ -57,7 +57,7 @@ use crate::{
         offsets::offset::{MaxOffset, SearchOffset},
         operation::{self, Operation},
     },
-    runtime::sync::Mutex,
+    runtime::{sync::Mutex, time::Backoff},
 };
 
 /// Watches one queue for lost messages. The task of the queue owns it, and shares it between the pulls and [`run`](Self::run).
@@ -211,18 +211,25 @@ impl<'a> LossWatch<'a> {
     }
 }
 
+/// When a queue may search by time again, after its broker has not served that.
+struct Searches {
+    next: Instant,
+    pauses: Backoff,
+}
+
 /// The checks beside the pulls.
 impl LossWatch<'_> {
     /// Checks the messages that were pulled since the last round. After a failure, the next round asks again. Never ends.
     pub(super) async fn run(&self) {
-        let (mut remembered, mut next_search) = (None, Instant::now());
+        let mut remembered = None;
+        let mut searches = Searches { next: Instant::now(), pauses: SEARCH_PAUSES };
         sleep(FIRST_CHECK).await;
         loop {
             let known = self.known.lock().clone();
             if known.last.is_none() && known.seek != remembered {
                 remembered = Box::pin(self.remember_previous(known.seek)).await.and(known.seek);
             } else if known.checked != known.last || known.needs_read {
-                Box::pin(self.check(known, &mut next_search)).await;
+                Box::pin(self.check(known, &mut searches)).await;
             }
             sleep(MAX_GAP).await;
         }
@@ -243,14 +250,20 @@ impl LossWatch<'_> {
     }
 
     /// Finds out whether the queue still has the message that was checked `before`. If it does not, the next pull looks for that message.
-    async fn check(&self, before: KnownMessages, next_search: &mut Instant) -> Option<()> {
+    async fn check(&self, before: KnownMessages, searches: &mut Searches) -> Option<()> {
         let (checked, master) = before.checked.zip(PullTarget::master(self.queue))?;
-        let may_search = !before.needs_read && Instant::now() >= *next_search;
+        let may_search = !before.needs_read && Instant::now() >= searches.next;
         let searched = if may_search { has_older_message(&master, checked).await } else { Ok(false) };
+        match &searched {
+            // A busy or unreachable broker may answer in the next round.
+            Err(error) if !is_unserved(error) => return None,
+            Ok(true) => searches.pauses.reset(),
+            _ => {}
+        }
         let is_lost = !matches!(searched, Ok(true)) && is_gone(&master, checked).await.ok()?.is_some();
         let Queue { fetcher, name, .. } = self.queue;
         if let Err(error) = searched {
-            *next_search = Instant::now() + SEARCH_PAUSE;
+            searches.next = Instant::now() + searches.pauses.next();
             if fetcher.client.log.is_first_of("search by time", name.broker()) {
                 tracing::warn!(group = %fetcher.group, queue = %name, %error, "the broker does not search by time: messages of a new topic are read twice, to notice lost ones");
             }
@@ -463,5 +476,5 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// The interval of the checks, and the longest time without a pull that needs no check. No broker restarts that quickly.
 const MAX_GAP: Duration = Duration::from_secs(5);
-/// How long a queue reads messages again after a search by time has failed.
-const SEARCH_PAUSE: Duration = Duration::from_secs(600);
+/// How long a queue reads messages again after a search by time was not served. One missing response may be a passing fault.
+const SEARCH_PAUSES: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));
