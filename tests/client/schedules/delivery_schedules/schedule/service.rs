@@ -315,7 +315,7 @@ impl Script {
         for _ in 0..3 {
             self.add(ServiceStep::Backlog(EVENTS, Backlog::HotKey));
         }
-        self.sleep_up_to(10 * SECOND);
+        self.sleep(8 * SECOND);
         self.steps.extend(vec![Step::Join; self.processes - 1]);
     }
 
