@@ -180,3 +180,6 @@ impl<'a> Pipeline<'a> {
 
 /// One pull in this many asks for more than the last response had.
 const PROBE_INTERVAL: u32 = 16;
+
+#[cfg(test)]
+mod tests;
