@@ -138,4 +138,20 @@ mod tests {
         }
         assert_eq!((set.ranges().count(), set.len()), (1, 100_000));
     }
+
+    #[test]
+    fn an_offset_can_be_added_below_the_others() {
+        let mut set = OffsetSet::default();
+        [8, 9, 3].into_iter().for_each(|offset| set.insert(offset));
+        assert_eq!((set.first(), set.len()), (Some(3), 3));
+    }
+
+    #[test]
+    fn offsets_that_are_taken_back_do_not_count_as_removed() {
+        let mut set = OffsetSet::default();
+        (0..10).for_each(|offset| set.insert(offset));
+        [1, 3].into_iter().for_each(|offset| set.remove(offset));
+        set.truncate(6);
+        assert_eq!((set.len(), set.removed_after_first()), (4, 2));
+    }
 }

@@ -202,3 +202,59 @@ const MAX_REMEMBERED: usize = 1_024;
 const MAX_HOLD: Duration = Duration::from_secs(35);
 /// How long a broker takes to run the pulls that a message has ended.
 const WAKE_TIME: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The broker has named offset 3, and a commit of 5 is in flight.
+    fn committing() -> StoredOffset {
+        let mut stored = StoredOffset::default();
+        stored.read(3);
+        stored.send(5);
+        stored
+    }
+
+    fn own(stored: &StoredOffset) -> Vec<i64> {
+        (0..10).filter(|offset| stored.is_own(*offset)).collect()
+    }
+
+    #[test]
+    fn a_confirmed_commit_replaces_earlier_offsets_until_a_request_fails() {
+        let mut stored = committing();
+        assert_eq!((own(&stored), stored.has(5)), (vec![3, 5], false));
+        stored.confirm(5);
+        assert_eq!((own(&stored), stored.has(5)), (vec![5], true));
+        stored.doubt();
+        assert_eq!((own(&stored), stored.has(5)), (vec![3, 5], false));
+    }
+
+    #[test]
+    fn the_broker_cannot_have_a_rejected_commit() {
+        let mut stored = committing();
+        stored.reject();
+        stored.abandon();
+        assert_eq!(own(&stored), [3]);
+    }
+
+    #[test]
+    fn an_unanswered_commit_can_be_carried_out_after_a_later_one() {
+        let mut stored = committing();
+        stored.abandon();
+        stored.send(7);
+        stored.confirm(7);
+        assert_eq!(own(&stored), [5, 7]);
+    }
+
+    #[test]
+    fn another_owner_commits_only_during_a_watch_and_not_below_its_start() {
+        let of_other = |stored: &StoredOffset| [2, 3, 4].map(|offset| stored.may_be_of_other_owner(offset));
+        let mut stored = committing();
+        assert_eq!(of_other(&stored), [false; 3]);
+        stored.watch(Instant::now());
+        stored.confirm(5);
+        assert_eq!(of_other(&stored), [false, true, true]);
+        stored.expect_reset(Instant::now());
+        assert_eq!(of_other(&stored), [false; 3]);
+    }
+}

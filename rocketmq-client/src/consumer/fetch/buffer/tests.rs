@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     Message,
     consumer::start::Start,
-    message::received::{BufferedMessage, ReceivedMessage},
+    message::received::{BufferedMessage, DecodeLimits, ReceivedMessage, decode_packed},
 };
 
 /// A buffer with one queue.
@@ -292,4 +292,44 @@ fn in_any_schedule_each_key_keeps_its_order_and_the_offset_is_that_of_the_first_
             );
         }
     }
+}
+
+#[test]
+fn an_unreadable_record_before_the_position_does_not_set_the_offset_of_a_hand_over_back() {
+    let (mut queue, broker) = (OneQueue::new(10, true), "a".into());
+    let error = decode_packed(vec![0xFF; 100].into(), &broker, DecodeLimits::default())
+        .find_map(Result::err)
+        .unwrap();
+    let mut pulled = pulled(10..12, 12, |_| None);
+    pulled.entries.insert(0, Entry { offset: 9, key: None, content: Content::Unreadable(Box::new(error)) });
+    queue.update(|state| state.add(state.epoch(), pulled, Instant::now()));
+    queue.update(|state| state.advance(Phase::Draining));
+    assert_eq!(queue.offsets(), (10, 10));
+}
+
+#[test]
+fn buffered_messages_have_waited_since_the_first_of_them_arrived() {
+    let (mut queue, first) = (OneQueue::new(10, true), Instant::now() + Duration::from_secs(1));
+    for (offset, now) in [(10, first), (11, first + Duration::from_secs(1))] {
+        queue.update(|state| state.add(state.epoch(), pulled([offset], offset + 1, |_| None), now));
+        assert_eq!(queue.state().caught_up_since(), Some(first));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_finished_message_is_counted_and_is_progress_once_its_queue_drains() {
+    let (mut queue, [first, second, _]) = OneQueue::with_three_begun();
+    queue.finish(first);
+    queue.update(|state| state.advance(Phase::Draining));
+    assert_eq!((queue.state().finished(), queue.state().last_progress()), (1, None));
+    queue.finish(second);
+    assert_eq!((queue.state().finished(), queue.state().last_progress()), (2, Some(Instant::now())));
+}
+
+#[test]
+fn messages_that_have_overtaken_an_unfinished_one_are_left_to_be_repeated() {
+    let (mut queue, [_, later @ ..]) = OneQueue::with_three_begun();
+    later.into_iter().for_each(|ticket| queue.finish(ticket));
+    let left = queue.buffer.leftovers();
+    assert_eq!((left.unfinished, left.repeated), (1, 2));
 }
