@@ -10,7 +10,10 @@ use rocketmq_client::{
     AutoBatch, EmbeddedBroker, LateOutcome, Message, Producer, Resolution, SendError, SendOptions,
     SendReceipt,
 };
-use rocketmq_transport::{Certainty, Command, RequestDeadline, Stage, test_support::steady_clock};
+use rocketmq_transport::{
+    Certainty, Command, RequestDeadline, Stage,
+    test_support::{LogSink, steady_clock},
+};
 use tokio::time::{Instant, sleep};
 
 use crate::support::network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, TWO_BROKERS, answer};
@@ -307,4 +310,16 @@ async fn a_shutdown_waits_for_the_messages_of_an_open_batch() {
     assert!(sent.iter().all(Result::is_ok), "{sent:?}");
     assert_eq!((report.finished, report.unfinished), (3, 0));
     assert!(send_all(&producer, ["late"]).await[0].is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_in_flight_whose_callers_have_all_left_logs_no_failure() {
+    let (log, network) = (LogSink::install(), Network::default());
+    network.name_server(ONE_BROKER);
+    let broker = network.always("a:1", Reply::Stored(100 * MS, 0));
+    let producer = network.producer().auto_batch(AutoBatch::default()).build().unwrap();
+    tokio::time::timeout(50 * MS, send_all(&producer, ["a", "b"])).await.unwrap_err();
+    sleep(100 * MS).await;
+    assert_eq!(Vec::from_iter(broker.seen(SEND).iter().map(is_batch)), [true]);
+    assert!(log.lines().iter().all(|line| line.level > tracing::Level::WARN), "{:?}", log.lines());
 }

@@ -162,6 +162,28 @@ async fn a_rejected_message_pauses_only_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keys_share_requests_again_after_a_rejection_that_is_not_about_keys() {
+    let (network, broker) = broker(|_, number| if number == 0 { answer(13, "illegal") } else { STORED });
+    let producer = network.producer().build().unwrap();
+    for bodies in ["a1 c1", "a2 c2"] {
+        assert_eq!(outcomes(submit(&producer, bodies).await).await, [OK; 2]);
+    }
+    assert_eq!(requests(&broker), ["a1 c1", "a1", "c1", "a2 c2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_of_several_keys_goes_to_the_queue_of_these_keys() {
+    let (network, broker) = broker(|_, _| STORED);
+    let (producer, batches) = (network.producer().build().unwrap(), ["a1", "a2 c1", "a3 c2"]);
+    for bodies in batches {
+        join_all(submit(&producer, bodies).await).await;
+    }
+    assert_eq!(requests(&broker), batches);
+    let queues = Vec::from_iter(broker.seen(SEND).iter().map(|request| request.require::<i32>("e").unwrap()));
+    assert_eq!(queues, [queues[0]; 3]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_fifo_topic_behind_a_proxy_gets_one_request_per_key_at_the_same_time() {
     let (network, broker) =
         broker(|request, _| match request.field("i").unwrap().contains("__SHARDINGKEY") {

@@ -4,11 +4,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
 use rocketmq_client::{AutoBatch, Delay, Message, PendingSend, Producer, SendErrorKind};
-use rocketmq_transport::Certainty;
+use rocketmq_transport::{Certainty, test_support::LogSink};
 use tokio::{
     runtime::{Builder, Handle},
     time::{Instant, sleep, timeout},
 };
+use tracing::Level;
 
 use crate::{
     producer::ordered_sends::{batches_of, broker, keyed, outcomes, requests},
@@ -151,4 +152,23 @@ fn the_end_of_a_runtime_fails_its_batches_and_leaves_the_producer_usable() {
         producer.flush().await.unwrap_err();
         assert_eq!(outcomes(submit(&producer, ["next"]).await).await, ["stored"]);
     });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_a_fifo_topic_refuses_is_logged_only_if_its_messages_fail() {
+    let (network, _broker) =
+        broker(|request, _| match request.field("i").unwrap().contains("__SHARDINGKEY") {
+            true => STORED,
+            false => answer(13, "the expected type is FIFO, but actual type is NORMAL"),
+        });
+    let (log, producer) = (LogSink::install(), network.producer().build().unwrap());
+    let has_failure =
+        || log.lines().iter().any(|line| line.level == Level::WARN && line.target == "rocketmq::request");
+    // The two keys share a queue, and so a batch.
+    let pending =
+        vec![producer.submit(keyed("a1")).await.unwrap(), producer.submit(keyed("c1")).await.unwrap()];
+    assert_eq!(outcomes(pending).await, ["stored"; 2]);
+    assert!(!has_failure());
+    assert!(join_all(submit(&producer, ["x", "y"]).await).await.iter().all(Result::is_err));
+    assert!(has_failure());
 }

@@ -250,3 +250,33 @@ fn is_late(entry: &BatchEntry, now: Instant, last_request: Duration) -> bool {
     (!plan::is_worth_starting(remaining) && remaining <= budget / 10)
         || (remaining < last_request && remaining <= budget / 4)
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio_util::task::TaskTracker;
+
+    use super::*;
+
+    #[test]
+    fn a_message_is_late_if_a_request_would_hardly_end_in_time_and_most_of_its_budget_is_used() {
+        let (began, ms) = (Instant::now(), Duration::from_millis);
+        for (budget, remaining, last_request, expected) in [
+            // A request needs 50 ms, or a tenth of a short budget.
+            (3_000, 50, 0, false),
+            (3_000, 49, 0, true),
+            (200, 21, 0, false),
+            (200, 20, 0, true),
+            // It also needs as long as the last one, up to a quarter of the budget.
+            (3_000, 500, 500, false),
+            (3_000, 499, 500, true),
+            (3_000, 751, 2_000, false),
+            (3_000, 750, 2_000, true),
+        ] {
+            let (message, deadline) =
+                (Message::new("orders", "two apples"), RequestDeadline::from(began, ms(budget)));
+            let entry = BatchEntry::new(message, began, deadline, TaskTracker::new().token());
+            let now = began + ms(budget - remaining);
+            assert_eq!(is_late(&entry, now, ms(last_request)), expected, "{remaining} of {budget} ms");
+        }
+    }
+}
