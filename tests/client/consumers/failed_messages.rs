@@ -10,7 +10,7 @@ use rocketmq_transport::{
     Command,
     test_support::{LogSink, steady_clock},
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{
     pull::scripted::{builder, pull, receive},
@@ -18,8 +18,8 @@ use crate::{
         group_brokers::SEND_BACK,
         group_network::{self, Cluster, started},
         network::{
-            COMMITTED, GROUP_SETTINGS, MS, Network, ONE_BROKER, ONE_RETRY_QUEUE, PULL, Reply, SEND, STORED,
-            answer,
+            COMMITTED, GROUP_SETTINGS, MS, Network, ONE_BROKER, ONE_RETRY_QUEUE, PULL, ROUTE, Reply, SEND,
+            STORED, Scripted, TWO_BROKERS, answer,
         },
         records::{Popped, Pulled, record},
     },
@@ -131,4 +131,40 @@ async fn a_body_that_cannot_be_read_is_copied_to_the_dead_letters_as_it_was_stor
         Vec::from_iter(letters.iter().map(|it| (it.sys_flag, &it.body[..]))),
         [(1, &b"two apples"[..])]
     );
+}
+
+/// A broker with one message, which gives `reply` to each copy.
+fn copying_broker(network: &Network, address: &str, reply: Reply) -> Scripted {
+    network.peer(address, move |request, _| match request.code().0 {
+        PULL => pull(request, 0, 1),
+        COMMITTED => Reply::Offset(MS, 0),
+        SEND => reply,
+        VIEW_MESSAGE => stored(record(0, 0, b"apples", "")),
+        GROUP_SETTINGS => Reply::Body(MS, ONE_RETRY_QUEUE),
+        _ => STORED,
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_silent_brokers_share_the_time_of_a_copy_and_get_no_send_back() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    let brokers = ["a:1", "b:1"].map(|address| copying_broker(&network, address, Reply::Silence));
+    let consumer = builder(&network.client()).build().unwrap();
+    let (message, began) = (receive(&consumer).await, Instant::now());
+    message.settle(Err(HandlerError::dead_letter("invalid"))).await.unwrap_err();
+    let [first, second] = brokers.each_ref().map(|broker| broker.times(SEND)[0] - began);
+    assert_eq!([first, second, began.elapsed()], [Duration::ZERO, 2_500 * MS, 5_000 * MS]);
+    assert_eq!(brokers.map(|broker| broker.count(SEND_BACK)), [0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_needs_no_route_of_the_retry_topic() {
+    let network = Network::default();
+    let names = network.name_server(ONE_BROKER);
+    copying_broker(&network, "a:1", STORED);
+    let consumer = builder(&network.client()).build().unwrap();
+    let (message, lookups) = (receive(&consumer).await, names.count(ROUTE));
+    message.settle(Err(HandlerError::dead_letter("invalid"))).await.unwrap();
+    assert_eq!(names.count(ROUTE), lookups);
 }
