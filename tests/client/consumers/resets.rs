@@ -5,12 +5,12 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{GroupConsumer, MessageConsumer, MessageDelivery, QueuePosition};
+use rocketmq_client::{GroupConsumer, MessageConsumer, MessageDelivery, PullConsumer, QueuePosition};
 use rocketmq_transport::{Command, test_support::LogSink};
 use tokio::time::sleep;
 
 use crate::{
-    pull::scripted::{SECOND, number, queue},
+    pull::scripted::{SECOND, number, queue, receive},
     support::{
         group_brokers::OFFSET_AT_TIME,
         group_network::{Cluster, Fault, GROUP, Host, logged, started, within},
@@ -201,5 +201,72 @@ async fn a_reset_that_is_both_sent_and_stored_is_followed_once() {
         cluster.brokers().queue(&queue(0)).committed = Some(90);
         sleep(60 * SECOND).await;
         assert_eq!(processed.offsets(), Vec::from_iter(90..100), "stored first: {is_stored_first}");
+    }
+}
+
+/// A pull consumer that has begun at offset 20 and acked that message. It has not committed yet, and the broker holds its pull.
+async fn with_one_ack() -> (Cluster, Host, PullConsumer) {
+    let cluster = cluster(30);
+    cluster.brokers().queue(&queue(0)).committed = Some(20);
+    let host = cluster.host();
+    let client = host.client().build().expect("valid settings");
+    let consumer = client.pull_consumer(GROUP, "orders").build().expect("valid settings");
+    receive(&consumer).await.ack();
+    sleep(SECOND).await;
+    (cluster, host, consumer)
+}
+
+/// A pull consumer with an offset to commit, at a broker with a reset to offset 5 that no pull has been told of.
+async fn with_unnoticed_reset() -> (Cluster, PullConsumer) {
+    let (cluster, _, consumer) = with_one_ack().await;
+    // For 35 s after its start, a consumer reads the stored offset before each commit, and would find the reset there.
+    sleep(52 * SECOND).await;
+    receive(&consumer).await.ack();
+    cluster.brokers().store_reset(&queue(0), 5);
+    (cluster, consumer)
+}
+
+/// A shutdown repeats the last commit, although its offset has not changed.
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_keeps_a_reset_that_only_shows_in_the_stored_offset() {
+    let (cluster, _host, consumer) = with_one_ack().await;
+    consumer.commit().await.into_complete().unwrap();
+    cluster.brokers().queue(&queue(0)).committed = Some(5);
+    consumer.shutdown(10 * SECOND).await;
+    assert_eq!(cluster.committed(0), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_for_which_the_broker_ignores_a_commit_is_followed_at_once() {
+    let (_cluster, consumer) = with_unnoticed_reset().await;
+    consumer.commit().await.into_complete().unwrap_err();
+    assert_eq!(receive(&consumer).await.queue_offset(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_for_which_the_broker_ignores_the_last_commit_is_left_to_the_next_consumer() {
+    let (cluster, consumer) = with_unnoticed_reset().await;
+    assert_eq!(consumer.shutdown(10 * SECOND).await.uncommitted, 0);
+    assert_eq!(cluster.brokers().queue(&queue(0)).reset, Some(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_offset_of_a_failed_commit_is_a_reset_only_if_the_broker_has_refused_that_commit() {
+    for (fault, next) in [(Fault::Refuse(16, "forbidden"), 21), (Fault::Lose, 22)] {
+        let (cluster, host, consumer) = with_one_ack().await;
+        host.fail(COMMIT, fault);
+        let second = receive(&consumer).await;
+        consumer.commit().await.into_complete().unwrap_err();
+        second.ack();
+        host.heal();
+        // After this time, offset 21 cannot be the commit of a previous owner.
+        sleep(100 * SECOND).await;
+        assert_eq!(cluster.committed(0), 22);
+        host.crash();
+        sleep(SECOND).await;
+        cluster.brokers().queue(&queue(0)).committed = Some(21);
+        host.path().refuses_connections = false;
+        sleep(20 * SECOND).await;
+        assert_eq!(receive(&consumer).await.queue_offset(), next, "{fault:?}");
     }
 }

@@ -1,6 +1,11 @@
 //! Building and ending a member of a group.
 
-use std::{future::pending, time::Duration};
+use std::{
+    future::{pending, poll_fn},
+    sync::Arc,
+    task::Poll,
+    time::Duration,
+};
 
 use rocketmq_client::{BuildError, MessageFilter, MessageQueue, QueuePosition, ReceiveError};
 use tokio::{
@@ -228,4 +233,18 @@ async fn a_server_that_has_left_the_route_is_not_expected_to_confirm_the_end() {
     sleep(SECOND).await;
     host.heal();
     assert!(consumer.shutdown(10 * SECOND).await.left);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_succeeds_after_the_release_of_its_queue_counts_as_unconfirmed() {
+    let consumer = started(Cluster::with(1, 2).member()).await;
+    let held = Arc::new(receive(&consumer).await);
+    run(&consumer, move |_| {
+        let held = Arc::clone(&held);
+        // The release wakes the task of the handler, which polls it once more before it is stopped.
+        poll_fn(move |_| if held.is_revoked() { Poll::Ready(Ok(())) } else { Poll::Pending })
+    });
+    sleep(SECOND).await;
+    let processed = consumer.shutdown(4 * SECOND).await.processed;
+    assert_eq!((processed.acked, processed.unconfirmed), (0, 1));
 }
