@@ -270,3 +270,19 @@ async fn the_offset_of_a_failed_commit_is_a_reset_only_if_the_broker_has_refused
         assert_eq!(receive(&consumer).await.queue_offset(), next, "{fault:?}");
     }
 }
+
+/// The broker loses its last commits and its locks. A Java member is back first, begins at the saved offset, and commits.
+#[tokio::test(start_paused = true)]
+async fn a_commit_of_another_member_after_a_crash_of_the_broker_is_no_reset() {
+    let cluster = cluster(600);
+    let processed = Processed::by(&cluster.host(), true, 200 * MS).await;
+    sleep(60 * SECOND).await;
+    let saved = cluster.committed(0);
+    assert!(within(10 * SECOND, || cluster.committed(0) > saved).await);
+    cluster.brokers().stop_master("a");
+    sleep(SECOND).await;
+    cluster.brokers().queue(&queue(0)).committed = Some(saved + 1);
+    cluster.brokers().restart_master("a");
+    sleep(120 * SECOND).await;
+    assert_eq!(processed.offsets(), Vec::from_iter(0..600));
+}

@@ -13,8 +13,8 @@
 //! A stored offset repeats no message if it can be an ordinary commit. A reset to such an offset is missed if it is used up, and gets a warning.
 //!
 //! - The consumer may have stored it. A broker returns to such offsets after a restart or an election, or when a commit arrives late.
-//! - Another owner of the queue may have stored it, because it is not before the offset at which the watch began. Java's members commit
-//!   after their successor has begun. If that owner is ahead, the queue follows it.
+//! - Another owner of the queue may have stored it, because it is not before the last commits that preceded the watch. Java's members
+//!   commit after their successor has begun. If that owner is ahead, the queue follows it.
 
 use std::{
     sync::{Arc, Weak},

@@ -19,6 +19,8 @@ pub(crate) struct StoredOffset {
     history: VecDeque<i64>,
     /// How many offsets of the `history` the broker may have now. After a restart or an election it may have any.
     possible: usize,
+    /// The last offsets that the broker has named or confirmed, also repeated ones. After a crash or an election it usually has one of them.
+    recent: [Option<i64>; 3],
     /// The commits that were written and got no response, the latest first. The broker may carry them out at any time.
     unanswered: VecDeque<i64>,
     watch: Option<Watch>,
@@ -41,8 +43,8 @@ struct Watch {
     until: Instant,
     /// The end of the queue when the watch began. A message from there on ends all pulls that were held.
     end: Option<i64>,
-    /// The lowest offset that another owner of the queue can commit: where the group was when the watch began. `None` if the broker has
-    /// said that a reset is pending.
+    /// The lowest offset that another owner of the queue can commit: where the group was shortly before the watch began. `None` if
+    /// the broker has said that a reset is pending.
     shared_from: Option<i64>,
 }
 
@@ -133,6 +135,8 @@ impl StoredOffset {
     }
 
     fn remember(&mut self, offset: i64) {
+        self.recent.rotate_right(1);
+        self.recent[0] = Some(offset);
         self.possible += usize::from(push_latest(&mut self.history, offset));
     }
 }
@@ -141,7 +145,8 @@ impl StoredOffset {
 impl StoredOffset {
     /// Begins a watch, because the broker may hold a pull from before `now`.
     pub(crate) fn watch(&mut self, now: Instant) {
-        let shared_from = self.watch.map_or(self.last_known(), |watch| watch.shared_from);
+        let shared_from =
+            self.watch.map_or(self.recent.into_iter().flatten().min(), |watch| watch.shared_from);
         self.watch = Some(Watch { until: now + MAX_HOLD, end: None, shared_from });
     }
 
