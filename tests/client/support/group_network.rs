@@ -393,7 +393,7 @@ impl Handler for Connection {
         let (before, after) = match self.admit(&request) {
             Some(Fault::Refuse(code, remark)) => return Some(status(code, remark)),
             Some(Fault::RefuseOnce(code)) => return Some(status(code, "")),
-            Some(Fault::Lose) => pending().await,
+            Some(Fault::Lose) => return None,
             Some(Fault::LoseOneResponse) => return self.respond(request).await.and(None),
             Some(Fault::Delay(delay)) => (delay, Duration::ZERO),
             Some(Fault::DelayResponse(delay)) => (Duration::ZERO, delay),

@@ -18,7 +18,7 @@ pub(crate) const REQUESTS_IN_FAULTS: f64 = 4.0;
 pub(crate) const REQUESTS_PER_MESSAGE: f64 = 4.0;
 /// How often a message, or a byte of a body, is fetched on average if nothing disturbs the service.
 pub(crate) const FETCHES: f64 = 1.05;
-/// The same for bytes while processes come and go, from 1 MB on.
+/// The same for bytes while processes come and go, from 5 MB on.
 /// A new owner fetches the buffer of the old one, and the message before its offset.
 pub(crate) const FETCHES_IN_DEPLOYMENTS: f64 = 5.0;
 

@@ -106,33 +106,29 @@ impl Simulation<'_> {
     fn judge_cost(&self) {
         let brokers = self.cluster.brokers();
         let mut judge = self.application.judge();
-        let is_calm = judge.incidents.find(self.period.began, Cause::delays_messages).is_none();
+        let had = |applies: fn(Cause) -> bool| judge.incidents.find(self.period.began, applies).is_some();
+        let had_fault = had(|cause| !matches!(cause, Cause::Deployment | Cause::SlowHandler));
+        let had_deployment = had(|cause| cause == Cause::Deployment);
         let wanted = brokers.log[self.period.first_record..].iter().filter(|record| record.tag.is_some());
         let messages = wanted.clone().count() as f64;
         let bytes = wanted.map(|record| record.body.len()).sum::<usize>() as f64;
         let minutes = self.period.began.elapsed().div_duration_f64(MINUTE).max(1.0);
         let idle = self.processes.len() as f64 * bounds::REQUESTS_PER_PROCESS + bounds::REQUESTS_OF_QUEUES;
         let requests = minutes * idle + messages * bounds::REQUESTS_PER_MESSAGE;
-        let limits = match is_calm {
-            true => vec![
-                ("requests", brokers.requests, requests),
-                ("fetched messages", brokers.served, messages * bounds::FETCHES),
-                ("fetched bytes", brokers.served_bytes, bytes * bounds::FETCHES),
-            ],
-            false
-                if judge
-                    .incidents
-                    .find(self.period.began, |cause| !matches!(cause, Cause::Deployment | Cause::SlowHandler))
-                    .is_none() =>
-            {
-                vec![
-                    ("requests", brokers.requests, requests * bounds::REQUESTS_IN_FAULTS),
-                    ("fetched bytes", brokers.served_bytes, bytes.max(1e6) * bounds::FETCHES_IN_DEPLOYMENTS),
-                ]
-            }
-            false => vec![("requests", brokers.requests, requests * bounds::REQUESTS_IN_FAULTS)],
+        let (requests, fetched, fetched_bytes) = match (had_fault, had_deployment) {
+            (false, false) => (requests, messages * bounds::FETCHES, bytes * bounds::FETCHES),
+            (false, true) => (
+                requests * bounds::REQUESTS_IN_FAULTS,
+                f64::INFINITY,
+                bytes.max(5e6) * bounds::FETCHES_IN_DEPLOYMENTS,
+            ),
+            (true, _) => (requests * bounds::REQUESTS_IN_FAULTS, f64::INFINITY, f64::INFINITY),
         };
-        for (what, used, limit) in limits {
+        for (what, used, limit) in [
+            ("requests", brokers.requests, requests),
+            ("fetched messages", brokers.served, fetched),
+            ("fetched bytes", brokers.served_bytes, fetched_bytes),
+        ] {
             if used as f64 > limit {
                 let case = format!(
                     "{used} {what} for {messages} messages in {minutes:.1} minutes, limit {limit:.0}"

@@ -95,12 +95,12 @@ impl Simulation<'_> {
             .await;
         // The pipes of a link keep the memory of their longest frame.
         self.cut(Duration::ZERO);
-        sleep(65 * MINUTE).await;
+        sleep(55 * MINUTE).await;
         self.audit().await;
-        // Requests come and go, so the lowest counts of some seconds are those at rest.
+        // Requests and connections come and go, so the lowest counts of ten minutes are those at rest.
         let mut census =
             Census { tasks: usize::MAX, peers: usize::MAX, requests_in_flight: u64::MAX, heap: 0 };
-        for _ in 0..100 {
+        for _ in 0..1_800 {
             sleep(SECOND / 3).await;
             let usage = self.processes[0].client.usage();
             census.tasks = census.tasks.min(Handle::current().metrics().num_alive_tasks());
