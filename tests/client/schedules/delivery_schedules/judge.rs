@@ -174,6 +174,11 @@ impl Judge {
         *self.backlogs.entry(topic.to_owned()).or_default() += time;
     }
 
+    /// The time for the backlogs so far that a message of `topic` may wait for.
+    pub(super) fn backlog(&self, topic: &str) -> Duration {
+        self.backlogs.get(topic).copied().unwrap_or_default()
+    }
+
     /// Judges the failure of a call that `began` at that time. It needs an incident that `explains` it.
     pub(super) fn call_failed(&mut self, began: Instant, explains: fn(Cause) -> bool, error: impl Display) {
         if self.incidents.find(began, explains).is_none() {
@@ -255,7 +260,7 @@ impl Judge {
         if !self.is_timed || known.duty != Duty::Required || known.may_be_late || known.is_settled {
             return;
         }
-        let backlog = self.backlogs.get(&known.topic).copied().unwrap_or_default();
+        let backlog = self.backlog(&known.topic);
         if Instant::now() > self.incidents.deadline(known.due_since, backlog) {
             let case = format!("{message} of {} has waited for {:?}", known.topic, known.due_since.elapsed());
             self.report(Violation::HeldUp, case);

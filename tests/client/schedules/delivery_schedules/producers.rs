@@ -192,8 +192,9 @@ impl Producers {
         let began = Instant::now();
         let (_, message) = self.traffic.message(PRICES, 20, Duty::Optional);
         // The consumers of a client share a connection, so the request may wait behind the backlog of another one.
+        let backlog = self.traffic.application.judge().backlog(PRICES);
         let mut options = SendOptions::default();
-        options.deadline = Some(RequestDeadline::after(bounds::DELAY));
+        options.deadline = Some(RequestDeadline::after(bounds::DELAY + backlog));
         if let Err(error) = self.plain.request(message, options).await {
             self.traffic.application.judge().call_failed(began, Cause::delays_messages, error);
         }

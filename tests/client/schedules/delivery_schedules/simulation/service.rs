@@ -138,7 +138,10 @@ impl Simulation<'_> {
                 for message in queues.iter().flat_map(|queue| self.store(queue, 12 / queues.len())) {
                     self.cluster.brokers().log[message].body = body_of(4 << 20);
                 }
-                60
+                // The consumers of a client share a connection, so each may wait for these messages.
+                let transfer = (48 << 20) * SECOND / self.bandwidth;
+                QUEUES.iter().for_each(|(topic, _)| self.application.judge().allow_backlog(topic, transfer));
+                10
             }
         };
         self.application.judge().allow_backlog(topic, seconds * SECOND);
