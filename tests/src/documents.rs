@@ -24,6 +24,7 @@ documents! {
     Acl = "docs/acl.md",
     Architecture = "docs/maintainers/architecture.md",
     Proofs = "docs/maintainers/proofs.md",
+    Simulation = "docs/maintainers/simulation.md",
     Matrix = "docs/maintainers/matrix.md",
     Concepts = "docs/concepts.md",
     Guarantees = "docs/guarantees.md",
