@@ -1,7 +1,9 @@
-//! A TCP relay that stands for the network between clients and a broker: it delays both directions, and can lose bytes.
+//! A TCP relay that stands for the network between clients and a broker: it delays both directions, and can lose bytes and count requests.
 
 use std::{
+    collections::BTreeMap,
     io::{self, BufWriter, Read, Write},
+    mem,
     net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, Weak,
@@ -11,6 +13,9 @@ use std::{
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
+
+use bytes::BytesMut;
+use rocketmq_transport::{FrameLimits, decode_frame};
 
 /// Forwards connections to a broker. Dropping it closes them, and new ones are refused.
 ///
@@ -49,6 +54,7 @@ impl Relay {
             broker,
             delay_ns: AtomicU64::new(0),
             bytes_left: [usize::MAX; 2].map(AtomicUsize::new),
+            request_counts: Mutex::new(None),
             connections: Mutex::new(Some(Vec::new())),
         });
         let mut relay = Self { shared: Arc::clone(&shared), acceptor: None };
@@ -65,6 +71,17 @@ impl Relay {
     /// Changes the delay of all bytes that arrive from now on.
     pub fn set_round_trip(&self, round_trip: Duration) {
         self.shared.delay_ns.store((round_trip / 2).as_nanos() as u64, Relaxed);
+    }
+
+    /// Counts the requests that clients send on connections that open from now on.
+    pub fn count_requests(&self) {
+        self.shared.request_counts().get_or_insert_default();
+    }
+
+    /// The [counted](Self::count_requests) requests since the last call, by their code.
+    #[must_use]
+    pub fn take_request_counts(&self) -> BTreeMap<i32, u64> {
+        self.shared.request_counts().as_mut().map(mem::take).unwrap_or_default()
     }
 
     /// Discards everything in `direction` after `bytes` more.
@@ -93,6 +110,8 @@ struct RelayShared {
     delay_ns: AtomicU64,
     /// The bytes that still pass in each [`Direction`].
     bytes_left: [AtomicUsize; 2],
+    /// By request code. `None` unless requests are counted.
+    request_counts: Mutex<Option<BTreeMap<i32, u64>>>,
     /// `None` once the relay is closed.
     connections: Mutex<Option<Vec<Weak<Sockets>>>>,
 }
@@ -128,7 +147,13 @@ impl RelayShared {
             let (sender, chunks) = mpsc::sync_channel(MAX_CHUNKS);
             scope.spawn(move || write_when_due(&chunks, to).unwrap_or_else(|_| close(sockets)));
             let mut buffer = vec![0; READ_BYTES];
+            let is_counted = matches!(direction, Direction::Requests) && self.request_counts().is_some();
+            let mut uncounted = BytesMut::new();
             while let Ok(read @ 1..) = from.read(&mut buffer) {
+                if is_counted {
+                    uncounted.extend_from_slice(&buffer[..read]);
+                    self.count_frames(&mut uncounted);
+                }
                 let due = Instant::now() + Duration::from_nanos(self.delay_ns.load(Relaxed));
                 let allowed =
                     self.bytes_left[place].update(Relaxed, Relaxed, |left| left.saturating_sub(read));
@@ -137,6 +162,19 @@ impl RelayShared {
                 }
             }
         });
+    }
+
+    /// Removes the complete frames from `bytes`, and counts the requests among them.
+    fn count_frames(&self, bytes: &mut BytesMut) {
+        while let Ok(Some(command)) = decode_frame(bytes, &FrameLimits::default()) {
+            if !command.is_response() {
+                *self.request_counts().get_or_insert_default().entry(command.code().0).or_default() += 1;
+            }
+        }
+    }
+
+    fn request_counts(&self) -> MutexGuard<'_, Option<BTreeMap<i32, u64>>> {
+        self.request_counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn connections(&self) -> MutexGuard<'_, Option<Vec<Weak<Sockets>>>> {
@@ -177,6 +215,29 @@ const MAX_CHUNKS: usize = 4_096;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_are_counted_across_reads_and_responses_are_not() {
+        let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let address = server.local_addr().unwrap();
+        let relay = Relay::open(address, Duration::ZERO).unwrap();
+        relay.count_requests();
+        let mut client = TcpStream::connect(Relay::address(address)).unwrap();
+        let (mut accepted, _) = server.accept().unwrap();
+        // The flag 1 marks a response, and 2 a one-way request.
+        let frames = [(11, 0), (0, 1), (15, 2), (11, 0)].map(|(code, flag)| {
+            let header =
+                format!(r#"{{"code":{code},"flag":{flag},"language":"JAVA","opaque":1,"version":0}}"#);
+            let length = header.len() as u32;
+            [&(length + 4).to_be_bytes(), &length.to_be_bytes(), header.as_bytes()].concat()
+        });
+        for chunk in frames.concat().chunks_mut(100) {
+            client.write_all(chunk).unwrap();
+            accepted.read_exact(chunk).unwrap();
+        }
+        assert_eq!(relay.take_request_counts(), [(11, 2), (15, 1)].into());
+        assert_eq!(relay.take_request_counts(), [].into());
+    }
 
     #[test]
     fn bytes_are_delayed_then_cut_and_the_drop_frees_the_address() {
