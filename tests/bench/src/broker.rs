@@ -56,9 +56,13 @@ impl Broker {
         vec![self.cluster.namesrv(), if self.relay.is_some() { Relay::address(broker) } else { broker }]
     }
 
+    pub(crate) fn relay(&self) -> Result<&Relay> {
+        Ok(self.relay.as_ref().ok_or("the broker has no relay")?)
+    }
+
     /// Sets the delay of the relay, and the settings of the broker.
     pub(crate) fn set_scenario(&self, scenario: Scenario) -> Result<()> {
-        self.relay.as_ref().ok_or("the broker has no relay")?.set_round_trip(scenario.round_trip());
+        self.relay()?.set_round_trip(scenario.round_trip());
         self.cluster.request(0, UPDATE_BROKER_CONFIG, &[], &scenario.broker_settings())?;
         Ok(())
     }

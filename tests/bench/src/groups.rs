@@ -1,5 +1,6 @@
 //! The group consumer beside Java's push consumer. `groups/method.md` describes the measurements.
 
+pub(crate) mod idle;
 pub(crate) mod members;
 mod moves;
 mod page;

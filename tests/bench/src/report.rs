@@ -21,6 +21,7 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
         Section::Tls => "TLS".to_owned(),
         Section::Network => "Across a network".to_owned(),
         Section::Admin => "Commands for operators".to_owned(),
+        Section::Idle => "An idle member".to_owned(),
         section => format!("{section:?}"),
     };
     let mut page = format!("# Figures: {title}\n\n{HEAD}\n{stamp}\n\n{tables}");

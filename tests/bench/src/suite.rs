@@ -36,6 +36,7 @@ pub(crate) enum Section {
     Producers,
     Consumers,
     Network,
+    Idle,
 }
 
 impl Section {
@@ -46,7 +47,7 @@ impl Section {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
-    /// The sections. All by default. Those of producers, consumers, network, groups and admin need a JDK, Maven and a few minutes.
+    /// The sections. All by default. Those of producers, consumers, network, groups, idle and admin need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
     /// Measures only the targets, in up to three short rounds, without Go and the published crates.
     #[arg(long)]
@@ -54,10 +55,10 @@ pub(crate) struct RunOptions {
     /// Leaves out the published crates, which take long to build. The run still counts as full.
     #[arg(long)]
     no_published: bool,
-    /// Runs only the comparisons with these names, as the progress shows them, such as backlog,old. Groups and admin have none.
+    /// Runs only the comparisons with these names, as the progress shows them, such as backlog,old. Groups, idle and admin have none.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     parts: Vec<String>,
-    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups and admin.
+    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups, idle and admin.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     clients: Vec<String>,
     /// The most rounds of each comparison.
@@ -238,6 +239,10 @@ impl Suite {
             Section::Consumers => (report::consumers(&rounds), targets::of_consumers(&rounds)),
             Section::Network => (network::text(&rounds), network::targets(&rounds)),
             Section::Admin => admin::measure(self.servers.get(Backend::Apache)?.broker()?)?,
+            Section::Idle => {
+                self.servers.stop();
+                groups::idle::measure()?
+            }
             Section::Groups => {
                 let broker = self.servers.get(Backend::Apache)?.broker()?;
                 groups::measure(broker, self.options.max_rounds(1), self.options.warm_up_limit())?
