@@ -42,7 +42,7 @@ public class GroupMembers {
             }
             members.forEach((name, member) -> {
                 String queues = member.getDefaultMQPushConsumerImpl().getRebalanceImpl().getProcessQueueTable().keySet().stream()
-                    .map(queue -> " " + queue.getTopic() + "/" + queue.getQueueId()).sorted().collect(Collectors.joining());
+                    .map(queue -> " " + queue.getTopic() + "/" + queue.getQueueId() + "@" + queue.getBrokerName()).sorted().collect(Collectors.joining());
                 if (!queues.equals(owned.put(name, queues))) {
                     print(name, "owns" + queues);
                 }
@@ -84,7 +84,8 @@ public class GroupMembers {
         }
         int attempt = message.getReconsumeTimes() + 1;
         boolean handled = attempt > field(message, 2);
-        print(name, (handled ? "handled " : "failed ") + message.getMsgId() + " " + message.getTopic() + " " + attempt + " " + began);
+        String place = message.getBrokerName() + " " + message.getQueueId() + " " + message.getQueueOffset();
+        print(name, (handled ? "handled " : "failed ") + message.getMsgId() + " " + message.getTopic() + " " + attempt + " " + began + " " + place);
         return handled;
     }
 

@@ -2,8 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    env, fs,
-    path::Path,
+    env,
+    path::PathBuf,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -17,7 +17,13 @@ use rocketmq_tests::{
 };
 use serde_json::json;
 
-use crate::{BROKERS, SHARED_GROUPS, TOPICS, producers::UNIT, service::LONG_LIVED};
+use crate::{
+    BROKERS, SHARED_GROUPS, TOPICS,
+    quota::{UNIT, UNITS_PER_TRANSACTION},
+    records::{DECISIONS, Records},
+    requests,
+    service::{LONG_LIVED, REPLACED},
+};
 
 pub(crate) struct Deployment {
     processes: BTreeMap<Application, Process>,
@@ -28,11 +34,10 @@ pub(crate) struct Deployment {
     pub(crate) patience: Duration,
     /// Whether the log of an ended process has a panic, which a process survives in a task.
     pub(crate) has_panicked: bool,
-    /// The receipts that the producers were told to get.
+    /// The sends, transactions and requests that the services were told to complete.
     due: usize,
     launched: usize,
-    started: Instant,
-    journal: String,
+    records: Records,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,12 +49,23 @@ pub(crate) enum Application {
     Java(usize),
 }
 
+impl Application {
+    /// The end of the names of its consumers.
+    pub(crate) fn name(self) -> String {
+        match self {
+            Self::LongLived => LONG_LIVED.to_owned(),
+            Self::Replaced => REPLACED.to_owned(),
+            Self::Java(index) => format!("{}.java", SHARED_GROUPS[index].0),
+        }
+    }
+}
+
 impl Deployment {
     /// Starts the cluster.
-    pub(crate) fn start(patience: Duration, round_trip: Duration) -> Result<Self> {
-        let started = Instant::now();
+    pub(crate) fn start(records: Records, patience: Duration, round_trip: Duration) -> Result<Self> {
         let broker = |name| {
-            let spec = BrokerSpec::new(name).with_file("conf/logback_broker.xml", BROKER_LOG);
+            let log = BROKER_LOG.replace("FILE", &records.broker_log(name).to_string_lossy());
+            let spec = BrokerSpec::new(name).with_file("conf/logback_broker.xml", &log);
             BROKER_SETTINGS.iter().fold(spec, |spec, &(key, value)| spec.with(key, value))
         };
         let cluster =
@@ -65,14 +81,14 @@ impl Deployment {
             has_panicked: false,
             due: 0,
             launched: 0,
-            started,
-            journal: String::new(),
+            records,
         })
     }
 
     /// Creates topics and groups, and starts the applications.
     pub(crate) fn deploy(&mut self) -> Result<()> {
         self.set_groups_enabled(true)?;
+        self.cluster.create_topic(requests::TOPIC, 2)?;
         (0..2).try_for_each(|broker| self.set_topics(broker, [QUEUES / 2; 2], READ_WRITE))?;
         // A member keeps a task for each broker at which it has had a queue. So it begins alone, and gets queues at both.
         self.launch(Application::LongLived)?;
@@ -91,15 +107,25 @@ impl Deployment {
 
     /// Prints `text`, and adds it to the journal with the clock of the applications.
     pub(crate) fn note(&mut self, text: impl AsRef<str>) {
-        println!("{:4} s  {}", self.started.elapsed().as_secs(), text.as_ref());
-        self.journal += &format!("{} {}\n", now(), text.as_ref());
+        self.records.note(text.as_ref());
     }
 
-    /// Ends all processes, and moves their files to `folder`.
-    pub(crate) fn keep(mut self, folder: &Path) -> Result<()> {
+    /// Saves `lines`, and passes them to the ledger.
+    pub(crate) fn record(&mut self, lines: &str) -> Result<()> {
+        self.records.add(&mut self.ledger, lines)
+    }
+
+    /// Records a fault that has lasted from `began` until now.
+    pub(crate) fn record_fault(&mut self, began: u128, fault: &str) -> Result<()> {
+        self.record(&format!("fault {began} {} {fault}", now()))
+    }
+
+    /// Ends all processes, moves their files to the records, and returns the new folder of those files.
+    pub(crate) fn keep(mut self) -> Result<PathBuf> {
         self.processes.clear();
-        self.cluster.keep(folder)?;
-        Ok(fs::write(folder.join("journal"), self.journal)?)
+        let folder = self.records.folder.join("processes");
+        self.cluster.keep(&folder)?;
+        Ok(folder)
     }
 
     /// Starts an application, in the place of its previous process.
@@ -118,11 +144,12 @@ impl Deployment {
             java.tell(&format!("join {group}.java 0.0.0.0"))?;
             java
         } else {
-            let name = if application == Application::LongLived { LONG_LIVED } else { "replaced" };
+            let name = application.name();
+            let database = self.records.folder.join(DECISIONS).display().to_string();
             let map = Vec::from_iter(
                 self.cluster.brokers().into_iter().map(|it| format!("{it}={}", Relay::address(it))),
             );
-            let arguments = ["--service", name, &name_server, &map.join(";")];
+            let arguments = ["--service", &name, &name_server, &map.join(";"), &database];
             let program = env::args().next().context("the program has no name")?;
             self.cluster.start_program(&format!("{name}-{number}"), program.as_ref(), &arguments)?
         };
@@ -132,9 +159,12 @@ impl Deployment {
 
     pub(crate) fn kill(&mut self, application: Application) -> Result<()> {
         let Some(mut process) = self.processes.remove(&application) else { return Ok(()) };
+        let began = now();
+        let end = if process.check_running().is_ok() { "killed" } else { "left" };
         process.kill()?;
         self.has_panicked |= process.log().contains("panicked at");
-        record(&mut self.ledger, &process.new_lines())
+        self.record(&process.new_lines())?;
+        self.record_fault(began, &format!("{end} {}", application.name()))
     }
 
     pub(crate) fn process(&mut self, application: Application) -> &mut Process {
@@ -173,7 +203,7 @@ impl Deployment {
 
     /// Creates or changes all groups.
     pub(crate) fn set_groups_enabled(&self, is_enabled: bool) -> Result<()> {
-        for name in [TOPICS[0].1, TOPICS[2].1].concat() {
+        for name in [TOPICS[0].1, TOPICS[2].1].into_iter().flatten().chain([requests::GROUP]) {
             let group =
                 json!({ "groupName": name, "retryQueueNums": RETRY_QUEUES, "consumeEnable": is_enabled })
                     .to_string();
@@ -197,14 +227,24 @@ impl Deployment {
         self.request(broker, INVOKE_BROKER_TO_RESET_OFFSET, &fields, "")
     }
 
-    /// Lets the producers send more, and returns at once.
-    pub(crate) fn send(&mut self, units: usize) -> Result<()> {
-        self.due += units * UNIT;
-        Ok(self.process(Application::LongLived).tell(&units.to_string())?)
+    /// Lets the producers send more within `time`, and returns at once.
+    pub(crate) fn send(&mut self, units: usize, time: Duration) -> Result<()> {
+        self.due += units * UNIT + 2 * units.div_ceil(UNITS_PER_TRANSACTION);
+        Ok(self.process(Application::LongLived).tell(&format!("{units} {}", time.as_secs()))?)
+    }
+
+    /// Lets the replaced service begin `count` transactions, and kills it while they are open.
+    pub(crate) fn orphan_transactions(&mut self, count: usize) -> Result<()> {
+        self.due += count;
+        self.process(Application::Replaced).tell(&count.to_string())?;
+        self.wait_for_receipts()?;
+        self.kill(Application::Replaced)
     }
 
     pub(crate) fn wait_for_receipts(&mut self) -> Result<()> {
-        self.wait("missing receipts", |it| Ok(it.due - it.ledger.receipts))
+        self.wait("missing receipts and replies", |Self { due, ledger, .. }| {
+            Ok(*due - ledger.receipts - ledger.transactions - ledger.replies)
+        })
     }
 
     pub(crate) fn drain(&mut self) -> Result<()> {
@@ -231,7 +271,8 @@ impl Deployment {
 
     pub(crate) fn read_store(&mut self) -> Result<()> {
         self.note("reading the store");
-        record(&mut self.ledger, &self.cluster.list(&TOPICS.map(|(topic, _)| topic))?)
+        self.record(&self.cluster.list(&TOPICS.map(|(topic, _)| topic))?)?;
+        self.records.add_answered_checks(&mut self.ledger)
     }
 
     /// Only the groups without an order give messages up.
@@ -239,7 +280,7 @@ impl Deployment {
         self.wait("missing dead letters", |it| {
             for group in TOPICS[0].1 {
                 for letter in it.cluster.dead_letters(group)? {
-                    record(&mut it.ledger, &format!("dead {} {group}", letter.msg_id))?;
+                    it.record(&format!("dead {} {group}", letter.msg_id))?;
                 }
             }
             Ok(it.ledger.missing_dead_letters())
@@ -252,7 +293,7 @@ impl Deployment {
         loop {
             self.processes
                 .values_mut()
-                .try_for_each(|process| record(&mut self.ledger, &process.new_lines()))?;
+                .try_for_each(|process| self.records.add(&mut self.ledger, &process.new_lines()))?;
             match count(self)? {
                 0 => return Ok(()),
                 left if left < least => (least, since) = (left, Instant::now()),
@@ -271,10 +312,6 @@ impl Deployment {
         wait_for("a request of the operator", self.patience, request)?;
         Ok(())
     }
-}
-
-fn record(ledger: &mut Ledger, lines: &str) -> Result<()> {
-    lines.lines().try_for_each(|line| ledger.record(line).with_context(|| format!("cannot record {line:?}")))
 }
 
 /// The queues of a topic at a broker.
@@ -303,7 +340,7 @@ const BROKER_SETTINGS: [(&str, &str); 6] = [
 
 const BROKER_LOG: &str = r#"<configuration>
   <appender name="file" class="org.apache.rocketmq.logging.ch.qos.logback.core.FileAppender">
-    <file>${user.home}/warnings</file>
+    <file>FILE</file>
     <encoder><pattern>%d %p %t %m%n</pattern></encoder>
   </appender>
   <root level="WARN"><appender-ref ref="file"/></root>

@@ -7,6 +7,7 @@ use fastrand::Rng;
 use rocketmq_client::{Client, MessageQueue};
 use rocketmq_tests::{
     apache::{Member, wait_for},
+    member::now,
     relay::Direction,
 };
 use tokio::runtime::Runtime;
@@ -28,6 +29,8 @@ pub(crate) struct Step {
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     KillBroker,
+    /// A killed broker stays down for the length of the step.
+    Outage,
     KillNameServer,
     KillService,
     KillJava,
@@ -43,6 +46,9 @@ enum Fault {
     RewindGroups,
     SkipMessages,
 }
+
+/// The time over which the messages of an ordinary step are spread.
+pub(crate) const TRAFFIC_TIME: Duration = Duration::from_secs(8);
 
 pub(crate) const PLANTED_LOSS: Step =
     Step { fault: Fault::SkipMessages, target: 1, after: Duration::ZERO, length: Duration::ZERO };
@@ -70,6 +76,11 @@ pub(crate) fn rounds(rng: &mut Rng, count: usize) -> Vec<Step> {
     steps
 }
 
+/// A broker is down for `length`.
+pub(crate) fn outage(rng: &mut Rng, length: Duration) -> Step {
+    Step { length, ..Step::new(Fault::Outage, rng.usize(..2), rng) }
+}
+
 impl Step {
     /// The length exceeds the timeout of a send.
     fn new(fault: Fault, target: usize, rng: &mut Rng) -> Self {
@@ -77,16 +88,23 @@ impl Step {
         Self { fault, target, after, length }
     }
 
+    /// The time over which the messages of the step are spread.
+    pub(crate) fn traffic_time(self) -> Duration {
+        if matches!(self.fault, Fault::Outage) { self.length + TRAFFIC_TIME } else { TRAFFIC_TIME }
+    }
+
     pub(crate) fn run(self, it: &mut Deployment) -> Result<()> {
         sleep(self.after);
-        let (receipts, unfinished) = (it.ledger.receipts, it.ledger.unfinished());
-        it.note(format!("{self:?} after {receipts} receipts, {unfinished} of them unfinished"));
-        let (target, broker) = (self.target, Member::Broker(self.target));
+        let unfinished = it.ledger.unfinished();
+        it.note(format!("{self:?} after {} receipts, with {unfinished} unfinished", it.ledger.receipts));
+        self.inject(it)
+    }
+
+    fn inject(self, it: &mut Deployment) -> Result<()> {
+        let target = self.target;
         match self.fault {
-            Fault::KillBroker => {
-                it.cluster.kill(broker)?;
-                it.disconnected(target, |cluster| Ok(cluster.restart(broker)?))
-            }
+            Fault::KillBroker => self.kill_broker(it, Duration::ZERO),
+            Fault::Outage => self.kill_broker(it, self.length),
             Fault::KillNameServer => {
                 // Java's consumer does not start without a name server.
                 it.wait_for_members()?;
@@ -98,11 +116,7 @@ impl Step {
                 it.process(Application::Replaced).terminate()?;
                 it.launch(Application::Replaced)
             }
-            Fault::FreezeBroker => {
-                it.cluster.freeze(broker)?;
-                sleep(self.length);
-                Ok(it.cluster.thaw(broker)?)
-            }
+            Fault::FreezeBroker => self.freeze_broker(it),
             Fault::FreezeService => self.freeze(it, [Application::LongLived, Application::Replaced][target]),
             Fault::FreezeJava => self.freeze(it, Application::Java(target)),
             Fault::Cut(direction) => self.cut(it, direction),
@@ -128,6 +142,26 @@ impl Step {
         }
     }
 
+    fn kill_broker(self, it: &mut Deployment, down: Duration) -> Result<()> {
+        let broker = Member::Broker(self.target);
+        let began = now();
+        it.cluster.kill(broker)?;
+        it.disconnected(self.target, |cluster| {
+            sleep(down);
+            Ok(cluster.restart(broker)?)
+        })?;
+        it.record_fault(began, &format!("killed {}", BROKERS[self.target]))
+    }
+
+    fn freeze_broker(self, it: &mut Deployment) -> Result<()> {
+        let broker = Member::Broker(self.target);
+        let began = now();
+        it.cluster.freeze(broker)?;
+        sleep(self.length);
+        it.cluster.thaw(broker)?;
+        it.record_fault(began, &format!("frozen {}", BROKERS[self.target]))
+    }
+
     fn kill(self, it: &mut Deployment, application: Application) -> Result<()> {
         it.kill(application)?;
         sleep(self.length / 2);
@@ -135,20 +169,24 @@ impl Step {
     }
 
     fn freeze(self, it: &mut Deployment, application: Application) -> Result<()> {
+        let began = now();
         it.process(application).freeze()?;
         sleep(self.length);
-        Ok(it.process(application).thaw()?)
+        it.process(application).thaw()?;
+        it.record_fault(began, &format!("frozen {}", application.name()))
     }
 
     /// Cuts twice at an arbitrary byte. The first time connections close while sends can still retry, the second time after their timeout.
     fn cut(self, it: &mut Deployment, direction: Direction) -> Result<()> {
         for silence in [self.length / 10, self.length] {
+            let began = now();
             it.relays[self.target].cut(direction, silence.subsec_millis() as usize);
             sleep(silence);
             it.disconnected(self.target, |_| {
                 sleep(silence / 10);
                 Ok(())
             })?;
+            it.record_fault(began, &format!("cut {}", BROKERS[self.target]))?;
             sleep(Duration::from_secs(1));
         }
         Ok(())
@@ -156,7 +194,7 @@ impl Step {
 }
 
 /// Moves each group back in one queue: only a little, since a second delivery would hide a loss.
-fn rewind(it: &Deployment, broker: usize) -> Result<()> {
+fn rewind(it: &mut Deployment, broker: usize) -> Result<()> {
     let (runtime, name_server) = (Runtime::new()?, it.cluster.namesrv().to_string());
     let client = Client::builder().namesrv(&name_server).runtime(runtime.handle().clone()).build()?;
     for (topic, groups) in [TOPICS[0], TOPICS[2 + broker]] {
@@ -166,7 +204,10 @@ fn rewind(it: &Deployment, broker: usize) -> Result<()> {
                 let offsets = runtime.block_on(async { client.offsets().committed(group, [queue]).await });
                 offsets.into_iter().next().ok_or("no queue")?.1.map_err(|error| error.to_string())
             })?;
-            it.reset_offset(broker, (group, topic), Some((committed.unwrap_or(0) - 50).max(0)))?;
+            let offset = (committed.unwrap_or(0) - 50).max(0);
+            let began = now();
+            it.reset_offset(broker, (group, topic), Some(offset))?;
+            it.record_fault(began, &format!("rewound {group} {topic}/0@{} {offset}", BROKERS[broker]))?;
         }
     }
     Ok(())

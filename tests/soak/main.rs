@@ -1,16 +1,23 @@
-//! The soak: producers and all three consumers at two brokers with synchronous flush, under seeded faults.
+//! The soak: all kinds of producers and consumers at two brokers with synchronous flush, under seeded faults, an outage and a quiet period.
 //!
 //! Four processes use the brokers: two of our [`service`], and a Java member in each of the groups `mixed` and `keyed`. They print what they do, and
 //! this process audits that against the store, which Java reads.
 
+mod commands;
 mod deployment;
 mod faults;
 mod producers;
+mod quota;
+mod records;
+mod requests;
 mod service;
+mod transactions;
 
 use std::{
-    path::Path,
-    process::{self, ExitCode},
+    fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    thread::sleep,
     time::Duration,
 };
 
@@ -22,9 +29,10 @@ use rocketmq_tests::audit::{Finding, Resources};
 use self::{
     deployment::{Application, Deployment},
     faults::Step,
+    records::Records,
 };
 
-/// Sends and receives messages at real brokers under faults, and audits each of them. A failed run keeps its files in target/soak.
+/// Sends and receives messages at real brokers under faults, and audits each of them. Each run keeps its records in target/soak.
 #[derive(Parser)]
 #[command(name = "tests/soak/run")]
 struct Options {
@@ -37,42 +45,75 @@ struct Options {
     /// The round trip between our services and the brokers in milliseconds. Java's members connect directly.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(..=200))]
     round_trip_ms: u64,
+    /// The seconds in which nothing is sent, after the faults.
+    #[arg(long, default_value_t = 630, value_parser = clap::value_parser!(u64).range(..=86_400))]
+    quiet: u64,
+    /// The seconds for which a broker stays down in the last fault.
+    #[arg(long, default_value_t = 130, value_parser = clap::value_parser!(u64).range(..=86_400))]
+    outage: u64,
+    /// The most faults between the first tenth and the outage, for a short trial.
+    #[arg(long)]
+    max_faults: Option<usize>,
+    /// Runs nothing, but audits the messages in the records of an earlier run, and lists its duplicates in bursts.
+    #[arg(long, value_name = "FOLDER", exclusive = true)]
+    audit: Option<PathBuf>,
     /// Moves a group past unread messages in the first tenth, so that the audit must fail.
     #[arg(long)]
     plant_loss: bool,
     /// The seconds without progress after which a wait ends. The locks of a killed member last for 60.
     #[arg(long, default_value_t = 240)]
     patience: u64,
-    /// Runs a service with this name, name server and address map.
-    #[arg(long, hide = true, num_args = 3)]
+    /// Runs a service with this name, name server, address map and database.
+    #[arg(long, hide = true, num_args = 4)]
     service: Vec<String>,
 }
 
 fn main() -> Result<ExitCode> {
     let options = Options::parse();
-    if let [name, name_server, address_map] = &options.service[..] {
-        return service::run(name, name_server, address_map).map(|()| ExitCode::SUCCESS);
+    if let [name, name_server, address_map, database] = &options.service[..] {
+        return service::run(name, name_server, address_map, database.as_ref()).map(|()| ExitCode::SUCCESS);
+    }
+    if let Some(folder) = &options.audit {
+        return audit_records(folder);
     }
     let round_trip = Duration::from_millis(options.round_trip_ms);
     println!("{} messages, seed {}, round trip {round_trip:?}", options.messages, options.seed);
-    let mut deployment = Deployment::start(Duration::from_secs(options.patience), round_trip)?;
+    let records = Records::create(options.seed)?;
+    println!("the records are in {}", records.folder.display());
+    let mut deployment = Deployment::start(records, Duration::from_secs(options.patience), round_trip)?;
     let resources = soak(&mut deployment, &options);
     // A run that has stopped early is audited too, which names the messages that it waited for.
     let resources = resources.inspect_err(|error| deployment.note(format!("stopped: {error:#}"))).ok();
     match audit(&mut deployment, resources) {
         Ok(()) => {
             deployment.note("passed");
+            remove_stores(&deployment.keep()?)?;
             Ok(ExitCode::SUCCESS)
         }
         Err(error) => {
             deployment.note(format!("FAILED: {error:#}"));
-            let folder = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target").join("soak");
-            let folder = folder.join(format!("{}-{}", options.seed, process::id()));
-            deployment.keep(&folder)?;
-            println!("the journal, the output of each process and the stores are in {}", folder.display());
+            println!("the output of each process and the stores are in {}", deployment.keep()?.display());
             Ok(ExitCode::FAILURE)
         }
     }
+}
+
+fn audit_records(folder: &Path) -> Result<ExitCode> {
+    let ledger = records::read(folder)?;
+    let findings = ledger.findings();
+    println!("{}\n{ledger}\n{findings}", ledger.bursts());
+    Ok(if findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The stores take gigabytes, and the records list their messages.
+fn remove_stores(processes: &Path) -> Result<()> {
+    for process in fs::read_dir(processes)? {
+        let store = process?.path().join("store");
+        if store.exists() {
+            fs::remove_dir_all(store)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns what the long-lived service holds after the first tenth, and at the end.
@@ -82,13 +123,20 @@ fn soak(deployment: &mut Deployment, options: &Options) -> Result<[Resources; 2]
     deployment.deploy()?;
     let mut first = faults::warm_up(&mut rng);
     first.extend(options.plant_loss.then_some(faults::PLANTED_LOSS));
-    let (mut previous, mut before) = (phase(deployment, &first, tenth)?, deployment.measure()?);
+    phase(deployment, &first, tenth)?;
+    let mut previous = deployment.measure()?;
+    let mut before = deployment.measure()?;
     // Tasks that are left from the last fault would hide as many leaked ones.
     while before.tasks < previous.tasks {
         (previous, before) = (before, deployment.measure()?);
     }
-    let rest = faults::rounds(&mut rng, options.messages.div_ceil(500_000) as usize);
-    let mut after = phase(deployment, &rest, 9 * tenth)?;
+    let mut rest = faults::rounds(&mut rng, options.messages.div_ceil(500_000) as usize);
+    rest.truncate(options.max_faults.unwrap_or(usize::MAX));
+    rest.push(faults::outage(&mut rng, Duration::from_secs(options.outage)));
+    let last_units = (tenth / quota::UNIT).min(MAX_UNITS_AFTER_QUIET);
+    phase(deployment, &rest, 9 * tenth - last_units * quota::UNIT)?;
+    rest_and_resume(deployment, Duration::from_secs(options.quiet), last_units)?;
+    let mut after = deployment.measure()?;
     // Duplicates may still be on their way, and an unused connection stays for 100 s. A leak outlasts both.
     for _ in 0..24 {
         if after.has_leaked_since(before) {
@@ -98,16 +146,30 @@ fn soak(deployment: &mut Deployment, options: &Options) -> Result<[Resources; 2]
     Ok([before, after])
 }
 
-/// Divides `messages` among the steps, and measures the service once all are consumed.
-fn phase(deployment: &mut Deployment, steps: &[Step], messages: usize) -> Result<Resources> {
-    let until = |step: usize| messages / producers::UNIT * step / steps.len();
+/// Divides `messages` among the steps, and waits until all are consumed.
+fn phase(deployment: &mut Deployment, steps: &[Step], messages: usize) -> Result<()> {
+    let until = |step: usize| messages / quota::UNIT * step / steps.len();
     for (index, step) in steps.iter().enumerate() {
-        deployment.send(until(index + 1) - until(index))?;
+        deployment.send(until(index + 1) - until(index), step.traffic_time())?;
         step.run(deployment)?;
         deployment.wait_for_receipts()?;
     }
+    deployment.drain()
+}
+
+/// Sends nothing for `quiet`. After that, each role has to work at its first try.
+fn rest_and_resume(deployment: &mut Deployment, quiet: Duration, units: usize) -> Result<()> {
+    deployment.note(format!("quiet for {quiet:?}"));
+    sleep(quiet);
+    deployment.record("calm")?;
+    deployment.note(format!("killing a service with {ORPHANS} open transactions"));
+    deployment.orphan_transactions(ORPHANS)?;
+    // Only the idle checker of the long-lived service is left. A send would register it anew, so none comes before the checks.
     deployment.drain()?;
-    deployment.measure()
+    deployment.send(units, faults::TRAFFIC_TIME)?;
+    deployment.wait_for_receipts()?;
+    deployment.launch(Application::Replaced)?;
+    deployment.drain()
 }
 
 fn audit(deployment: &mut Deployment, resources: Option<[Resources; 2]>) -> Result<()> {
@@ -137,6 +199,9 @@ fn audit(deployment: &mut Deployment, resources: Option<[Resources; 2]>) -> Resu
     drained.and(dead_letters)
 }
 
+/// The transactions that are open when their process is killed.
+const ORPHANS: usize = 40;
+const MAX_UNITS_AFTER_QUIET: usize = 1_000;
 const BROKERS: [&str; 2] = ["broker-a", "broker-b"];
 /// Each topic and its groups. The last two have keys, and only one broker each: otherwise a key would move when a broker leaves the route.
 const TOPICS: [(&str, [&str; 2]); 4] = [

@@ -1,25 +1,20 @@
-//! The senders of the long-lived service. Each line in the file `$COMMANDS` allows them a number of [`UNIT`]s. Only receipts count towards it.
+//! The senders of the long-lived service: with `auto_batch`, alone, and in order.
 
-use std::{env, fs, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
 use fastrand::Rng;
 use rocketmq_client::{AutoBatch, Client, Duplicates, Message, Producer, SendError, SendReceipt};
 use rocketmq_tests::{audit::max_copies, member::MAX_ATTEMPTS};
-use tokio::{
-    sync::{Mutex, Semaphore},
-    task::JoinSet,
-    time::{interval, sleep},
-};
+use tokio::{task::JoinSet, time::sleep};
 
-use crate::TOPICS;
+use crate::{TOPICS, quota::Quota};
 
-/// The messages that are sent with `auto_batch`, alone, and in order.
-const SHARES: [usize; 3] = [5, 1, 4];
-pub(crate) const UNIT: usize = SHARES[0] + SHARES[1] + SHARES[2];
-
-pub(crate) fn spawn(client: &Client, tasks: &mut JoinSet<Result<()>>) -> Result<()> {
-    let quotas = SHARES.map(|_| Arc::new(Quota { left: Semaphore::new(0), turn: Mutex::new(()) }));
+pub(crate) fn spawn(
+    client: &Client,
+    quotas: &[Arc<Quota>; 3],
+    tasks: &mut JoinSet<Result<()>>,
+) -> Result<()> {
     let mut id = 0;
     // A lost response gives the first kind a second copy, and the other one an `Unknown`.
     for duplicates in [Duplicates::Allow, Duplicates::Forbid] {
@@ -42,34 +37,7 @@ pub(crate) fn spawn(client: &Client, tasks: &mut JoinSet<Result<()>>) -> Result<
             }
         }
     }
-    tasks.spawn(follow_commands(quotas));
     Ok(())
-}
-
-/// Spreads each allowance over eight seconds, so that every fault meets traffic.
-async fn follow_commands(quotas: [Arc<Quota>; 3]) -> Result<()> {
-    const TICKS: usize = 80;
-    const TICK: Duration = Duration::from_millis(100);
-    let (file, mut done) = (env::var("COMMANDS")?, 0);
-    loop {
-        sleep(TICK).await;
-        let commands = fs::read_to_string(&file)?;
-        let Some((line, _)) = commands[done..].split_once('\n') else { continue };
-        done += line.len() + 1;
-        let (units, mut ticks) = (line.parse::<usize>()?, interval(TICK));
-        for tick in 0..TICKS {
-            ticks.tick().await;
-            for (quota, share) in quotas.iter().zip(SHARES) {
-                quota.left.add_permits(share * (units * (tick + 1) / TICKS - units * tick / TICKS));
-            }
-        }
-    }
-}
-
-struct Quota {
-    left: Semaphore,
-    /// Ordered senders wait one at a time, or each would get a single message.
-    turn: Mutex<()>,
 }
 
 struct Sender {
@@ -83,7 +51,7 @@ struct Sender {
 impl Sender {
     async fn send(mut self) -> Result<()> {
         loop {
-            self.quota.left.acquire().await?.forget();
+            self.quota.take().await?;
             let failures = match self.rng.u32(..2_000) {
                 0 => MAX_ATTEMPTS,
                 1..5 => 1,
@@ -92,7 +60,7 @@ impl Sender {
             let (message, length) = self.message(failures);
             let result = self.producer.send(message).await;
             self.print(length, "-", &result);
-            self.give_back(result.is_err().into()).await;
+            self.quota.give_back(result.is_err().into()).await;
         }
     }
 
@@ -100,11 +68,7 @@ impl Sender {
     async fn submit(mut self) -> Result<()> {
         let key = self.key.to_string();
         for series in 0_u32.. {
-            let mut left = {
-                let _turn = self.quota.turn.lock().await;
-                self.quota.left.acquire().await?.forget();
-                1 + self.quota.left.forget_permits(23)
-            };
+            let mut left = self.quota.take_up_to(24).await?;
             let mut submitted = Vec::new();
             for index in 0..left {
                 // A failure stops a queue at Java for a second.
@@ -127,7 +91,7 @@ impl Sender {
                 self.print(length, &turn, &result);
                 left -= usize::from(result.is_ok());
             }
-            self.give_back(left).await;
+            self.quota.give_back(left).await;
             self.producer.resume_key(self.topic, &key);
         }
         Ok(())
@@ -153,12 +117,5 @@ impl Sender {
             }
         };
         println!("sent {id} {} {length} {} {turn} {outcome}", self.topic, max_copies(result));
-    }
-
-    async fn give_back(&self, failed: usize) {
-        if failed > 0 {
-            sleep(Duration::from_millis(500)).await;
-            self.quota.left.add_permits(failed);
-        }
     }
 }

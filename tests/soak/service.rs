@@ -1,24 +1,27 @@
-//! An application with one client, and consumers of all kinds. It prints what it does and remembers none of it, so its memory is the client's.
+//! An application with one client, which has producers and consumers of all kinds. It prints what it does and remembers none of it, so its memory is the client's.
 
-use std::{alloc::System, fs, io, num::NonZeroUsize, time::Duration};
+use std::{alloc::System, fs, io, num::NonZeroUsize, path::Path, time::Duration};
 
 use anyhow::{Context, Result};
+use fastrand::Rng;
 use rocketmq_client::{Client, QueuePosition, StartPosition};
 use rocketmq_tests::member::{self, MAX_ATTEMPTS};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use tokio::{runtime::Handle, task::JoinSet, time::sleep};
 
-use crate::{SHARED_GROUPS, TOPICS, producers};
+use crate::{SHARED_GROUPS, TOPICS, producers, quota::Quotas, requests, transactions::Transactions};
 
-/// The service that has the producers, is never restarted, and is measured.
+/// The service that makes the traffic, is never restarted, and is measured.
 pub(crate) const LONG_LIVED: &str = "long-lived";
+/// The service that is killed and redeployed.
+pub(crate) const REPLACED: &str = "replaced";
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// Runs until SIGTERM, or until a part fails.
 #[tokio::main(worker_threads = 2)]
-pub(crate) async fn run(name: &str, name_server: &str, address_map: &str) -> Result<()> {
+pub(crate) async fn run(name: &str, name_server: &str, address_map: &str, database: &Path) -> Result<()> {
     tracing_subscriber::fmt().with_writer(io::stderr).init();
     let client = Client::builder().namesrv(name_server).address_map(address_map).build()?;
     let mut parts = JoinSet::new();
@@ -27,9 +30,14 @@ pub(crate) async fn run(name: &str, name_server: &str, address_map: &str) -> Res
     }
     // Pull consumers do not share queues, so each service has one topic.
     parts.spawn(pull(client.clone(), TOPICS[2 + usize::from(name != LONG_LIVED)].0, format!("pull.{name}")));
+    parts.spawn(requests::reply(client.clone()));
+    let transactions = Transactions::new(&client, database)?;
     if name == LONG_LIVED {
-        producers::spawn(&client, &mut parts)?;
+        transactions.start().await;
+        spawn_traffic(&client, &transactions, &mut parts)?;
         parts.spawn(print_resources());
+    } else {
+        parts.spawn(transactions.orphan_on_command());
     }
     let join = async |(group, mode)| member::run(&client, group, mode, &format!("{group}.{name}")).await;
     tokio::select! {
@@ -37,6 +45,22 @@ pub(crate) async fn run(name: &str, name_server: &str, address_map: &str) -> Res
         reports = async { tokio::join!(join(SHARED_GROUPS[0]), join(SHARED_GROUPS[1])) } => eprintln!("{reports:?}"),
     }
     eprintln!("{:?}", client.shutdown(Duration::from_secs(10)).await);
+    Ok(())
+}
+
+fn spawn_traffic(
+    client: &Client,
+    transactions: &Transactions,
+    parts: &mut JoinSet<Result<()>>,
+) -> Result<()> {
+    let quotas = Quotas::default();
+    producers::spawn(client, &quotas.sends, parts)?;
+    let requester = client.producer("requests").build()?;
+    for task in 0..32 {
+        parts.spawn(transactions.clone().run(quotas.transactions.clone(), Rng::with_seed(task)));
+        parts.spawn(requests::ask(requester.clone(), quotas.requests.clone(), task));
+    }
+    parts.spawn(quotas.follow_commands());
     Ok(())
 }
 

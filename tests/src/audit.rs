@@ -1,15 +1,18 @@
 //! The rules by which runs at real brokers are judged, and the [`Ledger`] that applies them to the output of the soak.
 
+mod bursts;
+mod calls;
+mod duplicates;
+mod findings;
 mod ledger;
 mod resources;
+mod timeline;
+mod transactions;
 
 use rocketmq_client::{SendError, SendReceipt};
 use rocketmq_transport::Certainty;
 
-pub use self::{
-    ledger::{Findings, Ledger},
-    resources::Resources,
-};
+pub use self::{findings::Findings, ledger::Ledger, resources::Resources};
 
 /// A broken guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +33,18 @@ pub enum Finding {
     HandledOutOfOrder,
     /// A stored message differs from what was sent, or a delivered one is not stored.
     Unexpected,
+    /// A committed transaction is not in its topic.
+    CommitLost,
+    /// A transaction that was rolled back is in its topic.
+    RollbackDelivered,
+    /// No checker was asked about a transaction that was left open.
+    NeverChecked,
+    /// A request has got a reply that is not its own.
+    WrongReply,
+    /// A send, a transaction or a request has failed while brokers and network were healthy.
+    FailedWithoutFault,
+    /// A group has handled a message again, and no fault or hand-over explains that.
+    DuplicateWithoutCause,
     /// A process holds more at the end than before.
     Leak,
 }

@@ -5,9 +5,12 @@
 //!
 //! Each line that a member prints has the time in microseconds since 1970, its name, and one of:
 //!
-//! - `owns <topic>/<queue>...`
-//! - `handled` or `failed`, with message id, topic, attempt, and the time at which the handler began
+//! - `owns <topic>/<queue>@<broker>...`
+//! - `handled` or `failed`, with message id, topic, attempt, the time at which the handler began, and the broker, queue and
+//!   offset at which the message was read
 //! - `left`
+//!
+//! Go's member prints neither the brokers of its queues nor where a message was read.
 
 use std::{
     io,
@@ -60,8 +63,10 @@ async fn print_assignments_until_terminated(member: &GroupConsumer, name: &str) 
     while timeout(Duration::from_millis(100), terminated.recv()).await.is_err() {
         let queues = member.assignment();
         if queues != printed {
-            let names: Vec<_> =
-                queues.iter().map(|queue| format!("{}/{}", queue.topic(), queue.id())).collect();
+            let names: Vec<_> = queues
+                .iter()
+                .map(|queue| format!("{}/{}@{}", queue.topic(), queue.id(), queue.broker()))
+                .collect();
             println!("{} {name} owns {}", now(), names.join(" "));
             printed = queues;
         }
@@ -90,7 +95,9 @@ pub async fn handle(name: String, message: ReceivedMessage) -> Result<(), Handle
 /// Prints the line of a handler that ends now.
 pub fn print_call(name: &str, outcome: &str, message: &ReceivedMessage, began: u128) {
     let (id, topic, attempt) = (message.message_id(), message.topic(), message.attempt());
-    println!("{} {name} {outcome} {id} {topic} {attempt} {began}", now());
+    let queue = message.queue();
+    let place = format_args!("{} {} {}", queue.broker(), queue.id(), message.queue_offset());
+    println!("{} {name} {outcome} {id} {topic} {attempt} {began} {place}", now());
 }
 
 /// The microseconds since 1970.

@@ -50,9 +50,11 @@ impl History {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             [at, member, "owns", ref queues @ ..] => {
                 self.reassigned_at = self.reassigned_at.max(time(at));
-                self.assignments.insert(member.to_owned(), queues.iter().map(ToString::to_string).collect());
+                // Go's member does not name the broker of a queue.
+                let queues = queues.iter().filter_map(|queue| queue.split('@').next());
+                self.assignments.insert(member.to_owned(), queues.map(ToString::to_string).collect());
             }
-            [at, member, outcome @ ("handled" | "failed"), id, topic, attempt, began] => {
+            [at, member, outcome @ ("handled" | "failed"), id, topic, attempt, began, ..] => {
                 self.calls.entry(id.to_owned()).or_default().push(Call {
                     member: member.to_owned(),
                     topic: topic.to_owned(),
