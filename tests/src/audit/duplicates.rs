@@ -28,8 +28,6 @@ pub(super) enum Cause {
     TakenByJava,
     /// The queue was taken from Java's member, which holds no lock until it has committed.
     TakenFromJava,
-    /// After a broker's restart, our member has gone back to an offset that Java's member committed while both had the queue.
-    SetBackByJava,
 }
 
 #[derive(Debug)]
@@ -128,10 +126,8 @@ impl<'a> MessageHistory<'a> {
         if self.group == POP_GROUP {
             killed.filter(|&cause| cause == Cause::BrokerKilled)
         } else if self.has_kept_queue(earlier, later) {
-            // The member knows its own position, so a broker that has lost offsets is no cause by itself.
-            let is_set_back =
-                killed == Some(Cause::BrokerKilled) && self.has_java_taken_between(earlier, later, u64::MAX);
-            is_set_back.then_some(Cause::SetBackByJava)
+            // The member knows its own position, so a broker that has lost offsets is no cause.
+            None
         } else {
             killed.or_else(|| self.handed_over(earlier, later)).or_else(|| self.unreachable(earlier, later))
         }
@@ -190,19 +186,19 @@ impl<'a> MessageHistory<'a> {
             Some(Cause::TakenFromJava)
         } else {
             // Java's member has had the queue in between, and has committed the earlier offset at which it began.
-            self.has_java_taken_between(earlier, later, earlier.ended + COMMIT).then_some(Cause::TakenByJava)
+            self.has_java_taken_between(earlier, later).then_some(Cause::TakenByJava)
         }
     }
 
-    /// Whether a third ownership, of Java's member, has begun by `latest` and lasted into the time between the calls.
-    fn has_java_taken_between(self, earlier: &Call, later: &Call, latest: u64) -> bool {
+    /// Whether a third ownership, of Java's member, has begun before the commit of `earlier` was due, and has outlasted that call.
+    fn has_java_taken_between(self, earlier: &Call, later: &Call) -> bool {
+        let latest = later.began.min(earlier.ended + COMMIT);
         let of_calls = [self.ownership(earlier), self.ownership(later)];
         let mut others = self
             .timeline
             .ownerships(self.group, &self.queue(later))
             .filter(|&it| !of_calls.contains(&Some(it)));
-        others
-            .any(|it| is_java(&it.member) && it.began <= latest.min(later.began) && earlier.began <= it.ended)
+        others.any(|it| is_java(&it.member) && it.began <= latest && earlier.began <= it.ended)
     }
 
     /// Whether one process of ours has made both calls without giving the queue up.
@@ -324,11 +320,8 @@ mod tests {
     #[test]
     fn a_member_that_keeps_its_queue_has_no_cause_in_a_restart_or_a_cut() {
         let run = "1s g.a owns t/0@x; 50s g.a handled 5; fault 52s 80s killed x; 81s g.java owns t/0@x; 83s g.a handled 5";
-        assert_needs(
-            SetBackByJava,
-            run,
-            &[("java owns t/0", "java owns t/1"), ("g.java", "g.b"), ("killed", "cut")],
-        );
+        assert_eq!(causes(run), [None]);
+        assert_eq!(causes(&run.replace("killed", "cut")), [None]);
     }
 
     #[test]
