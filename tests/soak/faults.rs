@@ -108,7 +108,9 @@ impl Step {
             Fault::KillNameServer => {
                 // Java's consumer does not start without a name server.
                 it.wait_for_members()?;
-                Ok(it.cluster.restart(Member::NameServer(0))?)
+                let began = now();
+                it.cluster.restart(Member::NameServer(0))?;
+                it.record_fault(began, "killed name-server")
             }
             Fault::KillService => self.kill(it, Application::Replaced),
             Fault::KillJava => self.kill(it, Application::Java(target)),

@@ -2,7 +2,7 @@
 //!
 //! | fault | target |
 //! |---|---|
-//! | `killed`, `frozen` | a broker, or a process, with which the names of its members end |
+//! | `killed`, `frozen` | `name-server`, a broker, or a process, with which the names of its members end |
 //! | `cut` | a broker, which our services could not reach |
 //! | `left` | a process that has shut down. That ends its ownerships, and explains no duplicate. |
 //! | `rewound` | `<group> <queue> <offset>` |
