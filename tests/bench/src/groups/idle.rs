@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    sync::Mutex,
     thread,
     time::{Duration, Instant},
 };
@@ -39,6 +40,9 @@ pub(crate) fn measure() -> Result<(String, Vec<PerformanceTarget>)> {
 
 /// Counts what one member sends to a name server and a broker that have no other client.
 fn count(program: ClientProgram, queues: u32) -> Result<Counts> {
+    // One start at a time: Java's consumer gives up if its first request takes 3 s.
+    static STARTING: Mutex<()> = Mutex::new(());
+    let starting = STARTING.lock();
     let broker = Broker::start(Backend::Relayed)?;
     fill(&broker, queues)?;
     let name_server = Relay::open(broker.cluster.namesrv(), Duration::ZERO)?;
@@ -47,6 +51,7 @@ fn count(program: ClientProgram, queues: u32) -> Result<Counts> {
     let mut member = MemberProcess::start(program, Relay::address(broker.cluster.namesrv()))?;
     member.join(TOPIC, CONCURRENCY)?;
     wait_for_each_queue(&mut member, queues)?;
+    drop(starting);
     thread::sleep(SETTLE_TIME);
     drop(relays.map(Relay::take_request_counts));
     thread::sleep(Duration::from_secs(60 * MINUTES));
@@ -128,7 +133,7 @@ const METHOD: &str = "## Method
 
 `GroupConsumer::run` is compared with `DefaultMQPushConsumer` 5.5.0, both with default settings. Each is the only member of its group, and the only client of a
 name server and a broker 5.5.0. It receives one message from each queue, and then nothing. After a minute, relays in front of both servers count its requests for
-two minutes, one-way requests included. There is one round. Timers decide the counts, so other load on the machine hardly changes them.
+two minutes, one-way requests included. There is one round. Timers decide the counts, but a starved machine lowers those of 1,000 queues.
 ";
 
 #[cfg(test)]
