@@ -42,6 +42,7 @@ documents! {
     ConsumerFigures = "docs/performance/consumers.md",
     AdminFigures = "docs/performance/admin.md",
     GroupFigures = "docs/performance/groups.md",
+    IdleFigures = "docs/performance/idle.md",
     NetworkFigures = "docs/performance/network.md",
     OffsetFigures = "docs/performance/offsets.md",
     ProducerFigures = "docs/performance/producers.md",
