@@ -95,7 +95,9 @@ impl Cluster {
         let wait = |broker: Node| broker.wait_until_ready(|address| check_registered(&addresses, address));
         let brokers = brokers.into_iter().map(wait).collect::<Result<Vec<_>, _>>()?;
         let reader = Reader::new(distribution.clone(), folder.path().join("dump"));
-        Ok(Self { brokers, name_servers, reader, folder, distribution })
+        let cluster = Self { brokers, name_servers, reader, folder, distribution };
+        cluster.wait_for_registration()?;
+        Ok(cluster)
     }
 
     /// The address of the first name server.
@@ -306,6 +308,14 @@ impl Cluster {
             let known = || Ok(text(rpc::call(broker, GET_PRODUCER_CONNECTION_LIST, &fields, "")).map(drop)?);
             wait_until(|| format!("heartbeat of {name} at the broker at {broker}"), LIMIT, known)
         })
+    }
+
+    /// Waits until all brokers are registered at the same time. One whose registration has timed out is missing until its next one.
+    fn wait_for_registration(&self) -> Result<(), HarnessError> {
+        let (name_servers, brokers) = (self.name_servers(), self.brokers());
+        let registered =
+            || Ok(brokers.iter().try_for_each(|&broker| check_registered(&name_servers, broker))?);
+        wait_until(|| "registration of all brokers".to_owned(), LIMIT, registered)
     }
 
     /// Waits until all acknowledged messages can be read, and are counted by the offsets of their queues.

@@ -411,7 +411,7 @@ const BROKER_IN_PROXY: NodeProgram = NodeProgram { class: PROXY.class, settings_
 /// Each broker also has a topic of this name.
 pub(crate) const CLUSTER_NAME: &str = "c1";
 
-const BROKER_SETTINGS: [(&str, &str); 10] = [
+const BROKER_SETTINGS: [(&str, &str); 11] = [
     ("brokerId", "0"),
     ("mappedFileSizeCommitLog", "67108864"),
     ("mappedFileSizeConsumeQueue", "60000"),
@@ -422,6 +422,8 @@ const BROKER_SETTINGS: [(&str, &str); 10] = [
     // No flow control on a slow machine: by default, a broker refuses requests that have waited for 200 ms to 5 s.
     ("brokerFastFailureEnable", "false"),
     ("osPageCacheBusyTimeOutMills", "30000"),
+    // The default of version 5. Version 4 closes its connection after 6 s, and the name server then forgets the broker.
+    ("registerBrokerTimeoutMills", "24000"),
     // A thread of version 5 spins for this time after the start, by default 10 s.
     ("transactionMetricFlushInterval", "500"),
     // A thread of 5.5.0 spins whenever the last end of a transaction is older than this interval. With the smallest batches, a broker still
