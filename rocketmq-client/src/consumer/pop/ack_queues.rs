@@ -75,9 +75,13 @@ impl AckQueue {
         self.has_flush || !self.waiting.is_empty()
     }
 
-    /// The flush that the caller has to start for the waiting acks, if any.
+    /// The flush that the caller has to start for the waiting acks, if any. A queue that has become idle frees the room of a burst.
     fn next_flush(&mut self) -> Option<Role> {
         let role = match self.waiting.len() {
+            0 if !self.has_flush => {
+                self.waiting.shrink_to(ENOUGH_ACKS);
+                return None;
+            }
             1.. if !self.has_flush => Role::Leading,
             ENOUGH_ACKS.. if !self.is_flush_due => Role::Extra,
             _ => return None,
@@ -430,5 +434,12 @@ mod tests {
             }
         }
         assert_eq!(queues.brokers().len(), 2, "{queues:?}");
+    }
+
+    #[test]
+    fn an_idle_queue_frees_the_room_of_earlier_acks() {
+        let mut queue = AckQueue { waiting: Vec::with_capacity(4_096), ..AckQueue::default() };
+        assert!(queue.next_flush().is_none());
+        assert!(queue.waiting.capacity() <= ENOUGH_ACKS);
     }
 }
