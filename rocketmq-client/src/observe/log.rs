@@ -1,6 +1,7 @@
 //! The log lines of failed operations. Bodies, properties, keys and secrets are never part of them.
 
 mod repeated;
+mod warned;
 
 use std::{fmt, sync::Arc};
 
@@ -10,11 +11,11 @@ use rocketmq_transport::{
 };
 use tokio::time::{Instant, sleep_until};
 
-use self::repeated::LoggedBrokers;
+use self::{repeated::LoggedBrokers, warned::WrittenWarnings};
 use crate::{
     address::{AddressTranslation, AnnouncedAddress},
     compatibility::Feature,
-    runtime::{sorted::SortedSet, sync::Mutex, tasks::BackgroundTasks},
+    runtime::tasks::BackgroundTasks,
 };
 
 /// Logs the failed operations of one client.
@@ -29,8 +30,7 @@ pub(crate) struct FailureLogger(Arc<LoggerState>);
 struct LoggerState {
     throttle: LogThrottle<Key, Box<dyn FailedOperation>>,
     repeated: LoggedBrokers,
-    /// The warnings that are written only once, each with its subject.
-    warned: Mutex<SortedSet<(&'static str, Box<str>)>>,
+    warned: WrittenWarnings,
     transport: Transport,
     addresses: AddressTranslation,
     tasks: BackgroundTasks,
@@ -71,7 +71,7 @@ impl FailureLogger {
         Self(Arc::new(LoggerState {
             throttle,
             repeated,
-            warned: Mutex::default(),
+            warned: WrittenWarnings::default(),
             transport,
             addresses,
             tasks,
@@ -109,14 +109,14 @@ impl FailureLogger {
         self.0.repeated.is_due(subject, Instant::now())
     }
 
-    /// Whether to warn that `broker` lacks `feature`. That is so once in the life of the client.
+    /// Whether to warn that `broker` lacks `feature`, as [`is_first_of`](Self::is_first_of).
     pub(crate) fn is_first(&self, feature: &Feature, broker: &str) -> bool {
         self.is_first_of(feature.name, broker)
     }
 
-    /// Whether to write the `warning` about `subject`, such as a broker. That is so once in the life of the client.
+    /// Whether to write the `warning` about `subject`, such as a broker. That is so once, as long as [`WrittenWarnings`] has room.
     pub(crate) fn is_first_of(&self, warning: &'static str, subject: &str) -> bool {
-        self.0.warned.lock().insert((warning, subject.into()))
+        self.0.warned.is_first(warning, subject)
     }
 
     /// Writes the shared lines now.
