@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeMap,
+    mem,
     sync::{
         Arc, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -23,7 +24,7 @@ use super::operation::ConsumerOperation;
 /// The metrics of a producer.
 #[derive(Debug)]
 pub(crate) struct ProducerMetrics {
-    /// The metrics of successful sends, by topic.
+    /// The metrics of successful sends, by topic. A topic beyond [`MAX_TOPICS`] replaces them all.
     topics: RwLock<BTreeMap<Arc<str>, Arc<SendMetrics>>>,
 }
 
@@ -84,7 +85,11 @@ impl ProducerMetrics {
         let duration = histogram!(OPERATION_DURATION, labels.clone());
         let metrics = Arc::new(SendMetrics { duration, messages: counter!(SENT, labels) });
         let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(topics.entry(topic.into()).or_insert(metrics))
+        let _forgotten = (topics.len() >= MAX_TOPICS).then(|| mem::take(&mut *topics));
+        topics.entry(topic.into()).or_insert_with(|| Arc::clone(&metrics));
+        // Dropping a handle may run code of the recorder.
+        drop(topics);
+        metrics
     }
 }
 
@@ -261,6 +266,9 @@ fn describe() {
     describe_counter!(CONSUMED, Unit::Count, "Messages that were passed to the application");
 }
 
+/// The number of topics whose handles a producer keeps. The recorder has the values, so registering a topic again loses nothing.
+const MAX_TOPICS: usize = 256;
+
 const OPERATION_DURATION: &str = "messaging.client.operation.duration";
 const PROCESS_DURATION: &str = "messaging.process.duration";
 const SENT: &str = "messaging.client.sent.messages";
@@ -271,3 +279,18 @@ const LAG: &str = "rocketmq.group.lag";
 const TOPIC: &str = "messaging.destination.name";
 const GROUP: &str = "messaging.consumer.group.name";
 const ERROR: &str = "error.type";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_handles_of_earlier_topics_are_forgotten() {
+        let metrics = ProducerMetrics::new();
+        for number in 0..10_000 {
+            metrics.sent(&number.to_string(), 1, Duration::ZERO);
+        }
+        let topics = metrics.topics.read().unwrap();
+        assert!(topics.len() <= MAX_TOPICS && topics.contains_key("9999"), "{} topics", topics.len());
+    }
+}
