@@ -1,7 +1,7 @@
 //! The operations of producers and consumers as metrics of the `metrics` facade, with the names of OpenTelemetry.
 //! docs/observability.md lists them.
 //!
-//! No lock is held while a metric is registered or changed, since the recorder is foreign code.
+//! The recorder is foreign code. No lock is held while it registers a metric, and only a producer's read lock while it changes one.
 
 use std::{
     collections::BTreeMap,
