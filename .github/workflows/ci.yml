@@ -59,6 +59,7 @@ jobs:
           fetch-depth: 0
       - run: git config --global safe.directory "$PWD" && rustup toolchain install
       - run: .ci/run
+      - run: tests/run features packages
 
   long-runs:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
