@@ -13,7 +13,7 @@ use crate::{
     pull::scripted::{SECOND, number, queue, receive},
     support::{
         group_brokers::OFFSET_AT_TIME,
-        group_network::{Cluster, Fault, GROUP, Host, logged, started, within},
+        group_network::{Cluster, Fault, GROUP, Host, logged, owned, started, within},
         network::{COMMIT, MS, lock},
     },
 };
@@ -163,6 +163,28 @@ async fn a_late_commit_of_the_previous_owner_repeats_nothing() {
         assert_eq!(processed.offsets(), Vec::from_iter(20..100), "member: {is_member}");
         assert!(!logged(&log, "continues at another offset"));
         assert!(logged(&log, "another consumer may have committed"));
+    }
+}
+
+/// A member on a bad link leaves and joins the group's list within seconds. It keeps its queue meanwhile, and commits late.
+#[tokio::test(start_paused = true)]
+async fn a_late_commit_repeats_nothing_in_a_queue_that_a_member_has_just_taken_back() {
+    // After a long absence, the same offset is a reset.
+    for (absence, repeats) in [(SECOND, false), (60 * SECOND, true)] {
+        let cluster = Cluster::with(2, 10);
+        let processed = Processed::by(&cluster.host(), true, Duration::ZERO).await;
+        sleep(SECOND).await;
+        assert_eq!(processed.take().len(), 20);
+        let other = started(cluster.member()).await;
+        assert!(within(10 * SECOND, || owned(&other).len() == 1).await);
+        let moved = queue(owned(&other)[0]);
+        sleep(absence).await;
+        other.shutdown(10 * SECOND).await;
+        sleep(2 * SECOND).await;
+        cluster.brokers().queue(&moved).committed = Some(7);
+        sleep(60 * SECOND).await;
+        assert_eq!(processed.offsets(), if repeats { vec![7, 8, 9] } else { vec![] });
+        assert_eq!(cluster.committed(moved.id()), 10);
     }
 }
 

@@ -14,13 +14,13 @@ use std::{self, mem, sync::Arc};
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
-use self::ready_list::ReadyList;
 pub(crate) use self::{
     backlog::{BatchKeys, Content, Entry},
     lease::{LOCK_LIFE, Lease},
     queue::{Epoch, Leftovers, Phase, PullStart, Pulled, QueueId, QueueState, StoredMessage, Ticket},
     signals::{BrokerSignals, DueSignals, QueueSignals, Signal},
 };
+use self::{ready_list::ReadyList, stored::Release};
 use crate::{
     consumer::{
         long_poll::MAX_BATCH,
@@ -49,6 +49,8 @@ pub(crate) struct Buffer {
     paused: (bool, SortedSet<MessageQueue>),
     /// Where queues continue once they are added.
     moves: SortedMap<MessageQueue, Move>,
+    /// The queues that were removed lately, and may come back.
+    releases: SortedMap<MessageQueue, Release>,
     is_closed: bool,
     /// The queues that were removed after the close.
     removed: CommitCounts,
@@ -118,6 +120,7 @@ impl Buffer {
             share: rules.limits,
             paused: Default::default(),
             moves: SortedMap::new(),
+            releases: SortedMap::new(),
             is_closed: false,
             removed: CommitCounts::default(),
             leftovers: Leftovers::default(),
@@ -139,6 +142,10 @@ impl Buffer {
         let (is_paused, is_closed) = (self.paused.0 != self.paused.1.contains(&name), self.is_closed);
         let id = self.add_unnamed(name.clone(), topic, signals, now);
         self.names.insert(name.clone(), id);
+        self.releases.retain(|_, release| now < release.until);
+        if let Some(release) = self.releases.remove(&name) {
+            self.update(id, |queue| queue.stored.taken_back(release));
+        }
         if let Some(to) = self.moves.remove(&name) {
             self.move_queue(name, to, now);
         }
@@ -168,13 +175,15 @@ impl Buffer {
     }
 
     /// Removes a queue. Results of its messages have no effect any more.
-    pub(crate) fn remove(&mut self, id: QueueId) {
+    pub(crate) fn remove(&mut self, id: QueueId, now: Instant) {
         self.update(id, |queue| queue.advance(Phase::Released));
         let Some(slot) = self.queues.remove(&id) else { return };
         if self.find(&slot.queue.name) == Some(id) {
             self.names.remove(&slot.queue.name);
             if self.is_closed {
                 self.removed.count(&slot.queue);
+            } else if let Some(release) = slot.queue.stored.released(now) {
+                self.releases.insert(slot.queue.name, release);
             }
         }
     }

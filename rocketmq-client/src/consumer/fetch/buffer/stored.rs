@@ -48,6 +48,14 @@ struct Watch {
     shared_from: Option<i64>,
 }
 
+/// Where the group was shortly before the consumer released a queue.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Release {
+    shared_from: i64,
+    /// When it is forgotten.
+    pub(super) until: Instant,
+}
+
 /// Commits.
 impl StoredOffset {
     /// Records that the broker has named `offset`.
@@ -145,9 +153,21 @@ impl StoredOffset {
 impl StoredOffset {
     /// Begins a watch, because the broker may hold a pull from before `now`.
     pub(crate) fn watch(&mut self, now: Instant) {
-        let shared_from =
-            self.watch.map_or(self.recent.into_iter().flatten().min(), |watch| watch.shared_from);
-        self.watch = Some(Watch { until: now + MAX_HOLD, end: None, shared_from });
+        self.watch = Some(Watch { until: now + MAX_HOLD, end: None, shared_from: self.shared_from() });
+    }
+
+    fn shared_from(&self) -> Option<i64> {
+        self.watch.map_or(self.recent.into_iter().flatten().min(), |watch| watch.shared_from)
+    }
+
+    /// What to remember of a queue that is released at `now`.
+    pub(super) fn released(&self, now: Instant) -> Option<Release> {
+        Some(Release { shared_from: self.shared_from()?, until: now + MAX_HOLD })
+    }
+
+    /// Records that the queue is back after `release`. The watch at its start then allows for commits of the owners before and since.
+    pub(super) const fn taken_back(&mut self, release: Release) {
+        self.recent[0] = Some(release.shared_from);
     }
 
     /// Begins a watch, because the broker has said at `now` that a reset is pending. Another pull may be told of it first.

@@ -182,7 +182,7 @@ impl QueueOwnership {
             let has_running_message = state.in_progress() > 0;
             let is_over = !lacks_commit || waited >= COMMIT_LIMIT;
             (is_over && !state.stored.is_committing()).then(|| {
-                buffer.remove(self.queue.id);
+                buffer.remove(self.queue.id, Instant::now());
                 Removed { lacks_commit, has_running_message }
             })
         })
@@ -197,7 +197,7 @@ impl QueueOwnership {
 
 impl Drop for QueueOwnership {
     fn drop(&mut self) {
-        self.queue.fetcher.update(|buffer| buffer.remove(self.queue.id));
+        self.queue.fetcher.update(|buffer| buffer.remove(self.queue.id, Instant::now()));
         self.member.metrics[self.queue.id.topic].revoked();
     }
 }

@@ -93,7 +93,7 @@ struct RemoveOnDrop(Queue);
 
 impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
-        self.0.fetcher.update(|buffer| buffer.remove(self.0.id));
+        self.0.fetcher.update(|buffer| buffer.remove(self.0.id, Instant::now()));
     }
 }
 
