@@ -49,7 +49,7 @@ pub(crate) struct Buffer {
     paused: (bool, SortedSet<MessageQueue>),
     /// Where queues continue once they are added.
     moves: SortedMap<MessageQueue, Move>,
-    /// The queues that were removed lately, and may come back.
+    /// The queues that were removed, and may come back. At most one entry for each queue that the consumer's topics have had.
     releases: SortedMap<MessageQueue, Release>,
     is_closed: bool,
     /// The queues that were removed after the close.
@@ -142,8 +142,7 @@ impl Buffer {
         let (is_paused, is_closed) = (self.paused.0 != self.paused.1.contains(&name), self.is_closed);
         let id = self.add_unnamed(name.clone(), topic, signals, now);
         self.names.insert(name.clone(), id);
-        self.releases.retain(|_, release| now < release.until);
-        if let Some(release) = self.releases.remove(&name) {
+        if let Some(release) = self.releases.remove(&name).filter(|release| now < release.until) {
             self.update(id, |queue| queue.stored.taken_back(release));
         }
         if let Some(to) = self.moves.remove(&name) {

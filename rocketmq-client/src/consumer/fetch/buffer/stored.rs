@@ -52,7 +52,7 @@ struct Watch {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Release {
     shared_from: i64,
-    /// When it is forgotten.
+    /// From when on it is too old to explain a commit.
     pub(super) until: Instant,
 }
 
