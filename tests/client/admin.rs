@@ -2,6 +2,7 @@
 
 mod listings;
 mod offsets;
+mod offsets_costs;
 mod offsets_guarantees;
 mod outcomes;
 mod resets;

@@ -63,6 +63,11 @@ impl MessageQueue {
         self.id
     }
 
+    /// The topic, for cloning.
+    pub(crate) fn shared_topic(&self) -> &Arc<str> {
+        &self.names.topic
+    }
+
     /// The name of the broker, for cloning.
     pub(crate) fn shared_broker(&self) -> &Arc<str> {
         &self.names.broker

@@ -1,7 +1,7 @@
 //! The operation on one queue, until its outcome is final.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, LazyLock, OnceLock},
     time::Duration,
 };
 
@@ -52,10 +52,10 @@ impl QueueReader {
     ///
     /// If the future is dropped, a request that was not started is withdrawn.
     pub(super) async fn run(&self, peer: Peer, queue: &MessageQueue) -> QueueOutcome {
-        let (routes, topic) = (&self.client.routes, queue.topic().into());
+        let (routes, topic) = (&self.client.routes, queue.shared_topic());
         let reserved = &self.operation.reserved_queue(queue);
         let owner = &self.operation.reserved_among(&self.group);
-        let mut retry = BrokerRetry::new(routes, &topic, queue.broker(), peer, self.deadline);
+        let mut retry = BrokerRetry::new(routes, topic, queue.broker(), peer, self.deadline);
         if !self.operation.is_read() {
             // A repeated commit could replace a later one.
             retry = retry.at_most_once();
@@ -82,7 +82,9 @@ impl QueueReader {
         queue: &MessageQueue,
         permit: ReadPermit,
     ) -> Result<Option<i64>, OperationError> {
-        let (namespace, permit, sent) = (self.client.routes.namespace(), Arc::new(permit), Instant::now());
+        let (namespace, sent) = (self.client.routes.namespace(), Instant::now());
+        // Only a request without a response shares the permit, so no other allocates for it.
+        let permit = LazyLock::new(|| Arc::new(permit));
         let mut options = call_options(self.deadline);
         options.suspend = self.silence_grace;
         let hold = |late| self.hold(Arc::clone(&permit), peer, late, sent);
