@@ -427,7 +427,8 @@ const BROKER_SETTINGS: [(&str, &str); 11] = [
     // A thread of version 5 spins for this time after the start, by default 10 s.
     ("transactionMetricFlushInterval", "500"),
     // A thread of 5.5.0 spins whenever the last end of a transaction is older than this interval. With the smallest batches, a broker still
-    // records each end at once, and so asks about no ended transaction.
+    // records each end at once, and so asks about no ended transaction. This does not suit a high rate of transactions: the thread can miss
+    // a wake-up, and then sleeps for the whole interval.
     ("transactionOpBatchInterval", "86400000"),
     ("transactionOpMsgMaxSize", "1"),
 ];
