@@ -34,6 +34,10 @@ impl Broker {
         // A broker needs its timer wheel to serve POP consumers.
         let has_timers = backend != Backend::Apache;
         let broker = BrokerSpec::new("broker-a").with("timerWheelEnable", has_timers.to_string());
+        // Apache's defaults. With the settings of the tests, each commit costs the broker another write, and commits can stall under load.
+        // With the defaults, a thread spins once transactions have ceased, so they must be the last load of a broker.
+        let broker =
+            broker.with("transactionOpBatchInterval", "3000").with("transactionOpMsgMaxSize", "4096");
         let is_relayed = backend == Backend::Relayed;
         let broker = if is_relayed { broker.behind_relay() } else { broker };
         let cluster = Cluster::start(ClusterSpec { brokers: vec![broker], ..ClusterSpec::default() })?;
