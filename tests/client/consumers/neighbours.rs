@@ -20,7 +20,7 @@ use crate::{
     pull::scripted::{SECOND, is_check, queue},
     support::{
         group_brokers::PullResponses,
-        group_network::{Cluster, GROUP, Order, logged, member, owned, record_of, started, within},
+        group_network::{Cluster, GROUP, Order, logged, member, owned, receive, record_of, started, within},
         network::{MS, POP, PULL, lock},
     },
 };
@@ -221,6 +221,29 @@ async fn a_stuck_key_holds_up_no_other_key_and_its_messages_follow_in_order() {
     processed.all().into_iter().for_each(|record| by_key.entry(record % 10).or_default().push(record));
     for (key, records) in by_key {
         assert_eq!(records, Vec::from_iter((key..6_010).step_by(10)), "key {key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_attempts_of_a_stuck_key_do_not_count_as_progress() {
+    // With some of these limits, the queue has room for a pull just while the failing message is out of the buffer.
+    for (limit, delay) in (8..=24).flat_map(|limit| [300, 1_000, 3_000].map(|delay| (limit, delay * MS))) {
+        let (cluster, processed) = (keyed(200, |offset| offset % 10), Processed::default());
+        let builder = cluster.member().ordered_by_key().max_buffered(limit);
+        let consumer = started(builder.max_attempts(1_000)).await;
+        let run = async {
+            while processed.len() < 180 {
+                let delivery = receive(&consumer).await;
+                match record_of(delivery.message()) {
+                    3 => delivery.retry_after(delay).await.unwrap(),
+                    record => {
+                        delivery.ack();
+                        processed.add([record]);
+                    }
+                }
+            }
+        };
+        assert!(timeout(20 * SECOND, run).await.is_ok(), "{limit}, {delay:?}: {}", processed.len());
     }
 }
 

@@ -1,6 +1,6 @@
 //! Waiting until a queue may be pulled, and what is done if one of its messages holds it up.
 
-use std::{pin::pin, time::Duration};
+use std::{convert::Infallible, pin::pin, time::Duration};
 
 use tokio::time::{sleep, timeout};
 
@@ -12,37 +12,43 @@ use crate::runtime::futures::boxed;
 
 /// Waits until `queue` has room for messages from `offset` on, and returns for how many. Cancel safe.
 pub(super) async fn wait(queue: &Queue, offset: i64) -> usize {
-    let Queue { fetcher, id, signals, .. } = queue;
-    let may_stall = fetcher.settings.max_span.is_some() || fetcher.settings.has_keys();
-    loop {
-        if let Some(messages) = fetcher.update(|buffer| buffer.demand(*id, offset)) {
-            return messages;
-        }
-        let mut demand = pin!(signals.demand.notified());
-        // Most waits are short, and end before anything is looked at.
-        if !may_stall {
-            demand.await;
-        } else if timeout(CHECK_INTERVAL, &mut demand).await.is_err() {
-            tokio::select! {
-                () = demand => {}
-                () = boxed(watch(queue)) => {}
-            }
-        }
+    let settings = &queue.fetcher.settings;
+    let mut room = pin!(until_room(queue, offset));
+    if settings.max_span.is_none() && !settings.has_keys() {
+        return room.await;
+    }
+    // Most waits are short, and end before anything is looked at.
+    if let Ok(messages) = timeout(CHECK_INTERVAL, &mut room).await {
+        return messages;
+    }
+    tokio::select! {
+        messages = room => messages,
+        never = boxed(watch(queue)) => match never {},
     }
 }
 
-/// Reports a span that holds the queue, and makes room if its keys are stuck. Never ends.
-async fn watch(queue: &Queue) {
+/// The room can be gone again when its signal is seen: a failing message leaves the buffer for each attempt, and returns.
+async fn until_room(queue: &Queue, offset: i64) -> usize {
+    loop {
+        if let Some(messages) = queue.fetcher.update(|buffer| buffer.demand(queue.id, offset)) {
+            return messages;
+        }
+        queue.signals.demand.notified().await;
+    }
+}
+
+/// Reports a span that holds the queue, and makes room if its keys are stuck.
+async fn watch(queue: &Queue) -> Infallible {
     let (mut finished, mut stuck_for) = (queue.read(QueueState::finished), Duration::ZERO);
     loop {
         let (stall, now_finished) =
             (queue.fetcher.window.read(|buffer| buffer.stall(queue.id)), queue.read(QueueState::finished));
-        stuck_for = if stall.is_some() && now_finished == finished {
-            stuck_for + CHECK_INTERVAL
-        } else {
-            Duration::ZERO
-        };
-        finished = now_finished;
+        // Only a finished message is progress. A failed one that is ready for its next attempt just interrupts the stall.
+        if now_finished != finished {
+            (finished, stuck_for) = (now_finished, Duration::ZERO);
+        } else if stall.is_some() {
+            stuck_for += CHECK_INTERVAL;
+        }
         match stall {
             Some(Stall::Span) => report_span(queue),
             Some(Stall::Share) if stuck_for >= STUCK && queue.fetcher.settings.has_keys() => {
