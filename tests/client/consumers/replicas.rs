@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rocketmq_client::QueuePosition;
+use rocketmq_client::{GroupDelivery, QueuePosition};
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::{Instant, sleep};
 
@@ -13,7 +13,7 @@ use super::{
 use crate::{
     pull::scripted::{SECOND, queue},
     support::{
-        group_network::{Cluster, GROUP, logged, within},
+        group_network::{Cluster, GROUP, logged, receive_all, started, within},
         network::COMMIT,
     },
 };
@@ -115,6 +115,25 @@ async fn a_copy_that_an_elected_replica_names_is_no_reset() {
     sleep(60 * SECOND).await;
     assert_eq!(processed.offsets(), Vec::from_iter(15..23));
     assert!(logged(&log, "truncated") && !logged(&log, "\"reset\""));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_offset_of_a_returning_master_repeats_no_message() {
+    let (log, cluster) = (LogSink::install(), with_replica(20));
+    cluster.brokers().queue(&queue(0)).committed = Some(10);
+    cluster.brokers().queue(&queue(0)).replica_committed = Some(5);
+    cluster.brokers().stop_master("a");
+    let consumer = started(cluster.member()).await;
+    let mut deliveries = receive_all(&consumer).await;
+    assert_eq!(deliveries.len(), 15);
+    let slow = deliveries.remove(0);
+    deliveries.into_iter().for_each(GroupDelivery::ack);
+    cluster.brokers().restart_master("a");
+    sleep(60 * SECOND).await;
+    assert_eq!(receive_all(&consumer).await.len(), 0);
+    assert!(logged(&log, "this one goes on"));
+    slow.ack();
+    assert!(within(10 * SECOND, || cluster.committed(0) == 20).await);
 }
 
 const BACKLOG: i64 = 4_000;

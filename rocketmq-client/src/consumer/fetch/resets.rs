@@ -230,6 +230,9 @@ impl Reading<'_> {
         if is_first_at_master {
             state.stored.read(stored);
             return (stored > offset).then(|| {
+                if state.has_passed(stored) {
+                    return Finding::OtherCommit;
+                }
                 state.seek(QueuePosition::Offset(stored));
                 Finding::Moved { from: offset, to: stored, cause: "master" }
             });
