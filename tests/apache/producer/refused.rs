@@ -62,17 +62,18 @@ async fn batches_are_split_for_a_broker_with_a_small_limit() {
     }
 }
 
+/// Since 5.1.4 the proxy reports the failure under an opaque of its own, so it cannot be taken for a refusal of this send.
 #[cfg(feature = "slow")]
-#[tokio::test(flavor = "multi_thread")]
-async fn a_send_that_the_proxy_cannot_forward_is_refused() {
+#[tokio::test]
+async fn a_send_that_the_proxy_cannot_forward_times_out_and_the_log_has_the_response() {
+    let log = rocketmq_transport::test_support::LogSink::install();
     let mut cluster = start(ClusterSpec::default());
     cluster.create_typed_topic("unforwarded", 1, "NORMAL").expect("a running broker");
     let proxy = cluster.start_proxy().expect("a running cluster");
     let producer = started(producer(proxy.address())).await;
     producer.send(Message::new("unforwarded", "apples")).await.unwrap();
     cluster.kill(rocketmq_tests::apache::Member::Broker(0)).expect("a running broker");
-    // The proxy may write the first message to the connection that has just ended.
-    producer.send(Message::new("unforwarded", "apples")).await.unwrap_err();
     let error = producer.send(Message::new("unforwarded", "apples")).await.unwrap_err();
-    assert!(error.certainty() == Certainty::Refused && error.to_string().contains("connect to"), "{error}");
+    assert!(error.certainty() == Certainty::Unknown && error.to_string().contains("RMQ-T01"), "{error}");
+    assert!(!log.with_message("unsolicited response").is_empty());
 }
