@@ -2,7 +2,7 @@
 //!
 //! A queue begins at the offset of its group. The end of a queue is only for a new group: whoever finds no offset in any queue of a topic
 //! stores a start for all of them. From then on, a queue without an offset was added or has lost it, and begins at its first message. So does
-//! one of a group that may not be new. Nothing here depends on the age of a consumer or on the time of day.
+//! one of a group that may not be new. No start depends on the age of a consumer or on the time of day.
 
 use std::{
     future::ready,
@@ -40,6 +40,8 @@ pub(crate) struct GroupStart {
     began: OnceLock<Instant>,
     /// Set once it is decided whether the group is new, and its start is stored if it is.
     decision: OnceCell<Decision>,
+    /// Set if the group has looked new. Until that time, another consumer that has seen the same may store a start of its own.
+    contested_until: OnceLock<Instant>,
     /// Set once no other consumer is storing the start.
     second_look: OnceCell<()>,
     /// The starts of a new group that are not stored. `None` for a queue whose end could not be read.
@@ -66,6 +68,8 @@ pub(crate) struct Start {
     pub(crate) is_stored: bool,
     /// Whether it comes from a replica. The master may have a later one.
     pub(crate) is_provisional: bool,
+    /// Until when another consumer of a new group may replace it by its own start, which can be earlier.
+    pub(crate) contested_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +86,8 @@ enum Decision {
 impl GroupStart {
     pub(crate) fn new(store: Arc<OffsetStore>, monitor: Monitor, rule: StartRule) -> Self {
         let (began, decision, second_look) = (OnceLock::new(), OnceCell::new(), OnceCell::new());
-        Self { store, monitor, rule, began, decision, second_look, unstored: Mutex::default() }
+        let (contested_until, unstored) = (OnceLock::new(), Mutex::default());
+        Self { store, monitor, rule, began, decision, contested_until, second_look, unstored }
     }
 
     /// Records that the consumer has been started. Only the first call counts.
@@ -118,7 +123,8 @@ impl GroupStart {
                 // Before the start returns. Otherwise the next consumer could find the group new, and pass what was sent since.
                 self.store.write_first(vec![(queue.clone(), offset)]).await;
             }
-            Ok(Start { offset, is_stored: stored.is_some(), is_provisional })
+            let contested_until = self.contested_until.get().copied();
+            Ok(Start { offset, is_stored: stored.is_some(), is_provisional, contested_until })
         })
     }
 
@@ -252,6 +258,9 @@ impl GroupStart {
                 queues.iter().zip(&ends).filter(|(_, end)| is_read(end)).map(|(queue, _)| queue.clone()),
             );
             let stored = self.store.read(Uncommitted::NotFound, readable).await;
+            if matches!(first[..], [Ok(None)]) {
+                self.contested_until.get_or_init(|| Instant::now() + CONTEST_TIME);
+            }
             if stored.iter().any(|offset| matches!(offset, Ok(Some(_)))) {
                 return Ok(Decision::HasOffsets);
             }
@@ -412,6 +421,8 @@ impl StartTime {
 const MAX_DELAY: Duration = Duration::from_secs(5);
 /// How long a consumer that is storing a start may make no progress.
 const SECOND_LOOK: Duration = Duration::from_secs(2);
+/// Enough for another consumer to store its start, and for the owner of a queue to read it. Brokers have no conditional commit.
+const CONTEST_TIME: Duration = Duration::from_secs(10);
 /// Longer than the restart of a master.
 const MAX_MASTER_WAIT: Duration = Duration::from_secs(300);
 const STORE_ATTEMPTS: usize = 2;

@@ -25,14 +25,16 @@ pub(super) struct Processed(Arc<Mutex<Vec<i64>>>);
 impl Processed {
     /// Lets a member, or else a pull consumer, process one message after the other in a task, each for `work`.
     pub(super) async fn by(host: &Host, is_member: bool, work: Duration) -> Self {
+        Self::at(QueuePosition::Earliest, host, is_member, work).await
+    }
+
+    /// The same, with the `start` of a new group.
+    async fn at(start: QueuePosition, host: &Host, is_member: bool, work: Duration) -> Self {
         if is_member {
-            return Self::of::<GroupConsumer>(
-                started(host.member().start(QueuePosition::Earliest)).await,
-                work,
-            );
+            return Self::of::<GroupConsumer>(started(host.member().start(start)).await, work);
         }
         let builder = host.client().build().expect("valid settings").pull_consumer(GROUP, "orders");
-        Self::of(builder.start(QueuePosition::Earliest).build().expect("valid settings"), work)
+        Self::of(builder.start(start).build().expect("valid settings"), work)
     }
 
     pub(super) fn of<C: MessageConsumer + 'static>(consumer: C, work: Duration) -> Self {
@@ -163,6 +165,29 @@ async fn a_late_commit_of_the_previous_owner_repeats_nothing() {
         assert_eq!(processed.offsets(), Vec::from_iter(20..100), "member: {is_member}");
         assert!(!logged(&log, "continues at another offset"));
         assert!(logged(&log, "another consumer may have committed"));
+    }
+}
+
+/// Consumers that find a group new at the same time each store the ends that they have read. The earlier ends can arrive last.
+#[tokio::test(start_paused = true)]
+async fn the_start_that_another_consumer_stores_for_a_new_group_repeats_nothing() {
+    for is_member in [true, false] {
+        // Long after the start, the same offset is a reset.
+        for (delay, repeats) in [(100 * MS, false), (6 * SECOND, false), (15 * SECOND, true)] {
+            let (log, cluster) = (LogSink::install(), cluster(10));
+            cluster.brokers().queue(&queue(0)).first = 2;
+            let processed = Processed::at(QueuePosition::Latest, &cluster.host(), is_member, MS).await;
+            assert!(within(SECOND, || cluster.committed(0) == 10).await);
+            sleep(delay).await;
+            cluster.fill(&queue(0), 2);
+            assert!(within(SECOND, || processed.offsets() == [10, 11]).await);
+            cluster.brokers().queue(&queue(0)).committed = Some(9);
+            sleep(60 * SECOND).await;
+            let expected = if repeats { vec![10, 11, 9, 10, 11] } else { vec![10, 11] };
+            assert_eq!(processed.offsets(), expected, "member: {is_member}, delay: {delay:?}");
+            assert_eq!(logged(&log, "another consumer may have committed"), !repeats);
+            assert_eq!(cluster.committed(0), 12);
+        }
     }
 }
 

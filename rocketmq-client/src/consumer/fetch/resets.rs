@@ -15,6 +15,7 @@
 //! - The consumer may have stored it. A broker returns to such offsets after a restart or an election, or when a commit arrives late.
 //! - Another owner of the queue may have stored it, because it is not before the last commits that preceded the watch. Java's members
 //!   commit after their successor has begun. If that owner is ahead, the queue follows it.
+//! - The group has looked new a moment ago. Each consumer that finds it so stores its own start for all queues.
 //!
 //! A member whose application has chosen the position follows no stored offset, since the broker may still have one from before that choice.
 
@@ -217,7 +218,8 @@ impl Reading<'_> {
 
     fn apply(&self, state: &mut QueueState, is_foreign: bool) -> Option<Finding> {
         let is_watched = state.stored.is_watched();
-        let may_be_commit = self.offset.is_some_and(|stored| state.stored.may_be_of_other_owner(stored));
+        let may_be_commit = self.offset.is_some_and(|stored| state.stored.may_be_of_other_owner(stored))
+            || state.stored.may_be_other_start(self.at);
         let is_first_at_master = std::mem::take(&mut state.stored.is_provisional);
         state.stored.looked(self.at);
         let (stored, offset) =

@@ -288,6 +288,7 @@ impl QueueState {
                 self.stored.forget();
             }
             self.stored.is_provisional = start.is_provisional;
+            self.stored.contested_until = start.contested_until;
             self.stored.watch(now);
         }
     }

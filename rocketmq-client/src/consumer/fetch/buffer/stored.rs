@@ -28,6 +28,8 @@ pub(crate) struct StoredOffset {
     pub(crate) is_unread: bool,
     /// Whether the queue has begun at a replica, and the master has not been asked yet. The master may have a later offset.
     pub(crate) is_provisional: bool,
+    /// Until when any offset can be the start that another consumer of a new group has stored.
+    pub(super) contested_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -178,6 +180,12 @@ impl StoredOffset {
     /// Whether a member that has had the queue before or during the watch can have committed `offset`.
     pub(crate) fn may_be_of_other_owner(&self, offset: i64) -> bool {
         self.watch.and_then(|watch| watch.shared_from).is_some_and(|from| from <= offset)
+    }
+
+    /// Whether an offset that was `read_at` that time can be another consumer's start of a new group. Not while a reset is pending.
+    pub(crate) fn may_be_other_start(&self, read_at: Instant) -> bool {
+        self.watch.is_some_and(|watch| watch.shared_from.is_some())
+            && self.contested_until.is_some_and(|until| read_at < until)
     }
 
     /// Records that a pull has ended without a response at `now`. The broker may still hold the pull, or may have been replaced.

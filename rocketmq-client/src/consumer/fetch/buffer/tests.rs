@@ -30,7 +30,7 @@ impl OneQueue {
         });
         let id = buffer.assign(name(), 0, QueueSignals::default(), Instant::now());
         let mut queue = Self { buffer, id };
-        let start = Start { offset, is_stored, is_provisional: false };
+        let start = Start { offset, is_stored, is_provisional: false, contested_until: None };
         queue.update(|state| state.start(state.epoch(), start, Instant::now()));
         queue
     }
@@ -129,7 +129,11 @@ fn nothing_from_before_a_seek_moves_the_offset() {
     queue.add(11..12, |_| None);
     queue.finish(old_ticket);
     queue.update(|state| {
-        state.start(old, Start { offset: 50, is_stored: true, is_provisional: false }, Instant::now());
+        state.start(
+            old,
+            Start { offset: 50, is_stored: true, is_provisional: false, contested_until: None },
+            Instant::now(),
+        );
         state.add(old, pulled([50], 51, |_| None), Instant::now());
         assert!(!state.begin_at(old, 50));
     });
