@@ -11,7 +11,9 @@ mod read;
 mod results;
 
 use std::{
-    self, fmt,
+    self,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
     num::NonZeroUsize,
     sync::Arc,
     time::{Duration, SystemTime},
@@ -40,11 +42,7 @@ use crate::{
         route::{QueueData, TopicRoute},
         static_topic::static_queues,
     },
-    runtime::{
-        collections::Order,
-        futures::{BoxFuture, boxed},
-        sorted::{SortedMap, SortedSet},
-    },
+    runtime::futures::{BoxFuture, boxed},
 };
 
 /// Reads and commits the offsets of many queues, each call under one deadline. A handle is cheap to clone.
@@ -267,12 +265,12 @@ impl Offsets {
     pub(crate) fn after_resets<'a>(
         &'a self,
         group: &'a str,
-        resets: SortedMap<MessageQueue, OffsetReset>,
-    ) -> BoxFuture<'a, SortedMap<MessageQueue, i64>> {
+        resets: BTreeMap<MessageQueue, OffsetReset>,
+    ) -> BoxFuture<'a, BTreeMap<MessageQueue, i64>> {
         boxed(async move {
-            let mut offsets: SortedMap<_, _> =
+            let mut offsets: BTreeMap<_, _> =
                 resets.iter().map(|(queue, reset)| (queue.clone(), reset.offset)).collect();
-            for time in resets.values().filter_map(|reset| reset.near).collect::<SortedSet<_>>() {
+            for time in resets.values().filter_map(|reset| reset.near).collect::<BTreeSet<_>>() {
                 let queues = resets.iter().filter(|(_, reset)| reset.near == Some(time));
                 let queues = Vec::from_iter(queues.map(|(queue, _)| queue.clone()));
                 let (exact, committed) = tokio::join!(
@@ -323,14 +321,14 @@ impl fmt::Debug for Offsets {
 pub(crate) fn readable_queues(topic: &Arc<str>, route: &TopicRoute) -> Vec<MessageQueue> {
     let mut entries: Vec<_> =
         route.queue_datas.iter().filter(|entry| entry.perm & TopicRoute::PERM_READ != 0).collect();
-    entries.order_by(|one, other| one.broker_name.cmp(&other.broker_name));
+    entries.sort_by(|one, other| one.broker_name.cmp(&other.broker_name));
     if !route.topic_queue_mapping_by_broker.is_empty() {
         let mut queues: Vec<_> = static_queues(&route.topic_queue_mapping_by_broker)
             .into_iter()
             .filter(|(_, broker)| entries.iter().any(|entry| entry.broker_name == *broker))
             .map(|(id, broker)| MessageQueue::new(topic.clone(), broker, id))
             .collect();
-        queues.order_by(Ord::cmp);
+        queues.sort();
         return queues;
     }
     let queues = |entry: &&QueueData| {

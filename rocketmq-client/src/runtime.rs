@@ -1,8 +1,6 @@
-//! Background tasks, boxed futures, locks, small maps, sorting, waits and pauses.
+//! Background tasks, boxed futures, locks, waits and pauses.
 
-pub(crate) mod collections;
 pub(crate) mod futures;
-pub(crate) mod sorted;
 pub(crate) mod sync;
 pub(crate) mod tasks;
 pub(crate) mod time;

@@ -4,7 +4,6 @@ use super::error::AdminError;
 use crate::{
     address::{AddressTranslation, broker::BrokerAddress},
     protocol::{admin::cluster_info::ClusterInfo, route::BrokerData},
-    runtime::collections::Order,
 };
 
 /// The brokers to which a call applies.
@@ -43,7 +42,7 @@ impl BrokerSelection {
                     found.ok_or_else(|| AdminError::NoMaster(format!("broker {name}")))
                 };
                 let mut masters = names.iter().map(named).collect::<Result<Vec<_>, _>>()?;
-                masters.order_by(Ord::cmp);
+                masters.sort();
                 masters.dedup();
                 masters
             }

@@ -13,13 +13,10 @@ use super::{
     handle::Admin,
     outcome::{BrokerCaller, BrokerOutcome, Target},
 };
-use crate::{
-    message::{
-        properties::RETRY_TOPIC,
-        queue::{DEAD_LETTER_PREFIX, MessageQueue, RETRY_PREFIX},
-        received::ReceivedMessage,
-    },
-    runtime::collections::Order,
+use crate::message::{
+    properties::RETRY_TOPIC,
+    queue::{DEAD_LETTER_PREFIX, MessageQueue, RETRY_PREFIX},
+    received::ReceivedMessage,
 };
 
 /// Which dead letters [`Admin::dead_letters`] returns. Times are those at which messages became dead letters, by the broker's clock.
@@ -71,7 +68,7 @@ impl Admin {
             for id in 0..queues {
                 filter.read(&broker, &MessageQueue::new(topic, broker.name.clone(), id), &mut found).await?;
             }
-            found.messages.order_by_key(ReceivedMessage::log_offset);
+            found.messages.sort_by_key(ReceivedMessage::log_offset);
             for letter in &mut found.messages {
                 letter.set_topic(self.strip(original_topic(letter, qualified)).into());
             }

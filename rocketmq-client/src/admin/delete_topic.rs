@@ -1,6 +1,6 @@
 //! Deleting a topic, and reading what would be deleted.
 
-use std::{ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use rocketmq_transport::{Code, Excerpt, RequestDeadline};
 
@@ -20,7 +20,7 @@ use crate::{
         },
         operation::server_version,
     },
-    runtime::{futures::join_all, sorted::SortedMap},
+    runtime::futures::join_all,
 };
 
 /// The messages that a queue stores.
@@ -167,7 +167,7 @@ impl BrokerCaller {
         let mut ranges = listed
             .iter()
             .map(|(queue, it)| (queue.queue_id, it.min_offset..it.max_offset))
-            .collect::<SortedMap<_, _>>();
+            .collect::<BTreeMap<_, _>>();
         let unlisted = Vec::from_iter((0..queues.cast_signed()).filter(|id| !ranges.contains_key(id)));
         let read = self.try_all(unlisted.iter().map(|id| self.range(topic, *id)).collect()).await?;
         ranges.extend(unlisted.into_iter().zip(read));

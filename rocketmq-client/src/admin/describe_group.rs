@@ -1,6 +1,11 @@
 //! Reading the state of a consumer group.
 
-use std::{self, sync::Arc, time::Duration};
+use std::{
+    self,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use rocketmq_transport::RequestDeadline;
 use tokio::sync::OnceCell;
@@ -30,12 +35,7 @@ use crate::{
         offsets::committed_offset::Uncommitted,
         queue_map::QueueMap,
     },
-    runtime::{
-        collections::Order,
-        futures::join_all,
-        sorted::{SortedMap, SortedSet},
-        sync::Mutex,
-    },
+    runtime::{futures::join_all, sync::Mutex},
 };
 
 impl Admin {
@@ -66,7 +66,7 @@ impl Admin {
         }
         let members = reader.members.into_inner();
         let members: Vec<_> = members.values().filter_map(|member| member.get().cloned()).collect();
-        let mut owners = SortedMap::<_, Vec<_>>::new();
+        let mut owners = BTreeMap::<_, Vec<_>>::new();
         for member in &members {
             for queue in member.report.iter().flat_map(|report| &report.queues) {
                 owners.entry(queue).or_default().push(member.id.clone());
@@ -93,7 +93,7 @@ impl Admin {
         let property = |name| info.properties.get(name).and_then(|value| value.as_str());
         let mut subscriptions: Vec<_> =
             info.subscription_set.iter().map(|data| self.subscription(data)).collect();
-        subscriptions.order_by(Ord::cmp);
+        subscriptions.sort();
         let owned = info.mq_table.0.iter().filter(|(_, progress)| !progress.dropped);
         MemberReport {
             subscriptions,
@@ -117,7 +117,7 @@ struct GroupReader {
 }
 
 /// Values that the first of the brokers reads for all.
-type ReadOnce<T> = Mutex<SortedMap<String, Arc<OnceCell<T>>>>;
+type ReadOnce<T> = Mutex<BTreeMap<String, Arc<OnceCell<T>>>>;
 
 fn cell<T>(cells: &ReadOnce<T>, key: &str) -> Arc<OnceCell<T>> {
     Arc::clone(cells.lock().entry(key.to_owned()).or_default())
@@ -171,7 +171,7 @@ impl GroupReader {
         let group = &*self.group;
         let ConsumeStats { offset_table: QueueMap(stats), consume_tps } =
             broker.consume_stats(group, None).await?;
-        let mut topics: SortedSet<_> = stats.keys().map(|queue| &queue.topic).collect();
+        let mut topics: BTreeSet<_> = stats.keys().map(|queue| &queue.topic).collect();
         let mut queues = broker
             .try_all(stats.iter().map(|(queue, stats)| broker.progress(group, queue, *stats)).collect())
             .await?;
@@ -193,7 +193,7 @@ impl GroupReader {
             let behind = queues.iter_mut().filter(|it| it.queue.topic() == name && it.lag() > Some(0));
             broker.add_lag_times(group, topic, behind.collect()).await?;
         }
-        queues.order_by(|one, other| one.queue.cmp(&other.queue));
+        queues.sort_by(|one, other| one.queue.cmp(&other.queue));
         Ok((queues, consume_tps))
     }
 
@@ -212,7 +212,7 @@ impl GroupReader {
             .iter()
             .filter(|it| it.queue.topic() == name)
             .map(|it| it.queue.id())
-            .collect::<SortedSet<_>>();
+            .collect::<BTreeSet<_>>();
         let read = |id: u32| async move {
             let queue = QueueName {
                 broker_name: broker.name.to_string(),

@@ -21,7 +21,6 @@ use crate::{
         stored::RecordSlices,
     },
     protocol::admin::{query::KeyKind, view_message::ViewMessage},
-    runtime::collections::Order,
 };
 
 /// The messages that one broker has returned.
@@ -226,7 +225,7 @@ async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages,
 fn select(broker: &BrokerCaller, body: Bytes, is_wanted: impl Fn(&ReceivedMessage) -> bool) -> FoundMessages {
     let mut found = FoundMessages::default();
     broker.decode(body).for_each(|message| found.offer(message, usize::MAX, &is_wanted));
-    found.messages.order_by_key(|message| (message.log_offset(), message.queue_offset()));
+    found.messages.sort_by_key(|message| (message.log_offset(), message.queue_offset()));
     // A message is returned once for each of its keys with that hash.
     found.messages.dedup_by_key(|message| (message.log_offset(), message.queue_offset()));
     found

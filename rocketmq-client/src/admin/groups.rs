@@ -21,7 +21,6 @@ use crate::{
         },
         json::JsonBody as _,
     },
-    runtime::collections::Order,
 };
 
 /// A consumer group in the list of a broker.
@@ -234,7 +233,7 @@ async fn list(broker: BrokerCaller) -> Result<Vec<GroupListing>, AdminError> {
         });
     }
     let mut groups = broker.try_all(reads).await?;
-    groups.order_by(|one, other| one.name.cmp(&other.name));
+    groups.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(groups)
 }
 

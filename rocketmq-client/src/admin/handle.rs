@@ -26,7 +26,7 @@ use crate::{
         operation::{self, Operation},
         route::RouteRequest,
     },
-    runtime::{collections::Order, time::until},
+    runtime::time::until,
 };
 
 /// Inspects brokers, manages topics and consumer groups, and finds messages. A handle is cheap to clone.
@@ -111,7 +111,7 @@ impl Admin {
         }
         let own = |topic: &String| self.client.routes.namespace().strip(topic).map(Cow::into_owned);
         let mut entries: Vec<_> = all.iter().filter_map(own).collect();
-        entries.order_by(Ord::cmp);
+        entries.sort();
         entries.dedup();
         Ok(Listing { entries, failures, response_time })
     }
@@ -168,7 +168,7 @@ impl Admin {
         failures.retain(is_failure);
         let mut entries: Vec<_> = routes.into_iter().flat_map(TopicBroker::all_of).collect();
         // Of several entries for a broker, the most complete one is kept.
-        entries.order_by_key(|broker| {
+        entries.sort_by_cached_key(|broker| {
             (broker.name.clone(), broker.master.is_none(), Reverse(broker.replicas.len()))
         });
         entries.dedup_by(|later, first| later.name == first.name);

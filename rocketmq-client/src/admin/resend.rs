@@ -29,7 +29,6 @@ use crate::{
         stored::StoredRecord,
     },
     protocol::{admin::view_message::ViewMessage, consume::send_back::SendBack},
-    runtime::collections::InsertEach,
 };
 
 /// How a group receives its retries. Brokers cannot tell, and a copy in the wrong retry topic is not delivered.
@@ -128,7 +127,7 @@ impl Admin {
     ) -> Result<Vec<BrokerOutcome<ResentLetters>>, AdminError> {
         let (qualified, deadline) = (self.qualify_group(group)?, RequestDeadline::after(self.timeout));
         let route = self.targets_of_topic(&format!("{DEAD_LETTER_PREFIX}{group}"), deadline).await?;
-        let brokers = letters.iter().map(|letter| letter.queue().broker()).insert_each::<BTreeSet<_>>();
+        let brokers = letters.iter().map(|letter| letter.queue().broker()).collect::<BTreeSet<_>>();
         let target = |name: &str| {
             let known = route.iter().find(|known| *known.name == *name);
             known.cloned().unwrap_or_else(|| Target { name: name.into(), address: None, queues: 0 })
@@ -150,7 +149,7 @@ async fn resend(
 ) -> Result<ResentLetters, AdminError> {
     let own = Vec::from_iter(letters.iter().filter(|letter| *letter.queue().broker() == *broker.name));
     let requests = Vec::from_iter(own.iter().map(|letter| request(letter, group, mode)));
-    let groups = requests.iter().map(|request| &*request.group).insert_each::<BTreeSet<_>>();
+    let groups = requests.iter().map(|request| &*request.group).collect::<BTreeSet<_>>();
     let mut safeties = BTreeMap::new();
     for group in groups {
         safeties.insert(group, safety(&broker, group).await?);

@@ -1,9 +1,8 @@
 //! The brokers of a topic.
 
-use crate::{
-    protocol::route::{BrokerData, TopicRoute},
-    runtime::{collections::Order, sorted::SortedMap},
-};
+use std::collections::BTreeMap;
+
+use crate::protocol::route::{BrokerData, TopicRoute};
 
 /// A broker that serves a topic, with its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +34,7 @@ impl TopicBroker {
 
     /// The brokers of a route, ordered by name.
     pub(super) fn all_of(route: TopicRoute) -> Vec<Self> {
-        let mut addresses: SortedMap<_, _> = route
+        let mut addresses: BTreeMap<_, _> = route
             .broker_datas
             .into_iter()
             .map(|BrokerData { broker_name, broker_addrs, cluster, .. }| {
@@ -61,7 +60,7 @@ impl TopicBroker {
                 }
             })
             .collect();
-        brokers.order_by(|one, other| one.name.cmp(&other.name));
+        brokers.sort_by(|one, other| one.name.cmp(&other.name));
         brokers
     }
 }

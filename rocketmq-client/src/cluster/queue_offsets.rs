@@ -1,6 +1,6 @@
 //! Requests about the offsets of one queue, whose results are the same at every version.
 
-use std::{borrow::Cow, error::Error, ops::Range, sync::Arc, time::UNIX_EPOCH};
+use std::{borrow::Cow, collections::BTreeMap, error::Error, ops::Range, sync::Arc, time::UNIX_EPOCH};
 
 use bytes::Bytes;
 use rocketmq_transport::{
@@ -30,10 +30,7 @@ use crate::{
         },
         operation::{self, Operation, exchange},
     },
-    runtime::{
-        futures::{BoxFuture, boxed},
-        sorted::SortedMap,
-    },
+    runtime::futures::{BoxFuture, boxed},
 };
 
 /// A queue at its broker. Names have their namespace. No request is repeated after a failure, and all methods are cancel safe.
@@ -203,7 +200,7 @@ impl<'a> QueueOffsets<'a> {
         let listed = match self.optional().call(&GetTopicStats { topic: self.topic }).await {
             Ok((stats, _)) => stats.unwrap_or_default().offset_table.0,
             Err(error) if may_pass(&error) && !is_unanswered(&error) => return Err(error),
-            Err(_) => SortedMap::new(),
+            Err(_) => BTreeMap::new(),
         };
         match listed.iter().find(|(queue, _)| queue.queue_id == self.queue_id) {
             Some((_, queue)) => {

@@ -2,7 +2,13 @@
 //!
 //! A consumer has one [`Monitor`] for each topic. A *source* is a task that asks one broker, and reports to its [`SourceMonitor`].
 
-use std::{self, pin::pin, sync::Arc, time::Duration};
+use std::{
+    self,
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use rocketmq_transport::{Excerpt, TransportErrorKind};
 use tokio::{
@@ -19,10 +25,7 @@ use crate::{
     error::operation::OperationError,
     observe::log::FailureLogger,
     protocol::{code, route::TopicRoute},
-    runtime::{
-        sorted::{SortedMap, SortedSet},
-        sync::Mutex,
-    },
+    runtime::sync::Mutex,
 };
 
 /// Records the outcome of the lookups and requests for one topic of a consumer. The status and the readiness are those of all its topics.
@@ -49,7 +52,7 @@ pub(crate) struct MonitorSettings {
     pub(super) group: Arc<str>,
     pub(super) topic: Arc<str>,
     /// The brokers that the application has chosen. `None` for all of the topic.
-    pub(super) brokers: Option<SortedSet<Arc<str>>>,
+    pub(super) brokers: Option<BTreeSet<Arc<str>>>,
     pub(super) wait_for_topic: bool,
     /// Whether the consumer is ready without this topic.
     pub(super) is_optional: bool,
@@ -69,7 +72,7 @@ pub(super) enum RouteHistory {
 #[derive(Debug, Default)]
 struct MonitorState {
     topics: Vec<TopicState>,
-    sources: SortedMap<u64, SourceState>,
+    sources: BTreeMap<u64, SourceState>,
 }
 
 #[derive(Debug)]
@@ -79,7 +82,7 @@ struct TopicState {
     has_route: bool,
     route_error: Option<RouteError>,
     /// The brokers in the route, and whether the topic can be read there.
-    listed: SortedMap<Arc<str>, bool>,
+    listed: BTreeMap<Arc<str>, bool>,
 }
 
 #[derive(Debug)]
@@ -114,7 +117,7 @@ impl ConsumerMonitor {
             settings: Arc::clone(settings),
             has_route: false,
             route_error: None,
-            listed: SortedMap::new(),
+            listed: BTreeMap::new(),
         };
         self.state.send_modify(|state| state.topics.push(topic));
         self.state.borrow().topics.len() - 1
@@ -174,7 +177,7 @@ impl Monitor {
 
     /// Records the brokers of `route`. Returns whether the topic can be read at all of them.
     pub(super) fn set_route(&self, route: &TopicRoute) -> bool {
-        let mut listed = SortedMap::<Arc<str>, bool>::new();
+        let mut listed = BTreeMap::<Arc<str>, bool>::new();
         for queues in &route.queue_datas {
             let name = queues.broker_name.as_str();
             if self.settings.brokers.as_ref().is_none_or(|chosen| chosen.contains(name)) {
@@ -231,7 +234,7 @@ impl Monitor {
             since_response,
             error: None,
         };
-        let mut brokers = SortedMap::new();
+        let mut brokers = BTreeMap::new();
         for source in state.active() {
             let since = source.responded.map(|responded| responded.elapsed());
             let broker = brokers.entry(&source.broker).or_insert_with(|| new(&source.broker, since));
@@ -312,7 +315,7 @@ impl MonitorState {
     }
 
     fn is_refused_by_all(&self) -> bool {
-        let refusing: SortedSet<_> =
+        let refusing: BTreeSet<_> =
             self.active().filter(|source| source.is_refused()).map(|source| &source.broker).collect();
         let refuse = |topic: &TopicState| {
             topic.listed.iter().all(|(broker, is_readable)| !is_readable || refusing.contains(broker))
@@ -364,7 +367,7 @@ impl SourceState {
     }
 }
 
-fn unreadable(listed: &SortedMap<Arc<str>, bool>) -> impl Iterator<Item = (&Arc<str>, ReceiveError)> {
+fn unreadable(listed: &BTreeMap<Arc<str>, bool>) -> impl Iterator<Item = (&Arc<str>, ReceiveError)> {
     let brokers = listed.iter().filter(|(_, is_readable)| !**is_readable);
     brokers.map(|(broker, _)| (broker, ReceiveError::NotReadable { broker: Arc::clone(broker) }))
 }

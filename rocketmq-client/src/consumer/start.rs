@@ -5,6 +5,7 @@
 //! one of a group that may not be new. No start depends on the age of a consumer or on the time of day.
 
 use std::{
+    collections::BTreeMap,
     future::ready,
     sync::{Arc, OnceLock},
     time::Duration,
@@ -26,7 +27,6 @@ use crate::{
     protocol::{offsets::committed_offset::Uncommitted, status::is_rejection},
     runtime::{
         futures::{BoxFuture, boxed, join_all},
-        sorted::SortedMap,
         sync::Mutex,
     },
 };
@@ -45,7 +45,7 @@ pub(crate) struct GroupStart {
     /// Set once no other consumer is storing the start.
     second_look: OnceCell<()>,
     /// The starts of a new group that are not stored. `None` for a queue whose end could not be read.
-    unstored: Mutex<SortedMap<MessageQueue, Option<i64>>>,
+    unstored: Mutex<BTreeMap<MessageQueue, Option<i64>>>,
 }
 
 /// What the application has chosen.
@@ -308,7 +308,7 @@ impl GroupStart {
     }
 
     /// Stores the start of a new group in queues with these `ends`.
-    async fn store_start(&self, ends: SortedMap<MessageQueue, Option<i64>>) {
+    async fn store_start(&self, ends: BTreeMap<MessageQueue, Option<i64>>) {
         let mut starts =
             Vec::from_iter(ends.iter().filter_map(|(queue, end)| Some((queue.clone(), (*end)?))));
         let names =

@@ -31,7 +31,6 @@ use crate::{
     error::operation::OperationError,
     message::queue::{MessageQueue, RETRY_PREFIX},
     protocol::{code, heartbeat::filter_meaning},
-    runtime::collections::InsertEach,
 };
 
 pub(super) async fn check(probe: &Probe, name: &str, servers: &[AnnouncedServer]) -> Vec<Check> {
@@ -82,7 +81,7 @@ async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Findings)
         Symptom::Unowned(queue) => Some(look.why_unowned(queue)),
         Symptom::Other(problem, _) => Some((*problem, case.clone())),
     });
-    let findings = findings.insert_each();
+    let findings = findings.collect();
     Ok((group, findings))
 }
 
@@ -109,7 +108,7 @@ async fn retry_queues(
             Some(_) | None => None,
         }
     };
-    look.brokers().filter_map(case).map(|case| symptom(RETRY_QUEUES, case)).insert_each()
+    look.brokers().filter_map(case).map(|case| symptom(RETRY_QUEUES, case)).collect()
 }
 
 fn report(list: &mut Checklist, look: &Look<'_>, findings: &Findings) {
@@ -214,7 +213,7 @@ struct Look<'a> {
 
 impl Look<'_> {
     fn symptoms(&self) -> Symptoms {
-        let mut found: Symptoms = self.disagreements().insert_each();
+        let mut found: Symptoms = self.disagreements().collect();
         let subscribed = self.subscribed();
         if let Some(topic) = &self.options.topic
             && !subscribed.is_empty()
@@ -322,11 +321,11 @@ impl Look<'_> {
         }
         let ours =
             self.reports().filter(|(id, _)| hands_over(id)).flat_map(|(_, report)| &report.subscriptions);
-        let ours: BTreeSet<_> = ours.map(|subscription| subscription.topic.as_str()).insert_each();
+        let ours: BTreeSet<_> = ours.map(|subscription| subscription.topic.as_str()).collect();
         let claimed =
-            self.reports().flat_map(|(_, report)| &report.queues).map(MessageQueue::topic).insert_each();
+            self.reports().flat_map(|(_, report)| &report.queues).map(MessageQueue::topic).collect();
         let owned = self.group.queues().filter(|it| !it.owners.is_empty()).map(|it| it.queue.topic());
-        owned.chain(&ours - &claimed).insert_each()
+        owned.chain(&ours - &claimed).collect()
     }
 
     /// The queues to check. Offsets of topics that the members have given up stay at the brokers, and are left out.
@@ -340,13 +339,13 @@ impl Look<'_> {
     }
 
     fn topics(&self) -> BTreeSet<&str> {
-        self.queues().map(|progress| progress.queue.topic()).insert_each()
+        self.queues().map(|progress| progress.queue.topic()).collect()
     }
 
     fn subscribed(&self) -> BTreeSet<&str> {
         let of_brokers = self.brokers().flat_map(|(_, broker)| &broker.subscriptions);
         let of_members = self.reports().flat_map(|(_, report)| &report.subscriptions);
-        of_brokers.chain(of_members).map(|subscription| subscription.topic.as_str()).insert_each()
+        of_brokers.chain(of_members).map(|subscription| subscription.topic.as_str()).collect()
     }
 
     fn is_broadcast(&self) -> bool {

@@ -18,7 +18,7 @@ use crate::{
         code,
         route::{BrokerData, DEFAULT_TOPIC, QueueData, RouteRequest, TopicRoute},
     },
-    runtime::{collections::InsertEach, futures::join_all, time::until},
+    runtime::{futures::join_all, time::until},
 };
 
 /// What one name server knows.
@@ -44,7 +44,7 @@ pub(super) async fn check(probe: &Probe) -> (Vec<Check>, Vec<AnnouncedServer>) {
     let topic = probe.options.topic.as_deref();
     let mut list =
         Checklist::new(topic.map_or_else(|| "cluster".to_owned(), |topic| format!("topic {topic}")));
-    let servers: BTreeSet<_> = views.iter().flat_map(View::servers).insert_each();
+    let servers: BTreeSet<_> = views.iter().flat_map(View::servers).collect();
     if !servers.is_empty() {
         compare(&mut list, &views);
         check_masters(&mut list, &servers);
@@ -164,7 +164,7 @@ impl View<'_> {
     /// What all name servers must have in common. Each proxy announces its own address.
     fn entries(&self) -> BTreeSet<String> {
         let servers = self.servers().filter(|server| !server.is_proxy).map(|server| server.to_string());
-        servers.chain(self.route.queue_datas.iter().map(describe)).insert_each()
+        servers.chain(self.route.queue_datas.iter().map(describe)).collect()
     }
 }
 
@@ -177,7 +177,7 @@ fn compare(list: &mut Checklist, views: &[View<'_>]) {
     if views.len() < 2 {
         return;
     }
-    let all: BTreeSet<_> = views.iter().flat_map(View::entries).insert_each();
+    let all: BTreeSet<_> = views.iter().flat_map(View::entries).collect();
     for view in views {
         let missing = &all - &view.entries();
         if !missing.is_empty() {
@@ -190,11 +190,7 @@ fn compare(list: &mut Checklist, views: &[View<'_>]) {
 
 fn check_masters(list: &mut Checklist, servers: &BTreeSet<AnnouncedServer>) {
     let with = |is_replica| -> BTreeSet<_> {
-        servers
-            .iter()
-            .filter(|server| server.is_replica == is_replica)
-            .map(|server| &server.broker)
-            .insert_each()
+        servers.iter().filter(|server| server.is_replica == is_replica).map(|server| &server.broker).collect()
     };
     for broker in &with(true) - &with(false) {
         let remedy = "Start the master, or check the election. Replicas take no messages.";
@@ -205,7 +201,7 @@ fn check_masters(list: &mut Checklist, servers: &BTreeSet<AnnouncedServer>) {
 
 fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
     let all = views.iter().flat_map(|view| &view.route.queue_datas);
-    let distinct: BTreeMap<_, _> = all.map(|queues| (describe(queues), queues)).insert_each();
+    let distinct: BTreeMap<_, _> = all.map(|queues| (describe(queues), queues)).collect();
     let remedy = "Unless the broker is being drained, set the queues and the permission again with `rmq topic create --update`. \
                   brokerPermission, mqadmin wipeWritePerm and a replica that acts as master also take permissions away.";
     for (broker, queues) in distinct {

@@ -20,10 +20,7 @@ use super::{
     },
     stored_message::StoredMessage,
 };
-use crate::{
-    message::{OffsetMessageId, properties, queue::MessageQueue},
-    runtime::collections::InsertEach,
-};
+use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 
 /// A name server and one or more brokers, in memory, for demos and for tests of applications.
 ///
@@ -278,7 +275,7 @@ impl EmbeddedBroker {
         let (name, server) = (&self.names[position.broker], &self.servers[position.broker]);
         let properties = properties::decode(&content.properties);
         let properties: BTreeMap<_, _> =
-            properties.map(|(name, value)| (name.to_owned(), value.to_owned())).insert_each();
+            properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let keys = properties.get(properties::KEYS).into_iter().flat_map(|keys| properties::keys(keys));
         StoredMessage {
             queue: MessageQueue::new(Arc::clone(topic), Arc::clone(name), position.queue_id),

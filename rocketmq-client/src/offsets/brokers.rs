@@ -1,7 +1,7 @@
 //! Finding the brokers of the queues of a call.
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     sync::Arc,
 };
 
@@ -17,7 +17,6 @@ use crate::{
     cluster::routes::Routes,
     message::{queue::MessageQueue, validate},
     protocol::route::{BrokerData, TopicRoute},
-    runtime::sorted::SortedMap,
 };
 
 /// The servers that a call may ask.
@@ -46,7 +45,7 @@ pub(super) async fn find_brokers(
 ) -> Vec<BrokerQueues> {
     let look_up = |of_topic: TopicQueues| of_topic.look_up(routes, deadline);
     let mut lookups: FuturesUnordered<_> = by_topic(queues, outcomes).into_iter().map(look_up).collect();
-    let mut brokers: SortedMap<Peer, BrokerQueues> = SortedMap::new();
+    let mut brokers: BTreeMap<Peer, BrokerQueues> = BTreeMap::new();
     while let Some((TopicQueues { topic, indexes, .. }, route)) = lookups.next().await {
         let masters: HashMap<_, _> =
             routes.brokers(&topic).into_iter().map(|broker| (broker.name, broker.peer)).collect();

@@ -2,7 +2,7 @@
 
 pub(super) mod error;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Certainty, Peer, RequestDeadline};
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ use crate::{
     core::{health::Health, registration::Purpose},
     message::{Message, properties, received::ReceivedMessage},
     protocol::produce::push_reply::reply_topic,
-    runtime::{sorted::SortedSet, time::until},
+    runtime::time::until,
 };
 
 impl Producer {
@@ -152,7 +152,7 @@ async fn register(send: &SendState<'_>) {
 }
 
 /// The brokers of `route`, without those that are known not to respond.
-fn reachable(producer: &ProducerState, route: &PublishRoute) -> SortedSet<Peer> {
+fn reachable(producer: &ProducerState, route: &PublishRoute) -> BTreeSet<Peer> {
     let health = producer.client.brokers.route_health(route, Instant::now());
     let brokers = route.brokers().iter().enumerate();
     let reachable = brokers.filter(|(index, _)| health.of(*index) != Health::Unreachable);

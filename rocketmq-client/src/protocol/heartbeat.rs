@@ -1,6 +1,6 @@
 //! Registering the groups of a client with a broker, and unregistering them.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,6 @@ use super::{
     json::{JsonBody, null_as_default},
     operation::{DecodeHeader, Operation},
 };
-use crate::runtime::sorted::SortedSet;
 
 /// The groups of a client (`HeartbeatData`), sent as a body. The header of a heartbeat has no fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,13 +165,13 @@ impl Operation for Unregister<'_> {
 }
 
 /// The language and the terms of a filter. The order of tags and the blanks around them do not count.
-pub(crate) fn filter_meaning<'a>(language: &'a str, expression: &'a str) -> (&'a str, SortedSet<&'a str>) {
+pub(crate) fn filter_meaning<'a>(language: &'a str, expression: &'a str) -> (&'a str, BTreeSet<&'a str>) {
     match (language, expression.trim()) {
-        ("" | "TAG", "" | "*") => ("TAG", SortedSet::new()),
+        ("" | "TAG", "" | "*") => ("TAG", BTreeSet::new()),
         ("" | "TAG", tags) => {
             ("TAG", tags.split("||").map(str::trim).filter(|tag| !tag.is_empty()).collect())
         }
-        (language, expression) => (language, SortedSet::from_iter([expression])),
+        (language, expression) => (language, BTreeSet::from_iter([expression])),
     }
 }
 

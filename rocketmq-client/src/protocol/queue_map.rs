@@ -1,15 +1,16 @@
 //! Maps whose keys are queues. Apache's JSON library writes each key as an object, which is not JSON: `{{"queueId":0,…}:5}`.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::json::QueueName;
-use crate::runtime::sorted::SortedMap;
 
 /// A value for each queue. For serde, a key is a string with the JSON of the queue, which is what
 /// [`JsonBody::parse`](super::json::JsonBody::parse) makes of it. A body with such a map is written by [`to_json_with_object_keys`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct QueueMap<V>(pub(crate) SortedMap<QueueName, V>);
+pub(crate) struct QueueMap<V>(pub(crate) BTreeMap<QueueName, V>);
 
 impl<V> FromIterator<(QueueName, V)> for QueueMap<V> {
     fn from_iter<I: IntoIterator<Item = (QueueName, V)>>(entries: I) -> Self {
@@ -26,11 +27,11 @@ impl<V: Serialize> Serialize for QueueMap<V> {
 
 impl<'de, V: Deserialize<'de>> Deserialize<'de> for QueueMap<V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut entries = Vec::new();
-        for (key, value) in SortedMap::<String, V>::deserialize(deserializer)? {
-            entries.push((serde_json::from_str(&key).map_err(de::Error::custom)?, value));
+        let mut entries = BTreeMap::new();
+        for (key, value) in BTreeMap::<String, V>::deserialize(deserializer)? {
+            entries.insert(serde_json::from_str(&key).map_err(de::Error::custom)?, value);
         }
-        Ok(Self(entries.into()))
+        Ok(Self(entries))
     }
 }
 
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
     use crate::protocol::json::JsonBody;
 
-    type Nested = SortedMap<String, QueueMap<String>>;
+    type Nested = BTreeMap<String, QueueMap<String>>;
 
     impl JsonBody for Nested {}
 

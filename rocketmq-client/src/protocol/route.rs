@@ -1,6 +1,6 @@
 //! Looking up the brokers and queues of a topic.
 
-use std::{borrow::Cow, error::Error, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, error::Error, sync::Arc};
 
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,6 @@ use super::{
     operation::{DecodeHeader, Operation},
     static_topic::QueueMappings,
 };
-use crate::runtime::sorted::SortedMap;
 
 /// The header of a route lookup (`GetRouteInfoRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,7 +87,7 @@ pub(crate) struct BrokerData {
     pub(crate) broker_name: String,
     /// `host:port` by broker id. The master has id 0.
     #[serde(deserialize_with = "null_as_default")]
-    pub(crate) broker_addrs: SortedMap<i64, Option<String>>,
+    pub(crate) broker_addrs: BTreeMap<i64, Option<String>>,
     /// Whether a replica is listed with id 0, and without the permission to write, while the master is down.
     #[serde(skip_serializing)]
     pub(crate) enable_acting_master: bool,
@@ -150,7 +149,7 @@ mod tests {
                 enable_acting_master: false,
                 cluster: "c".into(),
                 broker_name: "a".into(),
-                broker_addrs: SortedMap::from_iter([(0, Some("h:1".into())), (1, Some("h:2".into()))]),
+                broker_addrs: BTreeMap::from_iter([(0, Some("h:1".into())), (1, Some("h:2".into()))]),
             }],
             topic_queue_mapping_by_broker: QueueMappings::from([("a".into(), QueueMapping::default())]),
         };

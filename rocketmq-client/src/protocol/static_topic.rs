@@ -1,9 +1,10 @@
 //! Static topics: a fixed number of queues, each of which can move between brokers (since 5.0).
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::json::null_as_default;
-use crate::runtime::sorted::SortedMap;
 
 /// The queues of a static topic at one broker (`TopicQueueMappingInfo`). Other members are ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,16 +16,16 @@ pub(crate) struct QueueMapping {
     pub(crate) epoch: i64,
     /// The queues that the broker has, and their numbers in its own store. Requests have the number in the topic.
     #[serde(deserialize_with = "null_as_default")]
-    pub(crate) curr_id_map: SortedMap<i64, i64>,
+    pub(crate) curr_id_map: BTreeMap<i64, i64>,
 }
 
 /// The mappings of a static topic by the name of the broker. Empty for other topics.
-pub(crate) type QueueMappings = SortedMap<String, QueueMapping>;
+pub(crate) type QueueMappings = BTreeMap<String, QueueMapping>;
 
 /// The queues of a static topic, each with the broker that has it now. While a queue moves, two brokers may claim it. Then the later
 /// epoch counts.
-pub(crate) fn static_queues(mappings: &QueueMappings) -> SortedMap<u32, &str> {
-    let mut queues: SortedMap<u32, (i64, &str)> = SortedMap::new();
+pub(crate) fn static_queues(mappings: &QueueMappings) -> BTreeMap<u32, &str> {
+    let mut queues: BTreeMap<u32, (i64, &str)> = BTreeMap::new();
     for (broker, mapping) in mappings {
         for id in mapping.curr_id_map.keys().filter_map(|id| u32::try_from(*id).ok()) {
             let known = queues.entry(id).or_insert((mapping.epoch, broker));
@@ -52,6 +53,6 @@ mod tests {
             ("b".into(), mapping(2, &[2, 3, -1, i64::MAX])),
             ("c".into(), mapping(1, &[2])),
         ]);
-        assert_eq!(static_queues(&mappings), SortedMap::from_iter([(0, "a"), (1, "a"), (2, "b"), (3, "b")]));
+        assert_eq!(static_queues(&mappings), BTreeMap::from_iter([(0, "a"), (1, "a"), (2, "b"), (3, "b")]));
     }
 }

@@ -71,9 +71,7 @@ mod client {
         pub(crate) mod operation;
     }
     pub(crate) mod runtime {
-        pub(crate) mod collections;
         pub(crate) mod futures;
-        pub(crate) mod sorted;
     }
 }
 

@@ -1,18 +1,15 @@
 //! Tracking which members at one broker own the queues of a reset, and which of them have yet to follow it.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     evidence::{Conclusion, Evidence, Sample},
     report::{MemberReset, ResetStatus, UncheckedReason},
     request::QueueReset,
 };
-use crate::{
-    protocol::{
-        admin::{group_progress::QueueStats, running_info::RunningInfo},
-        json::QueueName,
-    },
-    runtime::sorted::SortedMap,
+use crate::protocol::{
+    admin::{group_progress::QueueStats, running_info::RunningInfo},
+    json::QueueName,
 };
 
 /// What members have said about themselves, by id.
@@ -24,9 +21,9 @@ pub(super) struct Watch<'a> {
     topic: &'a str,
     queues: Vec<WatchedQueue<'a>>,
     /// By id.
-    members: SortedMap<String, WatchedMember>,
+    members: BTreeMap<String, WatchedMember>,
     /// The latest figures of the broker. Empty if it has not given any.
-    pub(super) stats: SortedMap<QueueName, QueueStats>,
+    pub(super) stats: BTreeMap<QueueName, QueueStats>,
 }
 
 struct WatchedQueue<'a> {
@@ -39,7 +36,7 @@ struct WatchedQueue<'a> {
 #[derive(Default)]
 struct WatchedMember {
     /// By position in [`Watch::queues`], for the queues that it has owned.
-    queues: SortedMap<usize, Evidence>,
+    queues: BTreeMap<usize, Evidence>,
     is_subscribed: bool,
     /// Why it has no current report.
     failure: Option<UncheckedReason>,
@@ -76,7 +73,7 @@ impl<'a> Watch<'a> {
             WatchedMember { queues, is_subscribed: false, failure: report.err() }
         };
         let members = before.into_iter().map(|(id, report)| (id, member(report))).collect();
-        Self { topic, queues, members, stats: SortedMap::new() }
+        Self { topic, queues, members, stats: BTreeMap::new() }
     }
 
     pub(super) fn set_members(&mut self, ids: &[String]) {

@@ -1,7 +1,7 @@
 //! The cached routes of a client.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -19,8 +19,6 @@ use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
     observe::log::FailureLogger,
     runtime::{
-        collections::Order,
-        sorted::SortedSet,
         sync::{Mutex, MutexGuard},
         tasks::BackgroundTasks,
     },
@@ -120,7 +118,7 @@ impl Routes {
     }
 
     /// The clusters of the brokers in the cached route of `topic`.
-    pub(crate) fn clusters(&self, topic: &str) -> SortedSet<String> {
+    pub(crate) fn clusters(&self, topic: &str) -> BTreeSet<String> {
         let route = self.topics().get(topic).and_then(|cached| cached.route.clone());
         let clusters =
             route.iter().flat_map(|route| &route.broker_datas).map(|broker| broker.cluster.clone());
@@ -141,10 +139,10 @@ impl Routes {
     }
 
     /// The replicas of `broker` in the cached route of `topic`, also one that acts as its master. Behind a proxy there are none.
-    pub(crate) fn replicas(&self, topic: &str, broker: &str) -> SortedSet<Peer> {
-        let Some(route) = self.cached_whole(topic) else { return SortedSet::new() };
+    pub(crate) fn replicas(&self, topic: &str, broker: &str) -> BTreeSet<Peer> {
+        let Some(route) = self.cached_whole(topic) else { return BTreeSet::new() };
         let Some(known) = route.broker_datas.iter().find(|known| known.broker_name == broker) else {
-            return SortedSet::new();
+            return BTreeSet::new();
         };
         let master = known.master().filter(|_| !route.lacks_master(broker));
         let addresses =
@@ -173,7 +171,7 @@ impl Routes {
         let routes = topics.values().filter_map(|cached| cached.publish.as_ref());
         let at_peer = routes.flat_map(|route| route.brokers()).filter(|broker| broker.master == *peer);
         let mut brokers: Vec<_> = at_peer.map(PublishBroker::address).collect();
-        brokers.order_by(Ord::cmp);
+        brokers.sort();
         brokers.dedup();
         brokers
     }

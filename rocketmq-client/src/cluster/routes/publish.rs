@@ -1,6 +1,7 @@
 //! The view of a route for producers: the writable queues. Pure.
 
 use std::{
+    collections::BTreeMap,
     num::NonZeroU32,
     sync::{
         Arc, OnceLock,
@@ -21,7 +22,6 @@ use crate::{
         route::{BrokerData, DEFAULT_TOPIC_QUEUES, QueueData, TopicRoute},
         static_topic::static_queues,
     },
-    runtime::{collections::Order, sorted::SortedMap},
 };
 
 /// The writable queues of a topic, by broker. Never empty.
@@ -229,7 +229,7 @@ impl PublishRoute {
         queues: BrokerQueues<'_>,
         turns: TurnCounter,
     ) -> Result<Self, Box<[UnusableBroker]>> {
-        let by_name: SortedMap<_, _> =
+        let by_name: BTreeMap<_, _> =
             route.broker_datas.iter().map(|broker| (&*broker.broker_name, broker)).collect();
         let (mut usable, mut unusable) = (Vec::new(), Vec::new());
         for (name, queues) in queues {
@@ -259,10 +259,10 @@ impl PublishRoute {
 
 /// The indexes of `brokers`, in the order in which `route` lists their queues.
 fn listed_order(brokers: &[PublishBroker], route: &TopicRoute) -> Box<[usize]> {
-    let positions: SortedMap<&str, usize> =
+    let positions: BTreeMap<&str, usize> =
         route.queue_datas.iter().map(|queues| &*queues.broker_name).zip(0..).collect();
     let mut indexes: Box<[usize]> = (0..brokers.len()).collect();
-    indexes.order_by_key(|index| positions.get(&**brokers[*index].name()));
+    indexes.sort_by_key(|index| positions.get(&**brokers[*index].name()));
     indexes
 }
 
@@ -272,7 +272,7 @@ type BrokerQueues<'a> = Vec<(&'a str, Result<QueueNumbers, BrokerDefect>)>;
 /// The queues of each broker, ordered by name. `count_of` returns their number.
 fn writable(route: &TopicRoute, count_of: impl Fn(&QueueData) -> i32) -> BrokerQueues<'_> {
     // The entries of `queue_datas` replace these errors.
-    let mut brokers: SortedMap<&str, Result<QueueNumbers, BrokerDefect>> =
+    let mut brokers: BTreeMap<&str, Result<QueueNumbers, BrokerDefect>> =
         route.broker_datas.iter().map(|broker| (&*broker.broker_name, Err(BrokerDefect::NoQueue))).collect();
     for queues in &route.queue_datas {
         let permission = queues.perm;
@@ -291,7 +291,7 @@ fn writable(route: &TopicRoute, count_of: impl Fn(&QueueData) -> i32) -> BrokerQ
 
 /// The queues of each broker of a static topic, ordered by name.
 fn writable_static(route: &TopicRoute) -> BrokerQueues<'_> {
-    let mut numbers: SortedMap<&str, Vec<u32>> = SortedMap::new();
+    let mut numbers: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     for (number, broker) in static_queues(&route.topic_queue_mapping_by_broker) {
         numbers.entry(broker).or_default().push(number);
     }

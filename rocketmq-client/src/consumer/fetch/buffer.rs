@@ -9,7 +9,12 @@ mod ready_list;
 mod signals;
 mod stored;
 
-use std::{self, mem, sync::Arc};
+use std::{
+    self,
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+};
 
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
@@ -28,7 +33,6 @@ use crate::{
         window::{Buffered, Prefetch, Size},
     },
     message::queue::MessageQueue,
-    runtime::sorted::{SortedMap, SortedSet},
 };
 
 /// The queues of a consumer with their messages. Each change of a queue goes through [`update`](Self::update), which keeps the rest in step.
@@ -37,7 +41,7 @@ pub(crate) struct Buffer {
     rules: BufferRules,
     queues: FxHashMap<QueueId, Box<Slot>>,
     /// Without the queues that only hold a message of an operator.
-    names: SortedMap<MessageQueue, QueueId>,
+    names: BTreeMap<MessageQueue, QueueId>,
     next_number: u64,
     ready: ReadyList<QueueId>,
     /// False if no draining queue is ready.
@@ -46,11 +50,11 @@ pub(crate) struct Buffer {
     /// Each queue's part of the limits.
     share: Size,
     /// Whether queues are paused, and the exceptions. This also applies to queues that are added later.
-    paused: (bool, SortedSet<MessageQueue>),
+    paused: (bool, BTreeSet<MessageQueue>),
     /// Where queues continue once they are added.
-    moves: SortedMap<MessageQueue, Move>,
+    moves: BTreeMap<MessageQueue, Move>,
     /// The queues that were removed, and may come back. At most one entry for each queue that the consumer's topics have had.
-    releases: SortedMap<MessageQueue, Release>,
+    releases: BTreeMap<MessageQueue, Release>,
     is_closed: bool,
     /// The queues that were removed after the close.
     removed: CommitCounts,
@@ -112,15 +116,15 @@ impl Buffer {
         Self {
             rules,
             queues: FxHashMap::default(),
-            names: SortedMap::new(),
+            names: BTreeMap::new(),
             next_number: 0,
             ready: ReadyList::default(),
             may_have_draining: false,
             size: Size::default(),
             share: rules.limits,
             paused: Default::default(),
-            moves: SortedMap::new(),
-            releases: SortedMap::new(),
+            moves: BTreeMap::new(),
+            releases: BTreeMap::new(),
             is_closed: false,
             removed: CommitCounts::default(),
             leftovers: Leftovers::default(),
@@ -387,7 +391,7 @@ impl Buffer {
     }
 
     pub(crate) fn set_all_paused(&mut self, is_paused: bool) {
-        self.paused = (is_paused, SortedSet::new());
+        self.paused = (is_paused, BTreeSet::new());
         self.update_all(|queue| queue.set_paused(is_paused));
     }
 

@@ -4,6 +4,7 @@
 //! queue has not followed yet, so [`resets::check`] runs first wherever that is possible.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -22,7 +23,6 @@ use crate::{
     offsets::OffsetResults,
     runtime::{
         futures::{BoxFuture, boxed, join_all},
-        sorted::SortedSet,
         time::until,
     },
 };
@@ -99,7 +99,7 @@ pub(crate) fn commit_last(fetcher: &Arc<Fetcher>) -> BoxFuture<'_, ()> {
     })
 }
 
-fn brokers(fetcher: &Fetcher) -> SortedSet<Arc<str>> {
+fn brokers(fetcher: &Fetcher) -> BTreeSet<Arc<str>> {
     fetcher
         .window
         .read(|buffer| buffer.queues().map(|queue| Arc::clone(queue.name.shared_broker())).collect())

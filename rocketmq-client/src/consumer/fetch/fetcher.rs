@@ -1,6 +1,7 @@
 //! What the handles, the tasks and the deliveries of a consumer that pulls share.
 
 use std::{
+    collections::BTreeMap,
     num::NonZeroU32,
     sync::{
         Arc,
@@ -37,7 +38,7 @@ use crate::{
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
     protocol::consume::pull::{PullRequest, TOOLS_GROUP},
-    runtime::{sorted::SortedMap, sync::Mutex},
+    runtime::sync::Mutex,
 };
 
 /// The core of a pull consumer or a group consumer. The fetcher keeps the client alive.
@@ -61,7 +62,7 @@ pub(crate) struct Fetcher {
     // Counters of the report, which synchronise nothing.
     pub(crate) skipped: AtomicU64,
     pub(crate) truncated: AtomicU64,
-    brokers: Mutex<SortedMap<Arc<str>, Arc<BrokerSignals>>>,
+    brokers: Mutex<BTreeMap<Arc<str>, Arc<BrokerSignals>>>,
 }
 
 /// One topic of a consumer.

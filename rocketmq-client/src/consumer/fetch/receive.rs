@@ -1,6 +1,12 @@
 //! Handing out the messages of the buffer: one by one, in batches, and to handlers.
 
-use std::{collections::HashSet, num::NonZeroU32, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashSet},
+    num::NonZeroU32,
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::select_all;
 use tokio::{
@@ -27,7 +33,6 @@ use crate::{
         waiting_batches::WaitingBatches,
     },
     observe::ConsumerObserver,
-    runtime::sorted::SortedSet,
 };
 
 /// The buffer of a consumer, as receivers use it. Each receive first calls `ensure_running`, which starts the tasks of the consumer.
@@ -341,7 +346,7 @@ async fn until_stopped(deliveries: &[Fetched]) {
     if let [delivery] = deliveries {
         return stopped(delivery).await;
     }
-    let mut queues = SortedSet::new();
+    let mut queues = BTreeSet::new();
     let firsts = deliveries.iter().filter(|delivery| queues.insert(delivery.ticket.queue));
     let stops = Vec::from_iter(firsts.map(|delivery| Box::pin(stopped(delivery))));
     select_all(stops).await;

@@ -1,7 +1,7 @@
 //! How the members of a group divide the queues of a topic.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -12,7 +12,6 @@ use crate::{
     message::{namespace::Namespace, queue::MessageQueue},
     offsets::readable_queues,
     protocol::route::TopicRoute,
-    runtime::{collections::Order, sorted::SortedSet},
 };
 
 /// Divides the queues of a topic. Members do not negotiate: each one calculates its own share, so all need the same strategy.
@@ -84,24 +83,24 @@ impl AllocationStrategy for Allocation {
 pub(super) fn sorted_queues(topic: &Arc<str>, route: &TopicRoute) -> Vec<MessageQueue> {
     let mut queues = readable_queues(topic, route);
     if route.topic_queue_mapping_by_broker.is_empty() {
-        queues.order_by(|one, other| one.broker().encode_utf16().cmp(other.broker().encode_utf16()));
+        queues.sort_by(|one, other| one.broker().encode_utf16().cmp(other.broker().encode_utf16()));
     } else {
         // For Java, all queues of a static topic are at one logical broker.
-        queues.order_by_key(MessageQueue::id);
+        queues.sort_by_key(MessageQueue::id);
     }
     queues
 }
 
 /// The members that any of the brokers lists, in Java's order. One broker alone may have restarted, and know only some.
 pub(super) fn merged_members<'a>(lists: impl Iterator<Item = &'a Vec<String>>) -> Vec<String> {
-    let mut entries = SortedSet::new();
+    let mut entries = BTreeSet::new();
     for list in lists {
         // The others give a share to each entry of an id that is listed twice.
         let mut counts = HashMap::new();
         entries.extend(list.iter().map(|id| (id, counts.entry(id).or_insert(0usize..).next())));
     }
     let mut members: Vec<_> = entries.into_iter().map(|(id, _)| id.clone()).collect();
-    members.order_by(|one, other| one.encode_utf16().cmp(other.encode_utf16()));
+    members.sort_by(|one, other| one.encode_utf16().cmp(other.encode_utf16()));
     members
 }
 
@@ -112,8 +111,8 @@ pub(super) fn share(
     member: &str,
     members: &[String],
     queues: &[MessageQueue],
-) -> Option<SortedSet<MessageQueue>> {
-    let Some(first) = queues.first() else { return Some(SortedSet::new()) };
+) -> Option<BTreeSet<MessageQueue>> {
+    let Some(first) = queues.first() else { return Some(BTreeSet::new()) };
     let topic: Arc<str> = namespace.qualify(first.topic()).into();
     let qualify = |queue: &MessageQueue| {
         MessageQueue::new(Arc::clone(&topic), Arc::clone(queue.shared_broker()), queue.id())
@@ -121,7 +120,7 @@ pub(super) fn share(
     let qualified: Vec<_> = queues.iter().map(qualify).collect();
     let own = guarded("strategy", || strategy.allocate(member, members, &qualified))?
         .into_iter()
-        .collect::<SortedSet<_>>();
+        .collect::<BTreeSet<_>>();
     Some(
         queues
             .iter()

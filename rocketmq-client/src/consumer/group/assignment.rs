@@ -8,7 +8,13 @@ mod ownership;
 mod pending;
 mod release_hook;
 
-use std::{self, mem, sync::Arc, time::Duration};
+use std::{
+    self,
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
 
 use rocketmq_transport::{Excerpt, PendingRequestOwner};
 use tokio::{
@@ -31,11 +37,7 @@ use crate::{
     },
     message::queue::MessageQueue,
     protocol::route::BrokerData,
-    runtime::{
-        futures::boxed,
-        sorted::{SortedMap, SortedSet},
-        tasks::joined,
-    },
+    runtime::{futures::boxed, tasks::joined},
 };
 
 /// A change in the share of a member.
@@ -49,8 +51,8 @@ pub(super) struct BrokerAssignment {
     member: Arc<Member>,
     broker: Arc<str>,
     locks: Locks,
-    pending: SortedMap<MessageQueue, PendingQueue>,
-    owned: SortedMap<MessageQueue, QueueOwnership>,
+    pending: BTreeMap<MessageQueue, PendingQueue>,
+    owned: BTreeMap<MessageQueue, QueueOwnership>,
     /// The commit loop, and the task of each queue.
     tasks: JoinSet<()>,
     /// The connection of the last renewal. A new connection may mean that the broker has restarted and lost its locks.
@@ -62,8 +64,8 @@ impl BrokerAssignment {
     pub(super) fn new(member: Arc<Member>, broker: Arc<str>) -> Self {
         Self {
             locks: Locks::new(Arc::clone(&member), Arc::clone(&broker)),
-            pending: SortedMap::new(),
-            owned: SortedMap::new(),
+            pending: BTreeMap::new(),
+            owned: BTreeMap::new(),
             tasks: JoinSet::new(),
             connection: None,
             next_renewal: Instant::now(),
@@ -203,7 +205,7 @@ impl BrokerAssignment {
         let lease = Lease::begin();
         let queues = self.pending.keys().cloned();
         let locked = match self.member.is_broadcast() {
-            true => Ok(queues.collect::<SortedSet<_>>()),
+            true => Ok(queues.collect::<BTreeSet<_>>()),
             false => self.locks.lock(queues.collect()).await,
         };
         let member = &self.member;

@@ -1,6 +1,6 @@
 //! Building a group consumer.
 
-use std::{fmt, hash::Hash, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, hash::Hash, path::PathBuf, sync::Arc, time::Duration};
 
 use rocketmq_transport::Excerpt;
 use tracing::Span;
@@ -28,7 +28,6 @@ use crate::{
         validate,
     },
     protocol::offsets::committed_offset::Uncommitted,
-    runtime::sorted::SortedSet,
 };
 
 /// The settings of a [`GroupConsumer`](crate::GroupConsumer), returned by [`Client::group_consumer`](crate::Client::group_consumer).
@@ -365,7 +364,7 @@ impl GroupConsumerBuilder {
     /// The settings of each topic. The retry topic is the last one.
     pub(super) fn checked_topics(&self) -> Result<Vec<ConsumerSettings>, BuildError> {
         self.check()?;
-        let names: SortedSet<_> = self.subscriptions.iter().map(|(topic, _)| topic).collect();
+        let names: BTreeSet<_> = self.subscriptions.iter().map(|(topic, _)| topic).collect();
         check("subscribe", !names.is_empty(), "must name at least one topic")?;
         check("subscribe", names.len() == self.subscriptions.len(), "must name each topic once")?;
         let has_retries = names.iter().any(|topic| topic.starts_with(RETRY_PREFIX));

@@ -1,7 +1,7 @@
 //! What the handles and the tasks of a group consumer share.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     fmt,
     sync::{Arc, OnceLock},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -40,10 +40,7 @@ use crate::{
         json::QueueName,
         operation,
     },
-    runtime::{
-        sorted::SortedSet,
-        sync::{Mutex, MutexGuard},
-    },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// A member of a consumer group. The member keeps the client alive. Its tasks end once it is closed.
@@ -70,7 +67,7 @@ pub(super) struct Member {
 #[derive(Default)]
 pub(super) struct MemberState {
     /// The queues that the member has taken, or is going to.
-    pub(super) share: SortedSet<MessageQueue>,
+    pub(super) share: BTreeSet<MessageQueue>,
     /// Notified when the server says that the members have changed.
     pub(super) notices: HashMap<Peer, Arc<Notify>>,
     /// The other members that release their queues with a lock, by id. The time says since when a member is no longer listed.

@@ -1,6 +1,11 @@
 //! The main task of a member: from routes and lists of members to its share.
 
-use std::{self, mem, sync::Arc};
+use std::{
+    self,
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+};
 
 use rocketmq_transport::Peer;
 use tokio::{
@@ -28,11 +33,7 @@ use crate::{
     },
     message::queue::MessageQueue,
     protocol::route::{BrokerData, TopicRoute},
-    runtime::{
-        futures::boxed,
-        sorted::{SortedMap, SortedSet},
-        tasks::joined,
-    },
+    runtime::{futures::boxed, tasks::joined},
 };
 
 /// Keeps the member in its group until it closes. Then it finishes, commits, unlocks and leaves, in this order.
@@ -62,7 +63,7 @@ pub(super) async fn run(member: Arc<Member>) {
     }
     member.close_file();
     // A server that has left the routes may be gone for good, and no member asks it for the others.
-    let listed = mem::take(&mut rebalancer.servers).into_keys().collect::<SortedSet<_>>();
+    let listed = mem::take(&mut rebalancer.servers).into_keys().collect::<BTreeSet<_>>();
     let mut has_left = true;
     while let Some(ended) = rebalancer.memberships.join_next().await {
         has_left &= joined(ended).is_some_and(|(peer, is_confirmed)| is_confirmed || !listed.contains(&peer));
@@ -93,10 +94,10 @@ struct Rebalancer {
     member: Arc<Member>,
     events: mpsc::UnboundedSender<Event>,
     topics: Vec<TopicView>,
-    servers: SortedMap<Peer, Server>,
+    servers: BTreeMap<Peer, Server>,
     /// Each task returns its server, and whether that server has confirmed the unregistration.
     memberships: JoinSet<(Peer, bool)>,
-    assignments: SortedMap<Arc<str>, mpsc::UnboundedSender<Vec<Change>>>,
+    assignments: BTreeMap<Arc<str>, mpsc::UnboundedSender<Vec<Change>>>,
     assignment_tasks: JoinSet<()>,
 }
 
@@ -108,12 +109,12 @@ struct TopicView {
     /// When a route has last had other queues than the one before it.
     queues_changed_at: Option<Instant>,
     /// The masters and replicas at which the member registers. Java asks a replica for the members while its master is down.
-    servers: SortedSet<Peer>,
+    servers: BTreeSet<Peer>,
     /// The server of each broker whose list counts.
     listers: Vec<(Peer, SourceMonitor)>,
     /// The members and queues of the last division.
     divided: Option<(Vec<String>, Vec<MessageQueue>)>,
-    share: SortedSet<MessageQueue>,
+    share: BTreeSet<MessageQueue>,
 }
 
 struct Server {
@@ -135,9 +136,9 @@ impl Rebalancer {
             member,
             events,
             topics,
-            servers: SortedMap::new(),
+            servers: BTreeMap::new(),
             memberships: JoinSet::new(),
-            assignments: SortedMap::new(),
+            assignments: BTreeMap::new(),
             assignment_tasks: JoinSet::new(),
         }
     }
@@ -189,7 +190,7 @@ impl Rebalancer {
         while let Some(ended) = self.memberships.try_join_next() {
             joined(ended);
         }
-        let peers: SortedSet<_> = self.topics.iter().flat_map(|view| &view.servers).collect();
+        let peers: BTreeSet<_> = self.topics.iter().flat_map(|view| &view.servers).collect();
         self.servers.retain(|peer, _| peers.contains(peer));
         self.member.state().notices.retain(|peer, _| peers.contains(peer));
         for peer in peers {
@@ -248,7 +249,7 @@ impl Rebalancer {
     /// Divides each topic whose members or queues have changed, and passes the changes to the tasks of the brokers.
     fn rebalance(&mut self) {
         let member = Arc::clone(&self.member);
-        let mut changes = SortedMap::<_, Vec<_>>::new();
+        let mut changes = BTreeMap::<_, Vec<_>>::new();
         for (index, (view, topic)) in self.topics.iter_mut().zip(&member.fetcher.topics).enumerate() {
             let Some(share) = view.divide(&member, topic, &self.servers) else { continue };
             for queue in view.share.difference(&share).chain(share.difference(&view.share)).cloned() {
@@ -285,7 +286,7 @@ impl Rebalancer {
 
     /// Divides the room in the buffer among the queues of the share.
     fn share_buffer(&self) {
-        let own: SortedSet<_> = self.topics.iter().flat_map(|view| &view.share).cloned().collect();
+        let own: BTreeSet<_> = self.topics.iter().flat_map(|view| &view.share).cloned().collect();
         let fetcher = &self.member.fetcher;
         let all = self.topics.iter().map(|view| view.queues.len()).sum::<usize>();
         fetcher.update(|buffer| buffer.share_among(own.len()));
@@ -311,8 +312,8 @@ impl TopicView {
         &mut self,
         member: &Member,
         topic: &Topic,
-        servers: &SortedMap<Peer, Server>,
-    ) -> Option<SortedSet<MessageQueue>> {
+        servers: &BTreeMap<Peer, Server>,
+    ) -> Option<BTreeSet<MessageQueue>> {
         let listers = self.listers.iter().map(|(peer, _)| &servers[peer]);
         // The others may ask any broker, so this member registers at each broker before it takes its first queue.
         if self.divided.is_none() && listers.clone().any(|server| server.listing.is_none()) {

@@ -11,8 +11,6 @@ use std::{
 
 use rocketmq_transport::ErrorChain;
 
-use crate::runtime::collections::Order;
-
 type Cause = Box<dyn Error + Send + Sync>;
 
 /// The failure of a handler of [`run`](crate::MessageConsumer::run), and what becomes of its message.
@@ -133,7 +131,7 @@ impl HandlerError {
     #[doc(alias("ackIndex", "partial", "batchItemFailures"))]
     pub fn for_messages(failures: impl IntoIterator<Item = (usize, Self)>) -> Result<(), Self> {
         let mut failures = Vec::from_iter(failures);
-        failures.order_by_key(|(index, _)| *index);
+        failures.sort_by_key(|(index, _)| *index);
         let named = failures.iter().map(|(index, error)| NamedFailure {
             index: *index,
             action: error.action(),

@@ -2,6 +2,7 @@
 
 use std::{
     self,
+    collections::{BTreeMap, BTreeSet},
     error::Error,
     fs::{self, File},
     io::{self, Read, Write},
@@ -19,10 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::build::BuildError,
     message::queue::MessageQueue,
-    runtime::{
-        sorted::{SortedMap, SortedSet},
-        sync::{Mutex, MutexGuard},
-    },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// A file that is only ever replaced as a whole, and that one member uses at a time.
@@ -30,7 +28,7 @@ use crate::{
 pub(crate) struct OffsetFile {
     pub(super) path: PathBuf,
     group: String,
-    offsets: Mutex<SortedMap<MessageQueue, i64>>,
+    offsets: Mutex<BTreeMap<MessageQueue, i64>>,
     /// Counts the changes of `offsets`, after each is made.
     revision: AtomicU64,
     /// The revision on the disk. Stores wait here for their turn.
@@ -75,7 +73,7 @@ impl OffsetFile {
             locked => locked?,
         }
         let offsets = match File::open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => SortedMap::new(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
             file => decode(file?, &group)?,
         };
         let file = Self {
@@ -95,7 +93,7 @@ impl OffsetFile {
     }
 
     /// The brokers for which there is an offset in `topic`.
-    pub(super) fn brokers(&self, topic: &str) -> SortedSet<String> {
+    pub(super) fn brokers(&self, topic: &str) -> BTreeSet<String> {
         locked(&self.offsets)
             .keys()
             .filter(|queue| queue.topic() == topic)
@@ -162,7 +160,7 @@ fn context(step: &'static str) -> impl FnOnce(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{step}: {error}"))
 }
 
-fn encode(offsets: &SortedMap<MessageQueue, i64>, group: &str) -> serde_json::Result<Vec<u8>> {
+fn encode(offsets: &BTreeMap<MessageQueue, i64>, group: &str) -> serde_json::Result<Vec<u8>> {
     let entry = |(queue, offset): (&MessageQueue, &i64)| Entry {
         topic: queue.topic().into(),
         broker: queue.broker().into(),
@@ -180,7 +178,7 @@ fn encode(offsets: &SortedMap<MessageQueue, i64>, group: &str) -> serde_json::Re
     Ok(text)
 }
 
-fn decode(file: impl Read, group: &str) -> Result<SortedMap<MessageQueue, i64>, Box<dyn Error>> {
+fn decode(file: impl Read, group: &str) -> Result<BTreeMap<MessageQueue, i64>, Box<dyn Error>> {
     #[derive(Deserialize)]
     struct Head {
         version: u64,
@@ -204,7 +202,7 @@ fn decode(file: impl Read, group: &str) -> Result<SortedMap<MessageQueue, i64>, 
             "it is damaged: its crc32 does not match; after an intended change, remove that member".into()
         );
     }
-    let mut offsets = SortedMap::new();
+    let mut offsets = BTreeMap::new();
     for Entry { topic, broker, queue, offset } in content.offsets {
         let queue = MessageQueue::new(topic, broker, queue);
         if offset < 0 || offsets.insert(queue.clone(), offset).is_some() {

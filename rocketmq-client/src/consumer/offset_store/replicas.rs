@@ -4,7 +4,7 @@
 //! repeat messages, and a group could look new after an election.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     mem,
     sync::{
         Arc,
@@ -28,7 +28,7 @@ use crate::{
         offsets::{commit_offset::CommitOffset, offset::MaxOffset},
         operation::{self, Operation, exchange},
     },
-    runtime::{futures::join_all, sorted::SortedMap, sync::Mutex, tasks::BackgroundTasks},
+    runtime::{futures::join_all, sync::Mutex, tasks::BackgroundTasks},
 };
 
 /// The copies of one group. They are made in the background, and a failure delays no commit.
@@ -39,7 +39,7 @@ pub(super) struct ReplicaCopies {
     tasks: BackgroundTasks,
     group: Arc<str>,
     /// The latest offsets that no task has taken yet, by replica.
-    pending: Mutex<SortedMap<Peer, SortedMap<MessageQueue, i64>>>,
+    pending: Mutex<BTreeMap<Peer, BTreeMap<MessageQueue, i64>>>,
     /// What the replicas have confirmed. Held while copies are sent, so that none overtakes a later one.
     copied: tokio::sync::Mutex<HashMap<(Peer, MessageQueue), i64>>,
     /// For each queue, the last offset that was lowered to the end of a replica.
@@ -105,7 +105,7 @@ impl ReplicaCopies {
     async fn copy_all(
         &self,
         replica: Peer,
-        offsets: SortedMap<MessageQueue, i64>,
+        offsets: BTreeMap<MessageQueue, i64>,
     ) -> Vec<((Peer, MessageQueue), i64)> {
         let mut confirmed = Vec::new();
         for (queue, offset) in offsets {

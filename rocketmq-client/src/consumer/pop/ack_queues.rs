@@ -1,6 +1,7 @@
 //! Acks that are ready together, sent in one request.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     future::pending,
     mem,
@@ -31,7 +32,6 @@ use crate::{
     },
     runtime::{
         futures::boxed,
-        sorted::SortedMap,
         sync::{Mutex, MutexGuard},
         tasks::BackgroundTasks,
         time::until,
@@ -50,7 +50,7 @@ pub(super) struct AckQueues {
     pub(super) group: Arc<str>,
     /// The topic as brokers know it.
     pub(super) topic: Arc<str>,
-    brokers: Mutex<SortedMap<BrokerAddress, AckQueue>>,
+    brokers: Mutex<BTreeMap<BrokerAddress, AckQueue>>,
     /// The number of the next ack. A counter without other memory that depends on it, hence `Relaxed`.
     next_number: AtomicU64,
 }
@@ -308,7 +308,7 @@ impl AckQueues {
         operation::call(&self.transport, &broker.peer, &ack, Bytes::new(), call_options(deadline)).await
     }
 
-    fn brokers(&self) -> MutexGuard<'_, SortedMap<BrokerAddress, AckQueue>> {
+    fn brokers(&self) -> MutexGuard<'_, BTreeMap<BrokerAddress, AckQueue>> {
         self.brokers.lock()
     }
 }

@@ -1,6 +1,11 @@
 //! The background tasks of a pull consumer, which assigns itself the queues that the application has chosen, or all of the topic.
 
-use std::{self, sync::Arc, time::Duration};
+use std::{
+    self,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::{
     task::JoinSet,
@@ -20,11 +25,7 @@ use crate::{
     core::registration::subscriptions::Subscription,
     message::queue::MessageQueue,
     offsets::{Offsets, readable_queues},
-    runtime::{
-        futures::boxed,
-        sorted::{SortedMap, SortedSet},
-        tasks::joined,
-    },
+    runtime::{futures::boxed, tasks::joined},
 };
 
 /// What the handles and the tasks of a pull consumer share. The tasks end when the last handle is dropped.
@@ -93,8 +94,8 @@ async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
 async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
     let fetcher = &shared.fetcher;
     let topic = &shared.fetcher.topics[0];
-    let mut assigned = SortedMap::new();
-    let mut brokers = SortedSet::new();
+    let mut assigned = BTreeMap::new();
+    let mut brokers = BTreeSet::new();
     let mut watcher = RouteWatcher::new(&fetcher.client.routes, &topic.monitor);
     loop {
         let route = watcher.next(&fetcher.window).await;
@@ -106,7 +107,7 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
             .clone()
             .unwrap_or_else(|| readable_queues(&topic.name, &route))
             .into_iter()
-            .collect::<SortedSet<_>>();
+            .collect::<BTreeSet<_>>();
         remove_missing(&queues, &mut assigned);
         fetcher.window.set_requesters(queues.len());
         if fetcher.settings.is_ordered() {
@@ -127,8 +128,8 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
 }
 
 /// Removes the queues that their broker does not have any more, which ends their tasks. A broker that is not in the route may be restarted.
-fn remove_missing(queues: &SortedSet<MessageQueue>, assigned: &mut SortedMap<MessageQueue, Queue>) {
-    let brokers: SortedSet<_> = queues.iter().map(MessageQueue::broker).collect();
+fn remove_missing(queues: &BTreeSet<MessageQueue>, assigned: &mut BTreeMap<MessageQueue, Queue>) {
+    let brokers: BTreeSet<_> = queues.iter().map(MessageQueue::broker).collect();
     assigned.retain(|queue, assigned| {
         let stays = queues.contains(queue) || !brokers.contains(queue.broker());
         if !stays {

@@ -7,7 +7,6 @@ use crate::{
     cluster::{message_copy::CopyTarget, routes::Routes},
     message::received::ReceivedMessage,
     protocol::route::{QueueData, TopicRoute},
-    runtime::collections::Order,
 };
 
 /// The masters that are open for a copy of `message` by the cached routes, each with a topic whose route has it. The broker of the message
@@ -41,7 +40,7 @@ pub(super) fn copy_brokers(
             }
         }
     }
-    brokers.order_by_key(|(broker, _)| *broker.name != *own);
+    brokers.sort_by_key(|(broker, _)| *broker.name != *own);
     brokers
 }
 

@@ -3,7 +3,7 @@
 //! It works in rounds: it unregisters the groups that have ended, and sends a heartbeat if one is needed. No round is cancelled, and one
 //! follows the other, so a heartbeat never overtakes the end of a group. Others change the desired state, and can wait for a round.
 
-use std::{future::pending, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::pending, mem, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::select_all};
 use rocketmq_transport::{Peer, PendingRequestOwner, TransportErrorKind};
@@ -22,7 +22,6 @@ use crate::{
     protocol::status::is_rejection,
     runtime::{
         futures::join_all,
-        sorted::SortedSet,
         sync::{Mutex, MutexGuard},
         tasks::RestartableTask,
         time::Backoff,
@@ -47,7 +46,7 @@ pub(super) struct RoundInput {
     /// Whether the client still uses the broker. If not, nothing is worth a new connection.
     pub(super) is_used: bool,
     /// The consumer groups whose members have changed.
-    pub(super) changed_groups: SortedSet<Arc<str>>,
+    pub(super) changed_groups: BTreeSet<Arc<str>>,
     /// Whether a reply has not arrived, perhaps because the broker has forgotten the connection.
     pub(super) misses_reply: bool,
     /// The number of the latest request for a round.
@@ -113,7 +112,7 @@ pub(super) struct BrokerTask<'a> {
     registrar: &'a Registrar,
     health: &'a HealthMonitor,
     /// The groups that the broker may have.
-    registered: SortedSet<ClientGroup>,
+    registered: BTreeSet<ClientGroup>,
     /// What the last heartbeat has registered, and on which connection. `None` if it has failed.
     confirmed: Option<(Desired, PendingRequestOwner)>,
     /// The connections that have had a heartbeat and have not ended, oldest first.
@@ -132,7 +131,7 @@ impl<'a> BrokerTask<'a> {
             handle,
             registrar,
             health,
-            registered: SortedSet::new(),
+            registered: BTreeSet::new(),
             confirmed: None,
             connections: Vec::new(),
             last_heartbeat: now,

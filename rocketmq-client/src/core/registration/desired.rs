@@ -2,16 +2,15 @@
 //!
 //! As in the Java client, a broker that has to know the client gets all of its groups.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use rocketmq_transport::Peer;
 
 use super::{kept_topics::Purpose, members::ClientMembers, subscriptions::Subscriptions};
-use crate::{
-    cluster::routes::Routes,
-    protocol::heartbeat::ConsumerData,
-    runtime::sorted::{SortedMap, SortedSet},
-};
+use crate::{cluster::routes::Routes, protocol::heartbeat::ConsumerData};
 
 /// A group of a client. Brokers have producer groups and consumer groups of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,8 +24,8 @@ pub(super) enum ClientGroup {
 /// The groups of a client, by their names without the namespace.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ClientGroups {
-    pub(super) producers: SortedSet<Arc<str>>,
-    pub(super) consumers: SortedMap<Arc<str>, ConsumerData>,
+    pub(super) producers: BTreeSet<Arc<str>>,
+    pub(super) consumers: BTreeMap<Arc<str>, ConsumerData>,
 }
 
 /// The registration that one broker should have. The default is none.
@@ -36,7 +35,7 @@ pub(super) struct Desired {
     /// Whether a consumer reads from the broker, and so has to get its notices.
     pub(super) is_read: bool,
     /// The producer groups that the broker may ask about transactions, each with the topics.
-    pub(super) checked: SortedSet<(Arc<str>, Arc<str>)>,
+    pub(super) checked: BTreeSet<(Arc<str>, Arc<str>)>,
     /// Whether the broker may have to pass a reply on.
     pub(super) passes_replies: bool,
 }
@@ -85,7 +84,7 @@ impl Desired {
         self.is_read || self.passes_replies || !self.checked.is_empty()
     }
 
-    pub(super) fn group_set(&self) -> SortedSet<ClientGroup> {
+    pub(super) fn group_set(&self) -> BTreeSet<ClientGroup> {
         let producers = self.groups.producers.iter().cloned().map(ClientGroup::Producer);
         let consumers = self.groups.consumers.keys().cloned().map(ClientGroup::Consumer);
         producers.chain(consumers).chain(self.passes_replies.then_some(ClientGroup::Replies)).collect()

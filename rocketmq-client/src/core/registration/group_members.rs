@@ -1,6 +1,9 @@
 //! The consumers of a client that are members of a group under an id of their own.
 
-use std::sync::{Arc, Weak};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 use rocketmq_transport::{Command, PeerRequestHandler};
 
@@ -8,10 +11,7 @@ use super::subscriptions::{Subscription, Subscriptions};
 use crate::{
     error::build::BuildError,
     message::namespace::Namespace,
-    runtime::{
-        sorted::SortedMap,
-        sync::{Mutex, MutexGuard},
-    },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// A member, which responds to the requests of brokers about its group.
@@ -24,7 +24,7 @@ pub(crate) trait GroupMember: PeerRequestHandler {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GroupMembers(Arc<Mutex<MemberTable>>);
 
-type MemberTable = SortedMap<Arc<str>, Weak<dyn GroupMember>>;
+type MemberTable = BTreeMap<Arc<str>, Weak<dyn GroupMember>>;
 
 impl GroupMembers {
     pub(crate) fn add<M: GroupMember + 'static>(

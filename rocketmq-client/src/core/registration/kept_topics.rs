@@ -1,8 +1,6 @@
 //! The topics whose brokers have to reach a producer, also while it sends nothing.
 
-use std::sync::Arc;
-
-use crate::runtime::sorted::SortedMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Why a broker has to reach a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +14,7 @@ pub(crate) enum Purpose {
 /// The topics of one producer, for as long as it runs.
 #[derive(Debug, Default)]
 pub(super) struct KeptTopics {
-    topics: SortedMap<Arc<str>, KeptTopic>,
+    topics: BTreeMap<Arc<str>, KeptTopic>,
     /// The number of calls of [`keep`](Self::keep), which orders the topics by their last use.
     uses: u64,
     /// The number of topics from the producer's settings.
@@ -44,7 +42,7 @@ impl KeptTopics {
     /// The `topics` that the settings of a producer with a transaction checker name.
     pub(super) fn configured(topics: &[Arc<str>]) -> Self {
         let kept = || KeptTopic { purposes: vec![Purpose::Checks], last_use: u64::MAX };
-        let topics = topics.iter().map(|topic| (Arc::clone(topic), kept())).collect::<SortedMap<_, _>>();
+        let topics = topics.iter().map(|topic| (Arc::clone(topic), kept())).collect::<BTreeMap<_, _>>();
         Self { configured: topics.len(), topics, uses: 0 }
     }
 

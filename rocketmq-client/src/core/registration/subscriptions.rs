@@ -1,7 +1,9 @@
 //! The subscriptions of a client's consumers.
 
 use std::{
-    self, mem,
+    self,
+    collections::{BTreeMap, BTreeSet},
+    mem,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -17,10 +19,7 @@ use crate::{
         heartbeat::{ConsumerData, SubscriptionData},
         offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
-    runtime::{
-        sorted::{SortedMap, SortedSet},
-        sync::{Mutex, MutexGuard},
-    },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The messages that a consumer receives. Heartbeats register it with the brokers.
@@ -36,7 +35,7 @@ pub(crate) struct Subscription {
     /// Whether the consumer was closed.
     is_closed: AtomicBool,
     /// Offsets that an operator has set, and the consumer has not taken yet.
-    resets: Mutex<SortedMap<MessageQueue, OffsetReset>>,
+    resets: Mutex<BTreeMap<MessageQueue, OffsetReset>>,
     was_reset: Notify,
 }
 
@@ -76,12 +75,12 @@ impl Subscription {
     }
 
     /// Waits until an operator resets offsets at a broker that leaves this to the consumers, and returns them. Cancel safe.
-    pub(crate) async fn next_reset(&self) -> SortedMap<MessageQueue, OffsetReset> {
+    pub(crate) async fn next_reset(&self) -> BTreeMap<MessageQueue, OffsetReset> {
         self.was_reset.notified().await;
         mem::take(&mut self.resets())
     }
 
-    fn resets(&self) -> MutexGuard<'_, SortedMap<MessageQueue, OffsetReset>> {
+    fn resets(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, OffsetReset>> {
         self.resets.lock()
     }
 
@@ -118,11 +117,11 @@ impl Subscriptions {
         self.0.send_modify(|list| list.retain(|known| !Arc::ptr_eq(known, subscription)));
     }
 
-    pub(crate) fn groups(&self) -> SortedSet<Arc<str>> {
+    pub(crate) fn groups(&self) -> BTreeSet<Arc<str>> {
         self.0.borrow().iter().map(|subscription| subscription.group.clone()).collect()
     }
 
-    pub(crate) fn topics(&self) -> SortedSet<Arc<str>> {
+    pub(crate) fn topics(&self) -> BTreeSet<Arc<str>> {
         self.0.borrow().iter().map(|subscription| subscription.topic.clone()).collect()
     }
 
@@ -141,16 +140,16 @@ impl Subscriptions {
     }
 
     /// Each group as a heartbeat has it. The last subscription to a topic counts.
-    pub(crate) fn consumer_data(&self, namespace: &Namespace) -> SortedMap<Arc<str>, ConsumerData> {
+    pub(crate) fn consumer_data(&self, namespace: &Namespace) -> BTreeMap<Arc<str>, ConsumerData> {
         let list = self.0.borrow();
-        let mut groups: SortedMap<&Arc<str>, SortedMap<&str, SubscriptionData>> = SortedMap::new();
+        let mut groups: BTreeMap<&Arc<str>, BTreeMap<&str, SubscriptionData>> = BTreeMap::new();
         for subscription in &*list {
             let Subscription { group, topic, expression, expression_type, .. } = &**subscription;
             let data =
                 SubscriptionData::new(namespace.qualify(topic).into_owned(), expression_type, expression);
             groups.entry(group).or_default().insert(topic, data);
         }
-        let data = |(group, topics): (&Arc<str>, SortedMap<_, SubscriptionData>)| {
+        let data = |(group, topics): (&Arc<str>, BTreeMap<_, SubscriptionData>)| {
             let data =
                 ConsumerData::new(namespace.qualify(group).into_owned(), topics.into_values().collect());
             (Arc::clone(group), data)
@@ -173,7 +172,7 @@ mod tests {
         let [first, second] =
             ["T", "U"].map(|topic| subscriptions.add(subscription("g", topic, "*")).unwrap());
         subscriptions.remove(&first);
-        assert_eq!(subscriptions.groups(), SortedSet::from_iter(["g".into()]));
+        assert_eq!(subscriptions.groups(), BTreeSet::from_iter(["g".into()]));
         subscriptions.remove(&second);
         assert!(subscriptions.groups().is_empty());
     }

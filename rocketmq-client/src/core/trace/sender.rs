@@ -29,7 +29,6 @@ use crate::{
         route::{DEFAULT_TOPIC, DEFAULT_TOPIC_QUEUES},
     },
     runtime::{
-        collections::InsertEach,
         futures::{BoxFuture, boxed},
         sync::Mutex,
         tasks::{BackgroundTasks, RestartableTask},
@@ -167,7 +166,7 @@ impl MessageTrace {
     /// Sends `records` in one message. Returns whether a broker has stored it.
     async fn send(&self, records: Vec<TraceRecord>) -> bool {
         let body: String = records.iter().map(|record| record.text.as_str()).collect();
-        let keys: BTreeSet<_> = records.into_iter().flat_map(|record| record.keys).insert_each();
+        let keys: BTreeSet<_> = records.into_iter().flat_map(|record| record.keys).collect();
         let message = Message::new(Arc::clone(&self.topic), body).with_keys(keys);
         let deadline = RequestDeadline::after(TIMEOUT);
         if message.check(usize::MAX).is_err() {

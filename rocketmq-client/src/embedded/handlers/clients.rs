@@ -22,7 +22,6 @@ use crate::{
         operation::DecodeHeader,
         served::code,
     },
-    runtime::collections::InsertEach,
 };
 
 /// Registers the groups of a client, and the subscriptions of its consumers. Creates their retry topics.
@@ -39,7 +38,7 @@ pub(super) fn heartbeat(
         RequestRefusal::new(Code::SYSTEM_ERROR, format!("the heartbeat cannot be read: {error}"))
     })?;
     let producers = heartbeat.producer_data_set.into_iter().map(|data| data.group_name);
-    let mut groups = ClientGroups { producers: producers.insert_each(), ..ClientGroups::default() };
+    let mut groups = ClientGroups { producers: producers.collect(), ..ClientGroups::default() };
     let mut retry_topics = Vec::new();
     for data in heartbeat.consumer_data_set {
         // A group whose name is too long for a retry topic can still read.

@@ -17,7 +17,6 @@ use crate::{
         code,
         json::JsonBody as _,
     },
-    runtime::collections::InsertEach,
 };
 
 /// Stores the settings of a group at this broker.
@@ -69,11 +68,7 @@ pub(super) fn connections(broker: BrokerContext<'_>, request: &Command) -> Resul
         .ok_or_else(|| RequestRefusal::new(code::CONSUMER_NOT_ONLINE, "the group has no members"))?;
     let connections = ConsumerConnections {
         connection_set,
-        subscription_table: info
-            .subscriptions
-            .into_iter()
-            .map(|data| (data.topic.clone(), data))
-            .insert_each(),
+        subscription_table: info.subscriptions.into_iter().map(|data| (data.topic.clone(), data)).collect(),
         message_model: if info.is_broadcasting { "BROADCASTING" } else { "CLUSTERING" }.into(),
         ..Default::default()
     };
@@ -153,5 +148,5 @@ pub(super) fn time_spans(broker: BrokerContext<'_>, request: &Command) -> Result
 /// The pairs of group and topic that have offsets, from commits or from POP.
 fn group_topics(broker: BrokerContext<'_>) -> BTreeSet<(String, String)> {
     let committed = broker.state.committed_offsets.group_topics(broker.index);
-    committed.into_iter().chain(broker.state.deliveries.group_topics(broker.index)).insert_each()
+    committed.into_iter().chain(broker.state.deliveries.group_topics(broker.index)).collect()
 }

@@ -1,6 +1,6 @@
 //! Operations of the name server: routes, brokers and topics.
 
-use std::iter;
+use std::{collections::BTreeMap, iter};
 
 use rocketmq_transport::{Command, Response};
 
@@ -21,7 +21,6 @@ use crate::{
         operation::DecodeHeader,
         route::{BrokerData, QueueData, RouteRequest, TopicRoute},
     },
-    runtime::sorted::SortedMap,
 };
 
 /// The route of a topic.
@@ -60,9 +59,9 @@ pub(super) fn topic_list(state: &ClusterState) -> Response {
 /// All brokers. Name servers of every version write this response as fastjson does.
 pub(super) fn cluster_info(nodes: &[BrokerNode], stopped: &StoppedServers) -> Response {
     let brokers = nodes.iter().filter_map(|node| broker_data(node, stopped));
-    let table: SortedMap<_, _> = brokers.map(|broker| (broker.broker_name.clone(), broker)).collect();
+    let table: BTreeMap<_, _> = brokers.map(|broker| (broker.broker_name.clone(), broker)).collect();
     let info = ClusterInfo {
-        cluster_addr_table: SortedMap::from_iter([(CLUSTER_NAME.into(), table.keys().cloned().collect())]),
+        cluster_addr_table: BTreeMap::from_iter([(CLUSTER_NAME.into(), table.keys().cloned().collect())]),
         broker_addr_table: table,
     };
     success((), fastjson::to_json(&info))
@@ -99,8 +98,7 @@ fn route(nodes: &[BrokerNode], configs: &[(usize, TopicConfig)], stopped: &Stopp
 fn broker_data(node: &BrokerNode, stopped: &StoppedServers) -> Option<BrokerData> {
     let servers = (BrokerData::MASTER..).zip(iter::once(&node.address).chain(&node.replicas));
     let running = servers.filter(|(_, address)| !stopped.contains(**address));
-    let broker_addrs: SortedMap<_, _> =
-        running.map(|(id, address)| (id, Some(address.to_string()))).collect();
+    let broker_addrs: BTreeMap<_, _> = running.map(|(id, address)| (id, Some(address.to_string()))).collect();
     (!broker_addrs.is_empty()).then(|| BrokerData {
         enable_acting_master: false,
         cluster: CLUSTER_NAME.into(),

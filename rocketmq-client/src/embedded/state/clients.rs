@@ -10,10 +10,7 @@ use rocketmq_transport::ClientHandle;
 use crate::{
     embedded::refusal::RequestRefusal,
     protocol::heartbeat::SubscriptionData,
-    runtime::{
-        collections::{InsertEach, Order},
-        sync::{Mutex, MutexGuard},
-    },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The known clients of all brokers.
@@ -83,12 +80,8 @@ impl Clients {
             return Err(RequestRefusal::invalid_parameter(remark));
         }
         let mut all = clients.get(&client_id).cloned().unwrap_or_default();
-        let mut changed: BTreeSet<_> = groups
-            .consumers
-            .keys()
-            .filter(|group| !all.consumers.contains_key(*group))
-            .cloned()
-            .insert_each();
+        let mut changed: BTreeSet<_> =
+            groups.consumers.keys().filter(|group| !all.consumers.contains_key(*group)).cloned().collect();
         let has_new_producer = !groups.producers.is_subset(&all.producers);
         all.producers.extend(groups.producers);
         all.consumers.extend(changed.iter().map(|group| (group.clone(), GroupInfo::default())));
@@ -147,8 +140,7 @@ impl Clients {
         for (id, _) in ended.clients.iter().filter(|(_, groups)| !groups.producers.is_empty()) {
             forget_requester(&mut table, connection.0, id);
         }
-        let left: BTreeSet<_> =
-            ended.clients.into_values().flat_map(ClientGroups::into_consumers).insert_each();
+        let left: BTreeSet<_> = ended.clients.into_values().flat_map(ClientGroups::into_consumers).collect();
         changed_groups(&table, connection.0, left)
     }
 
@@ -167,7 +159,7 @@ impl Clients {
             (at == broker && groups.consumers.contains_key(group)).then(|| id.to_owned())
         };
         let mut ids: Vec<_> = self.list(member).into_iter().flatten().collect();
-        ids.order_by(Ord::cmp);
+        ids.sort();
         ids
     }
 
@@ -206,13 +198,13 @@ impl Clients {
 
 impl GroupInfo {
     fn topics(&self) -> BTreeSet<&str> {
-        self.subscriptions.iter().map(|subscription| subscription.topic.as_str()).insert_each()
+        self.subscriptions.iter().map(|subscription| subscription.topic.as_str()).collect()
     }
 }
 
 impl ClientGroups {
     fn into_consumers(self) -> BTreeSet<String> {
-        self.consumers.into_keys().insert_each()
+        self.consumers.into_keys().collect()
     }
 
     fn validate(&self, client_id: &str) -> Result<(), RequestRefusal> {

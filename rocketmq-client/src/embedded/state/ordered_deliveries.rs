@@ -16,10 +16,7 @@ use crate::{
         },
     },
     protocol::code,
-    runtime::{
-        collections::InsertEach,
-        sync::{Mutex, MutexGuard},
-    },
+    runtime::sync::{Mutex, MutexGuard},
 };
 
 /// The last batch of each queue that a consumer group reads in order. A queue is blocked while its batch has a message that is neither
@@ -77,7 +74,7 @@ impl OrderedDeliveries {
         let counts: Vec<_> = offsets.clone().map(earlier).collect();
         if !counts.is_empty() {
             let message = |earlier| OrderedMessage { is_acked: false, visible_at: delivery.expires, earlier };
-            let messages = offsets.zip(counts.iter().copied().map(message)).insert_each();
+            let messages = offsets.zip(counts.iter().copied().map(message)).collect();
             let batch = Batch { attempt_id: attempt_id.to_owned(), pop_time: delivery.pop_time, messages };
             batches.insert(queue.clone(), batch);
         }

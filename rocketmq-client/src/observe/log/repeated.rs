@@ -1,14 +1,14 @@
 //! Failures that repeat as long as their cause lasts.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
-use crate::runtime::{sorted::SortedMap, sync::Mutex};
+use crate::runtime::sync::Mutex;
 
 /// The brokers whose failures were logged within the last [`INTERVAL`].
 #[derive(Debug, Default)]
-pub(super) struct LoggedBrokers(Mutex<SortedMap<Box<str>, Instant>>);
+pub(super) struct LoggedBrokers(Mutex<BTreeMap<Box<str>, Instant>>);
 
 impl LoggedBrokers {
     /// Whether a failure at `broker` gets a line. Then the next ones get none for [`INTERVAL`].

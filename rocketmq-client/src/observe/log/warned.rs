@@ -1,10 +1,12 @@
 //! Warnings that are written only once.
 
-use crate::runtime::{sorted::SortedSet, sync::Mutex};
+use std::collections::BTreeSet;
+
+use crate::runtime::sync::Mutex;
 
 /// The warnings so far, each with its subject. Subjects come and go, so all are forgotten beyond [`MAX_WARNINGS`].
 #[derive(Debug, Default)]
-pub(super) struct WrittenWarnings(Mutex<SortedSet<(&'static str, Box<str>)>>);
+pub(super) struct WrittenWarnings(Mutex<BTreeSet<(&'static str, Box<str>)>>);
 
 impl WrittenWarnings {
     /// Remembers the `warning` about `subject`, and returns whether it is new.

@@ -2,7 +2,7 @@
 //!
 //! All of them have the same budget. So a batch ends before any message behind it expires, and these need no timers.
 
-use std::{mem, sync::Arc};
+use std::{collections::BTreeMap, mem, sync::Arc};
 
 use tokio::task::yield_now;
 
@@ -16,10 +16,7 @@ use crate::{
             batch::{Batch, BatchEnd},
         },
     },
-    runtime::{
-        futures::{boxed, join_all},
-        sorted::SortedMap,
-    },
+    runtime::futures::{boxed, join_all},
 };
 
 /// Sends the batches of a queue. If its task panics or its runtime ends, its drop fails those that are left.
@@ -60,7 +57,7 @@ impl QueueTask {
                 return sending.end(end);
             }
         }
-        let mut by_key = SortedMap::<String, Vec<_>>::new();
+        let mut by_key = BTreeMap::<String, Vec<_>>::new();
         for entry in mem::take(&mut sending.entries) {
             by_key.entry(entry.key().to_owned()).or_default().push(entry);
         }

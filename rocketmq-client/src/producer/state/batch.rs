@@ -20,7 +20,7 @@ use crate::{
     message::{Message, UniqueKey},
     producer::outcome::{error::SendError, error_kind::SendErrorKind, part::BatchPart, receipt::SendReceipt},
     protocol::{produce::batch, status::StatusClass},
-    runtime::{collections::Order, sync::Mutex},
+    runtime::sync::Mutex,
 };
 
 pub(crate) struct Batch {
@@ -261,7 +261,7 @@ impl Batch {
     pub(crate) fn put_back(&self, mut entries: Vec<BatchEntry>) {
         let Gathered { entries: waiting, slots, .. } = &mut *self.gathered.lock();
         waiting.extend(entries.extract_if(.., |entry| !slots[entry.number].has_left));
-        waiting.order_by_key(|entry| entry.number);
+        waiting.sort_by_key(|entry| entry.number);
     }
 
     /// Takes the message out if only one has joined, and it is its turn.

@@ -30,7 +30,7 @@ use super::{
 use crate::{
     message::{queue::MessageQueue, validate},
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
-    runtime::{collections::Order, sync::Mutex},
+    runtime::sync::Mutex,
 };
 
 /// The limits of the batches that a producer makes by itself
@@ -468,7 +468,7 @@ impl Batcher {
         let mut paused = Vec::from_iter(
             self.state.lock().topics.by_name.iter().flat_map(|(name, topic)| topic.keys.paused(name)),
         );
-        paused.order_by(|one, other| (&one.topic, &one.key).cmp(&(&other.topic, &other.key)));
+        paused.sort_by(|one, other| (&one.topic, &one.key).cmp(&(&other.topic, &other.key)));
         paused
     }
 

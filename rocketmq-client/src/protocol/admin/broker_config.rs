@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use rocketmq_transport::{Code, Command, Fields, Header};
 
-use crate::{
-    protocol::{code, operation::Operation},
-    runtime::collections::InsertEach,
-};
+use crate::protocol::{code, operation::Operation};
 
 /// The request, which has no fields.
 #[derive(Debug)]
@@ -25,6 +22,6 @@ impl Operation for GetBrokerConfig {
     fn decode_response(response: &Command) -> Option<Self::Response> {
         let text = (response.code() == Code::SUCCESS).then(|| String::from_utf8_lossy(response.body()))?;
         let settings = text.lines().filter_map(|line| line.split_once('='));
-        Some(settings.map(|(name, value)| (name.to_owned(), value.to_owned())).insert_each())
+        Some(settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 }

@@ -1,18 +1,15 @@
 //! Listing all brokers.
 
-use std::{error::Error, sync::Arc};
+use std::{collections::BTreeMap, error::Error, sync::Arc};
 
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    protocol::{
-        code,
-        json::{JsonBody, null_as_default},
-        operation::Operation,
-        route::BrokerData,
-    },
-    runtime::sorted::SortedMap,
+use crate::protocol::{
+    code,
+    json::{JsonBody, null_as_default},
+    operation::Operation,
+    route::BrokerData,
 };
 
 /// The request, which has no fields. Name servers serve it.
@@ -40,10 +37,10 @@ impl Operation for ListBrokers {
 pub(crate) struct ClusterInfo {
     /// The brokers by name.
     #[serde(deserialize_with = "null_as_default")]
-    pub(crate) broker_addr_table: SortedMap<String, BrokerData>,
+    pub(crate) broker_addr_table: BTreeMap<String, BrokerData>,
     /// The names of the brokers by cluster.
     #[serde(deserialize_with = "null_as_default")]
-    pub(crate) cluster_addr_table: SortedMap<String, Vec<String>>,
+    pub(crate) cluster_addr_table: BTreeMap<String, Vec<String>>,
 }
 
 impl ClusterInfo {

@@ -1,12 +1,11 @@
 //! What a broker knows about the members of a consumer group from their heartbeats.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    protocol::{code, heartbeat::SubscriptionData, json::JsonBody, operation::Operation},
-    runtime::sorted::{SortedMap, SortedSet},
-};
+use crate::protocol::{code, heartbeat::SubscriptionData, json::JsonBody, operation::Operation};
 
 /// The header of the request (`GetConsumerConnectionListRequestHeader`).
 #[derive(Debug)]
@@ -40,7 +39,7 @@ impl Operation for GetConsumerConnections<'_> {
 pub(crate) struct ConsumerConnections {
     pub(crate) connection_set: Vec<MemberConnection>,
     /// By topic, the subscription of the highest version. It outlives the member that has sent it.
-    pub(crate) subscription_table: SortedMap<String, SubscriptionData>,
+    pub(crate) subscription_table: BTreeMap<String, SubscriptionData>,
     pub(crate) consume_type: String,
     pub(crate) message_model: String,
     pub(crate) consume_from_where: String,
@@ -49,7 +48,7 @@ pub(crate) struct ConsumerConnections {
 impl ConsumerConnections {
     /// The ids of the members in alphabetical order, each once.
     pub(crate) fn member_ids(&self) -> Vec<String> {
-        let ids: SortedSet<_> = self.connection_set.iter().map(|member| &member.client_id).collect();
+        let ids: BTreeSet<_> = self.connection_set.iter().map(|member| &member.client_id).collect();
         ids.into_iter().cloned().collect()
     }
 }

@@ -1,5 +1,7 @@
 //! The settings that a broker has for consumer groups. A proxy serves none of these requests.
 
+use std::collections::BTreeMap;
+
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -7,7 +9,6 @@ use serde_json::{Map, Value};
 use crate::{
     compatibility::Feature,
     protocol::{code, json::JsonBody, operation::Operation},
-    runtime::sorted::SortedMap,
 };
 
 /// The settings of a group (`SubscriptionGroupConfig`).
@@ -120,7 +121,7 @@ impl Header for GetAllGroups {
 impl Operation for GetAllGroups {
     const CODE: Code = code::GET_ALL_SUBSCRIPTIONGROUP_CONFIG;
     /// By name.
-    type Response = SortedMap<String, SubscriptionGroup>;
+    type Response = BTreeMap<String, SubscriptionGroup>;
 
     #[inline]
     fn decode_response(response: &Command) -> Option<Self::Response> {
@@ -133,7 +134,7 @@ impl Operation for GetAllGroups {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AllGroups {
-    pub(crate) subscription_group_table: SortedMap<String, SubscriptionGroup>,
+    pub(crate) subscription_group_table: BTreeMap<String, SubscriptionGroup>,
 }
 
 impl JsonBody for AllGroups {}

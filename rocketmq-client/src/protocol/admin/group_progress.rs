@@ -1,19 +1,16 @@
 //! How far a consumer group has read at a broker. Neither request creates the group.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    protocol::{
-        code,
-        json::{JsonBody, Parsed, QueueName},
-        operation::Operation,
-        queue_map::{QueueMap, to_json_with_object_keys},
-    },
-    runtime::sorted::SortedMap,
+use crate::protocol::{
+    code,
+    json::{JsonBody, Parsed, QueueName},
+    operation::Operation,
+    queue_map::{QueueMap, to_json_with_object_keys},
 };
 
 /// Asks for offsets (`GetConsumeStatsRequestHeader`). While the group has members, topics to which they do not subscribe are left out.
@@ -105,7 +102,7 @@ impl JsonBody for TimeSpans {}
 
 impl TimeSpans {
     /// By queue id, the age of the oldest stored message that is not committed.
-    pub(crate) fn ages(&self) -> SortedMap<i32, Duration> {
+    pub(crate) fn ages(&self) -> BTreeMap<i32, Duration> {
         let stored = self.consume_time_span_set.iter().filter(|span| span.min_time_stamp > 0);
         stored.map(|span| (span.message_queue.queue_id, span.age())).collect()
     }

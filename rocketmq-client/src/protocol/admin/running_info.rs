@@ -1,20 +1,17 @@
 //! The state of one member of a consumer group. A broker passes the request of an operator on to the member, and its response back.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Fields, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    protocol::{
-        code,
-        heartbeat::SubscriptionData,
-        json::{JsonBody, Parsed, QueueName},
-        operation::Operation,
-        queue_map::{QueueMap, to_json_with_object_keys},
-    },
-    runtime::sorted::SortedMap,
+use crate::protocol::{
+    code,
+    heartbeat::SubscriptionData,
+    json::{JsonBody, Parsed, QueueName},
+    operation::Operation,
+    queue_map::{QueueMap, to_json_with_object_keys},
 };
 
 /// The request of the operator (`GetConsumerRunningInfoRequestHeader`).
@@ -47,11 +44,11 @@ impl Operation for GetRunningInfo<'_> {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct RunningInfo {
     /// The settings. Java's tools only find values that are strings, but other clients also send numbers.
-    pub(crate) properties: SortedMap<String, serde_json::Value>,
+    pub(crate) properties: BTreeMap<String, serde_json::Value>,
     pub(crate) subscription_set: Vec<SubscriptionData>,
     pub(crate) mq_table: QueueMap<QueueProgress>,
     /// By topic.
-    pub(crate) status_table: SortedMap<String, TopicRates>,
+    pub(crate) status_table: BTreeMap<String, TopicRates>,
 }
 
 impl RunningInfo {

@@ -4,19 +4,16 @@ mod queue_info;
 #[cfg(test)]
 mod tests;
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, FieldError, Fields, Header};
 
 pub(crate) use self::queue_info::{OrderCounts, PoppedQueue, QueueInfo};
 use super::receipt_handle::{ReceiptHandle, RetryFlag};
-use crate::{
-    protocol::{
-        code,
-        operation::{DecodeHeader, Operation},
-    },
-    runtime::sorted::SortedMap,
+use crate::protocol::{
+    code,
+    operation::{DecodeHeader, Operation},
 };
 
 /// The header of the request (`PopMessageRequestHeader`).
@@ -170,7 +167,7 @@ impl PopResponse {
         messages: impl IntoIterator<Item = PoppedMessage<'m>>,
     ) -> Vec<Result<ReceiptHandle, FieldError>> {
         // The offset of the first message of each queue, and the number of its messages so far.
-        let mut seen: SortedMap<PoppedQueue, (i64, usize)> = SortedMap::new();
+        let mut seen: BTreeMap<PoppedQueue, (i64, usize)> = BTreeMap::new();
         let handle = |message: PoppedMessage<'m>| {
             let own = message.handle.map(str::parse::<ReceiptHandle>).transpose()?;
             let retry = own.as_ref().map_or_else(|| RetryFlag::of_topic(message.topic), |own| own.retry);

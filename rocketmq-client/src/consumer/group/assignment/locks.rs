@@ -3,7 +3,12 @@
 //! Ordered members use the locks of the group, as Java's do. Unordered ones take an advisory lock under another name: its release tells the next
 //! owner that the offset is final. Under the name of the group, a lock would make brokers turn Java's retries into dead letters.
 
-use std::{self, fmt, sync::Arc};
+use std::{
+    self,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use rocketmq_transport::Peer;
 use tokio::time::Instant;
@@ -25,21 +30,20 @@ use crate::{
         json::JsonBody,
         operation::{self, Operation},
     },
-    runtime::sorted::{SortedMap, SortedSet},
 };
 
 pub(super) struct Locks {
     member: Arc<Member>,
     broker: Arc<str>,
     /// The locks that the member may hold and does not need, each with the time when it was abandoned.
-    unneeded: SortedMap<MessageQueue, Instant>,
+    unneeded: BTreeMap<MessageQueue, Instant>,
     /// The locks that an unanswered unlock may still remove, each with the end of that risk. An ordered member does not rely on these locks.
-    doubtful: SortedMap<MessageQueue, Instant>,
+    doubtful: BTreeMap<MessageQueue, Instant>,
 }
 
 impl Locks {
     pub(super) const fn new(member: Arc<Member>, broker: Arc<str>) -> Self {
-        Self { member, broker, unneeded: SortedMap::new(), doubtful: SortedMap::new() }
+        Self { member, broker, unneeded: BTreeMap::new(), doubtful: BTreeMap::new() }
     }
 
     pub(super) fn master(&self) -> Option<Peer> {
@@ -54,13 +58,13 @@ impl Locks {
     pub(super) async fn lock(
         &mut self,
         queues: Vec<MessageQueue>,
-    ) -> Result<SortedSet<MessageQueue>, ReceiveError> {
+    ) -> Result<BTreeSet<MessageQueue>, ReceiveError> {
         for queue in &queues {
             self.unneeded.remove(queue);
         }
         self.doubtful.retain(|_, until| Instant::now() < *until);
         let locked =
-            self.call(Lock, &self.member.id, &queues).await?.locked.into_iter().collect::<SortedSet<_>>();
+            self.call(Lock, &self.member.id, &queues).await?.locked.into_iter().collect::<BTreeSet<_>>();
         let reliable = queues.into_iter().filter(|queue| !self.doubtful.contains_key(queue));
         Ok(reliable.filter(|queue| locked.contains(&self.member.queue_name(queue))).collect())
     }

@@ -3,6 +3,8 @@
 //! A broker keeps the topics and the model of the last heartbeat, and the newest filter. So a member reads them before each heartbeat of its own,
 //! and after another member has joined.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use rocketmq_transport::{Excerpt, Peer};
 
@@ -20,21 +22,20 @@ use crate::{
         heartbeat::{ConsumerData, SubscriptionData, filter_meaning},
         operation,
     },
-    runtime::sorted::SortedSet,
 };
 
 /// Compares a member with what one server has.
 #[derive(Default)]
 pub(super) struct Comparison {
     /// The other members in the last list.
-    others: SortedSet<String>,
+    others: BTreeSet<String>,
     /// Whether another member has joined since the last comparison.
     pub(super) has_newcomer: bool,
 }
 
 impl Comparison {
     pub(super) fn listed(&mut self, member: &Member, members: &[String]) {
-        let others: SortedSet<_> =
+        let others: BTreeSet<_> =
             members.iter().filter(|id| **id != member.id && takes_a_share(id)).cloned().collect();
         self.has_newcomer |= !self.others.is_superset(&others);
         self.others = others;
@@ -83,7 +84,7 @@ fn differences(own: &ConsumerData, stored: &ConsumerConnections) -> Vec<String> 
         })
         .collect();
     let own = &own.subscription_data_set;
-    let topics: SortedSet<_> =
+    let topics: BTreeSet<_> =
         own.iter().map(|it| &it.topic).chain(stored.subscription_table.keys()).collect();
     // The retry topic follows from the model and the type.
     for topic in topics.into_iter().filter(|topic| !topic.starts_with(RETRY_PREFIX)) {
@@ -104,7 +105,7 @@ fn differences(own: &ConsumerData, stored: &ConsumerConnections) -> Vec<String> 
     found
 }
 
-fn meaning(filter: &SubscriptionData) -> (&str, SortedSet<&str>) {
+fn meaning(filter: &SubscriptionData) -> (&str, BTreeSet<&str>) {
     filter_meaning(&filter.expression_type, &filter.sub_string)
 }
 

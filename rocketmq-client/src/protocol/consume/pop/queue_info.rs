@@ -1,11 +1,11 @@
 //! The texts in a response that describe queues (`ExtraInfoUtil`): entries separated by `;`, each with a retry flag, a
 //! queue and a value, separated by blanks.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use rocketmq_transport::{Field, FieldError};
 
-use crate::{protocol::consume::receipt_handle::RetryFlag, runtime::sorted::SortedMap};
+use crate::protocol::consume::receipt_handle::RetryFlag;
 
 /// A queue of the topic or of the group's retry topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,10 +15,10 @@ pub(crate) struct PoppedQueue {
 }
 
 /// A value for each queue.
-pub(crate) type QueueInfo<T> = SortedMap<PoppedQueue, T>;
+pub(crate) type QueueInfo<T> = BTreeMap<PoppedQueue, T>;
 
 /// How many times messages were delivered before: those of a whole queue, or the one with an offset.
-pub(crate) type OrderCounts = SortedMap<(PoppedQueue, Option<i64>), i32>;
+pub(crate) type OrderCounts = BTreeMap<(PoppedQueue, Option<i64>), i32>;
 
 /// Reads entries such as `0 2 100`.
 pub(super) fn decode_start_offsets(field: &Field<'_>) -> Result<QueueInfo<i64>, FieldError> {
@@ -72,8 +72,8 @@ pub(super) fn encode_order_counts(counts: &OrderCounts) -> String {
 fn decode<K: Ord, V>(
     field: &Field<'_>,
     parse: impl Fn(RetryFlag, &str, &str) -> Option<(K, V)>,
-) -> Result<SortedMap<K, V>, FieldError> {
-    let mut info = SortedMap::new();
+) -> Result<BTreeMap<K, V>, FieldError> {
+    let mut info = BTreeMap::new();
     let entries = field.value().into_iter().flat_map(|value| value.split(';'));
     for entry in entries.filter(|entry| !entry.is_empty()) {
         let parts: Vec<_> = entry.splitn(4, ' ').collect();

@@ -1,5 +1,7 @@
 //! Requests and responses are read as they were written, and the handles of messages follow the rules of Java.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 use rocketmq_transport::{EncodeOptions, FrameLimits, HeaderEncoding, Opaque, Request, decode_frame};
 
@@ -194,7 +196,7 @@ prop_compose! {
         body in "[a-z]{0,9}",
     ) -> PopResponse {
         PopResponse {
-            pop_time, invisible_ms, rest, revive_queue, order_counts: SortedMap::from_iter(order_counts),
+            pop_time, invisible_ms, rest, revive_queue, order_counts: BTreeMap::from_iter(order_counts),
             start_offsets: queues.iter().map(|(queue, offsets)| (*queue, *offsets.first().unwrap())).collect(),
             message_offsets: queues.into_iter().map(|(queue, offsets)| (queue, offsets.into_iter().collect())).collect(),
             body: body.into(),
