@@ -3,14 +3,7 @@
 #[path = "billing.rs"]
 mod billing;
 
-use std::{
-    collections::HashMap,
-    fs,
-    path::Path,
-    process::{self, Stdio},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, fs, path::Path, process::Stdio, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use rocketmq_client::{Client, EmbeddedBroker, FailureAction, FaultSite, Message, Producer, ReceivedMessage};
@@ -41,14 +34,14 @@ async fn an_invalid_order_is_given_up_and_an_unknown_item_waits() -> Result<()> 
 #[tokio::test]
 async fn the_service_gets_ready_and_finishes_its_order_after_sigterm() -> Result<()> {
     let broker = EmbeddedBroker::builder().topic("orders", 1).topic("invoices", 1).start().await?;
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("service-{}", process::id()));
+    let temporary = tempfile::tempdir()?;
+    let folder = temporary.path();
     let config = include_str!("service.json").replace("127.0.0.1:9876", broker.namesrv().as_str());
-    fs::create_dir_all(&folder)?;
     fs::write(folder.join("service.json"), format!("\u{feff}{config}"))?;
     // In a package of its own, the path is `env!("CARGO_BIN_EXE_service")`.
     let mut command = Command::new(crate::program("service", Path::new("examples/service/main.rs")));
     let service =
-        command.arg("service.json").current_dir(&folder).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
+        command.arg("service.json").current_dir(folder).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
     let is_ready = || folder.join("billing.ready").exists();
     until(is_ready).await.context("not ready")?;
 
@@ -72,7 +65,7 @@ async fn the_service_gets_ready_and_finishes_its_order_after_sigterm() -> Result
     let queue = broker.stored("orders").remove(0).queue;
     let committed = client.offsets().timeout(LIMIT).committed("billing", [queue]).await.into_complete()?;
     assert_eq!(committed[0].1, Some(2), "both orders are acked");
-    Ok(fs::remove_dir_all(folder)?)
+    Ok(())
 }
 
 async fn until(condition: impl Fn() -> bool) -> Result<()> {

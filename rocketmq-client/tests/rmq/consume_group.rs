@@ -7,10 +7,11 @@ use rocketmq_client::{
     SendOptions,
 };
 use serde_json::Value;
+use tempfile::tempdir;
 use tokio::{io::AsyncBufReadExt as _, time::timeout};
 
 use crate::{
-    fixtures::TempFolder,
+    fixtures::file_in,
     process::{PATIENCE, ProcessOutput, RunningProcess, command, rmq, until},
 };
 
@@ -171,8 +172,8 @@ async fn a_message_that_cannot_be_written_stays_in_its_queue() {
 #[tokio::test]
 async fn a_broadcasting_member_holds_its_file_and_loses_nothing_when_it_is_killed() {
     let cluster = Cluster::with_queues(1).await;
-    let folder = TempFolder::new();
-    let path = folder.file("offsets.json");
+    let folder = tempdir().expect("a temporary folder");
+    let path = file_in(&folder, "offsets.json");
     let broadcast = format!("--broadcast {path}");
     cluster.send("t", 0..3).await;
     assert_eq!(cluster.numbers(&format!("{broadcast} --from earliest --count 2")).await, [0, 1]);
@@ -192,8 +193,8 @@ async fn a_broadcasting_member_holds_its_file_and_loses_nothing_when_it_is_kille
 
 #[tokio::test]
 async fn a_file_with_offsets_of_other_brokers_gets_a_warning() {
-    let (cluster, folder) = (Cluster::with_queues(1).await, TempFolder::new());
-    let path = folder.file("offsets.json");
+    let (cluster, folder) = (Cluster::with_queues(1).await, tempdir().expect("a temporary folder"));
+    let path = file_in(&folder, "offsets.json");
     let line = format!("--broadcast {path} --from earliest --count 1");
     cluster.send("t", 0..1).await;
     assert!(!cluster.consume(&line).await.err.contains("warning"));

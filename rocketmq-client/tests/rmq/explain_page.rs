@@ -6,17 +6,18 @@ use std::{fs, path::Path, process::Stdio, time::Duration};
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use tempfile::tempdir;
 use tokio::{process::Command, time::timeout};
 
 use crate::{
     explain::LINE,
-    fixtures::TempFolder,
+    fixtures::file_in,
     process::{ProcessOutput, command},
 };
 
 #[tokio::test]
 async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() {
-    let temporary = TempFolder::new();
+    let temporary = tempdir().expect("a temporary folder");
     let folder = temporary.path();
     fs::write(folder.join("app.log"), log()).unwrap();
     let output = command(["explain", "app.log", "--html", "page.html"]).current_dir(folder).output().await;
@@ -38,8 +39,8 @@ async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() 
 
 #[tokio::test]
 async fn a_log_after_the_option_is_read_and_not_overwritten() {
-    let folder = TempFolder::new();
-    let log = folder.file("app.log");
+    let folder = tempdir().expect("a temporary folder");
+    let log = file_in(&folder, "app.log");
     fs::write(&log, LINE).unwrap();
     let output = ProcessOutput::from(command(["explain", "--html"]).arg(&log).output().await.unwrap());
     assert!(output.out.starts_with("<!doctype html>") && output.out.contains("peer-silent"), "{output:?}");

@@ -5,9 +5,10 @@ use std::{collections::BTreeMap, fs, net::TcpListener};
 use rocketmq_client::{AutoCreateTopics, EmbeddedBroker, FaultSite, StoredMessage};
 use rocketmq_transport::AclSigner;
 use serde_json::Value;
+use tempfile::tempdir;
 
 use crate::{
-    fixtures::{TempFolder, closed_port},
+    fixtures::{closed_port, file_in},
     process::{EXPIRY_MS, command, rmq, rmq_with_input},
     stub_broker::StubBroker,
 };
@@ -207,8 +208,8 @@ async fn requests_are_signed_with_the_secret_key_of_a_file_or_the_environment_wh
     let signer = AclSigner::new("me", "hush").unwrap();
     let (server, broker) = StubBroker::start(Some(signer)).await;
     broker.allowed.add_permits(100);
-    let folder = TempFolder::new();
-    let path = folder.file("secret");
+    let folder = tempdir().expect("a temporary folder");
+    let path = file_in(&folder, "secret");
     fs::write(&path, "hush\n").unwrap();
     let line = format!("-vvv produce --namesrv {} --topic t --count 3 --access-key me", server.local_addr());
     for output in ["text", "json"] {

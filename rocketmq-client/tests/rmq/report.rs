@@ -3,9 +3,10 @@
 use std::fs;
 
 use serde_json::Value;
+use tempfile::tempdir;
 
 use crate::{
-    fixtures::TempFolder,
+    fixtures::file_in,
     process::{ProcessOutput, command, command_as_typed, rmq},
 };
 
@@ -90,8 +91,8 @@ async fn ten_thousand_messages_to_an_embedded_broker_are_all_stored() {
 
 #[tokio::test]
 async fn only_the_first_failures_are_listed() {
-    let folder = TempFolder::new();
-    let input = folder.file("empty-lines");
+    let folder = tempdir().expect("a temporary folder");
+    let input = file_in(&folder, "empty-lines");
     fs::write(&input, "\n".repeat(1_000)).unwrap();
     let ended = rmq(&format!("produce --embedded --raw --file {input}")).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");

@@ -7,13 +7,14 @@ use rocketmq_transport::{
     AclSigner,
     test_support::{Authority, TlsServer},
 };
+use tempfile::tempdir;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpListener,
 };
 
 use crate::{
-    fixtures::TempFolder,
+    fixtures::file_in,
     process::{command, rmq, rmq_with_input},
     stub_broker::StubBroker,
 };
@@ -81,8 +82,8 @@ async fn damaged_or_doubtful_text_is_reported_unless_it_is_raw() {
 async fn a_secret_key_signs_as_the_clean_one() {
     let (server, broker) = StubBroker::start(Some(AclSigner::new("me", "hu sh").unwrap())).await;
     broker.allowed.add_permits(100);
-    let folder = TempFolder::new();
-    let path = folder.file("secret");
+    let folder = tempdir().expect("a temporary folder");
+    let path = file_in(&folder, "secret");
     let line = format!("produce --namesrv {} --topic t --access-key me", server.local_addr());
     for content in saved("hu sh \n") {
         fs::write(&path, &content).unwrap();
@@ -139,8 +140,8 @@ async fn edited_broadcast_offsets_are_read() {
     let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let target = format!("--namesrv {} --topic t", broker.namesrv());
     rmq_with_input(&format!("produce {target} --file - --concurrency 1"), b"a\nb\n").await;
-    let folder = TempFolder::new();
-    let path = folder.file("offsets");
+    let folder = tempdir().expect("a temporary folder");
+    let path = file_in(&folder, "offsets");
     let text =
         r#"{"version":1,"group":"g","offsets":[{"topic":"t","broker":"broker-0","queue":0,"offset":1}]}"#;
     let [.., utf_16, _] = saved(text);

@@ -2,8 +2,10 @@
 
 use std::{fs, net::TcpListener};
 
+use tempfile::tempdir;
+
 use crate::{
-    fixtures::TempFolder,
+    fixtures::file_in,
     process::{ProcessOutput, command, command_as_typed, rmq},
 };
 
@@ -132,8 +134,8 @@ async fn an_invalid_secret_key_is_refused_without_being_shown() {
     for (name, secret, reason) in
         [("empty", &b"\n"[..], "the secret key is empty"), ("binary", b"hush\xff", "does not hold UTF-8")]
     {
-        let folder = TempFolder::new();
-        let path = folder.file(name);
+        let folder = tempdir().expect("a temporary folder");
+        let path = file_in(&folder, name);
         fs::write(&path, secret).unwrap();
         let ended = rmq(&format!("produce --embedded --access-key me --secret-key-file {path}")).await;
         assert_eq!(ended.code, Some(2), "{ended:?}");

@@ -1,15 +1,15 @@
 //! Certificates for tests.
 
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
-    process,
     sync::atomic::{AtomicU32, Ordering},
 };
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
+use tempfile::TempDir;
 
 /// A certificate authority. Its folder has its certificate and all that it has issued, and is removed when this value is dropped.
 ///
@@ -19,7 +19,7 @@ use rcgen::{
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    folder: PathBuf,
+    folder: TempDir,
     issued: AtomicU32,
 }
 
@@ -36,17 +36,15 @@ impl Authority {
     /// An authority with a key of its own, and a folder in that for temporary files.
     #[must_use]
     pub fn new() -> Self {
-        // Only a number that no other authority of this process has.
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let folder = env::temp_dir().join(format!("rocketmq-certificates-{}-{number}", process::id()));
-        fs::create_dir_all(&folder).expect("a folder for certificates");
+        let folder = TempDir::with_prefix("rocketmq-certificates-").expect("a folder for certificates");
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, format!("authority {number}"));
+        // Verifiers find an issuer by its name, so no two authorities may share one.
+        let name = folder.path().file_name().expect("a named folder").to_string_lossy();
+        params.distinguished_name.push(DnType::CommonName, name);
         let key = new_key();
         let certificate = params.self_signed(&key).expect("valid parameters");
-        write(&folder.join(ROOT), &certificate.pem());
+        write(&folder.path().join(ROOT), &certificate.pem());
         Self { issuer: Issuer::new(params, key), folder, issued: AtomicU32::new(0) }
     }
 
@@ -59,7 +57,7 @@ impl Authority {
     /// The path of a file in the folder, which may not exist.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.folder.path().join(name)
     }
 
     /// Issues a certificate for some hosts, which are names or IP addresses.
@@ -89,13 +87,6 @@ impl Authority {
 impl Default for Authority {
     fn default() -> Self {
         Self::new()
-    }
-}
-
-impl Drop for Authority {
-    fn drop(&mut self) {
-        // A folder that is left does not affect other tests.
-        drop(fs::remove_dir_all(&self.folder));
     }
 }
 

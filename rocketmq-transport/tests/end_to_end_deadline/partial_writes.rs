@@ -1,6 +1,7 @@
 //! A thousand callers with short deadlines, and a peer that reads small pieces. No frame stays incomplete.
 
 use bytes::Bytes;
+use fastrand::Rng;
 use rocketmq_transport::{
     Command, FrameLimits, decode_frame,
     test_support::{ScriptedPeer, settle},
@@ -9,24 +10,12 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::support::*;
 
-/// Pseudorandom numbers, the same in each run.
-struct Numbers(u64);
-
-impl Numbers {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % limit
-    }
-}
-
 /// A request whose frame can be checked: the field has its number and the length of the body, and the body is filled
 /// with the low byte of the number.
-fn self_consistent(number: u64, numbers: &mut Numbers) -> TestRequest {
+fn self_consistent(number: u64, rng: &mut Rng) -> TestRequest {
     let largest = if number.is_multiple_of(50) { 64 << 10 } else { 2 << 10 };
-    let body = vec![number as u8; numbers.below(largest) as usize];
-    within(ms(1 + numbers.below(50))).field(format!("{number}/{}", body.len())).body(body)
+    let body = vec![number as u8; rng.usize(..largest)];
+    within(ms(rng.u64(1..=50))).field(format!("{number}/{}", body.len())).body(body)
 }
 
 fn assert_self_consistent(frame: &Command) {
@@ -41,14 +30,14 @@ fn assert_self_consistent(frame: &Command) {
 /// millisecond and drops some callers. Returns the number of frames and the length of an incomplete one.
 async fn read_in_chunks(
     peer: &mut ScriptedPeer,
-    numbers: &mut Numbers,
+    rng: &mut Rng,
     dropped: &mut Vec<AbortHandle>,
 ) -> (u64, usize) {
     let mut stream = bytes::BytesMut::new();
     let (mut frames, mut chunks) = (0, 0);
     loop {
         settle_if_empty(peer).await;
-        let most = (peer.accepted() - peer.bytes_seen()).min(1 + numbers.below(37));
+        let most = (peer.accepted() - peer.bytes_seen()).min(rng.u64(1..=37));
         if most == 0 {
             return (frames, stream.len());
         }
@@ -77,17 +66,17 @@ async fn settle_if_empty(peer: &ScriptedPeer) {
 async fn every_started_frame_of_a_thousand_short_requests_is_complete() {
     for (seed, pipe_bytes) in [(1, 64), (2, 1 << 10), (3, 16 << 10)] {
         let (client, mut network) = setup(pipe_bytes);
-        let mut numbers = Numbers(0x9E37_79B9_7F4A_7C15 ^ seed);
+        let mut rng = Rng::with_seed(seed);
         let mut peer = connected(&client, &mut network).await;
         let mut calls = JoinSet::new();
         let mut dropped = Vec::new();
         for number in 0..1_000 {
-            let call = calls.spawn(client.begin(self_consistent(number, &mut numbers)));
-            if numbers.below(3) == 0 {
+            let call = calls.spawn(client.begin(self_consistent(number, &mut rng)));
+            if rng.u64(..3) == 0 {
                 dropped.push(call);
             }
         }
-        let (frames, left) = read_in_chunks(&mut peer, &mut numbers, &mut dropped).await;
+        let (frames, left) = read_in_chunks(&mut peer, &mut rng, &mut dropped).await;
         assert!(dropped.is_empty(), "callers were left to be dropped when all was over");
         while let Some(ended) = calls.join_next().await {
             assert!(!matches!(ended, Ok(Ok(_))), "no peer responds");

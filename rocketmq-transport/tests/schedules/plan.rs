@@ -2,9 +2,10 @@
 
 use std::{io, time::Duration};
 
+use fastrand::Rng;
 use rocketmq_transport::{Admission, Class, Limit, RetirePolicy, TransportConfig, WriteReport};
 
-use crate::rng::Rng;
+use crate::rng::Choose as _;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Schedule {
@@ -144,18 +145,18 @@ pub(crate) enum CutKind {
 impl Schedule {
     /// A schedule with everything that can happen.
     pub(crate) fn random(seed: u64) -> Self {
-        let mut rng = Rng::new(seed);
-        let peers: Vec<_> = (0..rng.within(1..4)).map(|_| PeerPlan::random(&mut rng)).collect();
+        let mut rng = Rng::with_seed(seed);
+        let peers: Vec<_> = (0..rng.u64(1..4)).map(|_| PeerPlan::random(&mut rng)).collect();
         let limit = rng.pick(&[2, 5, 1_000, 1_000]);
-        let mut requests: Vec<_> = (0..rng.within(2..20))
+        let mut requests: Vec<_> = (0..rng.u64(2..20))
             .map(|_| {
-                let peer = rng.within(0..peers.len() as u64) as usize;
+                let peer = rng.usize(..peers.len());
                 RequestPlan { peer, ..RequestPlan::random(&mut rng, limit) }
             })
             .collect();
         let settings = Settings { limit, ..Settings::random(&mut rng) };
-        let shutdown = match rng.within(0..6) {
-            0 => Shutdown::ClosedAt { at: rng.within(0..HORIZON), limit: rng.pick(&[0, 50, 1_000]) },
+        let shutdown = match rng.u64(0..6) {
+            0 => Shutdown::ClosedAt { at: rng.u64(0..HORIZON), limit: rng.pick(&[0, 50, 1_000]) },
             1 => Shutdown::Dropped,
             _ => Shutdown::Closed,
         };
@@ -169,12 +170,12 @@ impl Schedule {
 
     /// Healthy peers, large budgets, and requests that do not depend on each other. The first one can end in any way.
     pub(crate) fn isolated(seed: u64) -> Self {
-        let mut rng = Rng::new(seed);
-        let peers: Vec<_> = (0..rng.within(1..3)).map(|_| PeerPlan::healthy()).collect();
-        let requests = (0..rng.within(3..14))
+        let mut rng = Rng::with_seed(seed);
+        let peers: Vec<_> = (0..rng.u64(1..3)).map(|_| PeerPlan::healthy()).collect();
+        let requests = (0..rng.u64(3..14))
             .map(|_| RequestPlan {
-                peer: rng.within(0..peers.len() as u64) as usize,
-                at: rng.within(0..200),
+                peer: rng.usize(..peers.len()),
+                at: rng.u64(0..200),
                 body: rng.pick(&[4, 400, 9_000]),
                 ..RequestPlan::random(&mut rng, 1_000).without_ties()
             })
@@ -186,17 +187,17 @@ impl Schedule {
     /// Healthy peers and many requests that are abandoned. The others wait long, and must get their responses although
     /// connections are retired.
     pub(crate) fn with_abandoned_requests(seed: u64) -> Self {
-        let mut rng = Rng::new(seed);
-        let requests = (0..rng.within(20..80))
+        let mut rng = Rng::with_seed(seed);
+        let requests = (0..rng.u64(20..80))
             .map(|number| {
                 let mut plan = RequestPlan::random(&mut rng, 1_000).plain();
-                (plan.at, plan.admission) = (rng.within(0..HORIZON), Admission::Refuse);
-                match rng.within(0..8) {
+                (plan.at, plan.admission) = (rng.u64(0..HORIZON), Admission::Refuse);
+                match rng.u64(0..8) {
                     _ if number == 0 => plan.response = ResponsePlan::After(1_400),
-                    0 => plan.response = ResponsePlan::After(rng.within(500..1_400)),
+                    0 => plan.response = ResponsePlan::After(rng.u64(500..1_400)),
                     1 | 2 => {}
-                    3 | 4 => (plan.budget, plan.response) = (Some(rng.within(1..50)), ResponsePlan::Never),
-                    _ => (plan.dropped, plan.response) = (Some(rng.within(1..50)), ResponsePlan::After(300)),
+                    3 | 4 => (plan.budget, plan.response) = (Some(rng.u64(1..50)), ResponsePlan::Never),
+                    _ => (plan.dropped, plan.response) = (Some(rng.u64(1..50)), ResponsePlan::After(300)),
                 }
                 plan
             })
@@ -247,25 +248,25 @@ impl RequestPlan {
         let starts = |rng: &mut Rng| rng.pick(&[0, 1, 20, 100]);
         Self {
             peer: 0,
-            at: rng.pick(&[0, 0, 1, 2]) * rng.within(0..HORIZON / 2),
+            at: rng.pick(&[0, 0, 1, 2]) * rng.u64(0..HORIZON / 2),
             kind: rng.pick(&[RequestKind::Call, RequestKind::Call, RequestKind::Call, RequestKind::Oneway]),
             class: rng.pick(&[Class::Data, Class::Data, Class::Control, Class::LongPoll]),
             body: rng.pick(&[4, 50, 400, 9_000, limit as usize * BYTES_PER_REQUEST as usize]).min(40_000),
             budget: rng.pick(&[Some(0), Some(5), Some(50), Some(250), Some(600), Some(1_500), None]),
             start_by: if rng.one_in(4) { Some(starts(rng)) } else { None },
             admission: rng.pick(&[Admission::Refuse, Admission::Wait]),
-            dropped: if rng.one_in(5) { Some(starts(rng) * rng.within(1..5)) } else { None },
-            signing: match rng.within(0..12) {
-                0 => SigningPlan::After(rng.within(1..100)),
+            dropped: if rng.one_in(5) { Some(starts(rng) * rng.u64(1..5)) } else { None },
+            signing: match rng.u64(0..12) {
+                0 => SigningPlan::After(rng.u64(1..100)),
                 1 => SigningPlan::Fails,
-                2 => SigningPlan::FailsAfter(rng.within(1..100)),
+                2 => SigningPlan::FailsAfter(rng.u64(1..100)),
                 _ => SigningPlan::AtOnce,
             },
-            response: match rng.within(0..9) {
-                0 | 1 => ResponsePlan::After(rng.within(1..400)),
+            response: match rng.u64(0..9) {
+                0 | 1 => ResponsePlan::After(rng.u64(1..400)),
                 2 => ResponsePlan::Never,
-                3 => ResponsePlan::Twice(rng.within(0..100)),
-                4 => ResponsePlan::UnknownOpaqueFirst(rng.within(0..100)),
+                3 => ResponsePlan::Twice(rng.u64(0..100)),
+                4 => ResponsePlan::UnknownOpaqueFirst(rng.u64(0..100)),
                 _ => ResponsePlan::After(0),
             },
         }
@@ -319,13 +320,13 @@ impl PeerPlan {
         if rng.one_in(3) {
             return Self::healthy();
         }
-        let reading = match rng.within(0..5) {
+        let reading = match rng.u64(0..5) {
             0 => ReadPlan::Chunks { bytes: rng.pick(&[1, 30, 500]), pause: rng.pick(&[0, 1, 10]) },
-            1 => ReadPlan::Stops { after: rng.within(0..500), pause: rng.pick(&[100, 250, 2_000]) },
+            1 => ReadPlan::Stops { after: rng.u64(0..500), pause: rng.pick(&[100, 250, 2_000]) },
             _ => ReadPlan::AtOnce,
         };
-        let dial = |rng: &mut Rng| match rng.within(0..8) {
-            0 => DialPlan::ConnectsAfter(rng.within(1..CONNECT_TIMEOUT - 10)),
+        let dial = |rng: &mut Rng| match rng.u64(0..8) {
+            0 => DialPlan::ConnectsAfter(rng.u64(1..CONNECT_TIMEOUT - 10)),
             1 => {
                 DialPlan::Fails(rng.pick(&[io::ErrorKind::ConnectionRefused, io::ErrorKind::HostUnreachable]))
             }
@@ -333,17 +334,17 @@ impl PeerPlan {
             _ => DialPlan::Connects,
         };
         let cut = |rng: &mut Rng| {
-            let time = match rng.within(0..2) {
-                0 => CutTime::After(rng.within(0..500)),
-                _ => CutTime::Read(rng.within(0..2_000) as usize),
+            let time = match rng.u64(0..2) {
+                0 => CutTime::After(rng.u64(0..500)),
+                _ => CutTime::Read(rng.usize(..2_000)),
             };
             let kind = rng.pick(&[CutKind::Fin, CutKind::Reset, CutKind::HalfClose, CutKind::Garbage]);
             rng.one_in(2).then_some(Cut { time, kind })
         };
         Self {
             reading,
-            dials: (0..rng.within(1..5)).map(|_| dial(rng)).collect(),
-            cuts: (0..rng.within(0..4)).map(|_| cut(rng)).collect(),
+            dials: (0..rng.u64(1..5)).map(|_| dial(rng)).collect(),
+            cuts: (0..rng.u64(0..4)).map(|_| cut(rng)).collect(),
             write_report: rng.pick(&[WriteReport::Exact, WriteReport::Exact, WriteReport::Offered]),
         }
     }

@@ -8,6 +8,7 @@ use std::{
 
 use allocation_counter::measure;
 use bytes::{Bytes, BytesMut};
+use fastrand::Rng;
 use rocketmq_transport::{
     Certainty, Code, Connector, EncodeOptions, FrameLimits, Peer, Request, Response, TlsConfig, TlsConnector,
     Transport, TransportConfig, decode_frame,
@@ -20,7 +21,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::rng::Rng;
+use crate::rng::Choose as _;
 
 #[test]
 fn nothing_is_left_of_64_connections_with_a_thousand_requests_each_in_a_storm() {
@@ -90,7 +91,7 @@ async fn storm(seed: u64, tls: Option<(TlsConfig, TlsServer)>) -> (Transport, i6
     let transport = Transport::builder(TransportConfig::default()).connector(connector).build();
     let transport = transport.expect("valid settings");
     let requests = SharedRequests::default();
-    let peers = tokio::spawn(serve_all(network, server, Arc::clone(&requests), Rng::new(seed)));
+    let peers = tokio::spawn(serve_all(network, server, Arc::clone(&requests), Rng::with_seed(seed)));
     let mut calls = JoinSet::new();
     for caller in 0..CALLERS {
         calls.spawn(call_repeatedly(transport.clone(), caller, seed, Arc::clone(&requests)));
@@ -109,14 +110,14 @@ async fn storm(seed: u64, tls: Option<(TlsConfig, TlsServer)>) -> (Transport, i6
 /// Makes one call after the other. The last ones end after about a minute.
 async fn call_repeatedly(transport: Transport, caller: u64, seed: u64, requests: SharedRequests) {
     let peer: Peer = format!("broker-{}.example:10911", caller % 64).parse().expect("an address");
-    let (began, mut rng) = (Instant::now(), Rng::new(seed << 32 | caller));
+    let (began, mut rng) = (Instant::now(), Rng::with_seed(seed << 32 | caller));
     for number in (caller << 32).. {
         if began.elapsed() >= ms(25_000) {
             return;
         }
         let body = Bytes::copy_from_slice(&number.to_be_bytes());
         let request = Request { code: Code(310), header: &(), body };
-        let called = transport.call(&peer, request, ms(rng.within(5_000..40_000))).await;
+        let called = transport.call(&peer, request, ms(rng.u64(5_000..40_000))).await;
         let certainty = called.map(drop).map_err(|error| error.certainty());
         {
             let mut requests = lock(&requests);
@@ -127,7 +128,7 @@ async fn call_repeatedly(transport: Transport, caller: u64, seed: u64, requests:
             }
         }
         if certainty.is_err() {
-            sleep(ms(rng.within(500..2_000))).await;
+            sleep(ms(rng.u64(500..2_000))).await;
         }
     }
 }
@@ -143,7 +144,7 @@ async fn serve_all(
     while let Ok(peer) = timeout(ms(120_000), network.accept()).await {
         count += 1;
         let (near, far) = PipeEnd::pair(PIPE);
-        let [ours, theirs] = [(); 2].map(|()| Rng::new(rng.within(0..u64::MAX)));
+        let [ours, theirs] = [(); 2].map(|()| rng.fork());
         connections.spawn(relay(peer.into_stream(), near, ours));
         connections.spawn(accept(far, tls.clone(), Arc::clone(&requests), theirs));
     }
@@ -153,7 +154,7 @@ async fn serve_all(
 
 /// Relays a connection, until one side ends it or the proxy does.
 async fn relay(mut client: PipeEnd, mut server: PipeEnd, mut rng: Rng) {
-    let [requests, responses] = [(); 2].map(|()| Rng::new(rng.within(0..u64::MAX)));
+    let [requests, responses] = [(); 2].map(|()| rng.fork());
     let ended = {
         let ((from_client, to_client), (from_server, to_server)) = (split(&mut client), split(&mut server));
         tokio::select! {
@@ -181,11 +182,11 @@ async fn forward(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
     loop {
         // A delay, or a stall that is longer than many deadlines.
         let longest = if rng.one_in(20) { 20_000 } else { 300 };
-        sleep(ms(rng.within(0..longest))).await;
+        sleep(ms(rng.u64(0..longest))).await;
         bytes.reserve(PIPE);
         let read = from.read_buf(&mut bytes).await.unwrap_or(0);
         let is_last = read == 0 || rng.one_in(40);
-        let forwarded = if is_last { rng.within(0..read as u64 + 1) as usize } else { read };
+        let forwarded = if is_last { rng.usize(..=read) } else { read };
         if to.write_all(&bytes[..forwarded]).await.is_err() || is_last {
             return if read == 0 {
                 Relayed::Closed
@@ -223,7 +224,7 @@ async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, log: SharedReque
                 responses.extend(frame.expect("a small response"));
             }
         }
-        sleep(ms(rng.within(2_000..15_000))).await;
+        sleep(ms(rng.u64(2_000..15_000))).await;
         if stream.write_all(&responses).await.is_err() || stream.flush().await.is_err() {
             return;
         }

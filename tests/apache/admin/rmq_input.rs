@@ -9,10 +9,11 @@ use crate::support::{rmq, setup::cluster_for_consumers};
 #[test]
 fn messages_that_match_an_expression_are_copied_with_tag_keys_and_properties() {
     let cluster = cluster_for_consumers();
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let run = |line: String| {
         let mut command = rmq::command();
         command.args(line.split(' ')).env("NAMESRV_ADDR", cluster.namesrv().to_string());
-        let ended = command.current_dir(env!("CARGO_TARGET_TMPDIR")).output().unwrap();
+        let ended = command.current_dir(&folder).output().unwrap();
         assert!(ended.status.success(), "{line}: {ended:?}");
         String::from_utf8(ended.stdout).unwrap()
     };
@@ -22,7 +23,7 @@ fn messages_that_match_an_expression_are_copied_with_tag_keys_and_properties() {
         let name = format!("rmq-copy-{mode}");
         cluster.create_topic(&name, 1).expect("a running broker");
         let lines = [r#"{"body":"plum","properties":{"weight":"1"}}"#, &line].join("\n");
-        fs::write(format!("{}/{name}", env!("CARGO_TARGET_TMPDIR")), lines).unwrap();
+        fs::write(folder.path().join(&name), lines).unwrap();
         run(format!("produce -t {name} --file {name} --input json --timeout 30s"));
         let options = "--sql weight>5 --from earliest --count 1 --idle-timeout 1m --output json";
         line = run(format!("consume -t {name} -g {name} --mode {mode} {options}"));

@@ -1,6 +1,6 @@
 //! Broadcasting members with the real brokers and the proxy.
 
-use std::{collections::BTreeSet, fs, net::SocketAddr, path::Path};
+use std::{collections::BTreeSet, net::SocketAddr};
 
 use rocketmq_client::{GroupConsumer, Message, MessageFilter};
 use rocketmq_tests::apache::Cluster;
@@ -27,11 +27,10 @@ async fn each_member_gets_all_and_continues_from_its_file_behind_the_proxy() {
 /// `name` is that of the topic and of the group.
 async fn assert_broadcast(cluster: &Cluster, namesrv: SocketAddr, name: &'static str) {
     cluster.create_topic(name, 4).expect("a running broker");
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("apache-{name}"));
-    let _ = fs::remove_dir_all(&folder);
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let join = async |file| {
         let builder = client_at(namesrv).group_consumer(name).subscribe(name, MessageFilter::tags(["new"]));
-        let member = builder.broadcast(folder.join(file)).build().expect("the settings are valid");
+        let member = builder.broadcast(folder.path().join(file)).build().expect("the settings are valid");
         member.start().await.expect("a running broker");
         member
     };

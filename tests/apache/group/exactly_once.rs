@@ -1,6 +1,6 @@
 //! The example that keeps its offsets in SQLite, while its processes are added, killed and frozen.
 
-use std::{collections::BTreeSet, fs, path::Path, time::Duration};
+use std::{collections::BTreeSet, path::Path, time::Duration};
 
 use rocketmq_client::Message;
 use rocketmq_tests::apache::Process;
@@ -19,10 +19,8 @@ const TOPIC: &str = "ledger-entries";
 async fn no_row_is_missing_or_twice_after_a_scale_out_a_kill_and_a_freeze() {
     let cluster = cluster();
     cluster.create_topic(TOPIC, 6).unwrap();
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("apache-exactly-once");
-    let _ = fs::remove_dir_all(&folder);
-    fs::create_dir_all(&folder).unwrap();
-    let file = folder.join("ledger.db");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let file = folder.path().join("ledger.db");
     let database = Connection::open(&file).unwrap();
     database.busy_timeout(LIMIT).unwrap();
     database.execute_batch("PRAGMA journal_mode = WAL").unwrap();

@@ -58,7 +58,8 @@ async fn a_member_names_what_differs_at_a_java_member_that_has_joined_before_or_
 async fn a_member_names_the_other_model_of_its_group() {
     for (cluster, namesrv, name) in servers("models") {
         cluster.create_topic(&name, 1).unwrap();
-        let file = format!("{}/{name}-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let file = folder.path().join("offsets");
         let log = LogSink::install();
         let members =
             [started(member(namesrv, &name)).await, started(member(namesrv, &name).broadcast(&file)).await];
@@ -67,7 +68,6 @@ async fn a_member_names_the_other_model_of_its_group() {
         for member in members {
             member.shutdown(BUDGET).await;
         }
-        std::fs::remove_file(file).unwrap();
     }
 }
 

@@ -1,15 +1,9 @@
 //! Apache's `mqadmin`, in one process for many commands.
 
-use std::{
-    fs,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    process::{self, Stdio},
-    sync::atomic::{AtomicU32, Ordering::Relaxed},
-    time::Duration,
-};
+use std::{net::SocketAddr, process::Stdio, time::Duration};
 
 use rocketmq_tests::apache::java_arguments;
+use tempfile::TempDir;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
     process::{Child, ChildStdout, Command},
@@ -24,21 +18,20 @@ pub(crate) struct MqAdmin {
     java: Child,
     output: Lines<BufReader<ChildStdout>>,
     /// Commands write files to their working directory.
-    home: PathBuf,
+    _home: TempDir,
 }
 
 impl MqAdmin {
     pub(crate) fn start(version: &'static str, namesrv: SocketAddr) -> Self {
-        static STARTED: AtomicU32 = AtomicU32::new(0);
-        let name = format!("mqadmin-{}-{}", process::id(), STARTED.fetch_add(1, Relaxed));
-        let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        let program = java_arguments(version, "MqAdmin", &home).unwrap_or_else(|error| panic!("{error}"));
+        let home = TempDir::new().expect("a temporary folder");
+        let program =
+            java_arguments(version, "MqAdmin", home.path()).unwrap_or_else(|error| panic!("{error}"));
         let mut java = Command::new("java");
         java.args(program);
         java.arg(namesrv.to_string()).current_dir(&home).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut java = java.kill_on_drop(true).spawn().expect("Java is installed");
         let output = BufReader::new(java.stdout.take().expect("a pipe")).lines();
-        Self { version, java, output, home }
+        Self { version, java, output, _home: home }
     }
 
     /// Runs a command. Returns its output, with one blank between the words of a line.
@@ -68,11 +61,5 @@ impl MqAdmin {
             );
             sleep(Duration::from_millis(200)).await;
         }
-    }
-}
-
-impl Drop for MqAdmin {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.home));
     }
 }

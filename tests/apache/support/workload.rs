@@ -1,5 +1,6 @@
 //! Messages of different sizes and texts, the same in each run.
 
+use fastrand::Rng;
 use rocketmq_client::Message;
 
 /// The message with this number, with a body of [`size`] bytes.
@@ -26,41 +27,21 @@ pub(crate) fn message(topic: &str, number: usize) -> Message {
 /// The body length: half of the bodies have up to 256 bytes, a few up to 384 KiB, and one in a thousand exactly 4 MiB.
 /// The average is about 10 KB.
 fn size(number: usize) -> usize {
-    let mut random = Random(number as u64);
-    let limit = match (number % 1000, random.below(100)) {
+    let mut random = Rng::with_seed(number as u64);
+    let limit = match (number % 1000, random.usize(..100)) {
         (999, _) => return MAX_SIZE,
         (_, 0..50) => 256,
         (_, 50..80) => 4 << 10,
         (_, 80..98) => 16 << 10,
         _ => 384 << 10,
     };
-    1 + random.below(limit)
+    random.usize(1..=limit)
 }
 
 fn body(number: usize) -> Vec<u8> {
-    let mut random = Random(!(number as u64));
-    let mut body = Vec::with_capacity(size(number) + 8);
-    while body.len() < size(number) {
-        body.extend_from_slice(&random.next().to_le_bytes());
-    }
-    body.truncate(size(number));
+    let mut body = vec![0; size(number)];
+    Rng::with_seed(!(number as u64)).fill(&mut body);
     body
-}
-
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        (self.next() % limit as u64) as usize
-    }
 }
 
 /// The default limit of a broker.

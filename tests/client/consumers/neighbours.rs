@@ -186,9 +186,9 @@ async fn a_hung_handler_holds_up_no_other_message() {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_that_always_fails_holds_up_no_other_one_of_a_broadcasting_member() {
-    let (cluster, file) = (Cluster::with(1, 6_000), concat!(env!("CARGO_TARGET_TMPDIR"), "/neighbours.json"));
-    drop(std::fs::remove_file(file));
-    let builder = cluster.member().broadcast(file);
+    let cluster = Cluster::with(1, 6_000);
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let builder = cluster.member().broadcast(folder.path().join("offsets"));
     let (consumer, processed) = (started(builder.start(QueuePosition::Earliest)).await, Processed::default());
     process(&consumer, &processed, |record| async move {
         if record == 7 { Err("no stock".into()) } else { Ok(()) }

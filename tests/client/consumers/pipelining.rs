@@ -1,6 +1,6 @@
 //! How many pulls of a queue are in flight, at a broker that is 10 ms away. Time is paused, so it counts round trips.
 
-use std::{fs, path::Path, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use rocketmq_client::{GroupConsumerBuilder, MessageConsumer, MessageDelivery, QueuePosition};
@@ -75,8 +75,8 @@ async fn each_consumer_of_queues_reads_a_backlog_with_sixteen_pulls_in_flight() 
         })
         .await;
     }
-    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("pipelining.offsets");
-    let _ = fs::remove_file(&file);
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let file = folder.path().join("offsets");
     assert_pipelined(32, |host| member(host).broadcast(&file).build().unwrap()).await;
 }
 

@@ -1,11 +1,6 @@
 //! Broadcasting members and their offsets files, with the embedded broker.
 
-use std::{
-    fs,
-    ops::Range,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{fs, ops::Range, time::Duration};
 
 use rocketmq_client::{
     BuildError, Client, EmbeddedBroker, GroupConsumer, GroupConsumerBuilder, GroupDelivery, Message,
@@ -13,20 +8,19 @@ use rocketmq_client::{
 };
 use rocketmq_transport::test_support::{LogSink, steady_clock};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 /// Two brokers with one queue each, and an empty folder.
 struct Setup {
     broker: EmbeddedBroker,
-    folder: PathBuf,
+    folder: TempDir,
 }
 
 impl Setup {
-    async fn new(test: &str) -> Self {
+    async fn new() -> Self {
         steady_clock();
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("broadcast").join(test);
-        let _ = fs::remove_dir_all(&folder);
-        fs::create_dir_all(&folder).expect("a writable folder");
+        let folder = TempDir::new().expect("a temporary folder");
         let broker =
             EmbeddedBroker::builder().brokers(2).topic("prices", 1).start().await.expect("free ports");
         Self { broker, folder }
@@ -40,7 +34,7 @@ impl Setup {
         self.client()
             .group_consumer("cache")
             .subscribe("prices", MessageFilter::All)
-            .broadcast(self.folder.join(file))
+            .broadcast(self.folder.path().join(file))
     }
 
     /// Sends to the current queues in turn.
@@ -52,7 +46,8 @@ impl Setup {
     }
 
     fn content(&self, file: &str) -> Value {
-        serde_json::from_slice(&fs::read(self.folder.join(file)).expect("a file")).expect("a whole file")
+        serde_json::from_slice(&fs::read(self.folder.path().join(file)).expect("a file"))
+            .expect("a whole file")
     }
 
     fn offsets(&self, file: &str) -> Vec<Value> {
@@ -68,7 +63,7 @@ impl Setup {
     fn assert_refused(&self, file: &str, reason: &str) {
         let error = self.member(file).build().expect_err(reason);
         assert!(matches!(error, BuildError::OffsetFile { .. }), "{error}");
-        let (text, path) = (error.to_string(), self.folder.join(file).display().to_string());
+        let (text, path) = (error.to_string(), self.folder.path().join(file).display().to_string());
         assert!(text.split_once(&path).is_some_and(|(_, rest)| rest.contains(reason)), "{text}");
     }
 }
@@ -97,7 +92,7 @@ async fn expect(member: &GroupConsumer, expected: Range<u32>) {
 
 #[tokio::test]
 async fn each_member_gets_all_from_its_start_on_and_continues_after_a_restart() {
-    let setup = Setup::new("restart").await;
+    let setup = Setup::new().await;
     setup.send(0..2).await;
     let (one, other) = (started(setup.member("new/one")).await, started(setup.member("other")).await);
     setup.send(2..6).await;
@@ -111,7 +106,7 @@ async fn each_member_gets_all_from_its_start_on_and_continues_after_a_restart() 
 
 #[tokio::test]
 async fn the_start_is_in_the_file_before_a_message_can_be_lost_in_a_crash() {
-    let setup = Setup::new("start").await;
+    let setup = Setup::new().await;
     setup.send(0..2).await;
     let _member = started(setup.member("file")).await;
     assert_eq!(setup.offsets("file"), [1, 1]);
@@ -119,7 +114,7 @@ async fn the_start_is_in_the_file_before_a_message_can_be_lost_in_a_crash() {
 
 #[tokio::test]
 async fn added_queues_begin_at_their_first_message_whether_the_member_runs_or_not() {
-    let setup = Setup::new("added").await;
+    let setup = Setup::new().await;
     started(setup.member("stopped")).await.shutdown(PATIENCE).await;
     let running = started(setup.member("running")).await;
     setup.broker.create_topic("prices", 3).unwrap();
@@ -132,7 +127,7 @@ async fn added_queues_begin_at_their_first_message_whether_the_member_runs_or_no
 
 #[tokio::test]
 async fn a_failed_message_is_repeated_in_place_and_after_a_restart_until_it_is_given_up() {
-    let setup = Setup::new("failed").await;
+    let setup = Setup::new().await;
     let member = started(setup.member("file").retry_delay(Duration::from_millis(1))).await;
     setup.send(0..1).await;
     for attempt in 1..=20 {
@@ -150,9 +145,9 @@ async fn a_failed_message_is_repeated_in_place_and_after_a_restart_until_it_is_g
 
 #[tokio::test]
 async fn a_file_that_cannot_be_read_is_named_and_stays_untouched() {
-    let setup = Setup::new("unreadable").await;
+    let setup = Setup::new().await;
     started(setup.member("file")).await.shutdown(PATIENCE).await;
-    let (good, path) = (setup.content("file").to_string(), setup.folder.join("file"));
+    let (good, path) = (setup.content("file").to_string(), setup.folder.path().join("file"));
     let unchecked = good.replace("crc32", "was");
     let changed = [
         (good.replace("\"offset\":0", "\"offset\":8"), "crc32"),
@@ -173,45 +168,46 @@ async fn a_file_that_cannot_be_read_is_named_and_stays_untouched() {
 
 #[tokio::test]
 async fn an_edited_file_is_read_and_the_rest_of_an_interrupted_write_is_not() {
-    let setup = Setup::new("edited").await;
+    let setup = Setup::new().await;
     setup.send(0..6).await;
     let entry = |broker| json!({"topic": "prices", "broker": broker, "queue": 0, "offset": 1});
     let content = json!({"version": 1, "group": "cache", "offsets": [entry("broker-1"), entry("broker-0")]});
-    fs::write(setup.folder.join("file"), format!("\u{feff}{content:#}").replace('\n', "\r\n")).unwrap();
-    fs::write(setup.folder.join("file.tmp"), "{".repeat(1_000)).unwrap();
+    fs::write(setup.folder.path().join("file"), format!("\u{feff}{content:#}").replace('\n', "\r\n"))
+        .unwrap();
+    fs::write(setup.folder.path().join("file.tmp"), "{".repeat(1_000)).unwrap();
     expect(&started(setup.member("file")).await, 2..6).await;
 }
 
 #[cfg(unix)]
 #[tokio::test]
 async fn a_file_has_one_user_also_through_a_link() {
-    let setup = Setup::new("used").await;
+    let setup = Setup::new().await;
     let member = started(setup.member("file")).await;
-    std::os::unix::fs::symlink("file", setup.folder.join("link")).unwrap();
+    std::os::unix::fs::symlink("file", setup.folder.path().join("link")).unwrap();
     setup.assert_refused("file", "another consumer");
     setup.assert_refused("link", "another consumer");
     member.shutdown(PATIENCE).await;
     drop(setup.member("link").build().unwrap());
     drop(setup.member("file").build().unwrap());
-    assert!(setup.folder.join("link").is_symlink());
+    assert!(setup.folder.path().join("link").is_symlink());
 }
 
 #[cfg(unix)]
 #[tokio::test]
 async fn a_link_to_a_missing_file_is_not_replaced_by_a_new_start() {
-    let setup = Setup::new("dangling").await;
-    std::os::unix::fs::symlink("volume/file", setup.folder.join("link")).unwrap();
+    let setup = Setup::new().await;
+    std::os::unix::fs::symlink("volume/file", setup.folder.path().join("link")).unwrap();
     setup.assert_refused("link", "link to a missing file");
-    assert!(setup.folder.join("link").is_symlink());
+    assert!(setup.folder.path().join("link").is_symlink());
 }
 
 // Permissions do not stop root, so other things are in the way of these writes.
 #[tokio::test]
 async fn a_place_that_cannot_be_written_is_an_error_that_names_the_step() {
-    let setup = Setup::new("unwritable").await;
-    fs::write(setup.folder.join("plain"), "").unwrap();
+    let setup = Setup::new().await;
+    fs::write(setup.folder.path().join("plain"), "").unwrap();
     for folder in ["folder", "a.lock", "b.tmp"] {
-        fs::create_dir(setup.folder.join(folder)).unwrap();
+        fs::create_dir(setup.folder.path().join(folder)).unwrap();
     }
     setup.assert_refused("folder", "no regular file");
     setup.assert_refused("plain/file", "its folder cannot be created");
@@ -221,10 +217,10 @@ async fn a_place_that_cannot_be_written_is_an_error_that_names_the_step() {
 
 #[tokio::test]
 async fn a_failed_write_keeps_the_old_offsets_and_is_repeated_or_reported() {
-    let setup = Setup::new("full").await;
+    let setup = Setup::new().await;
     setup.send(0..2).await;
     started(setup.member("file")).await.shutdown(PATIENCE).await;
-    let (member, obstacle) = (started(setup.member("file")).await, setup.folder.join("file.tmp"));
+    let (member, obstacle) = (started(setup.member("file")).await, setup.folder.path().join("file.tmp"));
     fs::create_dir(&obstacle).unwrap();
     setup.send(2..4).await;
     expect(&member, 2..4).await;
@@ -247,11 +243,11 @@ async fn a_failed_write_keeps_the_old_offsets_and_is_repeated_or_reported() {
 
 #[tokio::test]
 async fn only_new_offsets_are_written_and_a_failed_write_is_logged_once() {
-    let (setup, log) = (Setup::new("logged").await, LogSink::install());
+    let (setup, log) = (Setup::new().await, LogSink::install());
     let warnings =
         || log.lines().iter().filter(|line| line.message.contains("offsets cannot be written")).count();
     let member = started(setup.member("file").commit_interval(Duration::from_millis(1))).await;
-    fs::create_dir(setup.folder.join("file.tmp")).unwrap();
+    fs::create_dir(setup.folder.path().join("file.tmp")).unwrap();
     setup.send(0..40).await;
     assert_eq!(warnings(), 0);
     expect(&member, 0..40).await;

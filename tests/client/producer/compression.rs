@@ -1,6 +1,6 @@
 //! Compressed bodies, with the embedded broker.
 
-use std::{iter, pin::pin, sync::mpsc, time::Duration};
+use std::{pin::pin, sync::mpsc, time::Duration};
 
 use rocketmq_client::{
     AutoBatch, Compression, CompressionFormat, Message, Producer, ProducerBuilder, SendErrorKind, SendOptions,
@@ -22,10 +22,9 @@ fn text(length: usize) -> String {
 
 /// A body that does not.
 fn noise(length: usize) -> Vec<u8> {
-    let states = iter::successors(Some(1_u64), |state| {
-        Some(state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1))
-    });
-    states.map(|state| (state >> 56) as u8).take(length).collect()
+    let mut body = vec![0; length];
+    fastrand::Rng::with_seed(1).fill(&mut body);
+    body
 }
 
 async fn started(builder: ProducerBuilder) -> Producer {
