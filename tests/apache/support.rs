@@ -1,8 +1,8 @@
 //! What the tests share: clusters, tools, traffic and audits.
 
-pub(crate) mod any_consumer;
 pub(crate) mod applications;
 pub(crate) mod audit;
+pub(crate) mod consumer_cases;
 pub(crate) mod consumer_log;
 pub(crate) mod explain;
 pub(crate) mod group_run;

@@ -1,5 +1,6 @@
 //! Code that several test suites use.
 
+pub mod any_consumer;
 pub mod apache;
 pub mod audit;
 #[cfg(any(test, doctest))]

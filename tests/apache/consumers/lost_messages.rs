@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::starts::commit_at;
 use crate::support::{
-    any_consumer::{Case, Kind, cases, for_all},
+    consumer_cases::{Case, Kind, cases, for_all},
     relay::relayed_client,
     setup::{cluster_for_consumers, cluster_of_version_four},
 };
@@ -74,15 +74,15 @@ async fn a_start_whose_queue_has_lost_only_its_last_message_repeats_none() {
 #[cfg(feature = "slow")]
 mod slow {
     use rocketmq_client::{Message, MessageFilter, QueuePosition};
-    use rocketmq_tests::apache::{ClusterSpec, Member, wait_for};
+    use rocketmq_tests::{
+        any_consumer::AnyConsumer,
+        apache::{ClusterSpec, Member, wait_for},
+    };
 
     use super::*;
     use crate::{
         pop::basics::send,
-        support::{
-            any_consumer::AnyConsumer,
-            setup::{RESTART, serving_consumers, start},
-        },
+        support::setup::{RESTART, serving_consumers, start},
         topologies::failover::wait_for_replica,
     };
 

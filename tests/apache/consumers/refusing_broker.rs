@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use rocketmq_client::{MessageFilter, ReceiveError};
+use rocketmq_tests::any_consumer::AnyConsumer;
 use rocketmq_transport::test_support::{LogLine, LogSink};
 use tokio::time::timeout;
 use tracing::Level;
@@ -13,8 +14,8 @@ use crate::{
     group::settings::eventually,
     pop::basics::PATIENCE,
     support::{
-        any_consumer::{AnyConsumer, Case, Kind, cases, for_all},
-        setup::{ChangedSetting, pair},
+        consumer_cases::{Case, Kind, cases, for_all},
+        setup::{BUDGET, ChangedSetting, pair},
     },
 };
 
@@ -53,7 +54,7 @@ async fn a_consumer_fails_if_all_brokers_refuse_it() {
     let cluster = pair().lock().await;
     let assert_refused = async |case: &Case, filter| {
         let consumer = case.filtered(&case.client(), filter);
-        let received = timeout(PATIENCE, consumer.receive()).await;
+        let received = timeout(PATIENCE, consumer.receive_and_ack()).await;
         assert!(
             matches!(received, Ok(Err(ReceiveError::Refused(_) | ReceiveError::NoSuchGroup { .. }))),
             "{}: {received:?}",
@@ -115,7 +116,7 @@ async fn assert_served_by_first_broker(
     };
     tokio::select! {
         biased;
-        received = consumer.receive() => panic!("{}: {received:?}", case.name),
+        received = consumer.receive_and_ack() => panic!("{}: {received:?}", case.name),
         () = eventually(has_error) => {}
     }
     let is_warning = |line: &LogLine| {
@@ -130,7 +131,7 @@ async fn assert_served_by_first_broker(
 async fn assert_recovered(case: &Case, consumer: &AnyConsumer, waiting: &BTreeSet<String>) {
     case.receive_all(consumer, waiting).await;
     eventually(|| consumer.status().errors().next().map_or(Ok(()), |error| Err((&case.name, error)))).await;
-    consumer.shutdown().await;
+    consumer.shutdown(BUDGET).await;
 }
 
 fn sql_for_all() -> MessageFilter {

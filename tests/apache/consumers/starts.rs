@@ -3,16 +3,16 @@
 use std::sync::{Arc, OnceLock};
 
 use rocketmq_client::{AllocationStrategy, Client, MessageFilter, MessageQueue};
-use rocketmq_tests::apache::Cluster;
+use rocketmq_tests::{any_consumer::AnyConsumer, apache::Cluster};
 use rocketmq_transport::test_support::LogSink;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 use tracing::Level;
 
 use crate::support::{
-    any_consumer::{AnyConsumer, Case, Kind, cases, for_all},
+    consumer_cases::{Case, Kind, cases, for_all},
     relay::relayed_client,
-    setup::{ChangedSetting, cluster_for_consumers, cluster_of_version_four, pair},
+    setup::{BUDGET, ChangedSetting, cluster_for_consumers, cluster_of_version_four, pair},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,7 +72,7 @@ async fn the_first_consumer_of_a_group_stores_the_end_of_every_old_queue_and_say
         let first = case.started(with_fewest_queues(case, &client)).await;
         assert_eq!(case.committed().await, [Some(10); 4], "{}", case.name);
         assert_eq!(passed(&log, case), 40, "{}", case.name);
-        first.shutdown().await;
+        first.shutdown(BUDGET).await;
 
         let sent = case.send(1).await;
         let second = case.consumer(&client_with_old_queues(&cluster));
@@ -126,7 +126,7 @@ fn client_with_old_queues(cluster: &Cluster) -> Client {
 async fn consume_and_stop(case: &Case, client: &Client) {
     let consumer = case.started(case.consumer(client)).await;
     case.receive_all(&consumer, &case.send(5).await).await;
-    consumer.shutdown().await;
+    consumer.shutdown(BUDGET).await;
 }
 
 /// A member gets no queue. The other consumers have all.
@@ -221,7 +221,7 @@ mod slow {
         let (mut cluster, cases) = consumed_at_stopped_master(Kind::ALL, None).await;
         let consumers = for_all(&cases, async |case| {
             let (consumer, mut repeated) = (case.consumer(&case.client()), 0);
-            while let Ok(received) = timeout(Duration::from_secs(10), consumer.receive()).await {
+            while let Ok(received) = timeout(Duration::from_secs(10), consumer.receive_and_ack()).await {
                 received.unwrap_or_else(|error| panic!("{}: {error}", case.name));
                 repeated += 1;
             }
@@ -232,7 +232,7 @@ mod slow {
         restart_first_broker(&mut cluster);
         for_all(consumers, async |(case, consumer)| {
             assert_eq!(case.receive_all(&consumer, &case.send(1).await).await, 0, "{}: repeated", case.name);
-            consumer.shutdown().await;
+            consumer.shutdown(BUDGET).await;
             assert!(case.committed().await[0] >= Some(40), "{}", case.name);
         })
         .await;
@@ -244,7 +244,7 @@ mod slow {
         let consumers = for_all(&cases, async |case| {
             let client = case.client();
             let consumer = case.consumer(&client);
-            timeout(PATIENCE, consumer.receive())
+            timeout(PATIENCE, consumer.receive_and_ack())
                 .await
                 .expect("a message in time")
                 .expect("a running replica");
@@ -255,7 +255,7 @@ mod slow {
         for_all(consumers, async |(case, client, consumer)| {
             // After this send, the client knows that the master is back.
             case.send_to(&client, &case.queues().await, 1).await;
-            consumer.shutdown().await;
+            consumer.shutdown(BUDGET).await;
             assert_eq!(case.committed().await, [Some(40)], "{}", case.name);
         })
         .await;
@@ -304,7 +304,7 @@ mod slow {
         // Half of the queues fall to the old member, which does not read them.
         let sent = case.send(5).await;
         sleep(Duration::from_secs(61)).await;
-        old.shutdown().await;
+        old.shutdown(BUDGET).await;
         assert_eq!(case.receive_all(&new, &sent).await, 0, "old messages");
     }
 

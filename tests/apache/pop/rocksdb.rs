@@ -15,7 +15,7 @@ use crate::{
     group::settings::next,
     pop::basics::PATIENCE,
     support::{
-        any_consumer::{Case, Kind, cases, for_all},
+        consumer_cases::{Case, Kind, cases, for_all},
         relay::relayed_client,
         rmq,
         setup::{BUDGET, cluster_of, serving_consumers},

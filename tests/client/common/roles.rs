@@ -10,9 +10,8 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use rocketmq_client::{
-    Client, Consumer, GroupConsumer, MessageFilter, PullConsumer, QueuePosition, StartPosition,
-};
+use rocketmq_client::{Client, MessageFilter, QueuePosition, StartPosition};
+use rocketmq_tests::any_consumer::AnyConsumer;
 use rocketmq_transport::{
     Command, Connecting, Connector, DialOptions, Fields, Handler, Header, Peer, Response, ServerConfig,
     Stream, WriteReport, serve, test_support::LogSink,
@@ -239,12 +238,6 @@ enum Kind {
     OrderedPop,
 }
 
-enum AnyConsumer {
-    Group(GroupConsumer),
-    Pull(PullConsumer),
-    Pop(Consumer),
-}
-
 impl Kind {
     fn consumer(self, client: &Client, group: &str) -> AnyConsumer {
         let member = client.group_consumer(group).subscribe("orders", MessageFilter::All);
@@ -260,37 +253,14 @@ impl Kind {
     }
 }
 
-impl AnyConsumer {
-    /// Receives and acks `count` messages. Returns the length of their bodies.
-    async fn process(&self, count: usize) -> usize {
-        let mut bytes = 0;
-        for _ in 0..count {
-            bytes += timeout(120 * SECOND, self.process_one()).await.expect("a message in time");
-        }
-        bytes
+/// Receives and acks `count` messages. Returns the length of their bodies.
+async fn process(consumer: &AnyConsumer, count: usize) -> usize {
+    let mut bytes = 0;
+    for _ in 0..count {
+        let received = timeout(120 * SECOND, consumer.receive_and_ack()).await.expect("a message in time");
+        bytes += received.expect("a message").body().len();
     }
-
-    async fn process_one(&self) -> usize {
-        let len;
-        match self {
-            Self::Group(consumer) => {
-                let delivery = consumer.receive().await.expect("a message");
-                len = delivery.body().len();
-                delivery.ack();
-            }
-            Self::Pull(consumer) => {
-                let message = consumer.receive().await.expect("a message");
-                len = message.body().len();
-                message.ack();
-            }
-            Self::Pop(consumer) => {
-                let delivery = consumer.receive().await.expect("a message");
-                len = delivery.body().len();
-                delivery.ack().await.expect("a confirmed ack");
-            }
-        }
-        len
-    }
+    bytes
 }
 
 #[tokio::test(start_paused = true)]
@@ -298,11 +268,11 @@ async fn large_messages_after_small_ones_arrive_in_a_pop_response_longer_than_a_
     let broker = Broker::new(vec![vec![10; 40]; 8]);
     let client = broker.client(2 * MS);
     let consumer = Kind::Pop.consumer(&client, "billing");
-    consumer.process(8 * 40).await;
+    process(&consumer, 8 * 40).await;
     let connections = broker.state().connections;
     broker.state().queues.iter_mut().for_each(|queue| queue.push(3 * MIB));
     // This broker delivers no message twice.
-    assert_eq!(consumer.process(8).await, 24 * MIB);
+    assert_eq!(process(&consumer, 8).await, 24 * MIB);
     assert_eq!(broker.state().connections, connections);
 }
 
@@ -318,7 +288,7 @@ async fn receipts_do_not_wait_behind_a_backlog_of_large_messages() {
             let began = Instant::now();
             (producer.send(message()).await.is_err(), began.elapsed())
         });
-        let (sends, _) = tokio::join!(join_all(sends), consumer.process(16));
+        let (sends, _) = tokio::join!(join_all(sends), process(&consumer, 16));
         slowest.push((kind, sends.into_iter().max().unwrap()));
     }
     assert!(slowest.iter().all(|(_, (has_failed, time))| !has_failed && *time < 50 * MS), "{slowest:?}");
@@ -330,7 +300,7 @@ async fn first_requests_for_large_messages_keep_the_limit_of_bytes() {
     for kind in [Kind::Group, Kind::Pull, Kind::Pop, Kind::OrderedPop] {
         let broker = Broker::new(vec![vec![LARGE; 2]; 16]);
         let consumer = kind.consumer(&broker.client(2 * MS), "billing");
-        let processed = consumer.process(1).await;
+        let processed = process(&consumer, 1).await;
         // The first check for lost messages reads one again, 1 s after the start.
         sleep(500 * MS).await;
         requested.push((kind, (broker.state().delivered_bytes - processed).div_ceil(MIB)));
@@ -345,9 +315,9 @@ async fn idle_queues_keep_no_room_from_a_queue_with_large_messages() {
         broker.state().queues[63] = vec![LARGE; 2];
         let consumer = kind.consumer(&broker.client(2 * MS), "billing");
         let began = Instant::now();
-        consumer.process(2).await;
+        process(&consumer, 2).await;
         broker.state().queues[7].push(10);
-        consumer.process(1).await;
+        process(&consumer, 1).await;
         assert!(began.elapsed() < 5 * SECOND, "{kind:?}: {:?}", began.elapsed());
     }
 }
@@ -356,7 +326,7 @@ async fn idle_queues_keep_no_room_from_a_queue_with_large_messages() {
 async fn usage_requests_in_flight_and_the_shutdown_cover_both_connections() {
     let client = Broker::new(vec![vec![10]]).client(2 * MS);
     let consumer = Kind::Pull.consumer(&client, "billing");
-    consumer.process(1).await;
+    process(&consumer, 1).await;
     sleep(500 * MS).await;
     let usage = client.usage();
     let broker = Vec::from_iter(usage.peers.iter().filter(|it| it.peer.as_str() == "a:1"));
@@ -377,7 +347,7 @@ async fn run_groups(kind: Kind, clients: usize) -> (Duration, usize) {
     let groups = clients.iter().cycle().take(GROUPS).enumerate();
     let consumers = Vec::from_iter(groups.map(|(at, client)| kind.consumer(client, &format!("group-{at}"))));
     let began = Instant::now();
-    join_all(consumers.iter().map(|consumer| consumer.process(QUEUES))).await;
+    join_all(consumers.iter().map(|consumer| process(consumer, QUEUES))).await;
     let time = began.elapsed();
     join_all(clients.iter().map(|client| client.shutdown(3 * SECOND))).await;
     let committed = broker.state().committed.values().filter(|offset| **offset == 1).count();

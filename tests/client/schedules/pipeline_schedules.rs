@@ -6,7 +6,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use rocketmq_client::{GroupConsumer, MessageConsumer, MessageDelivery, PullConsumer, QueuePosition};
+use rocketmq_client::{MessageConsumer, MessageDelivery, QueuePosition};
+use rocketmq_tests::any_consumer::AnyConsumer;
 use tokio::{task::JoinHandle, time::sleep};
 
 use crate::{
@@ -58,11 +59,6 @@ impl Judge {
         }
         self.next = offset + 1;
     }
-}
-
-enum AnyConsumer {
-    Pull(PullConsumer),
-    Group(GroupConsumer),
 }
 
 struct Simulation {
@@ -124,17 +120,13 @@ impl Simulation {
                 assert_eq!(leaving.shutdown(10 * SECOND).await.uncommitted, 0);
                 (self.host, self.consumer) = joined;
             }
+            (Event::Move, AnyConsumer::Pop(_)) => unreachable!("a POP consumer makes no pulls"),
         }
     }
 
     fn set_paused(&self, is_paused: bool) {
         lock(&self.judge).is_paused = is_paused;
-        match (&self.consumer, [queue(0)], is_paused) {
-            (AnyConsumer::Pull(consumer), queues, true) => consumer.pause(queues),
-            (AnyConsumer::Pull(consumer), queues, false) => consumer.resume(queues),
-            (AnyConsumer::Group(consumer), queues, true) => consumer.pause(queues),
-            (AnyConsumer::Group(consumer), queues, false) => consumer.resume(queues),
-        }
+        self.consumer.set_paused(&queue(0), is_paused);
     }
 
     /// Waits until the whole queue is delivered and committed.

@@ -3,9 +3,10 @@
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use rocketmq_client::{
-    Client, Consumer, GroupConsumer, HandlerError, MessageConsumer, MessageFilter, MessageQueue, Producer,
-    PullConsumer, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
+    Client, HandlerError, MessageConsumer, MessageFilter, Producer, PullConsumer, QueuePosition,
+    ReceiveError, ReceivedMessage, StartPosition,
 };
+use rocketmq_tests::any_consumer::AnyConsumer;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{
@@ -31,140 +32,82 @@ pub(super) struct Tuning {
     pub(super) concurrency: usize,
 }
 
-#[derive(Clone)]
-pub(super) enum AnyConsumer {
-    Group(GroupConsumer),
-    Pull(PullConsumer),
-    Pop(Consumer),
+pub(super) fn build(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuning>) -> AnyConsumer {
+    let Group { name, topics, kind, tag, .. } = handler.group;
+    let told = Arc::clone(handler);
+    let member = client.group_consumer(name).on_assigned(move |queues| told.assigned(queues));
+    let filter = tag.map_or(MessageFilter::All, |tag| MessageFilter::tags([tag]));
+    let mut member = topics.iter().fold(member, |member, topic| member.subscribe(*topic, filter.clone()));
+    let mut pull = client.pull_consumer(name, topics[0]).filter(filter.clone());
+    let mut pop = client.consumer(name, topics[0]).filter(filter);
+    if let Some(Tuning { buffered, span, handover_timeout, .. }) = tuning {
+        member = member.max_buffered(buffered).handover_timeout(handover_timeout);
+        member = span.into_iter().fold(member, |member, span| member.max_span(span));
+        pull = pull.max_buffered(buffered);
+        pop = pop.max_buffered(buffered).invisible_time(10 * SECOND).retry_delays([SECOND]).max_attempts(3);
+    }
+    // A topic has no route while its only broker is down.
+    if tuning.is_none() {
+        member = member.wait_for_topic();
+        pull = pull.wait_for_topic();
+        pop = pop.wait_for_topic();
+    }
+    let defect = handler.application.defect;
+    if defect == Some(Defect::StartAtEarliest) {
+        member = member.start(QueuePosition::Earliest);
+        pull = pull.start(QueuePosition::Earliest);
+        pop = pop.start(StartPosition::Earliest);
+    }
+    if let Some(offsets) =
+        handler.application.own_offsets.as_ref().filter(|_| defect != Some(Defect::NoHooks))
+    {
+        member = offsets.add_hooks(member);
+    }
+    let member = match kind {
+        Kind::Pull => return AnyConsumer::Pull(pull.build().expect("valid settings")),
+        Kind::Pop => return AnyConsumer::Pop(pop.build().expect("valid settings")),
+        Kind::Group if tuning.is_some() => member.max_attempts(3),
+        Kind::Group => member,
+        _ if defect == Some(Defect::NoOrder) => member,
+        Kind::OrderedGroup => member.ordered(),
+        Kind::KeyOrderedGroup => member.ordered_by_key(),
+    };
+    let member = member.build().expect("valid settings");
+    handler.member_id.get_or_init(|| member.member_id().to_owned());
+    AnyConsumer::Group(member)
 }
 
-impl AnyConsumer {
-    pub(super) fn new(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuning>) -> Self {
-        let Group { name, topics, kind, tag, .. } = handler.group;
-        let told = Arc::clone(handler);
-        let member = client.group_consumer(name).on_assigned(move |queues| told.assigned(queues));
-        let filter = tag.map_or(MessageFilter::All, |tag| MessageFilter::tags([tag]));
-        let mut member = topics.iter().fold(member, |member, topic| member.subscribe(*topic, filter.clone()));
-        let mut pull = client.pull_consumer(name, topics[0]).filter(filter.clone());
-        let mut pop = client.consumer(name, topics[0]).filter(filter);
-        if let Some(Tuning { buffered, span, handover_timeout, .. }) = tuning {
-            member = member.max_buffered(buffered).handover_timeout(handover_timeout);
-            member = span.into_iter().fold(member, |member, span| member.max_span(span));
-            pull = pull.max_buffered(buffered);
-            pop =
-                pop.max_buffered(buffered).invisible_time(10 * SECOND).retry_delays([SECOND]).max_attempts(3);
+/// Calls `start` until a call of any consumer has succeeded. Then consumes, and answers requests with `replier`.
+pub(super) async fn run(consumer: AnyConsumer, handler: Arc<Handler>, replier: Option<Producer>) {
+    let Handler { application, process, .. } = &*handler;
+    while !*application.has_started.borrow() {
+        let result = consumer.start().await;
+        application.judge().note(format!("p{process} starts: {result:?}"));
+        match result {
+            Ok(()) => _ = application.has_started.send_replace(true),
+            Err(_) => sleep(SECOND).await,
         }
-        // A topic has no route while its only broker is down.
-        if tuning.is_none() {
-            member = member.wait_for_topic();
-            pull = pull.wait_for_topic();
-            pop = pop.wait_for_topic();
-        }
-        let defect = handler.application.defect;
-        if defect == Some(Defect::StartAtEarliest) {
-            member = member.start(QueuePosition::Earliest);
-            pull = pull.start(QueuePosition::Earliest);
-            pop = pop.start(StartPosition::Earliest);
-        }
-        if let Some(offsets) =
-            handler.application.own_offsets.as_ref().filter(|_| defect != Some(Defect::NoHooks))
-        {
-            member = offsets.add_hooks(member);
-        }
-        let member = match kind {
-            Kind::Pull => return Self::Pull(pull.build().expect("valid settings")),
-            Kind::Pop => return Self::Pop(pop.build().expect("valid settings")),
-            Kind::Group if tuning.is_some() => member.max_attempts(3),
-            Kind::Group => member,
-            _ if defect == Some(Defect::NoOrder) => member,
-            Kind::OrderedGroup => member.ordered(),
-            Kind::KeyOrderedGroup => member.ordered_by_key(),
-        };
-        let member = member.build().expect("valid settings");
-        handler.member_id.get_or_init(|| member.member_id().to_owned());
-        Self::Group(member)
     }
+    let ended = match &consumer {
+        AnyConsumer::Pull(consumer) if handler.group.batch.is_none() && handler.concurrency > 1 => {
+            receive_all(consumer, &handler).await
+        }
+        AnyConsumer::Pull(consumer) => run_handlers(consumer, &handler, replier).await,
+        AnyConsumer::Group(consumer) => run_handlers(consumer, &handler, replier).await,
+        AnyConsumer::Pop(consumer) => run_handlers(consumer, &handler, replier).await,
+    };
+    match ended {
+        Ok(()) | Err(ReceiveError::Closed) => {}
+        Err(error) => application.judge().report(Violation::NoProgress, format!("p{process} ends: {error}")),
+    }
+}
 
-    /// Calls `start` until a call of any consumer has succeeded. Then consumes, and answers requests with `replier`.
-    pub(super) async fn run(self, handler: Arc<Handler>, replier: Option<Producer>) {
-        let Handler { application, process, .. } = &*handler;
-        while !*application.has_started.borrow() {
-            let result = match &self {
-                Self::Group(consumer) => consumer.start().await,
-                Self::Pull(consumer) => consumer.start().await,
-                Self::Pop(consumer) => consumer.start().await,
-            };
-            application.judge().note(format!("p{process} starts: {result:?}"));
-            match result {
-                Ok(()) => _ = application.has_started.send_replace(true),
-                Err(_) => sleep(SECOND).await,
-            }
-        }
-        let ended = match &self {
-            Self::Pull(consumer) if handler.group.batch.is_none() && handler.concurrency > 1 => {
-                receive_all(consumer, &handler).await
-            }
-            Self::Pull(consumer) => run_handlers(consumer, &handler, replier).await,
-            Self::Group(consumer) => run_handlers(consumer, &handler, replier).await,
-            Self::Pop(consumer) => run_handlers(consumer, &handler, replier).await,
-        };
-        match ended {
-            Ok(()) | Err(ReceiveError::Closed) => {}
-            Err(error) => {
-                application.judge().report(Violation::NoProgress, format!("p{process} ends: {error}"))
-            }
-        }
-    }
-
-    pub(super) async fn shutdown(&self, bound: Duration) {
-        match self {
-            Self::Group(consumer) => _ = consumer.shutdown(bound).await,
-            Self::Pull(consumer) => _ = consumer.shutdown(bound).await,
-            Self::Pop(consumer) => _ = consumer.shutdown(bound).await,
-        }
-    }
-
-    /// Has no effect on a POP consumer.
-    pub(super) fn set_paused(&self, queue: &MessageQueue, is_paused: bool) {
-        match (self, [queue.clone()], is_paused) {
-            (Self::Group(consumer), queues, true) => consumer.pause(queues),
-            (Self::Group(consumer), queues, false) => consumer.resume(queues),
-            (Self::Pull(consumer), queues, true) => consumer.pause(queues),
-            (Self::Pull(consumer), queues, false) => consumer.resume(queues),
-            (Self::Pop(_), ..) => {}
-        }
-    }
-
-    pub(super) fn set_all_paused(&self, is_paused: bool) {
-        fn set(consumer: &impl MessageConsumer, is_paused: bool) {
-            if is_paused { consumer.pause_all() } else { consumer.resume_all() }
-        }
-        match self {
-            Self::Group(consumer) => set(consumer, is_paused),
-            Self::Pull(consumer) => set(consumer, is_paused),
-            Self::Pop(consumer) => set(consumer, is_paused),
-        }
-    }
-
-    /// With `None`, the consumer gets its first settings back.
-    pub(super) fn limit(&self, handler: &Handler, limits: Option<Limits>) {
-        fn set(consumer: &impl MessageConsumer, handler: &Handler, limits: Option<Limits>) {
-            let rate = limits.and_then(|limits| NonZeroU32::new(limits.rate));
-            consumer.set_max_rate(rate.filter(|_| handler.application.defect != Some(Defect::NoRateLimit)));
-            consumer.set_concurrency(count(limits.map_or(handler.concurrency, |limits| limits.concurrency)));
-        }
-        lock(&handler.limits).set(limits);
-        match self {
-            Self::Group(consumer) => set(consumer, handler, limits),
-            Self::Pull(consumer) => set(consumer, handler, limits),
-            Self::Pop(consumer) => set(consumer, handler, limits),
-        }
-    }
-
-    /// The queues that a member of a group has.
-    pub(super) fn assignment(&self) -> Vec<MessageQueue> {
-        if let Self::Group(consumer) = self { consumer.assignment() } else { Vec::new() }
-    }
+/// With `None`, the consumer gets its first settings back.
+pub(super) fn limit(consumer: &AnyConsumer, handler: &Handler, limits: Option<Limits>) {
+    lock(&handler.limits).set(limits);
+    let rate = limits.and_then(|limits| NonZeroU32::new(limits.rate));
+    consumer.set_max_rate(rate.filter(|_| handler.application.defect != Some(Defect::NoRateLimit)));
+    consumer.set_concurrency(count(limits.map_or(handler.concurrency, |limits| limits.concurrency)));
 }
 
 async fn run_handlers(

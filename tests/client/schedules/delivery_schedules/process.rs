@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use rocketmq_client::Client;
+use rocketmq_tests::any_consumer::AnyConsumer;
 use tokio::{task::JoinSet, time::Instant};
 
 use super::{
     application::{Application, Handler},
-    consumers::{AnyConsumer, Tuning},
+    consumers::{self, Tuning},
     judge::Cause,
     producers::{Producers, Traffic},
     schedule::{Defect, Group},
@@ -58,9 +59,9 @@ impl Process {
             _ => tuning.map_or(16, |tuning| tuning.concurrency),
         };
         let handler = Handler::new(Arc::clone(&self.application), self.number, group, concurrency);
-        let consumer = AnyConsumer::new(&self.client, &handler, tuning);
+        let consumer = consumers::build(&self.client, &handler, tuning);
         let replier = self.producers.as_ref().map(|producers| producers.plain.clone());
-        self.tasks.spawn(consumer.clone().run(Arc::clone(&handler), replier));
+        self.tasks.spawn(consumers::run(consumer.clone(), Arc::clone(&handler), replier));
         self.handlers.push(handler);
         self.consumers.push(consumer);
     }

@@ -1,12 +1,13 @@
 //! The steps in which the application controls its running consumers.
 
 use rocketmq_client::QueuePosition;
+use rocketmq_tests::any_consumer::AnyConsumer;
 use tokio::time::sleep;
 
 use super::Simulation;
 use crate::{
     schedules::delivery_schedules::{
-        consumers::AnyConsumer,
+        consumers,
         judge::{Cause, Violation, bounds},
         limits::Limits,
     },
@@ -21,8 +22,8 @@ impl Simulation<'_> {
         }
         let process = self.any_process();
         for (consumer, handler) in process.consumers.clone().into_iter().zip(process.handlers.clone()) {
-            consumer.limit(&handler, Some(limits));
-            self.heal_after(limits.time, move || consumer.limit(&handler, None));
+            consumers::limit(&consumer, &handler, Some(limits));
+            self.heal_after(limits.time, move || consumers::limit(&consumer, &handler, None));
         }
     }
 

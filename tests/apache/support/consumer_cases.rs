@@ -3,11 +3,8 @@
 use std::{collections::BTreeSet, net::SocketAddr, panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::{FutureExt, future::join_all};
-use rocketmq_client::{
-    Client, Consumer, ConsumerStatus, GroupConsumer, Message, MessageFilter, MessageQueue, Offsets,
-    PullConsumer, ReceiveError, SendOptions,
-};
-use rocketmq_tests::apache::Cluster;
+use rocketmq_client::{Client, Message, MessageFilter, MessageQueue, Offsets, SendOptions};
+use rocketmq_tests::{any_consumer::AnyConsumer, apache::Cluster};
 use rocketmq_transport::Certainty;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -145,12 +142,12 @@ impl Case {
         let (name, deadline) = (&self.name, Instant::now() + PATIENCE);
         let (mut missing, mut others) = (sent.clone(), 0);
         while !missing.is_empty() {
-            let Ok(received) = timeout_at(deadline, consumer.receive()).await else {
+            let Ok(received) = timeout_at(deadline, consumer.receive_and_ack()).await else {
                 panic!("{name}: {} of {} are missing: {:?}", missing.len(), sent.len(), consumer.status())
             };
-            let id = received.unwrap_or_else(|error| panic!("{name}: {error}"));
-            missing.remove(&id);
-            others += usize::from(!sent.contains(&id));
+            let message = received.unwrap_or_else(|error| panic!("{name}: {error}"));
+            missing.remove(message.message_id());
+            others += usize::from(!sent.contains(message.message_id()));
         }
         others
     }
@@ -163,61 +160,6 @@ impl Case {
             sleep(PAUSE).await;
         }
         consumer
-    }
-}
-
-#[derive(Debug)]
-pub(crate) enum AnyConsumer {
-    Group(GroupConsumer),
-    Pull(PullConsumer),
-    Pop(Consumer),
-}
-
-impl AnyConsumer {
-    pub(crate) async fn start(&self) -> Result<(), ReceiveError> {
-        match self {
-            Self::Group(consumer) => consumer.start().await,
-            Self::Pull(consumer) => consumer.start().await,
-            Self::Pop(consumer) => consumer.start().await,
-        }
-    }
-
-    /// Acks the next message, and returns its id.
-    pub(crate) async fn receive(&self) -> Result<String, ReceiveError> {
-        match self {
-            Self::Group(consumer) => {
-                let delivery = consumer.receive().await?;
-                let id = delivery.message_id().to_owned();
-                delivery.ack();
-                Ok(id)
-            }
-            Self::Pull(consumer) => {
-                let message = consumer.receive().await?;
-                message.ack();
-                Ok(message.message_id().to_owned())
-            }
-            Self::Pop(consumer) => {
-                let delivery = consumer.receive().await?;
-                delivery.ack().await.unwrap_or_else(|error| panic!("{error}"));
-                Ok(delivery.message_id().to_owned())
-            }
-        }
-    }
-
-    pub(crate) fn status(&self) -> ConsumerStatus {
-        match self {
-            Self::Group(consumer) => consumer.status(),
-            Self::Pull(consumer) => consumer.status(),
-            Self::Pop(consumer) => consumer.status(),
-        }
-    }
-
-    pub(crate) async fn shutdown(&self) {
-        match self {
-            Self::Group(consumer) => _ = consumer.shutdown(BUDGET).await,
-            Self::Pull(consumer) => _ = consumer.shutdown(BUDGET).await,
-            Self::Pop(consumer) => _ = consumer.shutdown(BUDGET).await,
-        }
     }
 }
 
