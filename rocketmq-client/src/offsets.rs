@@ -11,7 +11,6 @@ mod read;
 mod results;
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     fmt,
     num::NonZeroUsize,

@@ -1,7 +1,6 @@
 //! Reading the state of a consumer group.
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,

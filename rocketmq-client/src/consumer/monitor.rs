@@ -3,7 +3,6 @@
 //! A consumer has one [`Monitor`] for each topic. A *source* is a task that asks one broker, and reports to its [`SourceMonitor`].
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     pin::pin,
     sync::Arc,

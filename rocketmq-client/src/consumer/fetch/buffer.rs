@@ -10,7 +10,6 @@ mod signals;
 mod stored;
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,

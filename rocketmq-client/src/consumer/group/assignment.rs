@@ -9,7 +9,6 @@ mod pending;
 mod release_hook;
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,

@@ -1,7 +1,6 @@
 //! The main task of a member: from routes and lists of members to its share.
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,

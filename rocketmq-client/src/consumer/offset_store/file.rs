@@ -1,7 +1,6 @@
 //! The offsets of a broadcasting member. docs/groups.md describes the format.
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     error::Error,
     fs::{self, File},

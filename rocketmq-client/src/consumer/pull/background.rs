@@ -1,7 +1,6 @@
 //! The background tasks of a pull consumer, which assigns itself the queues that the application has chosen, or all of the topic.
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,

@@ -1,7 +1,6 @@
 //! The subscriptions of a client's consumers.
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::{

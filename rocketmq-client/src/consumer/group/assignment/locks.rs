@@ -4,7 +4,6 @@
 //! owner that the offset is final. Under the name of the group, a lock would make brokers turn Java's retries into dead letters.
 
 use std::{
-    self,
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::Arc,
