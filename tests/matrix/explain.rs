@@ -1,9 +1,6 @@
 //! `rmq explain` names the fault of each row, from the log alone and from the error alone.
-//!
-//! Cargo builds the program only together with the tests of its own package: `--test rmq --test matrix`.
 
 use std::{
-    env,
     io::Write as _,
     process::{Command, Stdio},
     sync::{Arc, Mutex},
@@ -143,9 +140,9 @@ async fn logged<T>(future: impl Future<Output = T>) -> (T, [String; 4]) {
 }
 
 fn explain(log: &str) -> Vec<Value> {
-    let mut command = Command::new(env::current_exe().unwrap().parent().unwrap().with_file_name("rmq"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_rmq-under-test"));
     command.args(["explain", "--output", "json"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = command.spawn().expect("rmq is built: cargo build -p rocketmq-client --features cli");
+    let mut child = command.spawn().expect("the program starts");
     child.stdin.take().unwrap().write_all(log.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success());

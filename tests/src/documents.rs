@@ -228,7 +228,9 @@ mod tests {
             let targets = package["targets"].as_array().expect("a list");
             let target = targets.iter().find(|target| target["name"] == name && target["kind"][0] == kind);
             let needed = target.expect(line)["required-features"].as_array().cloned().unwrap_or_default();
-            let is_given = |needed: &Value| given.iter().any(|given| needed == given);
+            let defaults = package["features"]["default"].as_array().cloned().unwrap_or_default();
+            let is_given =
+                |needed: &Value| defaults.contains(needed) || given.iter().any(|given| needed == given);
             assert!(words.contains(&"--all-features") || needed.iter().all(is_given), "{line}");
         }
     }

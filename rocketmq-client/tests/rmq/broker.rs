@@ -2,6 +2,7 @@
 
 use crate::process::{RunningProcess, rmq};
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn the_first_line_is_the_address_of_the_name_server_until_an_interrupt() {
     let mut broker = RunningProcess::start("broker --topic orders:2 --topic other");
@@ -16,6 +17,7 @@ async fn the_first_line_is_the_address_of_the_name_server_until_an_interrupt() {
     assert_eq!(broker.end().await.0, Some(0));
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn sigterm_ends_the_broker_as_an_interrupt_does() {
     let mut broker = RunningProcess::start("broker");
@@ -24,6 +26,7 @@ async fn sigterm_ends_the_broker_as_an_interrupt_does() {
     assert_eq!(broker.end().await.0, Some(0));
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn standard_error_says_what_each_address_is_for() {
     let mut broker = RunningProcess::start("broker --brokers 2");

@@ -179,6 +179,7 @@ async fn messages_that_are_not_acked_are_delivered_again() {
     assert_eq!(cluster.rest(2).await, [("1".into(), 2), ("2".into(), 2)]);
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn an_interrupt_returns_the_messages_that_are_not_acked() {
     let long = "x".repeat(1 << 20);
@@ -193,6 +194,7 @@ async fn an_interrupt_returns_the_messages_that_are_not_acked() {
     assert_eq!(cluster.rest(3).await, [("1".into(), 2), ("2".into(), 2), (long, 1)]);
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn an_interrupt_ends_a_run_whose_output_is_not_read() {
     let cluster = Cluster::with(&[&[b'x'; 1 << 20]]).await;
@@ -204,6 +206,7 @@ async fn an_interrupt_ends_a_run_whose_output_is_not_read() {
     assert_eq!((code, &*rest), (Some(0), "messages written: 0, acked: 0, returned to the brokers: 1"));
 }
 
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 #[tokio::test]
 async fn a_message_that_cannot_be_written_is_an_error_and_is_delivered_again() {
     let cluster = Cluster::with(&[b"1"]).await;
@@ -288,6 +291,7 @@ async fn the_end_of_each_ack_is_a_line_after_that_of_its_message() {
     assert_eq!(text.code, Some(2), "{text:?}");
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn messages_are_acked_together_and_none_waits_for_the_end() {
     let cluster = Cluster::with(&[b"1", b"2"]).await;

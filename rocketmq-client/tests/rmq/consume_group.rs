@@ -78,6 +78,7 @@ async fn all_topics_are_filtered_and_the_next_run_continues_after_the_last_line(
     assert_eq!(numbers, [0, 2, 4, 6, 8, 10]);
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn it_takes_its_share_beside_another_member_and_returns_it_at_an_interrupt() {
     let cluster = Cluster::with_queues(2).await;
@@ -144,6 +145,7 @@ async fn a_member_that_cannot_join_or_lock_does_not_report_an_empty_topic() {
     tokio::join!(fails(34), fails(38), fails(41));
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn a_queue_that_a_killed_member_has_locked_is_not_reported_as_empty() {
     let cluster = Cluster::with_queues(1).await;
@@ -169,6 +171,7 @@ async fn a_message_that_cannot_be_written_stays_in_its_queue() {
     assert_eq!(cluster.broker.stored_count("%RETRY%g"), 0);
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn a_broadcasting_member_holds_its_file_and_loses_nothing_when_it_is_killed() {
     let cluster = Cluster::with_queues(1).await;

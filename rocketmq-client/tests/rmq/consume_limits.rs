@@ -40,6 +40,7 @@ async fn an_unreadable_message_has_a_line_on_standard_error() {
     }
 }
 
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 #[tokio::test]
 async fn a_gibibyte_of_compressed_bodies_takes_the_process_less_than_100_mib() {
     let broker = broker(&[4 << 20; 256]).await;

@@ -1,15 +1,19 @@
 //! `rmq explain`: the forms of a log, the report, and the limits. The fault matrix tests the causes.
 
-use std::io::Write as _;
 #[cfg(target_os = "linux")]
-use std::{fs, process::Stdio};
+use std::process::Stdio;
+use std::{fs, io::Write as _};
 
 use flate2::{Compression, write::GzEncoder};
 use rocketmq_client::{EmbeddedBroker, FaultSite};
 use serde_json::{Value, json};
+use tempfile::tempdir;
 use tokio::io::AsyncWriteExt as _;
 
-use crate::process::{EXPIRY_MS, ProcessOutput, RunningProcess, command, rmq, rmq_with_input};
+use crate::{
+    fixtures::file_in,
+    process::{EXPIRY_MS, ProcessOutput, RunningProcess, command, rmq, rmq_with_input},
+};
 
 #[tokio::test]
 async fn one_line_gets_a_sentence_bars_an_outcome_a_cause_and_commands() {
@@ -213,6 +217,7 @@ async fn a_code_is_explained_and_bad_input_is_named() {
     assert!(rmq_with_input("explain", b"\x28\xb5\x2f\xfd").await.err.contains("zstd"));
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn an_endless_log_is_followed_until_an_interrupt() {
     let mut explain = RunningProcess::start("explain --output json");
@@ -221,6 +226,16 @@ async fn an_endless_log_is_followed_until_an_interrupt() {
     explain.signal("INT").await;
     assert_eq!(explain.event().await["count"], 1);
     assert_eq!(explain.end().await.0, Some(0));
+}
+
+#[tokio::test]
+async fn a_log_after_the_html_option_is_read_and_not_overwritten() {
+    let folder = tempdir().expect("a temporary folder");
+    let log = file_in(&folder, "app.log");
+    fs::write(&log, LINE).unwrap();
+    let output = ProcessOutput::from(command(["explain", "--html"]).arg(&log).output().await.unwrap());
+    assert!(output.out.starts_with("<!doctype html>") && output.out.contains("peer-silent"), "{output:?}");
+    assert_eq!(fs::read_to_string(&log).unwrap(), LINE);
 }
 
 #[cfg(target_os = "linux")]

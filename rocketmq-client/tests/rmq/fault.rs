@@ -9,6 +9,7 @@ async fn broker(args: &str) -> (RunningProcess, String) {
     (broker, address)
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn messages_go_to_the_broker_without_a_fault() {
     let (broker, address) =

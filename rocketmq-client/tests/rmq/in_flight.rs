@@ -7,6 +7,7 @@ use crate::{
     stub_broker::StubBroker,
 };
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn sigusr1_lists_the_requests_in_flight_and_changes_nothing() {
     let (server, broker) = StubBroker::start(None).await;

@@ -23,6 +23,7 @@ async fn two_in_flight() -> (Server, Arc<StubBroker>, RunningProcess) {
     (server, broker, running)
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn the_first_interrupt_waits_for_the_sends_in_flight_and_starts_no_more() {
     let (_server, broker, mut running) = two_in_flight().await;
@@ -40,6 +41,7 @@ async fn the_first_interrupt_waits_for_the_sends_in_flight_and_starts_no_more() 
     assert_eq!(broker.arrived.available_permits(), 0);
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn the_second_interrupt_ends_the_program_at_once() {
     let (_server, _broker, mut running) = two_in_flight().await;
@@ -49,6 +51,7 @@ async fn the_second_interrupt_ends_the_program_at_once() {
     assert_eq!(running.end().await.0, Some(130));
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn lines_are_sent_and_reported_while_the_input_is_open_and_an_interrupt_ends_the_wait_for_more() {
     let broker = EmbeddedBroker::start().await.unwrap();

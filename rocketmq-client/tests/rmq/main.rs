@@ -7,7 +7,6 @@ mod consume_limits;
 mod doctor;
 mod doctor_proxy;
 mod explain;
-mod explain_page;
 mod fault;
 mod fixtures;
 mod group;
@@ -31,6 +30,8 @@ mod saved_files;
 // A copy of the transport's file, since a package has only its own folder. `tests/packages` compares them.
 mod socks5_proxy;
 mod stub_broker;
+#[cfg(unix)]
+mod terminal;
 mod tls;
 mod topic;
 mod typed_values;

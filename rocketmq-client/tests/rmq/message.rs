@@ -7,7 +7,9 @@ use rocketmq_client::{
 };
 use serde_json::Value;
 
-use crate::process::{EXPIRY_MS, PATIENCE, ProcessOutput, rmq, rmq_at_terminal};
+use crate::process::{EXPIRY_MS, PATIENCE, ProcessOutput, rmq};
+#[cfg(unix)]
+use crate::terminal::rmq_at_terminal;
 
 /// Two brokers, each with one queue of the topic `t`.
 struct Brokers {
@@ -185,6 +187,7 @@ async fn a_resend_without_a_response_is_unknown_and_is_not_repeated() {
     assert_eq!(brokers.embedded.stored_count("%RETRY%g"), 2);
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn a_resend_takes_as_long_as_a_distant_broker_needs_and_shows_its_progress() {
     let brokers = Brokers::start().await;
@@ -206,6 +209,7 @@ async fn matches_that_exceed_a_frame_are_truncated() {
     assert!((11..16).contains(&found.len()), "{}", found.len());
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn a_body_controls_no_terminal_and_is_unchanged_in_a_pipe() {
     let brokers = Brokers::start().await;

@@ -87,17 +87,6 @@ pub(crate) async fn rmq_with_input(line: &str, input: &[u8]) -> ProcessOutput {
     output.expect("the program ends").into()
 }
 
-/// Runs the program at a pseudo-terminal, and returns all that it has written. It must succeed.
-pub(crate) async fn rmq_at_terminal(line: &str) -> String {
-    let mut script = Command::new("script");
-    script.args(["--quiet", "--return", "--command", &format!("\"$RMQ\" {line}"), "/dev/null"]);
-    script.env_clear().envs([("RMQ", env!("CARGO_BIN_EXE_rmq")), ("TERM", "xterm")]).kill_on_drop(true);
-    let ended =
-        ProcessOutput::from(script.stdin(Stdio::null()).output().await.expect("`script` is installed"));
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    ended.out
-}
-
 /// The program while it runs.
 pub(crate) struct RunningProcess {
     child: Child,
@@ -116,11 +105,11 @@ impl RunningProcess {
         Self { child, stdin, out, err }
     }
 
-    /// Sends a signal by its name, as `kill` does.
+    /// Sends a signal by its name, with the shell's own `kill`.
     pub(crate) async fn signal(&self, name: &str) {
-        let id = self.child.id().expect("the program still runs").to_string();
-        let sent = Command::new("kill").args([&format!("-{name}"), &id]).status().await;
-        assert!(sent.expect("`kill` is installed").success());
+        let id = self.child.id().expect("the program still runs");
+        let sent = Command::new("sh").args(["-c", &format!("kill -{name} {id}")]).status().await;
+        assert!(sent.expect("a shell starts").success());
     }
 
     /// The next line on standard output as JSON.

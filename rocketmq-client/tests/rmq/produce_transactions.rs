@@ -33,6 +33,7 @@ async fn commits_that_stay_unconfirmed_are_named_and_fail_the_run() {
     assert!(events.iter().all(|event| unconfirmed["msg_ids"].as_array().unwrap().contains(&event["msg_id"])));
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn an_interrupt_ends_the_wait() {
     let (_broker, line) = broker("code=37,answer=2:busy", NO_CHECK).await;

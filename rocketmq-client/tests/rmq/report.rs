@@ -122,6 +122,7 @@ async fn the_log_is_on_standard_error_apart_from_the_report() {
     assert!(ended.err.contains("DEBUG"), "{ended:?}");
 }
 
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 #[tokio::test]
 async fn a_report_on_a_full_disk_is_an_error_and_the_summary_is_on_standard_error() {
     for output in ["text", "json"] {

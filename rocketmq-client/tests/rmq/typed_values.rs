@@ -112,6 +112,7 @@ async fn a_rate_holds_for_all_workers_together_and_does_not_delay_the_end() {
     assert_eq!(rmq_with_input("produce --embedded --rate 1/h --file -", b"a\n").await.code, Some(0));
 }
 
+#[cfg_attr(not(unix), ignore = "needs signals")]
 #[tokio::test]
 async fn an_interrupt_ends_the_wait_for_the_rate_and_the_run_is_incomplete() {
     for content in ["--count 2", "--file -"] {

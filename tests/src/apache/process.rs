@@ -259,7 +259,8 @@ const COMMANDS: &str = "commands";
 const STDOUT: &str = "stdout";
 const STDERR: &str = "stderr";
 
-#[cfg(all(test, target_os = "linux"))]
+// These tests start `sleep` and `cat`.
+#[cfg(all(test, feature = "apache", target_os = "linux"))]
 mod tests {
     use std::os::unix::process::ExitStatusExt;
 

@@ -21,9 +21,9 @@ use crate::version_1;
 
 #[tokio::test(start_paused = true)]
 async fn a_server_with_a_version_1_certificate_is_accepted_with_any_other_if_it_has_the_key() {
-    let (authority, other) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
     let issued = version_1::issue(&authority);
-    let copied = Issued { key: version_1::issue(&other).key, ..issued.clone() };
+    let copied = Issued { key: authority.file("issuer.key"), ..issued.clone() };
     let any = || TlsConfig::new().accept_any_certificate();
     for version in ALL_VERSIONS {
         exchange(any(), server(&issued, version, None)).await.unwrap();

@@ -9,18 +9,16 @@ use serde_json::{Value, json};
 use tempfile::tempdir;
 use tokio::{process::Command, time::timeout};
 
-use crate::{
-    explain::LINE,
-    fixtures::file_in,
-    process::{ProcessOutput, command},
-};
-
 #[tokio::test]
 async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() {
     let temporary = tempdir().expect("a temporary folder");
     let folder = temporary.path();
     fs::write(folder.join("app.log"), log()).unwrap();
-    let output = command(["explain", "app.log", "--html", "page.html"]).current_dir(folder).output().await;
+    let output = Command::new(env!("CARGO_BIN_EXE_rmq-under-test"))
+        .args(["explain", "app.log", "--html", "page.html"])
+        .current_dir(folder)
+        .output()
+        .await;
     assert!(output.unwrap().status.success());
     let mut found = operate(folder).await;
     println!("{}", found["drawMs"].take());
@@ -35,16 +33,6 @@ async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() 
         "isSmall": true, "requests": 0, "drawMs": null,
     });
     assert_eq!(found, expected);
-}
-
-#[tokio::test]
-async fn a_log_after_the_option_is_read_and_not_overwritten() {
-    let folder = tempdir().expect("a temporary folder");
-    let log = file_in(&folder, "app.log");
-    fs::write(&log, LINE).unwrap();
-    let output = ProcessOutput::from(command(["explain", "--html"]).arg(&log).output().await.unwrap());
-    assert!(output.out.starts_with("<!doctype html>") && output.out.contains("peer-silent"), "{output:?}");
-    assert_eq!(fs::read_to_string(&log).unwrap(), LINE);
 }
 
 /// A line each millisecond, and one with markup.
@@ -74,11 +62,15 @@ async fn operate(folder: &Path) -> Value {
     }
     chromium.arg(format!("--user-data-dir={}", folder.join("profile").display())).arg(&page);
     let output = timeout(Duration::from_secs(300), chromium.stdin(Stdio::null()).kill_on_drop(true).output());
-    let output = ProcessOutput::from(output.await.expect("chromium ends").expect("chromium is on PATH"));
-    let seen = output.out.split('\n').find_map(|line| line.strip_prefix("seen "));
-    serde_json::from_str(seen.expect(&output.err)).expect("JSON")
+    let output = output.await.expect("chromium ends").expect("chromium is on PATH");
+    let [page, errors] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    let seen = page.split('\n').find_map(|line| line.strip_prefix("seen "));
+    serde_json::from_str(seen.expect(&errors)).expect("JSON")
 }
 
+const LINE: &str = "WARN rocketmq::request: send failed: deadline expired code_id=\"RMQ-T01\" \
+    stage=\"AwaitingResponse\" certainty=\"Unknown\" peer=\"a:10911\" budget_ms=3000 elapsed_ms=3000 connect_ms=750 \
+    awaiting_response_ms=2250 received_since_written=false broker=\"broker-a\" topic=\"orders\"";
 const MARKUP: &str = "</script><img src=x onerror=document.title=1><!--<script>&amp;";
 const FLAGS: &str = "--headless --dump-dom --disable-gpu --disable-quic --no-first-run --disable-sync \
                      --disable-background-networking --disable-component-update --disable-dev-shm-usage";
