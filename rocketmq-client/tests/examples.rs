@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{StreamExt as _, stream};
 use tokio::{process::Command, time::timeout};
 
 /// The program of an example, which must be newer than its `source`.
@@ -45,9 +46,7 @@ async fn every_example_ends_with_success() {
     let sources: Vec<_> = entries.filter(|path| path.extension().is_some_and(|it| it == "rs")).collect();
     assert!(!sources.is_empty());
     // Some have short timeouts, and all at once would starve each other.
-    for source in &sources {
-        run(source).await;
-    }
+    stream::iter(&sources).for_each_concurrent(3, |source| run(source)).await;
 }
 
 /// Far more than an example takes on a slow machine.

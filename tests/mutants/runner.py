@@ -58,7 +58,7 @@ class Test:
     def execute(self, env, output):
         limits = ["prlimit", "--core=0", f"--data={MAX_MEMORY}", f"--cpu={math.ceil(1 + 5 * self.seconds)}:"]
         limits += ["timeout", "--foreground", str(math.ceil(MAX_WAIT_SECONDS + 50 * self.seconds))]
-        command = [*limits, self.artifact["executable"], "--exact", self.name]
+        command = [*limits, self.artifact["executable"], "--include-ignored", "--exact", self.name]
         folder = Path(self.artifact["manifest_path"]).parent
         process = subprocess.Popen(command, cwd=folder, env=ENV | env, stdout=output, stderr=output)
         _, status, usage = os.wait4(process.pid, 0)

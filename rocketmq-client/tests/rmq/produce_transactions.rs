@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rocketmq_client::{EmbeddedBroker, FaultSite};
 
-use crate::process::{RunningProcess, rmq};
+use crate::process::{EXPIRY_MS, RunningProcess, rmq};
 
 /// A broker with `fault` that asks about open transactions after `check_interval`, and the command that commits three messages there.
 async fn broker(fault: &str, check_interval: Duration) -> (EmbeddedBroker, String) {
@@ -25,7 +25,7 @@ async fn it_waits_for_the_check_of_a_commit_that_was_not_carried_out() {
 #[tokio::test]
 async fn commits_that_stay_unconfirmed_are_named_and_fail_the_run() {
     let (_broker, line) = broker("code=37,answer=2:busy", NO_CHECK).await;
-    let ended = rmq(&format!("{line} --commit-wait 0 --output json")).await;
+    let ended = rmq(&format!("{line} --commit-wait 0 --timeout {EXPIRY_MS} --output json")).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     let (events, summary) = ended.events();
     let unconfirmed = &summary["unconfirmed_commits"];
@@ -37,7 +37,7 @@ async fn commits_that_stay_unconfirmed_are_named_and_fail_the_run() {
 #[tokio::test]
 async fn an_interrupt_ends_the_wait() {
     let (_broker, line) = broker("code=37,answer=2:busy", NO_CHECK).await;
-    let mut process = RunningProcess::start(&format!("{line} --commit-wait 3600"));
+    let mut process = RunningProcess::start(&format!("{line} --commit-wait 3600 --timeout {EXPIRY_MS}"));
     process.wait_for_stderr("waiting up to 3600 s").await;
     process.signal("INT").await;
     let (code, rest) = process.end().await;

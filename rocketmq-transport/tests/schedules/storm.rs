@@ -24,11 +24,13 @@ use tokio::{
 use crate::rng::Choose as _;
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn nothing_is_left_of_64_connections_with_a_thousand_requests_each_in_a_storm() {
     assert_nothing_is_left(1, None);
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn nothing_is_left_of_64_encrypted_connections_with_a_thousand_requests_each_in_a_storm() {
     let authority = Authority::new();
     let server = TlsServer::new(&authority.issue(&["broker.example"]), None);

@@ -98,11 +98,13 @@ async fn send_to_all(producer: &Producer) {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn nothing_is_left_of_ten_thousand_addresses_of_brokers_over_a_proxy_and_a_translation() {
     assert_nothing_is_left(100, None);
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn nothing_is_left_of_a_thousand_addresses_of_brokers_over_tls_a_proxy_and_a_translation() {
     let server = TlsServer::new(&Authority::new().issue(&["broker"]), None);
     assert_nothing_is_left(10, Some(server));

@@ -109,6 +109,7 @@ fn counts(lines: &[LogLine]) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_hundred_thousand_timeouts_in_a_second_write_four_lines_with_the_exact_count_and_a_sample() {
     let network = Network::default();
     network.name_server(ONE_BROKER);

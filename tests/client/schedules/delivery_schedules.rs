@@ -103,11 +103,13 @@ const fn reset(state: QueueState, is_forward: bool) -> Step {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn unordered_members_keep_the_guarantees_in_any_schedule() {
     check_seeds(Kind::Group);
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn ordered_members_keep_the_guarantees_in_any_schedule() {
     check_seeds(Kind::OrderedGroup);
 }
@@ -118,11 +120,13 @@ fn a_start_in_doubt_is_stored_before_it_returns() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn a_pull_consumer_keeps_the_guarantees_in_any_schedule() {
     check_seeds(Kind::Pull);
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn pop_consumers_keep_the_guarantees_in_any_schedule() {
     check_seeds(Kind::Pop);
 }
@@ -236,16 +240,19 @@ fn the_judge_finds_planted_faults_in_each_kind_of_consumer() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn unordered_members_finish_every_message_of_every_queue() {
     check_members(Kind::Group);
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn ordered_members_also_keep_the_order_of_each_queue() {
     check_members(Kind::OrderedGroup);
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn members_ordered_by_key_also_keep_the_order_of_each_key() {
     check_members(Kind::KeyOrderedGroup);
 }
@@ -267,6 +274,7 @@ fn the_judge_finds_planted_faults_in_members() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn limits_hold_and_cause_no_duplicate_in_any_schedule() {
     for seed in seeds(SCHEDULES / 4) {
         check(Kind::ALL.map(|kind| Schedule::random(kind, seed, &[]).with_limits()));
@@ -278,6 +286,7 @@ fn limits_hold_and_cause_no_duplicate_in_any_schedule() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn members_with_the_offsets_of_their_application_repeat_nothing_in_any_schedule() {
     check(seeds(MEMBER_SCHEDULES / 2).map(Schedule::of_own_offsets));
 }
@@ -298,16 +307,19 @@ fn the_judge_finds_limits_and_offsets_that_are_ignored() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn a_service_of_two_processes_keeps_the_guarantees() {
     check_service(2, HOUR);
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn a_service_of_three_processes_keeps_the_guarantees() {
     check_service(3, HOUR);
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn a_service_of_four_processes_keeps_the_guarantees() {
     check_service(4, 20 * MINUTE);
 }
