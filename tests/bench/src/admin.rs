@@ -9,15 +9,7 @@ use std::{
 use rocketmq_client::{Client, GroupConsumer, Message, MessageFilter, QueuePosition, SendReceipt};
 use tokio::time::timeout;
 
-use crate::{
-    Result,
-    broker::Broker,
-    foreign,
-    program::ClientProgram,
-    quartiles::Quartiles,
-    report,
-    targets::{PerformanceTarget, number},
-};
+use crate::{Result, broker::Broker, foreign, program::ClientProgram, quartiles::Quartiles, report::number};
 
 /// The arguments of `rmq`, those of `mqadmin`, and a text that both must print. Words in capitals stand for values of one message.
 const COMMANDS: [[&str; 3]; 12] = [
@@ -39,8 +31,8 @@ const COMMANDS: [[&str; 3]; 12] = [
     ["dlq list -g billing", "printMsg -t %DLQ%billing", "ID"],
 ];
 
-/// Measures all commands, and returns the text of the page and the targets.
-pub(crate) fn measure(Broker { cluster, runtime, .. }: &Broker) -> Result<(String, Vec<PerformanceTarget>)> {
+/// Measures all commands, and returns the text of the page.
+pub(crate) fn measure(Broker { cluster, runtime, .. }: &Broker) -> Result<String> {
     let programs =
         [ClientProgram::new("rmq", env::current_exe()?.with_file_name("rmq"), &[]), foreign::mqadmin()?];
     cluster.create_topic("orders", 4)?;
@@ -55,18 +47,24 @@ pub(crate) fn measure(Broker { cluster, runtime, .. }: &Broker) -> Result<(Strin
     // Otherwise the side that comes first would wait for the broker to load its classes.
     COMMANDS.iter().try_for_each(|row| run(0, row).map(drop))?;
     run(1, &COMMANDS[0])?;
-    let (mut rows, mut targets) = (Vec::new(), Vec::new());
-    for row @ [command, their_command, _] in &COMMANDS {
-        let ours = Quartiles::of((0..RUNS).map(|_| run(0, row)).collect::<Result<Vec<_>>>()?);
-        let theirs = run(1, row)?;
-        let ratio = Quartiles::of(ours.map(|ours| ours.median / theirs));
-        let [command, their_command] = [command, their_command].map(|words| format!("`{words}`"));
-        targets.push(PerformanceTarget::new((format!("{command}: time ÷ mqadmin"), 0.05, 0.05, ratio)));
-        rows.push(vec![command, report::shown(ours), their_command, number(theirs), report::shown(ratio)]);
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
+    for row in &COMMANDS {
+        let times = (0..RUNS).map(|_| run(0, row)).collect::<Result<Vec<_>>>()?;
+        ours.extend(Quartiles::of(times).map(|times| times.median));
+        theirs.push(run(1, row)?);
     }
     runtime.block_on(async { _ = member.shutdown(LIMIT).await });
-    let headings = ["`rmq`", "ms", "`mqadmin`", "ms", "ratio"].map(str::to_owned);
-    Ok((format!("{}\n{METHOD}", report::table(&headings, rows.into_iter())), targets))
+    Ok(format!(
+        "Twelve reading commands of `rmq` take {} ms each; those of `mqadmin`, which starts a JVM for each, take {} ms.\n\n{METHOD}",
+        range(ours)?,
+        range(theirs)?
+    ))
+}
+
+fn range(times: Vec<f64>) -> Result<String> {
+    let Quartiles { min, max, .. } = Quartiles::of(times).ok_or("no command was measured")?;
+    Ok(format!("{} to {}", number(min), number(max)))
 }
 
 /// Stores the messages, and lets a member give up every tenth. Returns the first message, which is one of those, and the member.
@@ -122,6 +120,7 @@ version 5.5.0 is started directly, with Java's default settings and without logs
 One name server and one broker of version 5.5.0 run on the same machine. The topic has 1,000 messages of 128 bytes in 4 queues. The group has one member and
 100 dead letters. Each output must contain an expected value.
 
-Each command is paired with the nearest one of `mqadmin`, which may do more: `consumerProgress` without a group also prints the lag of each, and the queries by
+The commands show the cluster, topics, routes, offsets, groups, messages and dead letters.
+Each is paired with the nearest one of `mqadmin`, which may do more: `consumerProgress` without a group also prints the lag of each, and the queries by
 id and offset also ask which groups have consumed the message. A lookup by id or key that finds nothing is not measured: `rmq` then waits a second for the index.
 ";

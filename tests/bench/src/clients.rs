@@ -18,7 +18,6 @@ use clap::ValueEnum;
 use rocketmq_bench_client::{LoadCaller, closed_loop};
 use tokio::runtime::Builder;
 
-pub(crate) use self::ours::call_future_bytes;
 use self::{
     offsets::OffsetCaller, ping_pong::PingPong, raw_consumer::RawConsumer, raw_producer::RawProducer,
 };

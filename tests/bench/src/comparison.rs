@@ -21,7 +21,7 @@ pub(crate) struct Comparison {
 /// The parts of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// The clients of the transport, under the loads of the targets and under others.
+    /// The clients of the transport.
     Transports,
     /// Allocations and socket writes. The times are not valid.
     Counts,
@@ -242,17 +242,6 @@ impl Rounds {
         let (place, to) = (self.place(client)?, self.place(to)?);
         let ratio = |round: &Vec<Option<Measurement>>| {
             Some((metric.of)(round[place].as_ref()?)? / (metric.of)(round[to].as_ref()?)?)
-        };
-        Quartiles::of(self.measurements.iter().filter_map(ratio))
-    }
-
-    /// The ratio of two clients' metrics, divided by that of two others, taken within each round.
-    pub(crate) fn ratio_of_ratios(&self, clients: [&str; 4], metric: Metric) -> Option<Quartiles> {
-        let [client, to, other, other_to] = clients.map(|client| self.place(client));
-        let (client, to, other, other_to) = (client?, to?, other?, other_to?);
-        let ratio = |round: &Vec<Option<Measurement>>| {
-            let of = |place: usize| (metric.of)(round[place].as_ref()?);
-            Some(of(client)? / of(to)? / (of(other)? / of(other_to)?))
         };
         Quartiles::of(self.measurements.iter().filter_map(ratio))
     }

@@ -21,9 +21,10 @@ pub(crate) struct Foreign {
 }
 
 impl Foreign {
+    /// Java's client appears in plans, but cannot run.
     #[cfg(test)]
-    pub(crate) fn none() -> Self {
-        Self { java: None.into(), ..Self::java_only() }
+    pub(crate) fn with_unbuilt_java() -> Self {
+        Self { java: Some(ClientProgram::new("java", "java", &[])).into(), ..Self::java_only() }
     }
 
     pub(crate) fn java_only() -> Self {

@@ -17,11 +17,8 @@ use self::{
     topics::{KEYED, LIVE, STORED},
 };
 use crate::{
-    Measurement, Result,
-    broker::Broker,
-    foreign, jvm,
+    Measurement, Result, broker::Broker, foreign, jvm, loads::CONSUMER_LOAD, musts::Check,
     program::ClientProgram,
-    targets::{CONSUMER_LOAD, PerformanceTarget},
 };
 
 /// The rounds of one load. Each has our result, followed by Java's.
@@ -37,12 +34,12 @@ struct Figures {
     moves: Pairs<[Move; 2]>,
 }
 
-/// Measures both clients, and returns the text of the page and the targets.
+/// Measures both clients, and returns the text of the page and the check of its must.
 pub(crate) fn measure(
     broker: &Broker,
     max_rounds: usize,
     warm_up_limit: Duration,
-) -> Result<(String, Vec<PerformanceTarget>)> {
+) -> Result<(String, Vec<Check>)> {
     let Broker { cluster, runtime, producer, .. } = broker;
     cluster.create_topic(LIVE, QUEUES)?;
     cluster.create_topic(KEYED, QUEUES)?;
@@ -64,7 +61,7 @@ pub(crate) fn measure(
     if let Some(failed) = senders.try_join_next() {
         failed??;
     }
-    moved.map(|()| (page::text(&figures), page::targets(&figures)))
+    moved.map(|()| (page::text(&figures), vec![page::check_memory(&figures)]))
 }
 
 impl Figures {

@@ -12,8 +12,10 @@ mod counting;
 mod foreign;
 mod groups;
 mod jvm;
+mod loads;
 mod messages;
 mod metric;
+mod musts;
 mod network;
 mod open_loop;
 mod pending;
@@ -27,7 +29,6 @@ mod server;
 mod servers;
 mod suite;
 mod syscalls;
-mod targets;
 mod wire;
 
 use std::process::ExitCode;
@@ -54,6 +55,7 @@ enum Command {
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
     ///
     /// The pages are saved under target/bench. Only a full run of all sections also replaces those in docs/performance.
+    /// The exit code is 1 if a must is missed or cannot be measured.
     Run(RunOptions),
     /// Measures two clients in turn, and prints their measurements and the ratios.
     Pair {

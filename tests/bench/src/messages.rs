@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rocketmq_client::{Message, MessageQueue, Producer, SendOptions};
 use tokio::time::sleep;
 
-use crate::{ClientOptions, Result, targets::CONSUMER_LOAD, wire::decimal};
+use crate::{ClientOptions, Result, loads::CONSUMER_LOAD, wire::decimal};
 
 /// The topic of the messages that are sent meanwhile.
 pub(crate) const TIMED_TOPIC: &str = "BenchTimedTopic";

@@ -6,10 +6,10 @@ use crate::{
     Load,
     comparison::{ComparedClient, Comparison, Part, Rounds},
     foreign::{Foreign, JAVA_BATCHES},
+    loads::{CONSUMER_LOAD, PRODUCER_LOADS, SUBMIT_LOAD, WAITING_LOAD},
     metric,
     plan::{ONE_PULL, programs},
     report::{clients, noted, part, sections, summary},
-    targets::{CONSUMER_LOAD, MEMORY_BOUNDS, PRODUCER_LOADS, PerformanceTarget, SUBMIT_LOAD, WAITING_LOAD},
 };
 
 /// The network, the settings of the broker, and what the clients do.
@@ -51,10 +51,6 @@ impl Scenario {
         matches!(self, Self::Waiting | Self::PopWaiting).then_some(10)
     }
 
-    pub(crate) const fn has_targets(self) -> bool {
-        !matches!(self, Self::Filtered | Self::TunedJava | Self::TunedBroker | Self::Sends)
-    }
-
     /// The values of all settings that any scenario changes, as a properties file. The second of each pair is Apache's default.
     pub(crate) fn broker_settings(self) -> String {
         let in_memory_percent = if self == Self::Old { 0 } else { 40 };
@@ -80,18 +76,18 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
     let single = programs(&["producer"], [foreign.java("java", "producer"), published]);
     let batches = beside_role(&[SUBMITTING, "batching-producer"], JAVA_BATCHES, "batching-producer");
     let comparisons = [
-        (Scenario::Backlog, CONSUMER_LOAD, all, JUDGED),
-        (Scenario::Near, CONSUMER_LOAD, beside_java(&[GROUP, PULL, ONE_PULL]), JUDGED),
-        (Scenario::Old, CONSUMER_LOAD, beside_java(&[GROUP, PULL]), JUDGED),
+        (Scenario::Backlog, CONSUMER_LOAD, all, THOROUGH),
+        (Scenario::Near, CONSUMER_LOAD, beside_java(&[GROUP, PULL, ONE_PULL]), THOROUGH),
+        (Scenario::Old, CONSUMER_LOAD, beside_java(&[GROUP, PULL]), THOROUGH),
         (Scenario::Filtered, CONSUMER_LOAD, beside_java(&[GROUP]), INFORMATIVE),
         (Scenario::TunedJava, CONSUMER_LOAD, tuned.clone(), INFORMATIVE),
-        (Scenario::TunedBroker, CONSUMER_LOAD, tuned, INFORMATIVE),
-        (Scenario::Waiting, WAITING_LOAD, programs(&[GROUP, PULL, ALONE], []), JUDGED),
+        (Scenario::TunedBroker, CONSUMER_LOAD, tuned, THOROUGH),
+        (Scenario::Waiting, WAITING_LOAD, programs(&[GROUP, PULL, ALONE], []), THOROUGH),
         (Scenario::Sends, PRODUCER_LOADS[2], single, INFORMATIVE),
         (Scenario::Submits, SUBMIT_LOAD, batches, CLOSE),
         (Scenario::Shared, CONSUMER_LOAD, programs(&[SHARED, OWN], []), TAIL),
-        (Scenario::Pop, CONSUMER_LOAD, beside_java(&[POP, RMQ_POP]), JUDGED),
-        (Scenario::PopWaiting, WAITING_LOAD, programs(&[POP, ALONE], []), JUDGED),
+        (Scenario::Pop, CONSUMER_LOAD, beside_java(&[POP, RMQ_POP]), THOROUGH),
+        (Scenario::PopWaiting, WAITING_LOAD, programs(&[POP, ALONE], []), THOROUGH),
     ];
     let comparison = |(scenario, load, clients, effort): (_, Load, Vec<_>, _)| {
         Comparison::new(Part::Network(scenario), load, clients, effort)
@@ -141,36 +137,9 @@ fn headlines(all: &[Rounds]) -> String {
     summary(all, &ratios.map(|(scenario, client, to, metric)| (Part::Network(scenario), client, to, metric)))
 }
 
-pub(crate) fn targets(all: &[Rounds]) -> Vec<PerformanceTarget> {
-    let (rate, memory) = (metric::RATE, metric::PEAK_MEMORY);
-    let rows = [
-        (Scenario::Backlog, "backlog", &[GROUP][..], "java", rate, (8.0, 14.0)),
-        (Scenario::Backlog, "backlog", &[PULL, RMQ_GROUP, RMQ_PULL], "java", rate, (6.0, 14.0)),
-        (Scenario::Old, "old messages", &[GROUP, PULL], "java", rate, (6.0, 14.0)),
-        (Scenario::Near, "backlog", &[GROUP, PULL], "java", rate, (2.5, 5.0)),
-        (Scenario::Pop, "backlog", &[POP], "java", rate, (2.5, 3.5)),
-        (Scenario::Pop, "backlog", &[RMQ_POP], "java", rate, (1.0, 2.5)),
-        (Scenario::Waiting, "handlers that wait", &[GROUP, PULL], ALONE, rate, (0.9, 0.98)),
-        (Scenario::PopWaiting, "handlers that wait", &[POP], ALONE, rate, (0.9, 0.98)),
-        (Scenario::Shared, "sends beside a backlog", &[SHARED], OWN, metric::P99, (1.5, 1.1)),
-        (Scenario::Backlog, "backlog", &[GROUP, PULL], "java", memory, MEMORY_BOUNDS),
-        (Scenario::Pop, "backlog", &[POP], "java", memory, MEMORY_BOUNDS),
-        (Scenario::Submits, "automatic batches", &[SUBMITTING], JAVA_BATCHES, rate, (1.0, 1.5)),
-    ];
-    let targets = rows.into_iter().flat_map(|(scenario, name, clients, to, metric, (must, goal))| {
-        let rounds = all.iter().find(|rounds| rounds.part == Part::Network(scenario));
-        clients.iter().map(move |client| {
-            let figure =
-                format!("{client}, {name} at {:?}: {} ÷ {to}", scenario.round_trip(), metric.heading);
-            (figure, must, goal, rounds.and_then(|rounds| rounds.ratio(client, to, metric)))
-        })
-    });
-    targets.map(PerformanceTarget::new).collect()
-}
-
-const GROUP: &str = "group-consumer";
-const PULL: &str = "pull-consumer";
-const POP: &str = "consumer";
+pub(crate) const GROUP: &str = "group-consumer";
+pub(crate) const PULL: &str = "pull-consumer";
+pub(crate) const POP: &str = "consumer";
 const RMQ_GROUP: &str = "rmq-group";
 const RMQ_PULL: &str = "rmq-pull";
 const RMQ_POP: &str = "rmq-pop";
@@ -178,9 +147,9 @@ const SUBMITTING: &str = "submitting-producer";
 const ALONE: &str = "handlers-alone";
 const SHARED: &str = "shared-client";
 const OWN: &str = "own-client";
-const JAVA_TUNED: &str = "java-tuned";
-/// Rounds and milliseconds of each run if a target depends on it.
-const JUDGED: (usize, u64) = (3, 1_500);
+pub(crate) const JAVA_TUNED: &str = "java-tuned";
+/// Rounds and milliseconds of each run of the main comparisons.
+const THOROUGH: (usize, u64) = (3, 1_500);
 const INFORMATIVE: (usize, u64) = (3, 700);
 /// The broker takes most of the CPU time, so the clients differ by less than two rounds of one client do.
 const CLOSE: (usize, u64) = (11, 1_500);
@@ -201,25 +170,3 @@ The p99 is that of small sends beside a backlog.";
 const WAITING: &str = "Each handler waits 10 ms, and 256 run at a time. `handlers-alone` calls the same handlers without a consumer, so its rate is the most that they allow.";
 const SHARED_NOTE: &str = "A process sends 1,000 messages of 100 bytes per second while its `GroupConsumer` reads the backlog. The times are those of the sends, and the rate is that of the backlog. \
 In `shared-client` both use one `Client`, and in `own-client` the producer has a second one.";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Measurement, plan::shorten, targets::table};
-
-    #[test]
-    fn a_quick_run_measures_every_target() {
-        let mut comparisons = plan(&Foreign::none());
-        shorten(&mut comparisons);
-        let run =
-            Measurement { requests: 1, wall_ns: 1, p99_ns: 1, peak_rss_bytes: 1, ..Measurement::default() };
-        let all =
-            Vec::from_iter(comparisons.into_iter().map(|Comparison { part, load, clients, .. }| {
-                let java = ["java", JAVA_BATCHES].map(str::to_owned);
-                let clients = Vec::from_iter(clients.into_iter().map(|client| client.name).chain(java));
-                Rounds { part, load, measurements: vec![vec![Some(run.clone()); clients.len()]], clients }
-            }));
-        let targets = table(&targets(&all));
-        assert!(!targets.contains("not measured"), "{targets}");
-    }
-}

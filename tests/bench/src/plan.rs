@@ -5,15 +5,15 @@ use crate::{
     clients::offsets,
     comparison::{ComparedClient, Comparison, Part},
     foreign::{Foreign, JAVA_BATCHES, JAVA_POP},
+    loads::{
+        BATCH_LOADS, CONSUMER_LOAD, FEW, LOADS, MANY_PENDING, MOST, ORDERED_LOADS, PRODUCER_LOADS,
+        TRANSACTION_LOAD,
+    },
     network,
     program::ClientProgram,
     server::MAX_CONNECTIONS,
     suite::Section,
     syscalls::SyscallCounter,
-    targets::{
-        BATCH_LOADS, CONSUMER_LOAD, LOADS, MANY_PENDING, MOST, ORDERED_LOADS, OURS, PRODUCER_LOADS,
-        SUBMIT_LOAD, TRANSACTION_LOAD,
-    },
 };
 
 /// The comparisons of a section. Groups and commands are measured in their own ways.
@@ -29,20 +29,6 @@ pub(crate) fn of(section: Section, foreign: &Foreign) -> Vec<Comparison> {
     }
 }
 
-/// Leaves shorter runs, and only what the targets need.
-pub(crate) fn shorten(comparisons: &mut Vec<Comparison>) {
-    comparisons.retain(|comparison| match comparison.part {
-        Part::Transports => LOADS.contains(&comparison.load),
-        Part::Batches => comparison.load == SUBMIT_LOAD,
-        Part::HalfLoad | Part::Compression | Part::EmbeddedBroker => false,
-        Part::Network(scenario) => scenario.has_targets(),
-        _ => true,
-    });
-    for comparison in comparisons {
-        comparison.millis /= 2;
-    }
-}
-
 /// The transport and other clients at the neutral server.
 fn transports(foreign: &Foreign) -> Vec<Comparison> {
     let published = foreign.published("published", "transport");
@@ -54,14 +40,13 @@ fn transports(foreign: &Foreign) -> Vec<Comparison> {
         Comparison::new(Part::Transports, load, clients, effort)
     };
     let mut comparisons =
-        Vec::from(LOADS.map(|load| side_by_side(load, if load.in_flight > 1 { (7, 400) } else { JUDGED })));
+        Vec::from(LOADS.map(|load| side_by_side(load, if load.in_flight > 1 { (7, 400) } else { THOROUGH })));
     comparisons.extend(OTHER_LOADS.map(|load| side_by_side(load, INFORMATIVE)));
-    let few = Load { in_flight: 16, ..MOST };
     let counting = CLIENTS.map(ClientProgram::counting);
     let heap = counting.clone().map(|program| ComparedClient::with_pending(program, MANY_PENDING));
     let ours = |pending| ComparedClient::with_pending(ClientProgram::find(OURS), pending);
     comparisons.extend([
-        Comparison::new(Part::Counts, few, counting.clone(), (1, 300)),
+        Comparison::new(Part::Counts, FEW, counting.clone(), (1, 300)),
         Comparison::new(Part::Counts, MOST, counting, (1, 300)),
         Comparison::new(Part::Heap, MOST, heap, (1, 300)),
         Comparison::new(Part::Pending, MOST, [1, MANY_PENDING].map(ours), (15, 300)),
@@ -72,11 +57,10 @@ fn transports(foreign: &Foreign) -> Vec<Comparison> {
 
 /// The cost of TLS.
 fn tls(foreign: &Foreign) -> Vec<Comparison> {
-    let few = Load { in_flight: 16, ..MOST };
     let published =
         [foreign.published("published-tls", "tls-transport"), foreign.published("published", "transport")];
     let clients = programs(&TLS_CLIENTS, published);
-    let pairs = [few, MOST].map(|load| Comparison::new(Part::Tls, load, clients.clone(), JUDGED));
+    let pairs = [FEW, MOST].map(|load| Comparison::new(Part::Tls, load, clients.clone(), THOROUGH));
     let one = Load { in_flight: 1, ..MOST };
     let handshakes = Comparison::new(Part::Handshakes, one, HANDSHAKES.map(ClientProgram::find), (5, 700));
     pairs.into_iter().chain([handshakes]).collect()
@@ -119,7 +103,9 @@ fn producers(foreign: &Foreign) -> Vec<Comparison> {
     let [one, few, most] = PRODUCER_LOADS;
     // A JVM warms up under its first load, so that is the one with the highest rate. Transactions leave work at the broker.
     let parts = [
-        (Part::Producers, &[most, few, one][..], all, AT_BROKER),
+        // A must depends on this time, so it has more and longer rounds.
+        (Part::Producers, &[most][..], all.clone(), (5, 1_000)),
+        (Part::Producers, &[few, one], all, AT_BROKER),
         (Part::SystemCalls, &PRODUCER_LOADS, counted, (1, 1_000)),
         (Part::Batches, &BATCH_LOADS, batching, AT_BROKER),
         (Part::Compression, &[most], compressing, (3, 800)),
@@ -154,9 +140,9 @@ pub(crate) fn programs(
     ours.chain(foreign.into_iter().flatten()).map(ComparedClient::from).collect()
 }
 
-/// The loads that show how figures grow, besides those of the targets.
+/// The loads that show how figures grow, besides [`LOADS`].
 const OTHER_LOADS: [Load; 6] = [
-    Load { in_flight: 16, ..MOST },
+    FEW,
     Load { body: 16_384, ..MOST },
     Load { in_flight: 4_096, ..MOST },
     Load { body: 1_024, ..MOST },
@@ -172,9 +158,10 @@ pub(crate) const OFFSET_CLIENTS: [&str; 2] = ["offsets", "offset-calls"];
 pub(crate) const RAW_CONSUMER: &str = "raw-consumer";
 /// The group consumer with one pull per queue in flight.
 pub(crate) const ONE_PULL: &str = "group-one-pull";
+pub(crate) const OURS: &str = "ours";
 const CLIENTS: [&str; 3] = ["raw", "raw-full", OURS];
-/// Rounds and milliseconds of each run if a target depends on it. The median of an odd number of rounds was measured.
-const JUDGED: (usize, u64) = (5, 300);
+/// Rounds and milliseconds of each run of the main comparisons. The median of an odd number of rounds was measured.
+const THOROUGH: (usize, u64) = (5, 300);
 const INFORMATIVE: (usize, u64) = (3, 300);
 /// A broker is less regular than the neutral server, so each run takes longer.
 const AT_BROKER: (usize, u64) = (3, 600);

@@ -14,8 +14,8 @@ use plotters::{
 use crate::{
     Load, Result,
     comparison::{Part, Rounds},
+    loads::MOST,
     metric::{self, Metric},
-    targets::MOST,
 };
 
 /// Draws both charts side by side.

@@ -7,12 +7,12 @@ use crate::{
     codec::CodecOperation,
     comparison::{Part, Rounds, with_pending},
     foreign::{self, JAVA_BATCHES, JAVA_POP},
+    loads::MOST,
     metric::{self, Metric},
-    plan::{HANDSHAKES, OFFSET_CLIENTS, RAW_CONSUMER},
+    plan::{HANDSHAKES, OFFSET_CLIENTS, OURS, RAW_CONSUMER},
     quartiles::Quartiles,
     suite::Section,
     syscalls::SyscallCounter,
-    targets::{MOST, OURS, number},
 };
 
 /// The page of a section.
@@ -46,7 +46,7 @@ pub(crate) fn transport(all: &[Rounds], operations: &[CodecOperation]) -> String
     ])
 }
 
-/// The table has the ratio that the target judges, which the medians alone do not give.
+/// The table has the ratio within rounds, which the medians alone do not give.
 fn beside_pending(all: &[Rounds]) -> String {
     noted(PENDING, part(all, Part::Pending, &TIMES, &[(&with_pending(OURS, 1), metric::CPU)]))
 }
@@ -219,6 +219,17 @@ pub(crate) fn shown(value: Option<Quartiles>) -> String {
     })
 }
 
+/// A value with fewer decimals the larger it is.
+pub(crate) fn number(value: f64) -> String {
+    let decimals = match value {
+        0.0 | 100.0.. => 0,
+        10.0.. => 1,
+        0.1.. => 2,
+        _ => 4,
+    };
+    format!("{value:.decimals$}")
+}
+
 /// The time, commit and machine of a run.
 pub(crate) fn stamp() -> String {
     let cores = thread::available_parallelism().map_or(0, usize::from);
@@ -261,7 +272,7 @@ const TRANSACTIONS: &str =
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Measurement, targets::MANY_PENDING};
+    use crate::{Measurement, loads::MANY_PENDING};
 
     #[test]
     fn the_ratio_beside_pending_requests_is_shown_because_the_medians_can_mislead() {

@@ -1,4 +1,4 @@
-//! Runs the sections and saves their pages.
+//! Runs the sections, saves their pages, and fails if a must is not met.
 
 use std::{
     fs,
@@ -10,19 +10,18 @@ use std::{
 use clap::{Args, ValueEnum};
 
 use crate::{
-    Load, Result, admin,
-    clients::call_future_bytes,
-    codec,
+    Load, Result, admin, codec,
     comparison::{ComparedClient, Comparison, Part, Rounds},
     foreign::{self, Foreign},
     groups,
     jvm::Jvms,
-    messages, metric, network, plan, plot,
+    messages, metric,
+    musts::{self, Check, Must},
+    network, plan, plot,
     program::ClientProgram,
     report,
     server::Backend,
     servers::Servers,
-    targets::{self, PerformanceTarget},
 };
 
 /// The sections of the benchmark, each with a page of figures. They run in this order, in which they can share servers.
@@ -43,13 +42,17 @@ impl Section {
     fn file(self) -> String {
         format!("{self:?}.md").to_lowercase()
     }
+
+    fn has_musts(self) -> bool {
+        matches!(self, Self::Groups | Self::Idle) || !musts::of(self).is_empty()
+    }
 }
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
     /// The sections. All by default. Those of producers, consumers, network, groups, idle and admin need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
-    /// Measures only the targets, in up to three short rounds, without Go and the published crates.
+    /// Measures only the musts, unless other sections, parts or clients are named. Leaves out Go and the published crates.
     #[arg(long)]
     quick: bool,
     /// Leaves out the published crates, which take long to build. The run still counts as full.
@@ -72,7 +75,17 @@ pub(crate) struct RunOptions {
 impl RunOptions {
     fn sections(&self) -> impl Iterator<Item = Section> {
         let all = Section::value_variants().iter().copied();
-        all.filter(|section| self.sections.is_empty() || self.sections.contains(section))
+        all.filter(|section| {
+            if self.sections.is_empty() {
+                section.has_musts() || !self.wants_only_musts()
+            } else {
+                self.sections.contains(section)
+            }
+        })
+    }
+
+    fn wants_only_musts(&self) -> bool {
+        self.quick && !self.is_selective()
     }
 
     /// Whether the run measures everything in full, so that its figures may replace those of the documentation.
@@ -86,17 +99,45 @@ impl RunOptions {
         !self.parts.is_empty() || !self.clients.is_empty()
     }
 
-    /// Leaves the chosen parts and clients.
-    fn select(&self, comparisons: &mut Vec<Comparison>) {
-        let is_chosen = |chosen: &[String], name: &str| {
-            chosen.is_empty() || chosen.iter().any(|chosen| chosen.eq_ignore_ascii_case(name))
-        };
+    /// The comparisons of a section, with the chosen parts and clients.
+    fn plan(&self, section: Section, foreign: &Foreign) -> Vec<Comparison> {
+        let mut comparisons = plan::of(section, foreign);
+        // A section without musts was asked for by name, so it keeps its comparisons.
+        if self.wants_only_musts() && section.has_musts() {
+            musts::retain_needed(&musts::of(section), &mut comparisons);
+        }
         comparisons.retain_mut(|comparison| {
             comparison.clients.retain(|client| {
                 is_chosen(&self.clients, &client.program.name) || is_chosen(&self.clients, &client.name)
             });
             is_chosen(&self.parts, &comparison.part.name()) && !comparison.clients.is_empty()
         });
+        comparisons
+    }
+
+    /// Refuses a name that selects nothing. Otherwise a typo would leave out the musts, and the run would pass.
+    fn check_names<'a>(&self, planned: impl IntoIterator<Item = &'a Comparison>) -> Result<()> {
+        let mut known = Vec::new();
+        for comparison in planned {
+            known.push(comparison.part.name());
+            for client in &comparison.clients {
+                known.extend([client.name.clone(), client.program.name.clone()]);
+            }
+        }
+        for name in self.parts.iter().chain(&self.clients) {
+            if !known.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+                return Err(format!("`{name}` selects nothing in this run").into());
+            }
+        }
+        Ok(())
+    }
+
+    fn check(&self, must: &Must, rounds: &[Rounds]) -> Check {
+        let has_clients = must.clients().all(|client| is_chosen(&self.clients, client));
+        let mut check = must.check(rounds);
+        // The options decide this, and not the plan, which also lacks the clients that could not be built.
+        check.is_left_out = !has_clients || !is_chosen(&self.parts, &must.part.name());
+        check
     }
 
     /// The clients of other projects that the run may need.
@@ -121,11 +162,17 @@ impl RunOptions {
     }
 }
 
+/// An empty list chooses everything.
+fn is_chosen(chosen: &[String], name: &str) -> bool {
+    chosen.is_empty() || chosen.iter().any(|chosen| chosen.eq_ignore_ascii_case(name))
+}
+
 /// Measures the sections, and saves the page of each as it ends. A failure does not stop the later ones.
 pub(crate) fn run(options: RunOptions) -> Result<()> {
     let (stamp, building) = (report::stamp(), Instant::now());
     let foreign = options.foreign();
-    let plans = Vec::from_iter(options.sections().map(|section| (section, plan::of(section, &foreign))));
+    let plans = Vec::from_iter(options.sections().map(|section| (section, options.plan(section, &foreign))));
+    options.check_names(plans.iter().flat_map(|(_, comparisons)| comparisons))?;
     eprintln!("bench: built the other clients in {} s", building.elapsed().as_secs());
     let mut suite = Suite::new(options);
     let folder = suite.folder();
@@ -133,18 +180,18 @@ pub(crate) fn run(options: RunOptions) -> Result<()> {
         fs::remove_dir_all(&folder)?;
     }
     fs::create_dir_all(&folder)?;
-    let mut all_targets = format!("# Targets\n\n{stamp}\n");
+    let mut verdicts = format!("# Musts\n\n{stamp}\n");
     for (section, comparisons) in plans {
         let earlier = suite.failures.len();
-        let Some((tables, targets)) = suite.measure_or_repeat(section, &comparisons) else { continue };
+        let Some((tables, checks)) = suite.measure_or_repeat(section, &comparisons) else { continue };
         let page = report::page(section, &stamp, &tables, &suite.failures[earlier..]);
-        all_targets += &format!("\n## {section:?}\n\n{}", targets::table(&targets));
+        verdicts += &suite.judge(section, &checks);
         fs::write(folder.join(section.file()), &page)?;
-        fs::write(folder.join("targets.md"), &all_targets)?;
+        fs::write(folder.join("targets.md"), &verdicts)?;
         println!("{page}");
     }
-    println!("{all_targets}");
-    suite.progress(&format!("the pages and the targets are in {}", folder.canonicalize()?.display()));
+    println!("{verdicts}");
+    suite.progress(&format!("the pages and the verdicts are in {}", folder.canonicalize()?.display()));
     if suite.options.is_full() {
         publish(&folder, &foreign::root().join("docs/performance"), &foreign.failed_builds())?;
         suite.progress("the pages are copied to docs/performance");
@@ -200,11 +247,7 @@ impl Suite {
     }
 
     /// A section that fails is tried once more, with new servers.
-    fn measure_or_repeat(
-        &mut self,
-        section: Section,
-        plan: &[Comparison],
-    ) -> Option<(String, Vec<PerformanceTarget>)> {
+    fn measure_or_repeat(&mut self, section: Section, plan: &[Comparison]) -> Option<(String, Vec<Check>)> {
         for _ in 0..2 {
             match self.measure(section, plan.to_vec()) {
                 Ok(measured) => return Some(measured),
@@ -216,29 +259,26 @@ impl Suite {
         None
     }
 
-    /// Returns the tables of a section and its targets, both from the same rounds.
-    fn measure(
-        &mut self,
-        section: Section,
-        plan: Vec<Comparison>,
-    ) -> Result<(String, Vec<PerformanceTarget>)> {
+    /// Returns the tables of a section and the checks of its musts, both from the same rounds.
+    fn measure(&mut self, section: Section, plan: Vec<Comparison>) -> Result<(String, Vec<Check>)> {
         self.progress(&format!("{section:?}"));
         let rounds = self.compare(plan)?;
+        let checks = musts::of(section).iter().map(|must| self.options.check(must, &rounds)).collect();
         Ok(match section {
             Section::Transport => {
                 let codec = codec::compare()?;
-                if !self.options.is_selective() {
+                // The plot needs all loads and clients.
+                if !self.options.quick && !self.options.is_selective() {
                     plot::draw(&rounds, &self.folder().join(PLOT))?;
                 }
-                let targets = targets::of_transport(&rounds, &codec, call_future_bytes()?);
-                (report::transport(&rounds, &codec), targets)
+                (report::transport(&rounds, &codec), checks)
             }
-            Section::Tls => (report::tls(&rounds), targets::of_tls(&rounds)),
-            Section::Offsets => (report::offsets(&rounds), targets::of_offsets(&rounds)),
-            Section::Producers => (report::producers(&rounds), targets::of_producer(&rounds)),
-            Section::Consumers => (report::consumers(&rounds), targets::of_consumers(&rounds)),
-            Section::Network => (network::text(&rounds), network::targets(&rounds)),
-            Section::Admin => admin::measure(self.servers.get(Backend::Apache)?.broker()?)?,
+            Section::Tls => (report::tls(&rounds), checks),
+            Section::Offsets => (report::offsets(&rounds), checks),
+            Section::Producers => (report::producers(&rounds), checks),
+            Section::Consumers => (report::consumers(&rounds), checks),
+            Section::Network => (network::text(&rounds), checks),
+            Section::Admin => (admin::measure(self.servers.get(Backend::Apache)?.broker()?)?, checks),
             Section::Idle => {
                 self.servers.stop();
                 groups::idle::measure()?
@@ -251,21 +291,27 @@ impl Suite {
     }
 
     /// Runs the comparisons in order.
-    fn compare(&mut self, mut comparisons: Vec<Comparison>) -> Result<Vec<Rounds>> {
-        if self.options.quick {
-            plan::shorten(&mut comparisons);
-        }
-        self.options.select(&mut comparisons);
+    fn compare(&mut self, comparisons: Vec<Comparison>) -> Result<Vec<Rounds>> {
         let (mut jvms, mut done) = (Jvms::new(self.options.warm_up_limit()), Vec::new());
         let count = comparisons.len();
         for mut comparison in comparisons {
-            comparison.rounds = comparison.rounds.min(self.options.max_rounds(3));
+            comparison.rounds = comparison.rounds.min(self.options.max_rounds(5));
             self.progress(&format!("{} of {count}: {comparison}", done.len() + 1));
             let rate = (comparison.part == Part::Receipts).then_some(messages::RATE);
             let server = self.servers.prepare(&comparison)?;
             done.push(comparison.run(server, &mut jvms, rate, &mut self.failures));
         }
         Ok(done)
+    }
+
+    /// Records the checks that fail the run, and returns the verdicts in Markdown.
+    fn judge(&mut self, section: Section, checks: &[Check]) -> String {
+        self.failures.extend(checks.iter().filter_map(Check::failure));
+        if checks.is_empty() {
+            format!("\n## {section:?}\n\nThis section has no musts.\n")
+        } else {
+            format!("\n## {section:?}\n\n{}", musts::table(checks))
+        }
     }
 
     fn progress(&self, step: &str) {
@@ -290,16 +336,62 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::Command;
+    use crate::{Command, Measurement, clients::offsets};
+
+    fn options(arguments: &str) -> RunOptions {
+        let words = ["bench", "run"].into_iter().chain(arguments.split_whitespace());
+        let Command::Run(options) = Command::parse_from(words) else { panic!("another command") };
+        options
+    }
+
+    #[test]
+    fn a_run_fails_if_a_chosen_must_is_missed_or_not_measured() {
+        for (arguments, allocations, passes) in [
+            ("", Some(2), true),
+            ("", Some(9), false),
+            ("--quick", Some(9), false),
+            ("--quick", None, false),
+            ("--parts offsetcounts --clients offsets", Some(9), false),
+            ("--parts offsetcounts --clients offsets", None, false),
+            ("--parts offsets", None, true),
+            ("--clients offset-calls", None, true),
+        ] {
+            let rounds = Rounds {
+                part: Part::OffsetCounts,
+                load: offsets::LOAD,
+                clients: vec!["offsets".to_owned()],
+                measurements: vec![vec![Some(Measurement {
+                    requests: 1,
+                    allocations,
+                    ..Measurement::default()
+                })]],
+            };
+            let mut suite = Suite::new(options(arguments));
+            let check = suite.options.check(&musts::of(Section::Offsets)[0], &[rounds]);
+            suite.judge(Section::Offsets, &[check]);
+            assert_eq!(suite.finish().is_ok(), passes, "{arguments}: {allocations:?}");
+        }
+    }
+
+    #[test]
+    fn a_name_that_selects_nothing_is_refused() {
+        for (arguments, is_valid) in [
+            ("--quick --parts near --clients java", true),
+            ("--parts old,backlg", false),
+            ("--clients jav", false),
+        ] {
+            let options = options(arguments);
+            let plan = options.plan(Section::Network, &Foreign::with_unbuilt_java());
+            assert_eq!(options.check_names(&plan).is_ok(), is_valid, "{arguments}");
+        }
+    }
 
     #[test]
     fn only_a_run_of_everything_is_full() {
         for arguments in
             ["", "producers", "--quick", "--rounds 1", "--warm-up 0", "--parts old", "--clients java"]
         {
-            let words = ["bench", "run"].into_iter().chain(arguments.split_whitespace());
-            let Command::Run(options) = Command::parse_from(words) else { panic!("another command") };
-            assert_eq!(options.is_full(), arguments.is_empty(), "{arguments}");
+            assert_eq!(options(arguments).is_full(), arguments.is_empty(), "{arguments}");
         }
     }
 

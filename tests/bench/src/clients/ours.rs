@@ -8,7 +8,7 @@ use rocketmq_transport::{
     Code, Connecting, Connector, DialOptions, Fields, Header, Limit, Peer, Request, Stream, Transport,
     TransportConfig, WriteReport,
 };
-use tokio::{net::TcpStream, runtime::Builder};
+use tokio::net::TcpStream;
 
 use super::Multiplexed;
 use crate::{
@@ -75,16 +75,6 @@ impl Header for Numbered {
     fn write(&self, fields: &mut Fields<'_>) {
         SendHeader::numbered(self.0).write(fields);
     }
-}
-
-/// The size of the future that a call returns, which is part of each task that makes one.
-pub(crate) fn call_future_bytes() -> Result<usize> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let _context = runtime.enter();
-    let transport = Transport::new(TransportConfig::default())?;
-    let peer = "127.0.0.1:10911".parse()?;
-    let request = Request { code: wire::SEND, header: &Numbered(0), body: Bytes::new() };
-    Ok(size_of_val(&transport.call(&peer, request, wire::deadline(wire::SEND))))
 }
 
 /// Connects as the transport's own connector does, and counts the writes.

@@ -12,15 +12,21 @@ use rocketmq_tests::relay::Relay;
 
 use super::{CONCURRENCY, LIMIT, process::MemberProcess};
 use crate::{
-    Result, broker::Broker, foreign, messages, program::ClientProgram, quartiles::Quartiles, report,
-    server::Backend, targets::PerformanceTarget,
+    Result,
+    broker::Broker,
+    foreign, messages,
+    musts::{Check, IDLE_REQUESTS},
+    program::ClientProgram,
+    quartiles::Quartiles,
+    report,
+    server::Backend,
 };
 
 /// The requests in [`MINUTES`], by their code.
 type Counts = BTreeMap<i32, u64>;
 
-/// Measures all four members at the same time, and returns the text of the page and the targets.
-pub(crate) fn measure() -> Result<(String, Vec<PerformanceTarget>)> {
+/// Measures all four members at the same time, and returns the text of the page and the checks of its musts.
+pub(crate) fn measure() -> Result<(String, Vec<Check>)> {
     let programs = [ClientProgram::members(), foreign::members()?];
     let counts = thread::scope(|scope| {
         let threads =
@@ -28,14 +34,14 @@ pub(crate) fn measure() -> Result<(String, Vec<PerformanceTarget>)> {
         threads.map(|pair| pair.map(|thread| thread.join().map_err(|_| "a measurement has panicked")?))
     });
     let mut text = String::new();
-    let mut targets = Vec::new();
+    let mut checks = Vec::new();
     for (queues, [ours, java]) in QUEUES.into_iter().zip(counts) {
         let pair = [ours?, java?];
         text += &format!("## {queues} queues\n\n{}\n", table(&pair));
         let figure = format!("{queues} queues: requests a minute of an idle member ÷ Java");
-        targets.push(PerformanceTarget::new((figure, 2.0, 1.0, ratio(per_minute(&pair, |_| true)))));
+        checks.push(Check::new(figure, IDLE_REQUESTS, ratio(per_minute(&pair, |_| true))));
     }
-    Ok((text + METHOD, targets))
+    Ok((text + METHOD, checks))
 }
 
 /// Counts what one member sends to a name server and a broker that have no other client.

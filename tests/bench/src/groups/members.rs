@@ -25,7 +25,7 @@ use tokio::{
 };
 
 use super::{LIMIT, process::Delivery};
-use crate::{Measurement, Result, targets::CONSUMER_LOAD};
+use crate::{Measurement, Result, loads::CONSUMER_LOAD};
 
 /// Executes commands until standard input ends.
 pub(crate) fn serve(namesrv: String) -> Result<()> {

@@ -1,11 +1,11 @@
-//! The figures of groups, in Markdown, and their targets.
+//! The figures of groups, in Markdown, and their must.
 
 use super::{BACKLOG_QUEUES, Figures, ORDERED_CONCURRENCY, Pairs, moves::Move};
 use crate::{
     metric::{CPU, JIT, PEAK_MEMORY, RATE},
+    musts::{Check, MEMBER_MEMORY},
     quartiles::Quartiles,
     report,
-    targets::{MEMORY_BOUNDS, PerformanceTarget},
 };
 
 pub(super) fn text(figures: &Figures) -> String {
@@ -21,27 +21,11 @@ pub(super) fn text(figures: &Figures) -> String {
     tables.concat() + include_str!("method.md")
 }
 
-pub(super) fn targets(figures: &Figures) -> Vec<PerformanceTarget> {
-    let (mut reported, mut rows) = (Vec::new(), Vec::new());
-    for (pairs, queues) in figures.backlogs.iter().zip(BACKLOG_QUEUES) {
-        let cpu = format!("{queues} queues: CPU per message ÷ Java");
-        reported.push(PerformanceTarget::reported(cpu, ratio(pairs, CPU.of)));
-        let (must, goal) = MEMORY_BOUNDS;
-        rows.push((format!("{queues} queues: peak memory ÷ Java"), must, goal, ratio(pairs, PEAK_MEMORY.of)));
-    }
-    let growth = Quartiles::of(growth(figures).iter().filter_map(|[ours, _]| *ours));
-    rows.push(("CPU per message, 1000 queues ÷ 100 queues".to_owned(), 1.3, 1.3, growth));
-    for (place, change) in CHANGES.into_iter().enumerate() {
-        rows.push((
-            format!("pause when a member {change} ÷ Java"),
-            1.0,
-            1.0,
-            ratio(&figures.moves, pause(place)),
-        ));
-    }
-    let ordered = ratio(&figures.ordered[1], RATE.of);
-    let ordered = PerformanceTarget::at_least("order by key, 256 handlers: messages/s ÷ Java", 20.0, ordered);
-    reported.into_iter().chain(rows.into_iter().map(PerformanceTarget::new)).chain([ordered]).collect()
+pub(super) fn check_memory(figures: &Figures) -> Check {
+    let [_, queues] = BACKLOG_QUEUES;
+    let [_, rounds] = &figures.backlogs;
+    let memory = Quartiles::of(rounds.iter().filter_map(|[ours, _]| (PEAK_MEMORY.of)(ours)));
+    Check::new(format!("{queues} queues: peak memory MiB of a member"), MEMBER_MEMORY, memory)
 }
 
 fn backlogs(figures: &Figures) -> Vec<Vec<String>> {
