@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use crate::{
-    Result, messages,
+    Result, jvm, messages,
     network::Scenario,
     server::Backend,
     wire::{GROUP, TOPIC, TOPIC_QUEUES},
@@ -29,8 +29,13 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Starts the servers with an empty [`TOPIC`].
+    /// Starts the servers with an empty [`TOPIC`]. The broker has all tiers of the JIT compiler, so it needs a warm-up.
     pub(crate) fn start(backend: Backend) -> Result<Self> {
+        Self::start_with(backend, &[&jvm::OPTIONS[..], &["-XX:TieredStopAtLevel=4"]].concat())
+    }
+
+    /// Starts the servers with the Java options of the tests, followed by `options` for the broker.
+    pub(crate) fn start_with(backend: Backend, options: &[&str]) -> Result<Self> {
         // A broker needs its timer wheel to serve POP consumers.
         let has_timers = backend != Backend::Apache;
         let broker = BrokerSpec::new("broker-a").with("timerWheelEnable", has_timers.to_string());
@@ -38,6 +43,7 @@ impl Broker {
         // With the defaults, a thread spins once transactions have ceased, so they must be the last load of a broker.
         let broker =
             broker.with("transactionOpBatchInterval", "3000").with("transactionOpMsgMaxSize", "4096");
+        let broker = broker.with_options(options.iter().map(|&option| option.to_owned()));
         let is_relayed = backend == Backend::Relayed;
         let broker = if is_relayed { broker.behind_relay() } else { broker };
         let cluster = Cluster::start(ClusterSpec { brokers: vec![broker], ..ClusterSpec::default() })?;
@@ -58,6 +64,10 @@ impl Broker {
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         let broker = self.cluster.brokers()[0];
         vec![self.cluster.namesrv(), if self.relay.is_some() { Relay::address(broker) } else { broker }]
+    }
+
+    pub(crate) fn process_id(&self) -> u32 {
+        self.cluster.process_ids()[0]
     }
 
     pub(crate) fn relay(&self) -> Result<&Relay> {

@@ -3,8 +3,9 @@
 use std::fmt;
 
 use crate::{
-    ClientOptions, Load, Measurement, Result, jvm::Jvms, messages, metric::Metric, network::Scenario,
-    program::ClientProgram, quartiles::Quartiles, server::Backend, servers::Server, syscalls::SyscallCounter,
+    ClientOptions, Load, Measurement, Result, broker::Broker, jvm::Jvms, messages, metric::Metric,
+    network::Scenario, program::ClientProgram, quartiles::Quartiles, server::Backend, servers::Server,
+    syscalls::SyscallCounter,
 };
 
 /// Clients to be compared under the same load.
@@ -138,7 +139,7 @@ impl Comparison {
         }
     }
 
-    /// Warms Java up and runs all rounds. `rate` limits the requests per second.
+    /// Warms the broker and Java's clients up, and runs all rounds. `rate` limits the requests per second.
     ///
     /// A run that fails is added to `failures` and has no measurement. A client that keeps failing is given up.
     pub(crate) fn run(
@@ -148,6 +149,9 @@ impl Comparison {
         rate: Option<u64>,
         failures: &mut Vec<String>,
     ) -> Rounds {
+        if let Err(error) = self.warm_up_broker(server, jvms, rate) {
+            failures.push(format!("{self}: the warm-up of the broker: {error}"));
+        }
         let mut report = |client: &ComparedClient, error| {
             eprintln!("bench: {}: {error}", client.name);
             failures.push(format!("{self}: `{}`: {error}", client.name));
@@ -178,6 +182,18 @@ impl Comparison {
         Rounds { part: self.part, load: self.load, clients, measurements }
     }
 
+    /// Loads Apache's broker with rounds that are not measured.
+    fn warm_up_broker(&self, server: &Server, jvms: &Jvms, rate: Option<u64>) -> Result<()> {
+        let Server::Apache(broker) = server else { return Ok(()) };
+        jvms.warm_up_broker(broker.process_id(), || {
+            // Java's clients load the broker in their own warm-up.
+            for client in self.clients.iter().filter(|client| client.program.java_role.is_none()) {
+                self.with_options(server, client, rate, |options| client.program.run(&options))?;
+            }
+            Ok(())
+        })
+    }
+
     /// Calls `run` with the options of a client, when the server is ready for it.
     fn with_options<T>(
         &self,
@@ -199,7 +215,7 @@ impl Comparison {
                 Part::Network(scenario) => scenario.handler_ms(),
                 _ => None,
             },
-            broker_process: server.broker().ok().map(|broker| broker.cluster.process_ids()[0]),
+            broker_process: server.broker().ok().map(Broker::process_id),
             warm_up_ms,
             millis: self.millis,
         };

@@ -2,9 +2,12 @@
 
 use std::{
     collections::HashMap,
+    fs,
     net::SocketAddr,
     time::{Duration, Instant},
 };
+
+use rocketmq_bench_client::process_cpu_ns;
 
 use crate::{
     ClientOptions, Measurement, Result,
@@ -50,6 +53,21 @@ impl Jvms {
         Ok(())
     }
 
+    /// Repeats `round` until the broker with this process id has compiled the code for its load.
+    pub(crate) fn warm_up_broker(&self, process: u32, round: impl Fn() -> Result<()>) -> Result<()> {
+        if self.warm_up_limit.is_zero() {
+            return Ok(());
+        }
+        warm_up("the broker", self.warm_up_limit, 1, || {
+            let cpu_before = process_cpu_ns(process)?;
+            let jit_before = compiler_ns(process)?;
+            round()?;
+            let cpu_ns = process_cpu_ns(process)? - cpu_before;
+            let jit_ns = compiler_ns(process)?.saturating_sub(jit_before);
+            Ok(Measurement { cpu_ns, jit_ns: Some(jit_ns), ..Measurement::default() })
+        })
+    }
+
     /// Runs a client once: in its JVM, or in a new process if it has none. A JVM that fails is replaced for the next run.
     pub(crate) fn run(&mut self, program: &ClientProgram, options: &ClientOptions) -> Result<Measurement> {
         let Some(role) = program.java_role else { return program.run(options) };
@@ -61,6 +79,22 @@ impl Jvms {
         self.running.insert(name, jvm);
         Ok(measurement)
     }
+}
+
+/// The processor time of a JVM's compiler threads.
+fn compiler_ns(process: u32) -> Result<u64> {
+    let mut total = 0;
+    for thread in fs::read_dir(format!("/proc/{process}/task"))? {
+        let thread = thread?.path();
+        // Other threads may end meanwhile.
+        let name = fs::read_to_string(thread.join("comm")).unwrap_or_default();
+        // Linux cuts names such as "C2 CompilerThread0" at 15 bytes.
+        if name.contains(" CompilerThre") {
+            let times = fs::read_to_string(thread.join("schedstat"))?;
+            total += times.split(' ').next().unwrap_or_default().parse::<u64>()?;
+        }
+    }
+    Ok(total)
 }
 
 fn command(role: &str, options: &ClientOptions) -> Result<String> {

@@ -24,7 +24,15 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
         Section::Idle => "An idle member".to_owned(),
         section => format!("{section:?}"),
     };
-    let mut page = format!("# Figures: {title}\n\n{HEAD}\n{stamp}\n\n{tables}");
+    let jit = match section {
+        Section::Transport | Section::Tls | Section::Offsets => "",
+        Section::Groups | Section::Producers | Section::Consumers | Section::Network => {
+            "Apache's broker ran with all tiers of the JIT compiler, after a warm-up.\n"
+        }
+        Section::Admin => "Apache's broker ran with all tiers of the JIT compiler.\n",
+        Section::Idle => "Apache's broker ran with only the first tier of the JIT compiler.\n",
+    };
+    let mut page = format!("# Figures: {title}\n\n{HEAD}\n{stamp}\n{jit}\n{tables}");
     if !failures.is_empty() {
         page += &format!("\n## Failed runs\n\nThe figures leave them out.\n\n- {}\n", failures.join("\n- "));
     }

@@ -67,7 +67,7 @@ pub(crate) struct RunOptions {
     /// The most rounds of each comparison.
     #[arg(long)]
     rounds: Option<NonZeroUsize>,
-    /// The longest warm-up of a new JVM in seconds: 30 by default, and 20 with --quick.
+    /// The longest warm-up of a new JVM, and of the broker for each comparison, in seconds: 30 by default, and 20 with --quick.
     #[arg(long, value_name = "SECONDS")]
     warm_up: Option<u64>,
 }

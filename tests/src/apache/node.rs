@@ -287,8 +287,9 @@ impl NodeConfig {
             .args(self.program.memory)
             // By default a server makes itself a key for TLS, which takes longer than the rest of its start. Later options override this.
             .arg("-Dtls.server.mode=disabled")
-            .args(&self.options)
-            .args(machine);
+            .args(machine)
+            // Java takes the last value of an option, so these override the defaults of the tests.
+            .args(&self.options);
         command.args([self.program.class, self.program.settings_flag]).arg(self.folder.join(SETTINGS));
         Process::spawn("java", command, &self.folder)
     }

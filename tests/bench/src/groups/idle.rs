@@ -49,7 +49,8 @@ fn count(program: ClientProgram, queues: u32) -> Result<Counts> {
     // One start at a time: Java's consumer gives up if its first request takes 3 s.
     static STARTING: Mutex<()> = Mutex::new(());
     let starting = STARTING.lock();
-    let broker = Broker::start(Backend::Relayed)?;
+    // Four brokers run at once and their speed does not matter, so they do without the optimizing compiler.
+    let broker = Broker::start_with(Backend::Relayed, &[])?;
     fill(&broker, queues)?;
     let name_server = Relay::open(broker.cluster.namesrv(), Duration::ZERO)?;
     let relays = [&name_server, broker.relay()?];
