@@ -331,8 +331,6 @@ const PLOT: &str = "throughput.svg";
 
 #[cfg(test)]
 mod tests {
-    use std::{env, process};
-
     use clap::Parser;
 
     use super::*;
@@ -397,22 +395,22 @@ mod tests {
 
     #[test]
     fn all_pages_are_published_or_none() {
-        let from = env::temp_dir().join(format!("bench-pages-{}", process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let from = folder.path();
         let to = from.join("docs");
         fs::create_dir_all(&to).unwrap();
         for file in published_files() {
-            publish(&from, &to, &[]).unwrap_err();
+            publish(from, &to, &[]).unwrap_err();
             assert_eq!(fs::read_dir(&to).unwrap().count(), 0);
             fs::write(from.join(&file), &file).unwrap();
         }
-        let refusal = publish(&from, &to, &["a peer"]).unwrap_err().to_string();
+        let refusal = publish(from, &to, &["a peer"]).unwrap_err().to_string();
         assert!(refusal.ends_with("a peer could not be built"), "{refusal}");
         assert_eq!(fs::read_dir(&to).unwrap().count(), 0);
-        publish(&from, &to, &[]).unwrap();
+        publish(from, &to, &[]).unwrap();
         for page in fs::read_dir(foreign::root().join("docs/performance")).unwrap() {
             let file = page.unwrap().file_name();
             assert_eq!(file, *fs::read_to_string(to.join(&file)).unwrap());
         }
-        fs::remove_dir_all(from).unwrap();
     }
 }

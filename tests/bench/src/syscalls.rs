@@ -1,9 +1,11 @@
 //! Counts the system calls of a client from outside.
 
 use std::{
-    env, fs, process,
+    fs,
     process::{Command, Stdio},
 };
+
+use tempfile::NamedTempFile;
 
 use crate::{ClientOptions, Measurement, Result, program::ClientProgram};
 
@@ -40,11 +42,10 @@ impl SyscallCounter {
 
     /// Runs the client without a warm-up, so that only the few calls of its start do not belong to measured requests.
     pub(crate) fn run(self, program: &ClientProgram, options: ClientOptions) -> Result<Measurement> {
-        let file = env::temp_dir().join(format!("bench-calls-{}", process::id()));
+        let file = NamedTempFile::new()?.into_temp_path();
         let program = program.started_by(self.program(), self.arguments(&file.display().to_string()));
         let measurement = program.run(&ClientOptions { warm_up_ms: 0, ..options })?;
         let text = fs::read_to_string(&file)?;
-        fs::remove_file(&file)?;
         let count = |name: &&str| self.count(&text, name);
         Ok(Measurement {
             writes: Some(SOCKET_WRITES.iter().map(count).sum()),
