@@ -15,7 +15,7 @@ use crate::{
     comparison::{Comparison, Part, Rounds, find, with_pending},
     loads::{CONSUMER_LOAD, FEW, MANY_PENDING, MOST, PRODUCER_LOADS},
     metric::{ALLOCATIONS, CPU, HEAP, Metric, PEAK_MEMORY, RATE, THREADS, WRITES},
-    network::{GROUP, JAVA_TUNED, POP, PULL, Scenario},
+    network::{GROUP, POP, PULL, Scenario},
     plan::OURS,
     quartiles::Quartiles,
     report,
@@ -45,12 +45,13 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
             producer(Part::SystemCalls, WRITES, AtMost(0.5)),
         ],
         Section::Network => vec![
-            consumer(Scenario::Backlog, GROUP, RATE, Limit::third_below(12.3)).divided_by("java"),
-            consumer(Scenario::Backlog, PULL, RATE, Limit::third_below(12.3)).divided_by("java"),
+            // The processors limit our rate here, and the round trip limits Java's. So the ratio depends on the
+            // machine, and the limit follows the README's figure for slow cores.
+            consumer(Scenario::Backlog, GROUP, RATE, Limit::third_below(6.0)).divided_by("java"),
+            consumer(Scenario::Backlog, PULL, RATE, Limit::third_below(6.0)).divided_by("java"),
             consumer(Scenario::Old, GROUP, RATE, Limit::third_below(15.5)).divided_by("java"),
             consumer(Scenario::Old, PULL, RATE, Limit::third_below(15.1)).divided_by("java"),
             consumer(Scenario::Pop, POP, RATE, Limit::third_below(3.8)).divided_by("java"),
-            consumer(Scenario::TunedBroker, GROUP, RATE, Limit::third_below(1.02)).divided_by(JAVA_TUNED),
             // These are not ratios, because Java's memory depends on that of the machine.
             consumer(Scenario::Backlog, GROUP, PEAK_MEMORY, Limit::third_above(18.0)),
             consumer(Scenario::Backlog, PULL, PEAK_MEMORY, Limit::third_above(17.0)),

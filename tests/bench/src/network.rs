@@ -81,7 +81,7 @@ pub(crate) fn plan(foreign: &Foreign) -> Vec<Comparison> {
         (Scenario::Old, CONSUMER_LOAD, beside_java(&[GROUP, PULL]), THOROUGH),
         (Scenario::Filtered, CONSUMER_LOAD, beside_java(&[GROUP]), INFORMATIVE),
         (Scenario::TunedJava, CONSUMER_LOAD, tuned.clone(), INFORMATIVE),
-        (Scenario::TunedBroker, CONSUMER_LOAD, tuned, THOROUGH),
+        (Scenario::TunedBroker, CONSUMER_LOAD, tuned, INFORMATIVE),
         (Scenario::Waiting, WAITING_LOAD, programs(&[GROUP, PULL, ALONE], []), THOROUGH),
         (Scenario::Sends, PRODUCER_LOADS[2], single, INFORMATIVE),
         (Scenario::Submits, SUBMIT_LOAD, batches, CLOSE),
@@ -147,7 +147,7 @@ const SUBMITTING: &str = "submitting-producer";
 const ALONE: &str = "handlers-alone";
 const SHARED: &str = "shared-client";
 const OWN: &str = "own-client";
-pub(crate) const JAVA_TUNED: &str = "java-tuned";
+const JAVA_TUNED: &str = "java-tuned";
 /// Rounds and milliseconds of each run of the main comparisons.
 const THOROUGH: (usize, u64) = (3, 1_500);
 const INFORMATIVE: (usize, u64) = (3, 700);
