@@ -57,6 +57,8 @@
 //! peer, the first three get a line each. The others share one line, with their count and the last of them as a sample:
 //! after a second, and then less and less often, up to every 32 s, while failures go on. Bodies, properties, keys and secrets are never part of logs, errors and `Debug` texts.
 
+#![warn(clippy::disallowed_methods)]
+
 mod address;
 pub mod admin;
 mod client;
@@ -95,6 +97,9 @@ pub use rocketmq_transport as transport;
 
 #[cfg(feature = "serde")]
 pub use self::config::*;
+#[cfg(rocketmq_simulation)]
+#[doc(hidden)]
+pub use self::runtime::system::simulated::SimulatedSystem;
 #[cfg(feature = "embedded-broker")]
 pub use self::testing::*;
 pub use self::{

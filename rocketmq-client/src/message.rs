@@ -14,14 +14,12 @@ pub(crate) mod stored;
 mod unique_key;
 pub(crate) mod validate;
 
-use std::{
-    fmt,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::Excerpt;
+
+use crate::runtime::system::unix_time;
 
 pub(crate) use self::unique_key::{PlainProperties, UniqueKey, UniqueKeys};
 pub use self::{
@@ -322,7 +320,7 @@ impl Message {
     #[cold]
     pub(crate) fn use_start_deliver_time(&mut self) {
         let millis = |name| self.property(name)?.parse::<u128>().ok();
-        let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let now = || unix_time().as_millis();
         let after_delay = millis(properties::TIMER_DELAY_MS).map(|delay| now() + delay);
         let Some(time) = after_delay.or_else(|| millis(properties::TIMER_DELIVER_MS)) else { return };
         self.properties.retain(|(name, _)| !properties::DELAYS.contains(&name.as_str()));

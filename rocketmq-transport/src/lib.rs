@@ -42,6 +42,8 @@
 //! milliseconds spent in each stage. Unsolicited responses are `warn`, connections `info`, late responses `debug`, and frames `trace`. Bodies,
 //! field values and secrets are never logged.
 
+#![warn(clippy::disallowed_methods)]
+
 mod channel;
 pub mod codec;
 pub mod config;

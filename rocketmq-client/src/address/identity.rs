@@ -1,6 +1,8 @@
 //! The address and the id of this client.
 
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::IpAddr;
+
+use crate::runtime::system::{local_address, process_id, random_id};
 
 /// What the ids of a client and of its members begin with.
 #[derive(Debug)]
@@ -13,7 +15,7 @@ pub(crate) struct Identity {
 impl Identity {
     /// Without a name, the instance is the id of the process.
     pub(crate) fn new(instance_name: Option<String>) -> Self {
-        let instance = instance_name.unwrap_or_else(|| std::process::id().to_string());
+        let instance = instance_name.unwrap_or_else(|| process_id().to_string());
         Self { address: local_address(), instance }
     }
 
@@ -33,17 +35,6 @@ impl Identity {
     }
 }
 
-/// The address of this machine that peers see, as far as it can be determined without sending anything.
-fn local_address() -> IpAddr {
-    let routed = || {
-        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-        // Connecting a datagram socket selects a route and sends nothing. The address is reserved for documentation.
-        socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9))?;
-        socket.local_addr()
-    };
-    routed().map_or(Ipv4Addr::LOCALHOST.into(), |address| address.ip())
-}
-
 /// Whether the member with this id releases a queue only after its last commit.
 pub(crate) fn hands_over(client_id: &str) -> bool {
     client_id.ends_with(HANDOVER)
@@ -52,11 +43,6 @@ pub(crate) fn hands_over(client_id: &str) -> bool {
 /// Whether the member with this id is a consumer of this crate.
 pub(crate) fn is_ours(client_id: &str) -> bool {
     hands_over(client_id) || !takes_a_share(client_id)
-}
-
-/// A random number for an id. It is the operating system's, because an application can give the generator of `fastrand` a fixed seed.
-pub(crate) fn random_id() -> u64 {
-    getrandom::u64().unwrap_or_else(|_| fastrand::u64(..))
 }
 
 /// Whether the member of a consumer group with this id may divide the queues by the list of members, as those of Java and Go do.

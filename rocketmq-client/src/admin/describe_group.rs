@@ -34,7 +34,7 @@ use crate::{
         offsets::committed_offset::Uncommitted,
         queue_map::QueueMap,
     },
-    runtime::{futures::join_all, sync::Mutex},
+    runtime::{futures::join_all, sync::Mutex, system::wall_clock},
 };
 
 impl Admin {
@@ -254,7 +254,8 @@ impl BrokerCaller {
     /// `None` if the message cannot be read, for example because the user may not.
     async fn age_at(&self, queue: &MessageQueue, offset: i64) -> Option<Duration> {
         let page = self.page(queue, offset).await.ok()?;
-        Some(page.messages.first()?.as_ref().ok()?.stored_at().elapsed().unwrap_or_default())
+        let stored_at = page.messages.first()?.as_ref().ok()?.stored_at();
+        Some(wall_clock().duration_since(stored_at).unwrap_or_default())
     }
 
     async fn progress(

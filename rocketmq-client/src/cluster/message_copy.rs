@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Peer, Transport};
-use tokio::task::spawn_blocking;
+use tokio::runtime::Handle;
 
 use crate::{
     error::operation::OperationError,
@@ -29,7 +29,7 @@ use crate::{
         route::DEFAULT_TOPIC,
         status::NO_SUCH_QUEUE,
     },
-    runtime::tasks::joined,
+    runtime::{system::spawn_blocking, tasks::joined},
 };
 
 /// A message that is ready to be sent to any broker.
@@ -157,7 +157,7 @@ impl<'a> MessageCopy<'a> {
 async fn compressed(body: &Bytes) -> Option<(Bytes, i32)> {
     let Compression { format, min_bytes } = Compression::default();
     let body = (body.len() >= min_bytes).then(|| body.clone())?;
-    let compressed = joined(spawn_blocking(move || compress(&body, format)).await)??;
+    let compressed = joined(spawn_blocking(&Handle::current(), move || compress(&body, format)).await)??;
     Some((compressed.into(), format.sys_flag()))
 }
 

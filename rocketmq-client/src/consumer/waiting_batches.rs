@@ -1,6 +1,6 @@
 //! The batches that wait for more messages, where a shutdown can reach them.
 
-use std::{any::Any, collections::HashMap, mem};
+use std::{any::Any, collections::BTreeMap, mem};
 
 use crate::runtime::sync::Mutex;
 
@@ -12,12 +12,12 @@ pub(crate) struct WaitingBatches(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    batches: HashMap<BatchId, WaitingBatch>,
+    batches: BTreeMap<BatchId, WaitingBatch>,
     next_id: u64,
     is_closed: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BatchId(u64);
 
 /// The deliveries of one batch. Dropping this value drops them.
@@ -42,7 +42,7 @@ impl WaitingBatches {
     pub(crate) fn close(&self) -> Vec<WaitingBatch> {
         let mut state = self.0.lock();
         state.is_closed = true;
-        state.batches.drain().map(|(_, batch)| batch).collect()
+        mem::take(&mut state.batches).into_values().collect()
     }
 }
 

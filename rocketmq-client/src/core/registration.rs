@@ -20,7 +20,7 @@ mod registrar;
 pub(crate) mod subscriptions;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet},
     mem,
     pin::pin,
     sync::Arc,
@@ -64,7 +64,7 @@ pub(crate) struct Registration {
 #[derive(Debug, Default)]
 struct BrokerTable {
     /// The brokers that have a task.
-    brokers: HashMap<Peer, Arc<BrokerHandle>>,
+    brokers: BTreeMap<Peer, Arc<BrokerHandle>>,
     /// Whether the client was shut down, so that no broker gets a task any more.
     is_closed: bool,
 }
@@ -91,7 +91,7 @@ impl Registration {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut members = self.members.subscribe();
         let mut subscriptions = self.subscriptions.changes();
-        let proxies = watch::Sender::new(HashSet::new());
+        let proxies = watch::Sender::new(BTreeSet::new());
         let mut pings = pin!(ping_proxies(&self.registrar.transport, proxies.subscribe(), min_silence));
         self.keep_routes();
         ticks.reset();
@@ -227,7 +227,7 @@ impl Registration {
         }
     }
 
-    fn members_changed(self: &Arc<Self>, changes: HashSet<(Peer, Arc<str>)>) {
+    fn members_changed(self: &Arc<Self>, changes: BTreeSet<(Peer, Arc<str>)>) {
         for (peer, group) in changes {
             if let Some(broker) = self.handle(&peer) {
                 broker.input().changed_groups.insert(group);

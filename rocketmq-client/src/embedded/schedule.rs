@@ -1,9 +1,6 @@
 //! Delayed messages. A broker keeps them in a topic of its own, and copies each to its topic when it is due.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
@@ -20,7 +17,7 @@ use super::{
 use crate::{
     message::properties::{self, DELAY, DELAYS, TIMER_DELAY_MS, TIMER_DELIVER_MS},
     protocol::{code, produce::send::SendRequest},
-    runtime::time::until,
+    runtime::{system::unix_time, time::until},
 };
 
 /// How long the message with these `properties` is delayed. `None` if it is not.
@@ -34,7 +31,7 @@ pub(super) fn delay(state: &ClusterState, properties: &str) -> Result<Option<Dur
         (Some(level @ 1..), ..) => return Ok(Some(level_delay(state, level))),
         (_, Some(delay), _) => Duration::from_millis(delay),
         (_, None, Some(time)) => {
-            let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+            let now = unix_time();
             Duration::from_millis(time).saturating_sub(now)
         }
         _ => return Ok(None),

@@ -4,13 +4,13 @@ use std::{
     fmt,
     net::{IpAddr, Ipv4Addr},
     sync::atomic::{AtomicU16, Ordering},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use tokio::time::Instant;
 
 use super::{calendar::start_of_month, properties};
-use crate::address::identity::random_id;
+use crate::runtime::system::{process_id, random_id, unix_time};
 
 /// The id of a message, stored as its encoded property.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl UniqueKeys {
     pub(crate) fn at(address: IpAddr) -> Self {
         let discriminator = u32::try_from(random_id() >> 32).unwrap_or_default();
         // A clock before 1970 gives ids of 1970, which are unique as well.
-        let origin = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let origin = unix_time();
         Self::new(address, discriminator, origin)
     }
 
@@ -86,7 +86,7 @@ impl UniqueKeys {
             IpAddr::V6(address) => address.to_ipv4().unwrap_or(Ipv4Addr::LOCALHOST),
         };
         let mut pattern = String::with_capacity(PROPERTY_LENGTH);
-        let process = std::process::id() & 0xFFFF;
+        let process = process_id() & 0xFFFF;
         let digits = format!("{:08X}{process:04X}{discriminator:08X}{:012X}", address.to_bits(), 0);
         properties::push(&mut pattern, properties::UNIQ_KEY, [digits.as_str()]);
         let pattern = UniqueKey(pattern.into_bytes().try_into().expect("an id has 32 digits"));
@@ -150,7 +150,7 @@ mod tests {
         let key = key.as_str();
         assert_eq!(key.len(), UniqueKey::LENGTH);
         assert_eq!((&key[..8], &key[12..20], &key[28..]), ("0A000001", "ABCD1234", "0000"));
-        assert_eq!(u16::from_str_radix(&key[8..12], 16).ok(), Some(std::process::id() as u16));
+        assert_eq!(u16::from_str_radix(&key[8..12], 16).ok(), Some(process_id() as u16));
         let time = u32::from_str_radix(&key[20..28], 16).unwrap();
         assert!(time >= 86_405_000);
         assert_eq!(&keys.next(Instant::now()).as_str()[28..], "0001");

@@ -1,7 +1,7 @@
 //! Finding the brokers of the queues of a call.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
 };
 
@@ -47,7 +47,7 @@ pub(super) async fn find_brokers(
     let mut lookups: FuturesUnordered<_> = by_topic(queues, outcomes).into_iter().map(look_up).collect();
     let mut brokers: BTreeMap<Peer, BrokerQueues> = BTreeMap::new();
     while let Some((TopicQueues { topic, indexes, .. }, route)) = lookups.next().await {
-        let masters: HashMap<_, _> =
+        let masters: BTreeMap<_, _> =
             routes.brokers(&topic).into_iter().map(|broker| (broker.name, broker.peer)).collect();
         let server = |broker: &str| match (masters.get(broker), servers) {
             (None, Servers::MastersOrReplicas) => {
@@ -75,7 +75,7 @@ pub(super) async fn find_brokers(
 
 /// The queues without an outcome, by topic. Those with an invalid topic get their outcome.
 fn by_topic(queues: &[MessageQueue], outcomes: &mut [Option<QueueOutcome>]) -> Vec<TopicQueues> {
-    let mut topics: HashMap<&str, Vec<usize>> = HashMap::new();
+    let mut topics: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, queue) in queues.iter().enumerate().filter(|(index, _)| outcomes[*index].is_none()) {
         topics.entry(queue.topic()).or_default().push(index);
     }

@@ -1,6 +1,12 @@
 //! Rate limit of repeated log lines: the first few are written, the others counted.
 
-use std::{collections::HashMap, fmt, hash::Hash, mem, time::Duration};
+use std::{
+    collections::HashMap,
+    fmt,
+    hash::{BuildHasherDefault, DefaultHasher, Hash},
+    mem,
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -36,7 +42,8 @@ pub struct LogThrottle<K, S> {
 }
 
 struct Windows<K, S> {
-    by_key: HashMap<K, Window<S>>,
+    /// With a fixed hash, windows that end together are logged in the same order in each run.
+    by_key: HashMap<K, Window<S>, BuildHasherDefault<DefaultHasher>>,
     /// The number of windows at which expired ones without suppressed events are removed.
     trim_at: usize,
 }
@@ -90,7 +97,7 @@ impl<K: Clone + Eq + Hash, S> LogThrottle<K, S> {
     /// A throttle without any events.
     #[must_use]
     pub fn new() -> Self {
-        Self { windows: Mutex::new(Windows { by_key: HashMap::new(), trim_at: MIN_WINDOWS }) }
+        Self { windows: Mutex::new(Windows { by_key: HashMap::default(), trim_at: MIN_WINDOWS }) }
     }
 
     /// Records an event that happened at `now`.

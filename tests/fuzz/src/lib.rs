@@ -72,6 +72,7 @@ mod client {
     }
     pub(crate) mod runtime {
         pub(crate) mod futures;
+        pub(crate) mod system;
     }
 }
 

@@ -1,7 +1,7 @@
 //! The cached routes of a client.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
@@ -157,7 +157,7 @@ impl Routes {
     }
 
     /// The masters that producers send to, over all topics in use.
-    pub(crate) fn masters(&self) -> HashSet<Peer> {
+    pub(crate) fn masters(&self) -> BTreeSet<Peer> {
         let now = Instant::now();
         let topics = self.topics();
         let in_use = topics.values().filter(|cached| cached.is_in_use(now));
@@ -177,11 +177,11 @@ impl Routes {
     }
 
     /// The addresses that several brokers share.
-    pub(crate) fn proxies(&self) -> HashSet<Peer> {
+    pub(crate) fn proxies(&self) -> BTreeSet<Peer> {
         let topics = self.topics();
         let brokers =
             topics.values().filter_map(|cached| cached.publish.as_ref()).flat_map(|route| route.brokers());
-        let mut names = HashMap::new();
+        let mut names = BTreeMap::new();
         let shared =
             brokers.filter(|broker| *names.entry(&broker.master).or_insert(broker.name()) != broker.name());
         shared.map(|broker| broker.master.clone()).collect()

@@ -1,7 +1,7 @@
 //! What the handles and the tasks of a group consumer share.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{Arc, OnceLock},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -40,7 +40,10 @@ use crate::{
         json::QueueName,
         operation,
     },
-    runtime::sync::{Mutex, MutexGuard},
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        system::wall_clock,
+    },
 };
 
 /// A member of a consumer group. The member keeps the client alive. Its tasks end once it is closed.
@@ -69,9 +72,9 @@ pub(super) struct MemberState {
     /// The queues that the member has taken, or is going to.
     pub(super) share: BTreeSet<MessageQueue>,
     /// Notified when the server says that the members have changed.
-    pub(super) notices: HashMap<Peer, Arc<Notify>>,
+    pub(super) notices: BTreeMap<Peer, Arc<Notify>>,
     /// The other members that release their queues with a lock, by id. The time says since when a member is no longer listed.
-    pub(super) siblings: HashMap<String, Option<Instant>>,
+    pub(super) siblings: BTreeMap<String, Option<Instant>>,
     pub(super) has_left: bool,
 }
 
@@ -130,7 +133,7 @@ impl Member {
     pub(super) fn began(&self) -> SystemTime {
         *self.began.get_or_init(|| {
             self.fetcher.begin();
-            SystemTime::now()
+            wall_clock()
         })
     }
 

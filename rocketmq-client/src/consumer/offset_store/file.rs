@@ -15,11 +15,15 @@ use std::{
 use fs4::{FileExt, TryLockError};
 use rocketmq_transport::{Excerpt, text};
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 
 use crate::{
     error::build::BuildError,
     message::queue::MessageQueue,
-    runtime::sync::{Mutex, MutexGuard},
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        system::spawn_blocking,
+    },
 };
 
 /// A file that is only ever replaced as a whole, and that one member uses at a time.
@@ -108,7 +112,7 @@ impl OffsetFile {
         let mut written = self.written.lock().await;
         if *written < own {
             let (latest, file) = (self.revision.load(SeqCst), Arc::clone(&self));
-            tokio::task::spawn_blocking(move || file.write()).await??;
+            spawn_blocking(&Handle::current(), move || file.write()).await??;
             *written = latest;
         }
         Ok(())

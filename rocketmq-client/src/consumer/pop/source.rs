@@ -3,10 +3,10 @@
 use std::{ops::Range, sync::Arc};
 
 use crate::{
-    address::identity::random_id,
     compatibility::Feature,
     core::registration::subscriptions::Sharing,
     protocol::{consume::pop::PopRequest, route::TopicRoute},
+    runtime::system::random_id,
 };
 
 /// The order in which messages are received.

@@ -1,6 +1,6 @@
 //! Pings of a proxy while one of its brokers does not respond.
 
-use std::{collections::HashSet, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use rocketmq_transport::{InFlightRequest, Peer, RequestDeadline, Transport};
 use tokio::{sync::watch, time::sleep};
@@ -14,7 +14,7 @@ use crate::runtime::futures::join_all;
 /// one broker. The proxy answers pings itself, so the connection is kept if it works.
 pub(crate) async fn ping_proxies(
     transport: &Transport,
-    mut proxies: watch::Receiver<HashSet<Peer>>,
+    mut proxies: watch::Receiver<BTreeSet<Peer>>,
     min_silence: Duration,
 ) {
     let interval = (min_silence / 4).max(MIN_INTERVAL);

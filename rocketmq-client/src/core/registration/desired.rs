@@ -3,7 +3,7 @@
 //! As in the Java client, a broker that has to know the client gets all of its groups.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
@@ -47,13 +47,13 @@ impl Desired {
         members: &ClientMembers,
         subscriptions: &Subscriptions,
         routes: &Routes,
-    ) -> HashMap<Peer, Self> {
+    ) -> BTreeMap<Peer, Self> {
         let members = members.list();
         let producers = members.iter().map(|member| Arc::clone(member.group())).collect();
         let groups = ClientGroups { producers, consumers: subscriptions.consumer_data(routes.namespace()) };
         let for_sends = Self { groups: Arc::new(groups), ..Self::default() };
         let mut brokers =
-            HashMap::from_iter(routes.masters().into_iter().map(|peer| (peer, for_sends.clone())));
+            BTreeMap::from_iter(routes.masters().into_iter().map(|peer| (peer, for_sends.clone())));
         // A broker that is closed for writing still has messages and transactions.
         let mut at_masters = |topic: &str, change: &dyn Fn(&mut Self)| {
             for broker in routes.brokers(topic) {

@@ -4,7 +4,7 @@
 //! Our consumers serve no such share. So they register only in groups without those members. They receive messages in either case.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,
     time::Duration,
@@ -25,9 +25,9 @@ pub(crate) struct OtherMembers {
 #[derive(Debug, Default)]
 struct GroupTable {
     /// When a member that takes a share was last seen, at any broker.
-    divided: HashMap<Arc<str>, Instant>,
+    divided: BTreeMap<Arc<str>, Instant>,
     /// Has only groups of this client.
-    changed: HashSet<(Peer, Arc<str>)>,
+    changed: BTreeSet<(Peer, Arc<str>)>,
 }
 
 impl OtherMembers {
@@ -56,7 +56,7 @@ impl OtherMembers {
     }
 
     /// Waits for such notices. Cancel safe.
-    pub(crate) async fn changes(&self) -> HashSet<(Peer, Arc<str>)> {
+    pub(crate) async fn changes(&self) -> BTreeSet<(Peer, Arc<str>)> {
         self.changed.notified().await;
         mem::take(&mut self.groups.lock().changed)
     }

@@ -9,12 +9,12 @@ use std::{
 use rocketmq_transport::Peer;
 
 use crate::{
-    address::identity::random_id,
     message::{Message, properties, received::ReceivedMessage},
     protocol::produce::{
         end_transaction::EndTransaction,
         send::{DEFAULT_REGION, SendStatus},
     },
+    runtime::system::{random_id, wall_clock},
 };
 
 /// A record, with the id and the keys of its message, by which it is found.
@@ -73,7 +73,7 @@ impl From<SendTrace<'_>> for TraceRecord {
         let keys: Vec<_> = message.keys().iter().map(String::as_str).collect();
         let text = encode([
             &"Pub",
-            &(millis(SystemTime::now()) - sent.elapsed.as_millis()),
+            &(millis(wall_clock()) - sent.elapsed.as_millis()),
             &sent.region,
             &sent.group,
             &message.topic(),
@@ -96,7 +96,7 @@ impl From<TransactionTrace<'_>> for TraceRecord {
         let is_committed = end.decision == EndTransaction::COMMIT;
         let text = encode([
             &"EndTransaction",
-            &millis(SystemTime::now()),
+            &millis(wall_clock()),
             &DEFAULT_REGION,
             &group,
             &topic,
@@ -120,7 +120,7 @@ impl ProcessingTrace {
             return None;
         }
         let id = format!("{:016X}{:016X}", random_id(), random_id());
-        let trace = Self { group: Arc::clone(group), message: message.clone(), id, began: SystemTime::now() };
+        let trace = Self { group: Arc::clone(group), message: message.clone(), id, began: wall_clock() };
         let text = encode([
             &"SubBefore",
             &millis(trace.began),
@@ -137,7 +137,7 @@ impl ProcessingTrace {
 
     /// The record of the end.
     pub(super) fn end(&self, is_success: bool) -> TraceRecord {
-        let now = SystemTime::now();
+        let now = wall_clock();
         let text = encode([
             &"SubAfter",
             &self.id,

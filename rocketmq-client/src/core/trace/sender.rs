@@ -7,7 +7,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use rocketmq_transport::{CallOptions, RequestDeadline, Transport};
@@ -31,6 +31,7 @@ use crate::{
     runtime::{
         futures::{BoxFuture, boxed},
         sync::Mutex,
+        system::unix_time,
         tasks::{BackgroundTasks, RestartableTask},
     },
 };
@@ -178,7 +179,7 @@ impl MessageTrace {
             let Ok(route) = self.routes.publish(&self.topic, deadline).await else { return false };
             let (index, queue_id) = route.at(route.take_turn());
             let broker = &route.brokers()[index];
-            let born = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let born = unix_time();
             let request = SendRequest {
                 group: GROUP.into(),
                 topic: self.routes.namespace().qualify(message.topic()),

@@ -11,11 +11,14 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::message::{Content, ReceivedMessage, Storage};
-use crate::message::{
-    properties,
-    queue::MessageQueue,
-    unique_key::{UniqueKey, UniqueKeys},
-    validate,
+use crate::{
+    message::{
+        properties,
+        queue::MessageQueue,
+        unique_key::{UniqueKey, UniqueKeys},
+        validate,
+    },
+    runtime::system::wall_clock,
 };
 
 /// Builds a [`ReceivedMessage`] for a unit test. Returned by [`ReceivedMessage::builder`].
@@ -31,7 +34,7 @@ impl ReceivedMessageBuilder {
         flag: i32,
         encode: impl FnOnce(&UniqueKey) -> Option<String>,
     ) -> Self {
-        let (now, host) = (timestamp(SystemTime::now()), SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+        let (now, host) = (timestamp(wall_clock()), SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
         let key = UniqueKeys::at(host.ip()).next(Instant::now());
         Self(Content {
             original_topic: Some(Arc::clone(&topic)),

@@ -1,11 +1,6 @@
 //! The state of one send.
 
-use std::{
-    mem,
-    num::NonZeroU32,
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::{mem, num::NonZeroU32, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Code, Permit, RequestDeadline, Stage, StageClock};
 use tokio::time::Instant;
@@ -40,6 +35,7 @@ use crate::{
         operation::Operation,
         produce::{batch, send::SendRequest},
     },
+    runtime::system::unix_time,
 };
 
 /// The state of one send.
@@ -215,7 +211,7 @@ impl<'p> SendState<'p> {
             let encoded = properties.as_deref().unwrap_or_else(|| plain_properties.as_str());
             properties = Some(batch::header_properties(encoded, &self.message_id));
         }
-        let born = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let born = unix_time();
         Ok(Prepared {
             properties,
             plain_properties,

@@ -10,7 +10,7 @@ use crate::{
         Message,
         compression::{Compression, compress},
     },
-    runtime::tasks::joined,
+    runtime::{system::spawn_blocking, tasks::joined},
 };
 
 /// Compresses the bodies of a producer.
@@ -35,7 +35,7 @@ impl Compressor {
     pub(crate) async fn compress(&self, runtime: &Handle, body: Bytes) -> Option<Vec<u8>> {
         let thread = self.threads.clone().acquire_owned().await.ok()?;
         let format = self.settings.format;
-        let compressing = runtime.spawn_blocking(move || {
+        let compressing = spawn_blocking(runtime, move || {
             let compressed = compress(&body, format);
             drop(thread);
             compressed

@@ -1,6 +1,9 @@
 //! The sharding keys of a topic that have unfinished submitted messages, and those that a failure has paused.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use rocketmq_transport::Certainty;
 
@@ -29,7 +32,7 @@ pub(super) struct ShardingKeys {
     /// The queue and the number of the unfinished messages of each key that has some.
     unfinished: HashMap<Box<str>, (MessageQueue, usize)>,
     /// The id and the certainty of the failed message of each paused key.
-    paused: HashMap<Arc<str>, (Arc<str>, Certainty)>,
+    paused: BTreeMap<Arc<str>, (Arc<str>, Certainty)>,
 }
 
 impl ShardingKeys {
@@ -75,7 +78,7 @@ impl ShardingKeys {
     }
 
     pub(super) fn resume_all(&mut self) {
-        self.paused = HashMap::new();
+        self.paused.clear();
     }
 
     pub(super) fn paused(&self, topic: &Arc<str>) -> impl Iterator<Item = PausedKey> {

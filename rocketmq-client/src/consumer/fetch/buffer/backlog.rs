@@ -216,7 +216,9 @@ impl Backlog {
         let split = |(key, held): (&u64, &mut Key)| {
             (held.waiting.len() > held.holders).then(|| (*key, held.waiting.split_off(held.holders)))
         };
-        let dropped = Vec::from_iter(self.keys.iter_mut().filter_map(split));
+        let mut dropped = Vec::from_iter(self.keys.iter_mut().filter_map(split));
+        // The order of the hash table differs between runs.
+        dropped.sort_unstable_by_key(|(key, _)| *key);
         dropped.iter().flat_map(|(_, entries)| entries).for_each(|entry| self.discount(entry));
         dropped
             .into_iter()

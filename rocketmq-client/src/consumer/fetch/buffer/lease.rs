@@ -4,6 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
+use crate::runtime::system::wall_clock;
+
 /// Begins before a lock is requested, and so ends before the lock does.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lease {
@@ -14,11 +16,11 @@ pub(crate) struct Lease {
 
 impl Lease {
     pub(crate) fn begin() -> Self {
-        Self { began: Instant::now(), wall_until: SystemTime::now() + LOCK_LIFE / 2 }
+        Self { began: Instant::now(), wall_until: wall_clock() + LOCK_LIFE / 2 }
     }
 
     pub(super) fn is_valid(self, now: Instant) -> bool {
-        now < self.began + LOCK_LIFE / 2 && SystemTime::now() < self.wall_until
+        now < self.began + LOCK_LIFE / 2 && wall_clock() < self.wall_until
     }
 }
 

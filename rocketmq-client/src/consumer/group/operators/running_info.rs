@@ -1,6 +1,6 @@
 //! The state of a member, as operators' tools ask for it.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use tokio::time::Instant;
 
@@ -14,6 +14,7 @@ use crate::{
         long_poll::millis,
     },
     protocol::admin::running_info::{MemberOffsets, QueueProgress, RunningInfo, awaited_key, reset_key},
+    runtime::system::unix_time,
 };
 
 /// The offsets of the member's queues of `topic`, which has its namespace.
@@ -99,5 +100,5 @@ fn progress(member: &Member, queue: &QueueState) -> QueueProgress {
 }
 
 fn unix_ms(at: Instant) -> i64 {
-    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().saturating_sub(at.elapsed()))
+    millis(unix_time().saturating_sub(at.elapsed()))
 }
