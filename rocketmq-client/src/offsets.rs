@@ -97,7 +97,7 @@ impl Offsets {
             timeout: DEFAULT_TIMEOUT,
             silence_grace: Duration::ZERO,
             concurrency: DEFAULT_CONCURRENCY,
-            read_from: Servers::Masters,
+            servers: Servers { replicas: false, unlisted: false },
         };
         Self { client, group: None, limits, logging: Logging::Each }
     }
@@ -114,12 +114,14 @@ impl Offsets {
 
     /// Reads from a replica while the master is down. Its offsets may be outdated.
     pub(crate) const fn with_replicas(mut self) -> Self {
-        self.limits.read_from = Servers::MastersOrReplicas;
+        self.limits.servers.replicas = true;
         self
     }
 
     /// Makes the calls for the consumers of `group`, so that they do not wait for the calls of other groups.
-    pub(crate) fn for_consumers_of(self, group: &Arc<str>) -> Self {
+    pub(crate) fn for_consumers_of(mut self, group: &Arc<str>) -> Self {
+        // Without its last commit, the next owner of a queue would repeat messages.
+        self.limits.servers.unlisted = true;
         Self { group: Some(Arc::clone(group)), ..self }
     }
 

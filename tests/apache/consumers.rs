@@ -7,3 +7,4 @@ mod refusing_broker;
 mod resets;
 mod starts;
 mod status;
+mod unlisted_broker;

@@ -14,4 +14,5 @@ mod readiness;
 mod replicas;
 mod resets;
 mod status;
+mod unlisted_brokers;
 pub(crate) mod vocabulary;

@@ -12,6 +12,7 @@ mod publish;
 mod queue_numbers;
 mod refresh;
 mod topic;
+mod unlisted;
 mod unusable;
 mod whole;
 

@@ -19,12 +19,19 @@ use crate::{
     protocol::route::{BrokerData, TopicRoute},
 };
 
-/// The servers that a call may ask.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Servers {
-    Masters,
+/// The servers that a call may ask besides the masters in the routes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Servers {
     /// A replica for each broker without a master.
-    MastersOrReplicas,
+    pub(super) replicas: bool,
+    /// The last master of a broker that has left the route.
+    pub(super) unlisted: bool,
+}
+
+impl Servers {
+    fn unlisted_master(self, routes: &Routes, queue: &MessageQueue) -> Option<Peer> {
+        if self.unlisted { routes.unlisted_master(queue.topic(), queue.broker()) } else { None }
+    }
 }
 
 /// The queues of one topic, by their index.
@@ -43,17 +50,17 @@ pub(super) async fn find_brokers(
     deadline: RequestDeadline,
     outcomes: &mut [Option<QueueOutcome>],
 ) -> Vec<BrokerQueues> {
-    let look_up = |of_topic: TopicQueues| of_topic.look_up(routes, deadline);
+    let look_up = |of_topic: TopicQueues| of_topic.look_up(routes, servers, deadline);
     let mut lookups: FuturesUnordered<_> = by_topic(queues, outcomes).into_iter().map(look_up).collect();
     let mut brokers: BTreeMap<Peer, BrokerQueues> = BTreeMap::new();
     while let Some((TopicQueues { topic, indexes, .. }, route)) = lookups.next().await {
         let masters: BTreeMap<_, _> =
             routes.brokers(&topic).into_iter().map(|broker| (broker.name, broker.peer)).collect();
-        let server = |broker: &str| match (masters.get(broker), servers) {
-            (None, Servers::MastersOrReplicas) => {
+        let server = |broker: &str| match masters.get(broker) {
+            None if servers.replicas => {
                 routes.reader(&topic, broker, BrokerData::MASTER).map(|(_, peer)| peer)
             }
-            (master, _) => master.cloned(),
+            master => master.cloned(),
         };
         for index in indexes {
             let peer = match &route {
@@ -61,7 +68,7 @@ pub(super) async fn find_brokers(
                     .and_then(|()| server(queues[index].broker()).ok_or(OffsetError::NoSuchBroker)),
                 Err(error) => Err(error.clone()),
             };
-            match peer {
+            match peer.or_else(|error| servers.unlisted_master(routes, &queues[index]).ok_or(error)) {
                 Ok(peer) => {
                     let new = || BrokerQueues { peer: peer.clone(), pending: VecDeque::new() };
                     brokers.entry(peer.clone()).or_insert_with(new).pending.push_back(index);
@@ -100,9 +107,14 @@ impl TopicQueues {
     async fn look_up(
         self,
         routes: &Routes,
+        servers: Servers,
         deadline: RequestDeadline,
     ) -> (Self, Result<Arc<TopicRoute>, OffsetError>) {
-        let has_all = |route: &TopicRoute| self.queues.iter().all(|queue| check(route, queue).is_ok());
+        let has_all = |route: &TopicRoute| {
+            self.queues
+                .iter()
+                .all(|queue| check(route, queue).is_ok() || servers.unlisted_master(routes, queue).is_some())
+        };
         let route = routes.whole(&self.topic, deadline, &has_all).await;
         (self, route.map_err(OffsetError::from))
     }

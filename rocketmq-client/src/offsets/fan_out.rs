@@ -42,7 +42,7 @@ pub(super) struct CallLimits {
     pub(super) silence_grace: Duration,
     /// The number of reads at each broker at the same time.
     pub(super) concurrency: NonZeroUsize,
-    pub(super) read_from: Servers,
+    pub(super) servers: Servers,
 }
 
 /// The outcomes of one call, in the order of its queues.
@@ -73,7 +73,7 @@ pub(super) fn run(
         let DistinctQueues { queues, indexes } = queues;
         let mut outcomes: Vec<Option<QueueOutcome>> =
             queues.iter().map(|queue| operation.check(queue).err().map(Err)).collect();
-        let servers = if operation.is_read() { limits.read_from } else { Servers::Masters };
+        let servers = Servers { replicas: limits.servers.replicas && operation.is_read(), ..limits.servers };
         let brokers = find_brokers(&client.routes, &queues, servers, deadline, &mut outcomes).await;
         let route = began.elapsed();
         let (client, silence_grace) = (Arc::clone(client), limits.silence_grace);

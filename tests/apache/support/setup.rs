@@ -141,4 +141,4 @@ pub(crate) const BUDGET: Duration = Duration::from_secs(20);
 /// Longer than a broker may take to stop and to start again.
 pub(crate) const RESTART: Duration = Duration::from_secs(150);
 
-const UPDATE_BROKER_CONFIG: i32 = 25;
+pub(crate) const UPDATE_BROKER_CONFIG: i32 = 25;

@@ -24,8 +24,6 @@ pub(super) enum Cause {
     BrokerKilled,
     /// The broker was frozen or down when it had to match a POP with its ack, at the end of the invisible time.
     AckOverlooked,
-    /// A restarted name server did not list the broker yet, so the member gave the queue up without its last commit.
-    RouteLost,
     /// A cut or a freeze has held up an ack, the return of a failed message, or the commit of a queue that then changed its owner.
     Unreachable,
     /// Java's member has taken the queue without waiting for the commit of the previous owner.
@@ -146,10 +144,7 @@ impl<'a> MessageHistory<'a> {
             // The member knows its own position, so a broker that has lost offsets is no cause.
             None
         } else {
-            killed
-                .or_else(|| self.handed_over(earlier, later))
-                .or_else(|| self.unreachable(earlier, later))
-                .or_else(|| self.route_lost(earlier))
+            killed.or_else(|| self.handed_over(earlier, later)).or_else(|| self.unreachable(earlier, later))
         }
     }
 
@@ -191,20 +186,6 @@ impl<'a> MessageHistory<'a> {
             self.timeline.faults(call.broker(), time.clone()).chain(self.timeline.faults(&call.member, time));
         faults
             .filter(|it| it.kind == FaultKind::Frozen || it.kind == FaultKind::Cut && !is_java(&call.member))
-    }
-
-    /// A queue that has left the route gets no new owner, which tells this cause from a hand-over.
-    fn route_lost(self, earlier: &Call) -> Option<Cause> {
-        let released = self.ownership(earlier)?.ended;
-        let mut restarts = self.timeline.faults("name-server", released.saturating_sub(RECOVERY)..=released);
-        let mut owners = self.timeline.ownerships(self.group, &self.queue(earlier));
-        // A member tries its last commit for a moment before it releases the queue.
-        let is_explained = released <= earlier.ended + COMMIT + IN_FLIGHT
-            && restarts.next().is_some()
-            && !owners.any(|it| {
-                it.member != *earlier.member && (it.began..it.ended).contains(&(released + SECOND))
-            });
-        is_explained.then_some(Cause::RouteLost)
     }
 
     /// A hand-over explains the calls whose commit was still due, and those that both owners make until they agree.
@@ -371,10 +352,10 @@ mod tests {
     }
 
     #[test]
-    fn a_name_server_restart_explains_only_a_queue_that_had_no_owner() {
+    fn a_name_server_restart_explains_nothing() {
         let run = "1s g.a owns t/0@x; fault 45s 51s killed name-server; 50s g.a handled 5; 55s g.a owns; \
                    65s g.b owns t/0@x; 66s g.b handled 5";
-        assert_needs(RouteLost, run, &[("45s 51s", "5s 11s"), ("50s", "40s"), ("65s", "55s")]);
+        assert_eq!(causes(run), [None]);
     }
 
     #[test]

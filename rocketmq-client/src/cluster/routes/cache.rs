@@ -130,6 +130,11 @@ impl Routes {
         self.brokers(topic).into_iter().find(|known| *known.name == *broker).map(|known| known.peer)
     }
 
+    /// The last master of a `broker` that has left the route of `topic`, as long as the connection to it lasts.
+    pub(crate) fn unlisted_master(&self, topic: &str, broker: &str) -> Option<Peer> {
+        self.topics().get(topic)?.unlisted.get(broker, &self.0.servers.transport)
+    }
+
     /// The broker to read `topic` from: that with `id` among those named `broker`, else the master, else any replica. Returns its id, too.
     pub(crate) fn reader(&self, topic: &str, broker: &str, id: i64) -> Option<(i64, Peer)> {
         let route = self.topics().get(topic)?.route.clone()?;

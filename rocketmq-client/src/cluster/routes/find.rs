@@ -186,6 +186,9 @@ impl Routes {
         let mut topics = self.topics();
         let mut has_changed = false;
         if let Some(cached) = topics.get_mut(topic) {
+            if let (Some(old), Ok(found)) = (&cached.route, &outcome) {
+                cached.unlisted.update(old, &found.route, &self.0.servers.transport);
+            }
             has_changed = cached.settle(&mut outcome, Instant::now());
             if cached.route.is_none() {
                 topics.remove(topic);

@@ -33,7 +33,7 @@ use crate::{
 /// If their list is fetched from a URL, it is fetched again in the same way after the last one, unless one has responded.
 #[derive(Debug)]
 pub(crate) struct NameServers {
-    transport: Transport,
+    pub(super) transport: Transport,
     pub(super) list: NameServerList,
 }
 

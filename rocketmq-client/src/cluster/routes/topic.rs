@@ -12,6 +12,7 @@ use super::{
     error::RouteError,
     lookup::{Lookup, LookupOutcome, LookupTask},
     publish::{PublishRoute, TurnCounter},
+    unlisted::UnlistedMasters,
 };
 use crate::{protocol::route::TopicRoute, runtime::time::Backoff};
 
@@ -20,6 +21,7 @@ use crate::{protocol::route::TopicRoute, runtime::time::Backoff};
 pub(super) struct CachedTopic {
     /// The route that a name server returned last. `None` until the first lookup has succeeded.
     pub(super) route: Option<Arc<TopicRoute>>,
+    pub(super) unlisted: UnlistedMasters,
     /// The writable queues. `None` if the topic is closed for writing. A fault that may pass keeps the previous queues.
     pub(super) publish: Option<Arc<PublishRoute>>,
     /// The error of the last lookup that has ended.
@@ -44,6 +46,7 @@ impl CachedTopic {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             route: None,
+            unlisted: UnlistedMasters::default(),
             publish: None,
             failure: None,
             turns: Arc::new(AtomicU64::new(fastrand::u64(..))),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::{Cluster, GET_ROUTEINFO_BY_TOPIC, LIMIT, check_registered, lists_broker, text};
-use crate::apache::{error::HarnessError, rpc, wait::wait_until};
+use crate::apache::{error::HarnessError, node::CLUSTER_NAME, rpc, wait::wait_until};
 
 /// The settings of a topic at one broker, as a name server has them.
 #[derive(Debug, Deserialize)]
@@ -58,6 +58,24 @@ impl Cluster {
         })
     }
 
+    /// Removes the running master with this `index` and `name` from the routes until it registers again, as a restart of the name servers does.
+    ///
+    /// # Errors
+    ///
+    /// [`HarnessError`] if a name server refuses.
+    pub fn unregister(&self, index: usize, name: &str) -> Result<(), HarnessError> {
+        let address = self.brokers()[index].to_string();
+        let fields = [
+            ("brokerName", name),
+            ("brokerAddr", &address),
+            ("clusterName", CLUSTER_NAME),
+            ("brokerId", "0"),
+        ];
+        self.name_servers()
+            .into_iter()
+            .try_for_each(|name_server| rpc::call(name_server, UNREGISTER_BROKER, &fields, "").map(drop))
+    }
+
     /// The error is the route.
     fn check_route(&self, topic: &str, expected: impl Fn(&QueueData) -> bool) -> Result<(), String> {
         self.name_servers().into_iter().try_for_each(|name_server| {
@@ -93,6 +111,7 @@ fn queue_data(route: &str) -> Option<Vec<QueueData>> {
 
 // From Apache's `RequestCode`.
 const UPDATE_BROKER_CONFIG: i32 = 25;
+const UNREGISTER_BROKER: i32 = 104;
 const WIPE_WRITE_PERM_OF_BROKER: i32 = 205;
 
 /// A registration usually takes milliseconds.

@@ -46,11 +46,11 @@ impl Locks {
     }
 
     pub(super) fn master(&self) -> Option<Peer> {
-        self.member
-            .fetcher
-            .topics
-            .iter()
-            .find_map(|topic| self.member.client.routes.master(&topic.name, &self.broker))
+        let routes = &self.member.client.routes;
+        let mut topics = self.member.fetcher.topics.iter();
+        let listed = topics.clone().find_map(|topic| routes.master(&topic.name, &self.broker));
+        // The queues of a broker that has left the routes are still locked there.
+        listed.or_else(|| topics.find_map(|topic| routes.unlisted_master(&topic.name, &self.broker)))
     }
 
     /// Takes or renews the locks of `queues`. Returns those that were granted.
