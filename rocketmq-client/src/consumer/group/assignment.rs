@@ -30,7 +30,6 @@ use self::{
 use super::{builder::QueueHook, member::Member};
 use crate::{
     consumer::{
-        error::ReceiveError,
         fetch::{buffer::Lease, commit, puller},
         settings::guarded,
     },
@@ -179,8 +178,14 @@ impl BrokerAssignment {
             return;
         }
         let lease = Lease::begin();
+        let wanted = queues.len();
         let locked = self.locks.lock(queues).await;
-        let is_final = locked.as_ref().err().is_none_or(ReceiveError::is_permanent);
+        let is_final = match &locked {
+            // A queue may have been taken despite the lock of a dead member. Once that lock has expired, the next owner would get it
+            // without waiting for this member.
+            Ok(locked) => locked.len() == wanted,
+            Err(error) => error.is_permanent(),
+        };
         self.next_renewal = Instant::now() + if is_final { RENEWAL_INTERVAL } else { CHECK_INTERVAL };
         for (queue, owned) in self.owned.iter_mut() {
             match locked.as_ref().map(|locked| locked.contains(queue)) {
