@@ -1,20 +1,10 @@
-//! One simulation of clients, brokers and operators in paused time, and the guarantees that hold in any of its schedules:
-//!
-//! - I25: a group gets every stored message from its first start on, and with `Latest` no older one of an old queue.
-//! - I26: a failed message comes again or becomes a dead letter, whatever the broker does with a send-back.
-//! - I27: a reset is followed in every state of a queue.
-//! - I28: a healthy message is processed in bounded time, and never becomes a dead letter, whatever other messages do.
-//! - I29: no producer or consumer fails or waits because of another one of its client.
-//! - I30: a committed transaction is delivered, and no other one.
-//! - I31: each duplicate has a cause.
-//! - No offset passes an unfinished message, each queue gets one owner, and ordered members keep the order.
-//! - Consumers keep the limits on their rate and concurrency, and begin where the application's own offsets say.
-//! - Requests, fetched bytes, tasks and memory stay within their bounds.
+//! One simulation of clients, brokers and operators in paused time. `docs/maintainers/simulation.md` defines the invariants I25 to I31, and the
+//! bounds that hold in any of its schedules.
 //!
 //! A seed becomes the steps of a [`schedule`]. The [`simulation`] applies them to the model of the brokers and to each [`process`]. Its
 //! [`producers`], and the [`application`] behind its [`consumers`], tell the [`judge`] what they see.
 //!
-//! The order of simultaneous events also depends on hashes and on the runtime, so a failure shows its [`history`].
+//! A seed gives the same [`history`] in each run, and a failure prints the command to [`replay`] it.
 //! `SEEDS=17` or `SEEDS=0..500` in the environment chooses the seeds of the random schedules, and `HOURS` the time that a service runs.
 
 mod application;
@@ -25,16 +15,20 @@ mod limits;
 mod own_offsets;
 mod process;
 mod producers;
+mod replay;
 mod schedule;
+pub(crate) mod seeded;
 mod simulation;
 
-use std::{env, fs, ops::Range, time::Duration};
+use std::{env, time::Duration};
 
+pub(crate) use self::replay::seeds;
 use self::{
     judge::Violation,
+    replay::check,
     schedule::{
-        Age, Defect, Election, Hazard, Kind, Profile, QueueState, Reset, Schedule, Step,
-        service::{Backlog, CLICKS, EVENTS, ORDERS, ServiceStep},
+        Age, Defect, Election, Hazard, Kind, QueueState, Reset, Schedule, Step,
+        service::{Backlog, CLICKS, EVENTS, ORDERS, Restart, ServiceStep},
     },
     simulation::{Outcome, simulate},
 };
@@ -42,32 +36,6 @@ use crate::support::{
     group_brokers::SendBacks,
     values::{HOUR, MINUTE, SECOND},
 };
-
-/// Runs all schedules. Of each one that fails, it writes the history to a file, and prints the part before the first violation.
-fn check(schedules: impl IntoIterator<Item = Schedule>) {
-    let mut failures = Vec::new();
-    for schedule in schedules {
-        let Outcome { violations, history, summary } = simulate(&schedule);
-        let Schedule { profile, kind, seed, .. } = schedule;
-        if profile == Profile::Service {
-            println!("seed {seed}: {summary}");
-        }
-        if !violations.is_empty() {
-            let test = std::thread::current()
-                .name()
-                .and_then(|name| name.rsplit(':').next())
-                .unwrap_or_default()
-                .to_owned();
-            let file = format!("{}/{test}-{kind:?}-{seed}.log", env!("CARGO_TARGET_TMPDIR"));
-            fs::write(&file, history.join("\n")).expect("the folder exists");
-            let first =
-                history.iter().position(|line| line.contains("VIOLATION")).expect("the judge notes each");
-            eprintln!("  {}\n", history[first.saturating_sub(300)..=first].join("\n  "));
-            failures.push(format!("{kind:?}, seed {seed}: {violations:?}, see {file}"));
-        }
-    }
-    assert!(failures.is_empty(), "these schedules fail:\n{}", failures.join("\n"));
-}
 
 /// Two in five of the schedules are graceful.
 fn check_members(kind: Kind) {
@@ -87,15 +55,6 @@ fn check_seeds(kind: Kind) {
 
 fn check_steps(kinds: &[Kind], steps: &[Step]) {
     check(kinds.iter().map(|kind| Schedule::scripted(*kind, steps)));
-}
-
-pub(crate) fn seeds(default: u64) -> Range<u64> {
-    let Ok(seeds) = env::var("SEEDS") else { return 0..default };
-    let parse = |seed: &str| seed.parse::<u64>().expect("SEEDS is a number or a range");
-    match seeds.split_once("..") {
-        Some((first, end)) => parse(first)..parse(end),
-        None => parse(&seeds)..parse(&seeds) + 1,
-    }
 }
 
 const fn reset(state: QueueState, is_forward: bool) -> Step {
@@ -263,7 +222,7 @@ fn the_judge_finds_planted_faults_in_members() {
         (Defect::AckOfFailures, Kind::Group, "passes the unfinished message"),
         (Defect::NoOrder, Kind::KeyOrderedGroup, "overtakes"),
         (Defect::NoOrder, Kind::OrderedGroup, "without the lock"),
-        (Defect::NoCommits, Kind::Group, "is a duplicate"),
+        (Defect::NoCommits("a"), Kind::Group, "is a duplicate"),
         (Defect::IdleMember, Kind::Group, "has 0 owners"),
     ] {
         let schedules =
@@ -325,8 +284,77 @@ fn a_service_of_four_processes_keeps_the_guarantees() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
 fn a_service_recovers_from_any_faults() {
     check(seeds(SCHEDULES / 4).map(|seed| Schedule::of_service_faults(seed, 20 * MINUTE)));
+}
+
+#[test]
+#[ignore = "long: tests/run has it"]
+fn a_service_follows_resets_and_elections_during_deployments() {
+    check(seeds(SCHEDULES / 4).map(Schedule::of_service_operations));
+}
+
+/// Members whose commits at broker a are dropped hand over their queues, just after `fault`.
+fn planted_duplicate_after(fault: ServiceStep) -> (Schedule, Outcome) {
+    let steps = [
+        Step::Send(40),
+        Step::Sleep(20 * SECOND),
+        Step::Service(fault),
+        Step::Sleep(5 * SECOND),
+        Step::StopGroup,
+        Step::Join,
+    ];
+    let members = Schedule::of_members(Kind::Group, 0, true);
+    let schedule = Schedule { steps: steps.to_vec(), defect: Some(Defect::NoCommits("a")), ..members };
+    let outcome = simulate(&schedule);
+    (schedule, outcome)
+}
+
+#[test]
+fn the_judge_finds_a_duplicate_at_one_broker_during_a_fault_at_another() {
+    let kill = |broker| {
+        ServiceStep::Restart(Restart { broker, outage: 10 * SECOND, is_kill: true, listed_for: MINUTE })
+    };
+    for (fault, is_found) in
+        [(kill("b"), true), (ServiceStep::Throttle(10 * SECOND), true), (kill("a"), false)]
+    {
+        let (_, Outcome { violations, summary, .. }) = planted_duplicate_after(fault);
+        assert_eq!(violations.contains_key(&Violation::Duplicate), is_found, "{fault:?}: {violations:?}");
+        assert!(is_found || summary.contains("Outage"), "{summary}");
+    }
+}
+
+#[test]
+fn a_failure_has_its_command_and_the_history_of_its_message() {
+    let (schedule, outcome) = planted_duplicate_after(ServiceStep::Throttle(SECOND));
+    let message = outcome.violations[&Violation::Duplicate].split(' ').next().unwrap();
+    let report = replay::report(&schedule, &outcome);
+    assert!(
+        report.contains("replay: SEEDS=0 ")
+            && report.contains("--exact schedules::delivery_schedules::a_failure_has"),
+        "{report}"
+    );
+    let deliveries = report.matches(&format!(" gets {message}:")).count();
+    assert!(
+        deliveries >= 2 && deliveries == report.matches(" gets ").count() && report.contains("Fetched"),
+        "{report}"
+    );
+}
+
+/// The second member never saw the crashed one, so it cannot break its locks. They expire after a minute.
+#[test]
+fn a_hand_over_soon_after_the_locks_of_a_crashed_member_have_expired_repeats_nothing() {
+    check((57..66).map(|seconds| {
+        let steps = [
+            Step::Crash(Duration::ZERO),
+            Step::Join,
+            Step::Sleep(seconds * SECOND),
+            Step::Send(60),
+            Step::Join,
+        ];
+        Schedule { seed: seconds.into(), ..Schedule::scripted(Kind::Group, &steps) }
+    }));
 }
 
 #[test]

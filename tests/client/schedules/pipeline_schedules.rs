@@ -12,11 +12,11 @@ use tokio::{task::JoinHandle, time::sleep};
 
 use crate::{
     pull::scripted::{SECOND, queue},
-    schedules::delivery_schedules::seeds,
+    schedules::delivery_schedules::{seeded::with_runtime, seeds},
     support::{
         group_brokers::PullResponses,
         group_network::{Cluster, Fault, GROUP, Host, Order, within},
-        network::{MS, PULL, lock, seed_once},
+        network::{MS, PULL, lock},
     },
 };
 
@@ -178,19 +178,19 @@ fn check(order: Option<Order>) {
     use PullResponses::{Filtered, Limited, Long, Short};
     let mut with_several_pulls = BTreeSet::new();
     for seed in seeds(SCHEDULES) {
-        seed_once();
-        fastrand::seed(seed);
-        let (responses, mut events) = ([Short, Long, Filtered, Limited(8)][seed as usize % 4], Event::ALL);
-        fastrand::shuffle(&mut events);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-        runtime.expect("a runtime").block_on(async {
-            let mut simulation = Simulation::new(order, responses);
-            for event in events {
-                with_several_pulls.extend(simulation.pipeline().await.then_some(event));
-                simulation.apply(event).await;
-                let result = simulation.settle().await;
-                assert_eq!(result, Ok(()), "seed {seed}, {responses:?}, at {event:?} of {events:?}");
-            }
+        with_runtime(seed, |runtime| {
+            runtime.block_on(async {
+                let (responses, mut events) =
+                    ([Short, Long, Filtered, Limited(8)][seed as usize % 4], Event::ALL);
+                fastrand::shuffle(&mut events);
+                let mut simulation = Simulation::new(order, responses);
+                for event in events {
+                    with_several_pulls.extend(simulation.pipeline().await.then_some(event));
+                    simulation.apply(event).await;
+                    let result = simulation.settle().await;
+                    assert_eq!(result, Ok(()), "seed {seed}, {responses:?}, at {event:?} of {events:?}");
+                }
+            })
         });
     }
     assert_eq!(with_several_pulls, Event::ALL.into());

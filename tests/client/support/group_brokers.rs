@@ -3,6 +3,7 @@
 //! A queue has one committed offset, so each topic is read by one group.
 
 mod clients;
+mod custody;
 mod pop;
 mod retries;
 mod sends;
@@ -13,6 +14,7 @@ mod transactions;
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use fastrand::Rng;
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Code, Command, Fields, Header, Request, Response};
 use serde_json::{Value, json};
@@ -20,25 +22,25 @@ use tokio::{sync::Notify, time::Instant};
 
 pub(crate) use self::{
     clients::Caller,
+    custody::{Custody, Handling},
     retries::{SendBacks, retry_queue},
     sends::{MESSAGE, REPLY_TOPIC, body_of},
     servers::{Server, UPTIME_MS},
 };
 use self::{
     clients::Registrations,
+    custody::Custodies,
     pop::Lease,
     servers::{Broker, Created},
     transactions::HalfMessage,
 };
-use crate::{
-    support::values::{is_check, number},
-    support::{
-        network::{
-            ACK, BATCH_ACK, CHANGE_TIME, COMMIT, COMMITTED, GROUP_SETTINGS, HEARTBEAT, MEMBERS, POP, PULL,
-            SEND, UNREGISTER,
-        },
-        records::{Place, record_at},
+use crate::support::{
+    network::{
+        ACK, BATCH_ACK, CHANGE_TIME, COMMIT, COMMITTED, GROUP_SETTINGS, HEARTBEAT, MEMBERS, POP, PULL, SEND,
+        UNREGISTER,
     },
+    records::{Place, record_at},
+    values::{is_check, number},
 };
 
 pub(crate) const SEND_BACK: i32 = 36;
@@ -117,6 +119,8 @@ pub(crate) struct Brokers {
     pub(crate) changed: Arc<Notify>,
     /// Wakes all connections, because a server has stopped.
     pub(crate) went_down: Arc<Notify>,
+    pub(crate) custodies: Custodies,
+    pub(crate) rng: Rng,
     settings: BTreeMap<String, Broker>,
     producers: Registrations,
     /// The connection over which a broker passes replies on, by broker and client id.
@@ -148,14 +152,14 @@ impl PullResponses {
         self != Self::Filtered || offset % 7 < 2 && offset % 900 < 700
     }
 
-    fn end(self, offset: usize, requested: usize) -> usize {
+    fn end(self, offset: usize, requested: usize, rng: &mut Rng) -> usize {
         let (usual, is_unusual) =
-            (requested.min(32), matches!(self, Self::Short | Self::Long) && fastrand::u8(..4) == 0);
+            (requested.min(32), matches!(self, Self::Short | Self::Long) && rng.u8(..4) == 0);
         match self {
             Self::AsRequested => offset + requested,
             Self::Limited(limit) => offset + requested.min(limit),
-            Self::Short if is_unusual => offset + fastrand::usize(1..=usual),
-            Self::Long if is_unusual && requested > 1 => offset + usual + fastrand::usize(1..80),
+            Self::Short if is_unusual => offset + rng.usize(1..=usual),
+            Self::Long if is_unusual && requested > 1 => offset + usual + rng.usize(1..80),
             Self::Apache => offset + 800,
             Self::Short | Self::Long => offset + usual,
             Self::Filtered => {
@@ -181,6 +185,8 @@ pub(crate) struct Record {
     pub(crate) retries: i32,
     /// Whether an offset may pass it: it was processed or sent back.
     pub(crate) is_finished: bool,
+    /// When a commit has passed it, or its last POP lease has ended.
+    pub(crate) committed_at: Option<Instant>,
     /// By the clock of its broker, in milliseconds since the Unix epoch.
     pub(crate) stored_ms: i64,
     /// The port of the master that has stored it.
@@ -202,6 +208,7 @@ impl Record {
             origin: queue.topic().to_owned(),
             retries: 0,
             is_finished: false,
+            committed_at: None,
             stored_ms: 0,
             stored_by: 0,
             is_lost: false,
@@ -220,6 +227,8 @@ pub(crate) struct Queue {
     saved: Option<usize>,
     /// The messages before this offset are known to be finished.
     pub(crate) finished_to: usize,
+    /// The records before this offset have their `committed_at`.
+    settled_to: usize,
     /// The end of the last response with messages.
     pub(crate) pulled: usize,
     /// An offset of an operator, which the next pull is told.
@@ -270,7 +279,14 @@ impl Brokers {
         queue.records.push(index);
         queue.arrived.notify_waiters();
         self.changed.notify_waiters();
-        self.log.push(Record { queue: name, stored_ms, stored_by, is_lost: false, ..record });
+        self.log.push(Record {
+            queue: name,
+            stored_ms,
+            stored_by,
+            is_lost: false,
+            committed_at: None,
+            ..record
+        });
         &mut self.log[index]
     }
 
@@ -318,6 +334,19 @@ impl Brokers {
     }
 
     pub(crate) fn respond(&mut self, caller: &Caller, request: &Command) -> Response {
+        self.custodies.host = caller.host;
+        let response = self.dispatch(caller, request);
+        let Server { broker, port } = &caller.server;
+        tracing::debug!(
+            "p{} asks {broker}:{port} for {}: {}",
+            caller.host,
+            summary(request),
+            response.code.0
+        );
+        response
+    }
+
+    fn dispatch(&mut self, caller: &Caller, request: &Command) -> Response {
         let (server, broker) = (&caller.server, &*caller.server.broker);
         match request.code().0 {
             PULL | POP | COMMIT | SEND_BACK | SEND | GROUP_SETTINGS if self.broker(broker).lacks_group => {
@@ -406,13 +435,19 @@ impl Brokers {
             queue.replica_committed = Some(offset);
             return status(0, "");
         }
-        queue.committed = Some(queue.reset.unwrap_or(offset));
-        status(0, if queue.reset.is_some() { "Offset has been previously reset" } else { "" })
+        if queue.reset.is_some() {
+            queue.committed = queue.reset;
+            return status(0, "Offset has been previously reset");
+        }
+        self.record_commit(name, offset);
+        self.queue(name).committed = Some(offset);
+        status(0, "")
     }
 
     fn pull(&mut self, name: &MessageQueue, at_replica: bool, request: &Command) -> Response {
         let Self { responses, suggests_replicas, replicas_correct_offsets, .. } = *self;
-        let (queue, asked) = (self.queue(name), number(request, "queueOffset"));
+        let queue = self.queues.get_mut(name).expect("the queue exists");
+        let asked = number(request, "queueOffset");
         let (offset, first, end) = (asked.max(0) as usize, queue.first(at_replica), queue.end(at_replica));
         let reset = queue.reset.take_if(|_| !at_replica && text(request, "consumerGroup") != TOOLS_GROUP);
         queue.committed = reset.or(queue.committed);
@@ -424,7 +459,7 @@ impl Brokers {
             None if asked < first as i64 => (21, "OFFSET_TOO_SMALL", first),
             None if offset > end => (21, "OFFSET_OVERFLOW_BADLY", end),
             None if offset == end => (19, "OFFSET_OVERFLOW_ONE", end),
-            None => (0, "FOUND", end.min(responses.end(offset, size(request, "maxMsgNums")))),
+            None => (0, "FOUND", end.min(responses.end(offset, size(request, "maxMsgNums"), &mut self.rng))),
         };
         let mut body = Vec::new();
         if code == 0 {
@@ -477,6 +512,7 @@ impl Brokers {
         let index = self.queues[queue].records[offset];
         let Record { message, key, tag, body, sys_flag, origin, retries, stored_ms, stored_by, .. } =
             &self.log[index];
+        self.custodies.add(*message, queue, Handling::Fetched(index));
         self.served += 1;
         self.served_bytes += body.len();
         properties += &self.log[index].properties;
@@ -517,6 +553,13 @@ impl Brokers {
         }
         with_body(json!({"lockOKMQSet": locked}))
     }
+}
+
+/// The code of a request, with its queue and offset if it has them.
+fn summary(request: &Command) -> String {
+    let fields =
+        ["topic", "b", "queueId", "queueOffset", "commitOffset", "offset"].map(|name| request.field(name));
+    fields.iter().flatten().fold(request.code().0.to_string(), |text, value| text + " " + value)
 }
 
 fn queue_of(broker: &str, request: &Command) -> MessageQueue {

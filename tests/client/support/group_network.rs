@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use fastrand::Rng;
 use rocketmq_client::{
     Client, ClientBuilder, ConsumerReport, GroupConsumer, GroupConsumerBuilder, GroupDelivery, HandlerError,
     MessageFilter, MessageQueue, ReceivedMessage,
@@ -27,12 +28,10 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use crate::{
-    support::values::{SECOND, is_check, number, queue},
-    support::{
-        group_brokers::{Brokers, Caller, Server, status, text, with_body},
-        network::{MS, POP, PULL, ROUTE, lock, seed_once},
-    },
+use crate::support::{
+    group_brokers::{Brokers, Caller, Server, status, text, with_body},
+    network::{MS, POP, PULL, ROUTE, lock, seed_once},
+    values::{SECOND, is_check, number, queue},
 };
 
 pub(crate) const GROUP: &str = "billing";
@@ -40,15 +39,26 @@ pub(crate) const GROUP: &str = "billing";
 pub(crate) const ANY: i32 = -1;
 
 /// A name server at `ns:1`, and brokers at `<name>:1`. Replicas begin at `<name>:2`.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct Cluster {
     brokers: Arc<Mutex<Brokers>>,
     connections: Arc<AtomicUsize>,
+    hosts: Arc<AtomicUsize>,
+}
+
+impl Default for Cluster {
+    fn default() -> Self {
+        // The generators of the brokers and the paths are forks of the thread's.
+        seed_once();
+        Self { brokers: Arc::default(), connections: Arc::default(), hosts: Arc::default() }
+    }
 }
 
 /// The machine of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Host {
+    /// Counts the hosts of the cluster, from 1.
+    pub(crate) number: usize,
     cluster: Cluster,
     path: Arc<Mutex<Path>>,
     cut: Arc<Notify>,
@@ -66,6 +76,8 @@ pub(crate) struct Path {
     pub(crate) max_latency: u64,
     /// Each of them takes this time in addition.
     pub(crate) latency: Duration,
+    /// Draws those random times.
+    pub(crate) rng: Rng,
     /// How long brokers take to notice the end of a connection.
     pub(crate) linger: Duration,
     /// The only broker to which the faults apply. Default: all.
@@ -136,7 +148,8 @@ impl Cluster {
     }
 
     pub(crate) fn host(&self) -> Host {
-        Host { cluster: self.clone(), path: Arc::default(), cut: Arc::default() }
+        let number = self.hosts.fetch_add(1, Ordering::Relaxed) + 1;
+        Host { number, cluster: self.clone(), path: Arc::default(), cut: Arc::default() }
     }
 
     /// Runs the timers of the brokers, at Apache's intervals. Never ends.
@@ -220,7 +233,6 @@ impl Cluster {
 
 impl Host {
     pub(crate) fn client(&self) -> ClientBuilder {
-        seed_once();
         Client::builder().namesrv("ns:1").connector(Arc::new(self.clone()))
     }
 
@@ -316,8 +328,8 @@ impl Host {
     }
 
     fn latency(&self) -> Duration {
-        let path = self.path();
-        path.latency + Duration::from_millis(fastrand::u64(..=path.max_latency))
+        let path = &mut *self.path();
+        path.latency + Duration::from_millis(path.rng.u64(..=path.max_latency))
     }
 }
 
@@ -413,6 +425,7 @@ impl Handler for Connection {
     fn connected(&self, _: SocketAddr, client: ClientHandle) {
         self.caller.get_or_init(|| Caller {
             connection: self.id,
+            host: self.host.number,
             server: self.server.clone(),
             client,
             close: self.close.clone(),

@@ -1,11 +1,14 @@
 //! The handler of all consumers, which tells the judge what it is given.
 
+mod unfinished;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::Duration,
 };
 
+use fastrand::Rng;
 use rocketmq_client::{HandlerError, MessageQueue, ReceivedMessage};
 use tokio::{
     sync::watch,
@@ -13,11 +16,13 @@ use tokio::{
 };
 
 use super::{
+    consumers::{HANDOVER_TIMEOUT, Tuning},
     history::History,
-    judge::{Cause, Delivery, Judge, Violation},
+    judge::{Cause, Delivery, Judge, Place, Violation},
     limits::LimitWatch,
     own_offsets::OwnOffsets,
     schedule::{Defect, Group, Kind, Profile, Schedule},
+    seeded::stream,
 };
 use crate::support::{
     group_network::{Cluster, record_of},
@@ -39,6 +44,7 @@ pub(super) enum Fate {
 
 /// What all processes share.
 pub(super) struct Application {
+    pub(super) seed: u64,
     pub(super) profile: Profile,
     pub(super) defect: Option<Defect>,
     /// Whether a call of `start` has succeeded.
@@ -47,6 +53,8 @@ pub(super) struct Application {
     cluster: Cluster,
     judge: Mutex<Judge>,
     fates: Mutex<BTreeMap<usize, Fate>>,
+    /// When a call with a record has first failed in a process, by process and record, until one succeeds there.
+    failing: Mutex<BTreeMap<(usize, usize), Instant>>,
     /// Whether handlers wait before they do anything with their message.
     is_blocked: watch::Sender<bool>,
     /// Until then, each handler fails.
@@ -56,13 +64,15 @@ pub(super) struct Application {
 impl Application {
     pub(super) fn new(schedule: &Schedule, cluster: Cluster, history: History) -> Arc<Self> {
         Arc::new(Self {
+            seed: schedule.seed,
             profile: schedule.profile,
             defect: schedule.defect,
             has_started: watch::Sender::new(false),
-            own_offsets: schedule.has_own_offsets.then(Arc::default),
+            own_offsets: schedule.has_own_offsets.then(|| OwnOffsets::new(stream(schedule.seed, "hooks"))),
             cluster,
             judge: Mutex::new(Judge::new(history, schedule.profile == Profile::Service)),
             fates: Mutex::default(),
+            failing: Mutex::default(),
             is_blocked: watch::Sender::new(false),
             fails_until: Mutex::new(Instant::now()),
         })
@@ -78,6 +88,7 @@ impl Application {
 
     pub(super) fn forget_fates(&self) {
         lock(&self.fates).clear();
+        lock(&self.failing).clear();
     }
 
     pub(super) fn block(&self, is_blocked: bool) {
@@ -104,10 +115,12 @@ pub(super) struct Handler {
     pub(super) group: Group,
     /// That with which the consumer is started.
     pub(super) concurrency: usize,
+    handover_timeout: Duration,
     pub(super) limits: Mutex<LimitWatch>,
     pub(super) member_id: OnceLock<String>,
     /// How often the consumer has taken each queue.
     assignments: Mutex<BTreeMap<MessageQueue, usize>>,
+    rng: Mutex<Rng>,
 }
 
 /// A message that a handler has been given.
@@ -123,13 +136,19 @@ impl Handler {
         application: Arc<Application>,
         process: usize,
         group: Group,
-        concurrency: usize,
+        tuning: Option<Tuning>,
     ) -> Arc<Self> {
+        let concurrency = match application.defect {
+            Some(Defect::OneHandler) => 1,
+            _ => tuning.map_or(16, |tuning| tuning.concurrency),
+        };
         Arc::new(Self {
+            rng: Mutex::new(stream(application.seed, (process, group.name))),
             application,
             process,
             group,
             concurrency,
+            handover_timeout: tuning.map_or(HANDOVER_TIMEOUT, |tuning| tuning.handover_timeout),
             limits: Mutex::default(),
             member_id: OnceLock::new(),
             assignments: Mutex::default(),
@@ -146,20 +165,22 @@ impl Handler {
     /// Reports a delivery.
     pub(super) fn receive(&self, received: &ReceivedMessage) -> Taken {
         let record = record_of(received);
-        let brokers = self.application.cluster.brokers();
+        let mut brokers = self.application.cluster.brokers();
         let message = brokers.log[record].message;
-        let queue = &brokers.log[record].queue;
+        let queue = &brokers.log[record].queue.clone();
         let assignments = lock(&self.assignments).get(queue).copied().unwrap_or(0);
         let owner = (self.group.kind != Kind::Pop).then_some((self.process, assignments));
         let mut judge = self.application.judge();
-        judge.note(format!("p{} gets {message}: {queue} at {}", self.process, received.queue_offset()));
-        judge.delivered(message, Delivery { record, owner, at: Instant::now(), is_finished: false });
+        judge.note(format!("p{} gets m{message}: {queue} at {}", self.process, received.queue_offset()));
+        judge.delivered(Delivery { record, owner, at: Instant::now(), is_finished: false }, &brokers);
         let offset = received.queue_offset();
         if self.application.own_offsets.as_ref().is_some_and(|own| offset < own.next(queue))
-            && judge.incidents.find(Instant::now(), |cause| cause == Cause::Operator).is_none()
+            && !judge.incidents.any(&Place::queue(queue), Instant::now(), |cause| cause == Cause::Operator)
         {
-            judge.report(Violation::Duplicate, format!("{message} is before the application's offset"));
+            judge.report(Violation::Duplicate, format!("m{message} is before the application's offset"));
         }
+        // Each delivery needs a commit of its own.
+        brokers.reopen(queue, offset as usize..offset as usize + 1);
         drop((brokers, judge));
         // A start or a reset leaves messages unfinished for good.
         if self.group.kind.is_ordered() && self.application.profile != Profile::Brokers {
@@ -185,15 +206,17 @@ impl Handler {
             queue.records[queue.finished_to.min(offset)..offset].iter().map(|it| &brokers.log[*it]);
         let previous = earlier.rfind(|it| self.group.kind == Kind::OrderedGroup || it.key == record.key);
         if let Some(overtaken) = previous.filter(|previous| !previous.is_finished) {
-            judge.report(Violation::Order, format!("{} overtakes {}", record.message, overtaken.message));
+            judge.report(Violation::Order, format!("m{} overtakes m{}", record.message, overtaken.message));
         }
         // A broker forgets its locks when it stops.
         if brokers.lock_holder(self.group.name, &record.queue) != self.member_id.get().map(String::as_str)
-            && judge.incidents.find(Instant::now(), |cause| cause == Cause::Outage).is_none()
+            && !judge
+                .incidents
+                .any(&Place::queue(&record.queue), Instant::now(), |cause| cause == Cause::Outage)
         {
             judge.report(
                 Violation::Unlocked,
-                format!("p{} begins {} without the lock", self.process, record.message),
+                format!("p{} begins m{} without the lock", self.process, record.message),
             );
         }
     }
@@ -212,17 +235,20 @@ impl Handler {
             if application.defect == Some(Defect::DeadLettersOfSuccesses) {
                 return Err(HandlerError::dead_letter("planted"));
             }
+            self.record_success(&batch);
             for Taken { message, record, offset } in batch {
                 if let Some(own) = &application.own_offsets {
                     own.store(&application.cluster.brokers().log[record].queue, offset + 1);
                 }
                 application.cluster.brokers().log[record].is_finished = true;
+                application.judge().note(format!("p{} finishes m{message}", self.process));
                 application.judge().processed(message);
             }
             return Ok(());
         };
+        self.record_failure(&batch);
         let mut judge = application.judge();
-        judge.note(format!("p{} fails {culprit}", self.process));
+        judge.note(format!("p{} fails m{culprit}", self.process));
         batch.iter().for_each(|it| judge.failed(it.message, is_down || it.message == culprit));
         if application.defect == Some(Defect::AckOfFailures) { Ok(()) } else { Err(error) }
     }
@@ -230,14 +256,18 @@ impl Handler {
     /// Takes the time of a call: 75 ms on average, unless the fate of a message says otherwise.
     async fn work(&self, batch: &[Taken]) {
         let application = &self.application;
-        sleep(fastrand::u32(..if fastrand::u8(..20) == 0 { 2_000 } else { 50 }) * MS).await;
+        let mut rng = lock(&self.rng).fork();
+        let longest = if rng.u8(..20) == 0 { 2_000 } else { 50 };
+        let time = rng.u32(..longest) * MS;
+        self.holds(batch, time);
+        sleep(time).await;
         let began = Instant::now();
         for Taken { message, .. } in batch {
             if let Fate::Takes(time) = application.fate(*message) {
                 application.set_fate(*message, Fate::Fails(0));
-                application.judge().note(format!("p{} needs {time:?} for {message}", self.process));
+                application.judge().note(format!("p{} needs {time:?} for m{message}", self.process));
+                self.holds(batch, time);
                 if time > 5_000 * MS {
-                    application.judge().incidents.add(Cause::SlowHandler, time);
                     batch.iter().for_each(|it| application.judge().allow_delay(it.message));
                 }
                 sleep_until(began + time).await;

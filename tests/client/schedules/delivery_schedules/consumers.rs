@@ -23,6 +23,9 @@ use crate::support::{
 /// Few enough for a backlog to fill the buffer.
 pub(super) const SMALL_BUFFER: usize = 32;
 
+/// The default of a member.
+pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Settings with which a short schedule reaches the limits of a consumer. A service has none.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tuning {
@@ -146,7 +149,14 @@ async fn receive_all(consumer: &PullConsumer, handler: &Arc<Handler>) -> Result<
     let mut tasks = JoinSet::new();
     loop {
         handler.application.unblocked().await;
-        let pulled = consumer.receive().await?;
+        let pulled = match consumer.receive().await {
+            Ok(pulled) => pulled,
+            Err(error) => {
+                // The shutdown waits for these messages.
+                tasks.join_all().await;
+                return Err(error);
+            }
+        };
         let handler = Arc::clone(handler);
         let taken = handler.receive(pulled.message());
         // The concurrency is only that of `run`.

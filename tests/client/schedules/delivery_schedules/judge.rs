@@ -15,8 +15,12 @@ use std::{
 use tokio::time::Instant;
 
 use self::incidents::Incidents;
-pub(super) use self::{duplicates::Delivery, incidents::Cause};
+pub(super) use self::{
+    duplicates::Delivery,
+    incidents::{Cause, Place},
+};
 use super::history::History;
+use crate::support::group_brokers::{Brokers, Record};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Violation {
@@ -68,7 +72,8 @@ pub(super) enum Duty {
 struct Message {
     duty: Duty,
     topic: String,
-    sent: Instant,
+    /// The queue of its first delivery.
+    place: Option<Place>,
     /// Since when it has had its duty.
     due_since: Instant,
     is_transaction: bool,
@@ -139,7 +144,7 @@ impl Judge {
         let added = Message {
             duty,
             topic: topic.to_owned(),
-            sent: now,
+            place: None,
             due_since: now,
             is_transaction: duty == Duty::Forbidden(Violation::Transaction),
             may_be_late: false,
@@ -155,7 +160,7 @@ impl Judge {
         known.duty = duty;
         known.due_since = Instant::now();
         if let (Duty::Forbidden(violation), Some(_)) = (duty, known.delivery) {
-            self.report(violation, format!("{message} was delivered"));
+            self.report(violation, format!("m{message} was delivered"));
         }
     }
 
@@ -181,9 +186,15 @@ impl Judge {
         self.backlogs.get(topic).copied().unwrap_or_default()
     }
 
-    /// Judges the failure of a call that `began` at that time. It needs an incident that `explains` it.
-    pub(super) fn call_failed(&mut self, began: Instant, explains: fn(Cause) -> bool, error: impl Display) {
-        if self.incidents.find(began, explains).is_none() {
+    /// Judges the failure of a call that `began` at that time. It needs an incident at `place` that `explains` it.
+    pub(super) fn call_failed(
+        &mut self,
+        place: &Place,
+        began: Instant,
+        explains: fn(Cause) -> bool,
+        error: impl Display,
+    ) {
+        if !self.incidents.any(place, began, explains) {
             self.report(Violation::Neighbour, format!("a call fails without a fault: {error}"));
         }
     }
@@ -217,21 +228,23 @@ impl Judge {
         self.passed.clear();
     }
 
-    pub(super) fn delivered(&mut self, message: usize, delivery: Delivery) {
+    pub(super) fn delivered(&mut self, delivery: Delivery, brokers: &Brokers) {
+        let Record { message, ref queue, .. } = brokers.log[delivery.record];
         self.deliveries += 1;
         self.replays.remove(&message);
         if !self.messages.contains_key(&message) {
             self.add(message, "", Duty::Forbidden(Violation::Duplicate));
         }
+        self.message(message).place.get_or_insert_with(|| Place::queue(queue));
         if let Duty::Forbidden(violation) = self.message(message).duty {
-            self.report(violation, format!("{message} must not be delivered"));
+            self.report(violation, format!("m{message} must not be delivered"));
         } else if self.passed.contains(&delivery.record) {
-            self.report(Violation::ResetIgnored, format!("{message} comes although a reset has passed it"));
+            self.report(Violation::ResetIgnored, format!("m{message} comes although a reset has passed it"));
         }
         let Some(earlier) = self.message(message).delivery.replace(delivery) else { return };
-        match delivery.cause(&earlier, self.messages[&message].sent, &self.incidents) {
+        match delivery.cause(&earlier, brokers, &self.incidents) {
             Some(cause) => *self.duplicates.entry(cause).or_default() += 1,
-            None => self.report(Violation::Duplicate, format!("{message} is a duplicate without a cause")),
+            None => self.report(Violation::Duplicate, format!("m{message} is a duplicate without a cause")),
         }
     }
 
@@ -263,8 +276,11 @@ impl Judge {
             return;
         }
         let backlog = self.backlog(&known.topic);
-        if Instant::now() > self.incidents.deadline(known.due_since, backlog) {
-            let case = format!("{message} of {} has waited for {:?}", known.topic, known.due_since.elapsed());
+        // A message that has not come yet is judged again, with its place, when it is processed.
+        let place = known.place.clone().unwrap_or(Place::ANYWHERE);
+        if Instant::now() > self.incidents.deadline(&place, known.due_since, backlog) {
+            let case =
+                format!("m{message} of {} has waited for {:?}", known.topic, known.due_since.elapsed());
             self.report(Violation::HeldUp, case);
             self.allow_delay(message);
         }
@@ -272,7 +288,7 @@ impl Judge {
 
     pub(super) fn dead_letter(&mut self, message: usize) {
         if !self.message(message).has_failed && !self.violations.contains_key(&Violation::GoodDeadLetter) {
-            self.report(Violation::GoodDeadLetter, format!("{message} is a dead letter without a failure"));
+            self.report(Violation::GoodDeadLetter, format!("m{message} is a dead letter without a failure"));
         }
         self.message(message).is_settled = true;
     }
@@ -298,7 +314,7 @@ impl Judge {
         let debts = debts.into_iter().filter(|(_, messages, _)| !messages.is_empty());
         debts
             .map(|(violation, messages, text)| {
-                (violation, format!("{} {text}, first {}", messages.len(), messages[0]))
+                (violation, format!("{} {text}, first m{}", messages.len(), messages[0]))
             })
             .collect()
     }

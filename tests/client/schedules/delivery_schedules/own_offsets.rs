@@ -6,19 +6,24 @@ use std::{
     time::Duration,
 };
 
+use fastrand::Rng;
 use rocketmq_client::{GroupConsumerBuilder, MessageQueue, QueuePosition, ReleasedQueue};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::support::network::{MS, lock};
 
-#[derive(Default)]
 pub(super) struct OwnOffsets {
     next: Mutex<BTreeMap<MessageQueue, i64>>,
     /// Until then, each hook either fails or hangs.
     is_down_until: Mutex<Option<Instant>>,
+    rng: Mutex<Rng>,
 }
 
 impl OwnOffsets {
+    pub(super) fn new(rng: Rng) -> Arc<Self> {
+        Arc::new(Self { next: Mutex::default(), is_down_until: Mutex::default(), rng: Mutex::new(rng) })
+    }
+
     pub(super) fn next(&self, queue: &MessageQueue) -> i64 {
         lock(&self.next).get(queue).copied().unwrap_or(0)
     }
@@ -53,10 +58,11 @@ impl OwnOffsets {
 
     async fn connect(&self) -> Result<(), &'static str> {
         let is_down_until = lock(&self.is_down_until).filter(|until| Instant::now() < *until);
+        let mut rng = lock(&self.rng).fork();
         match is_down_until {
-            Some(_) if fastrand::bool() => return Err("the table is locked"),
+            Some(_) if rng.bool() => return Err("the table is locked"),
             Some(until) => sleep_until(until).await,
-            None => sleep(fastrand::u32(..100) * MS).await,
+            None => sleep(rng.u32(..100) * MS).await,
         }
         Ok(())
     }

@@ -4,14 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use rocketmq_client::Client;
 use rocketmq_tests::any_consumer::AnyConsumer;
-use tokio::{task::JoinSet, time::Instant};
+use tokio::task::JoinSet;
 
 use super::{
     application::{Application, Handler},
     consumers::{self, Tuning},
-    judge::Cause,
+    judge::{Cause, Place},
     producers::{Producers, Traffic},
-    schedule::{Defect, Group},
+    schedule::Group,
 };
 use crate::support::{group_network::Host, link::Link};
 
@@ -30,12 +30,12 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn new(number: usize, host: Host, link: Option<Link>, application: Arc<Application>) -> Self {
+    pub(super) fn new(host: Host, link: Option<Link>, application: Arc<Application>) -> Self {
         let builder =
             link.iter().fold(host.client(), |builder, link| builder.connector(Arc::new(link.clone())));
         let client = builder.build().expect("valid settings");
         Self {
-            number,
+            number: host.number,
             host,
             link,
             producers: None,
@@ -54,11 +54,7 @@ impl Process {
     }
 
     pub(super) fn consume(&mut self, group: Group, tuning: Option<Tuning>) {
-        let concurrency = match self.application.defect {
-            Some(Defect::OneHandler) => 1,
-            _ => tuning.map_or(16, |tuning| tuning.concurrency),
-        };
-        let handler = Handler::new(Arc::clone(&self.application), self.number, group, concurrency);
+        let handler = Handler::new(Arc::clone(&self.application), self.number, group, tuning);
         let consumer = consumers::build(&self.client, &handler, tuning);
         let replier = self.producers.as_ref().map(|producers| producers.plain.clone());
         self.tasks.spawn(consumers::run(consumer.clone(), Arc::clone(&handler), replier));
@@ -72,25 +68,13 @@ impl Process {
             producers.finish().await;
         }
         self.application.judge().note(format!("p{} shuts down", self.number));
-        self.application.judge().incidents.add(Cause::Deployment, bound);
-        let began = Instant::now();
-        let shutdown = async {
-            match &self.consumers[..] {
-                [only] => only.shutdown(bound).await,
-                _ => _ = self.client.shutdown(bound).await,
-            }
-        };
-        // A shutdown stops its handlers before its bound, to leave time for the last requests.
-        let running_out = async {
-            tokio::time::sleep_until(began + bound * 2 / 3).await;
-            self.application.judge().incidents.add(Cause::Bound, bound / 3);
-            std::future::pending().await
-        };
-        tokio::select! {
-            biased;
-            () = running_out => {}
-            () = shutdown => {}
+        self.application.judge().incidents.add(Cause::Deployment, Place::process(self.number), bound);
+        match &self.consumers[..] {
+            // Only the shutdown of the client waits for the messages that the application has from a pull consumer.
+            [only @ (AnyConsumer::Group(_) | AnyConsumer::Pop(_))] => only.shutdown(bound).await,
+            _ => _ = self.client.shutdown(bound).await,
         }
+        self.application.judge().note(format!("p{} exits", self.number));
     }
 }
 

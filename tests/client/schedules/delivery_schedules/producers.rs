@@ -7,6 +7,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
+use fastrand::Rng;
 use rocketmq_client::{Client, Message, Producer, SendError, SendOptions};
 use rocketmq_transport::{Certainty, RequestDeadline};
 use tokio::{
@@ -18,8 +19,9 @@ use tokio::{
 use self::transactions::Database;
 use super::{
     application::{Application, Fate},
-    judge::{Cause, Duty, Violation, bounds},
+    judge::{Cause, Duty, Place, Violation, bounds},
     schedule::service::{CLICKS, EVENTS, Load, MAILS, ORDERS, PAYMENTS, PRICES, TAG, between},
+    seeded::stream,
 };
 use crate::support::{
     group_brokers::{MESSAGE, body_of},
@@ -58,15 +60,15 @@ impl Traffic {
     }
 
     /// A message with a random length, fate and key.
-    fn random_message(&self, topic: &str, load: Load) -> (usize, Message) {
-        let longest = if fastrand::u8(..40) == 0 { load.max_body } else { 2_000 };
-        let (number, message) = self.message(topic, (longest >> fastrand::u8(..10)).max(1), Duty::Optional);
+    fn random_message(&self, topic: &str, load: Load, rng: &mut Rng) -> (usize, Message) {
+        let longest = if rng.u8(..40) == 0 { load.max_body } else { 2_000 };
+        let (number, message) = self.message(topic, (longest >> rng.u8(..10)).max(1), Duty::Optional);
         let mut next_slow = lock(&self.next_slow_message);
-        let fate = match fastrand::u8(..100) {
+        let fate = match rng.u8(..100) {
             0 if topic != CLICKS => Fate::Poison,
-            1..4 => Fate::Fails(fastrand::u32(1..3)),
+            1..4 => Fate::Fails(rng.u32(1..3)),
             4 if *next_slow <= Instant::now() => {
-                let time = between(&mut fastrand::Rng::new(), SECOND, load.max_work);
+                let time = between(rng, SECOND, load.max_work);
                 *next_slow = Instant::now() + time / 3;
                 Fate::Takes(time)
             }
@@ -77,19 +79,9 @@ impl Traffic {
         let key = match fate {
             _ if topic != EVENTS => return (number, message),
             Fate::Takes(_) => number,
-            _ => fastrand::usize(..40).saturating_sub(20),
+            _ => rng.usize(..40).saturating_sub(20),
         };
         (number, message.with_sharding_key(format!("customer-{key}")).expect("a valid key"))
-    }
-
-    /// Reports the outcome of a send that `began` at that time.
-    fn sent<T>(&self, message: usize, began: Instant, result: Result<T, SendError>) {
-        let mut judge = self.application.judge();
-        let Err(error) = result else { return judge.set_duty(message, Duty::Required) };
-        if error.certainty() != Certainty::Unknown {
-            judge.set_duty(message, Duty::Forbidden(Violation::WrongCertainty));
-        }
-        judge.call_failed(began, Cause::fails_sends, error);
     }
 }
 
@@ -120,12 +112,13 @@ impl Producers {
         while self.transactional().start().await.is_err() {
             sleep(5 * SECOND).await;
         }
+        let mut rng = stream(self.traffic.application.seed, ("load", self.process));
         let mut loads = self.traffic.load.subscribe();
         loop {
             let load = *loads.wait_for(Option::is_some).await.expect("the sender lives");
             let Some(load) = load.filter(|_| !self.is_closed.load(Relaxed)) else { return };
-            self.spawn(Arc::clone(&self).call(load));
-            sleep(load.pause.mul_f64(2.0 * fastrand::f64())).await;
+            self.spawn(Arc::clone(&self).call(load, rng.fork()));
+            sleep(load.pause.mul_f64(2.0 * rng.f64())).await;
         }
     }
 
@@ -154,20 +147,35 @@ impl Producers {
         lock(&self.calls).abort_all();
     }
 
-    async fn call(self: Arc<Self>, load: Load) {
-        let message = |topic| self.traffic.random_message(topic, load);
-        match fastrand::u8(..16) {
+    async fn call(self: Arc<Self>, load: Load, mut rng: Rng) {
+        let mut contents = rng.fork();
+        let mut message = |topic| self.traffic.random_message(topic, load, &mut contents);
+        match rng.u8(..16) {
             0..5 => self.send(message(ORDERS)).await,
             5..7 => self.send(message(CLICKS)).await,
-            7..10 => self.submit(Vec::from_iter((0..fastrand::u8(1..4)).map(|_| message(EVENTS)))).await,
-            10..12 => self.submit(Vec::from_iter((0..fastrand::u8(1..6)).map(|_| message(MAILS)))).await,
-            12 => self.transact(if fastrand::bool() { ORDERS } else { PAYMENTS }).await,
+            7..10 => self.submit(Vec::from_iter((0..rng.u8(1..4)).map(|_| message(EVENTS)))).await,
+            10..12 => self.submit(Vec::from_iter((0..rng.u8(1..6)).map(|_| message(MAILS)))).await,
+            12 => self.transact(if rng.bool() { ORDERS } else { PAYMENTS }, rng).await,
             _ => self.request().await,
         }
     }
 
     async fn send(&self, (number, message): (usize, Message)) {
-        self.traffic.sent(number, Instant::now(), self.plain.send(message).await);
+        self.sent(number, Instant::now(), self.plain.send(message).await);
+    }
+
+    /// Reports the outcome of a send that `began` at that time.
+    fn sent<T>(&self, message: usize, began: Instant, result: Result<T, SendError>) {
+        let mut judge = self.traffic.application.judge();
+        let Err(error) = result else { return judge.set_duty(message, Duty::Required) };
+        if error.certainty() != Certainty::Unknown {
+            judge.set_duty(message, Duty::Forbidden(Violation::WrongCertainty));
+        }
+        judge.call_failed(&self.place(), began, Cause::fails_sends, error);
+    }
+
+    fn place(&self) -> Place {
+        Place::process(self.process)
     }
 
     /// Submits `count` messages of 10 kB as fast as the producer takes them.
@@ -184,7 +192,7 @@ impl Producers {
             pending.push((number, self.plain.submit(message).await));
         }
         for (number, submitted) in pending {
-            self.traffic.sent(number, began, async { submitted?.await }.await);
+            self.sent(number, began, async { submitted?.await }.await);
         }
     }
 
@@ -196,7 +204,13 @@ impl Producers {
         let mut options = SendOptions::default();
         options.deadline = Some(RequestDeadline::after(bounds::DELAY + backlog));
         if let Err(error) = self.plain.request(message, options).await {
-            self.traffic.application.judge().call_failed(began, Cause::delays_messages, error);
+            // Any process may have taken the request.
+            self.traffic.application.judge().call_failed(
+                &Place::ANYWHERE,
+                began,
+                Cause::delays_messages,
+                error,
+            );
         }
     }
 }

@@ -9,13 +9,11 @@ use fastrand::Rng;
 
 use self::service::ServiceStep;
 use super::limits::Limits;
-use crate::{
-    support::values::SECOND,
-    support::{
-        group_brokers::{LOCK, SendBacks},
-        group_network::{ANY, Fault, GROUP},
-        network::{COMMIT, COMMITTED, HEARTBEAT, MS, POP, PULL, ROUTE, SEND},
-    },
+use crate::support::{
+    group_brokers::{LOCK, SendBacks},
+    group_network::{ANY, Fault, GROUP},
+    network::{COMMIT, COMMITTED, HEARTBEAT, MS, POP, PULL, ROUTE, SEND},
+    values::SECOND,
 };
 
 #[derive(Clone, Debug)]
@@ -120,8 +118,8 @@ pub(super) enum Defect {
     SharedHandlers,
     /// Members are concurrent although the order matters.
     NoOrder,
-    /// Commits are confirmed and not stored.
-    NoCommits,
+    /// The commits at this broker are confirmed and not stored.
+    NoCommits(&'static str),
     /// A member is listed that takes no queues.
     IdleMember,
     /// No producer has a transaction checker.
@@ -340,6 +338,14 @@ impl Schedule {
             self.steps.splice(at..at, [Step::Limit(limits), Step::Send(60)]);
         }
         self
+    }
+
+    pub(super) fn needs_replica(&self, broker: &str) -> bool {
+        self.steps.iter().any(|step| match step {
+            Step::Elect(_) | Step::Outage(_) => true,
+            Step::Service(ServiceStep::Failover(at, _)) => *at == broker,
+            _ => false,
+        })
     }
 
     pub(super) fn groups(&self) -> Vec<Group> {

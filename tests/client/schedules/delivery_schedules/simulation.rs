@@ -12,17 +12,13 @@ mod processes;
 mod resets;
 mod service;
 
-use std::{
-    collections::BTreeMap,
-    mem::take,
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
 
 use allocation_counter::measure;
 use fastrand::Rng;
 use rocketmq_client::MessageQueue;
 use tokio::{
+    runtime::Runtime,
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
@@ -31,18 +27,19 @@ use self::{audit::Period, growth::Census};
 use super::{
     application::{Application, Fate},
     history::History,
-    judge::{Cause, Duty, Violation},
+    judge::{Cause, Duty, Place, Violation},
     process::Process,
     producers::Traffic,
     schedule::{
         Age, Defect, Kind, Profile, Schedule, Start, Step, pick,
         service::{ServiceStep, TAG},
     },
+    seeded::{START_MS, stream, with_runtime},
 };
 use crate::support::{
     group_brokers::{SendBacks, UPTIME_MS},
     group_network::{ANY, Cluster, Fault, within},
-    network::{MS, seed_once},
+    network::MS,
     values::SECOND,
 };
 
@@ -50,18 +47,18 @@ pub(super) struct Outcome {
     pub(super) violations: BTreeMap<Violation, String>,
     /// Since the last audit, if there was one.
     pub(super) history: Vec<String>,
+    /// The part of the history that concerns the first violation.
+    pub(super) excerpt: Vec<String>,
     /// The figures of the run, in one line.
     pub(super) summary: String,
 }
 
 /// Runs `schedule` up to its first step with a violation.
 pub(super) fn simulate(schedule: &Schedule) -> Outcome {
-    // For handlers, latencies and the jitter of the clients. The first host must not replace this seed.
-    seed_once();
-    fastrand::seed(schedule.seed);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    let runtime = runtime.expect("a runtime");
-    let _context = runtime.enter();
+    with_runtime(schedule.seed, |runtime| simulate_in(runtime, schedule))
+}
+
+fn simulate_in(runtime: &Runtime, schedule: &Schedule) -> Outcome {
     let began = Instant::now();
     let history = History::new();
     let _log = history.capture_log();
@@ -87,7 +84,9 @@ pub(super) fn simulate(schedule: &Schedule) -> Outcome {
         judge.duplicates,
         simulation.censuses
     );
-    Outcome { violations: judge.violations.clone(), history: history.take(), summary }
+    let lines = history.take();
+    let excerpt = history.excerpt(&lines, &simulation.cluster.brokers());
+    Outcome { violations: judge.violations.clone(), history: lines, excerpt, summary }
 }
 
 struct Simulation<'a> {
@@ -99,8 +98,6 @@ struct Simulation<'a> {
     /// Those of the topics that the groups read.
     queues: Vec<MessageQueue>,
     processes: Vec<Process>,
-    /// How many processes there have been.
-    joined: usize,
     leaving: JoinSet<()>,
     /// The ends of faults and outages.
     healing: JoinSet<()>,
@@ -113,6 +110,8 @@ struct Simulation<'a> {
 impl<'a> Simulation<'a> {
     fn new(schedule: &'a Schedule, history: History) -> Self {
         let cluster = Cluster::default();
+        cluster.brokers().custodies.is_recording = true;
+        cluster.brokers().rng = stream(schedule.seed, "brokers");
         cluster.brokers().allows_skips = schedule.profile == Profile::Brokers;
         cluster.brokers().names_zero_only_if_young = !matches!(schedule.profile, Profile::Members { .. });
         let application = Application::new(schedule, cluster.clone(), history);
@@ -124,7 +123,6 @@ impl<'a> Simulation<'a> {
             rng: Rng::with_seed(schedule.seed),
             queues: Vec::new(),
             processes: Vec::new(),
-            joined: 0,
             leaving: JoinSet::new(),
             healing: JoinSet::new(),
             bandwidth: service::FULL_BANDWIDTH,
@@ -140,8 +138,8 @@ impl<'a> Simulation<'a> {
     }
 
     /// Tells the judge of a fault or a change that begins now.
-    fn incident(&self, cause: Cause, time: Duration) {
-        self.application.judge().incidents.add(cause, time);
+    fn incident(&self, cause: Cause, place: Place, time: Duration) {
+        self.application.judge().incidents.add(cause, place, time);
     }
 
     fn has_failed(&self) -> bool {
@@ -151,6 +149,7 @@ impl<'a> Simulation<'a> {
     /// Creates the topics, and starts the groups.
     async fn start(&mut self) {
         tokio::spawn(self.cluster.clone().run_timers());
+        self.watch_orphaned_locks();
         match self.schedule.profile {
             Profile::Brokers => self.create_old_topic(),
             Profile::Members { .. } => return self.start_members(),
@@ -270,7 +269,9 @@ impl<'a> Simulation<'a> {
         }
         let offset = brokers.queue(queue).records.len();
         let store = |number| {
-            let record = brokers.send(queue, if count == 1 { fastrand::usize(..3) } else { number });
+            let key =
+                if count == 1 { stream(self.schedule.seed, (queue, offset)).usize(..3) } else { number };
+            let record = brokers.send(queue, key);
             record.tag = Some(TAG.to_owned());
             record.message
         };
@@ -308,14 +309,11 @@ impl<'a> Simulation<'a> {
         if self.queues.iter().all(|queue| queue.broker() != broker) {
             let is_ahead = self.schedule.seed.count_ones().is_multiple_of(2) == (broker == "a");
             let error = if is_ahead { 300 } else { -300 };
-            // A right clock is a minute ahead, because only the client's clock runs while this test is starved.
-            let minutes = if self.schedule.has_wrong_clocks { error } else { 1 };
-            let now_ms = UNIX_EPOCH.elapsed().expect("a time since 1970").as_millis() as i64;
+            let minutes = if self.schedule.has_wrong_clocks { error } else { 0 };
             let mut brokers = self.cluster.brokers();
             let settings = brokers.broker_mut(broker);
-            settings.has_replica =
-                self.schedule.steps.iter().any(|it| matches!(it, Step::Elect(_) | Step::Outage(_)));
-            settings.epoch_ms = now_ms + minutes * 60_000;
+            settings.has_replica = self.schedule.needs_replica(broker);
+            settings.epoch_ms = START_MS + minutes * 60_000;
         }
         let queue = MessageQueue::new(topic, broker, id as u32);
         self.cluster.fill(&queue, 0);
@@ -337,7 +335,7 @@ impl<'a> Simulation<'a> {
     }
 
     fn add_refusing_broker(&mut self, time: Duration) {
-        self.incident(Cause::Network, time);
+        self.incident(Cause::Network, Place::broker("d"), time);
         self.grow("d", Age::Young);
         self.cluster.brokers().broker_mut("d").lacks_group = true;
         let cluster = self.cluster.clone();

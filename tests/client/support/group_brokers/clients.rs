@@ -28,6 +28,8 @@ pub(crate) struct Registered {
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) connection: usize,
+    /// The number of the client's host.
+    pub(crate) host: usize,
     pub(crate) server: Server,
     pub(crate) client: ClientHandle,
     /// Makes the server close the connection.

@@ -53,7 +53,8 @@ impl Brokers {
 
     pub(super) fn pop(&mut self, broker: &str, request: &Command) -> Response {
         self.revive(broker);
-        let names = self.popped_queues(broker, request);
+        let mut names = self.popped_queues(broker, request);
+        self.rng.shuffle(&mut names);
         if names.is_empty() {
             return status(17, "the topic does not exist");
         }
@@ -80,14 +81,12 @@ impl Brokers {
         Response { body: body.into(), ..leased(pop_time, invisible_ms, rest) }
     }
 
-    /// The queues of the topic and of its retry topic, in a random order.
+    /// The queues of the topic and of its retry topic.
     fn popped_queues(&self, broker: &str, pop: &Command) -> Vec<MessageQueue> {
         let (topic, retry) = (text(pop, "topic"), retry_queue_of(broker, pop));
         let is_read =
             |name: &&MessageQueue| **name == retry || (name.topic(), name.broker()) == (&topic, broker);
-        let mut names = Vec::from_iter(self.queues.keys().filter(is_read).cloned());
-        fastrand::shuffle(&mut names);
-        names
+        self.queues.keys().filter(is_read).cloned().collect()
     }
 
     /// Applies a reset, and corrects an offset that the queue does not have. The latest position of a broker is its last message.
@@ -100,6 +99,7 @@ impl Brokers {
 
     fn lease(&mut self, handle: Handle, request: &Command) {
         let Some(&record) = self.queues[&handle.queue].records.get(handle.offset) else { return };
+        self.log[record].committed_at = None;
         self.leases.push(Lease {
             record,
             until: Instant::now() + Duration::from_millis(number(request, "invisibleTime").cast_unsigned()),
@@ -112,6 +112,7 @@ impl Brokers {
     fn revive(&mut self, broker: &str) {
         let has_ended = |it: &mut Lease| it.handle.queue.broker() == broker && it.until <= Instant::now();
         for lease in Vec::from_iter(self.leases.extract_if(.., has_ended)) {
+            self.log[lease.record].committed_at = Some(Instant::now());
             let record = self.log[lease.record].clone();
             if !record.is_lost {
                 let retries = record.retries + i32::from(lease.is_counted);
@@ -127,7 +128,7 @@ impl Brokers {
     /// Ends only one. In paused time, an extension and a POP after a reset can make the same handle.
     fn end_lease(&mut self, handle: &Handle) {
         if let Some(index) = self.leases.iter().position(|lease| lease.handle == *handle) {
-            self.leases.remove(index);
+            self.log[self.leases.remove(index).record].committed_at = Some(Instant::now());
             // The census of the simulation would count spare capacity as growth of the client.
             self.leases.shrink_to(4 * self.leases.len());
         }

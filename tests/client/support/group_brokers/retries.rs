@@ -8,7 +8,7 @@ use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Command, Response};
 use serde_json::json;
 
-use super::{Brokers, Record, sends::decode_properties, size, status, text, with_body};
+use super::{Brokers, Handling, Record, sends::decode_properties, size, status, text, with_body};
 use crate::support::values::number;
 
 /// How a broker responds to send-backs.
@@ -53,7 +53,7 @@ impl Brokers {
         }
         self.create_retry_topic(&group, broker);
         self.log[index].is_finished = true;
-        let id = fastrand::u32(..settings.retry_queues);
+        let id = self.rng.u32(..settings.retry_queues);
         let queue = MessageQueue::new(format!("{RETRY}{group}"), broker, id);
         let copy = Record { queue, retries: record.retries + 1, is_finished: false, ..record };
         let max_retries = text(request, "maxReconsumeTimes").parse().unwrap_or(16);
@@ -96,6 +96,7 @@ impl Brokers {
             is_finished: false,
             ..self.log[original].clone()
         };
+        self.custodies.add(copy.message, &queue, Handling::Sent);
         let is_exhausted = copy.retries > text(request, "l").parse().unwrap_or(16);
         let offset = self.queues.get(&queue).map_or(0, |queue| queue.records.len());
         if topic.starts_with(DLQ) || is_exhausted || self.has_lock(group, broker) {

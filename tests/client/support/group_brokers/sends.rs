@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes};
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Code, Command, Request, Response};
 
-use super::{Brokers, Record, SendBacks, header, size, status, text};
+use super::{Brokers, Handling, Record, SendBacks, header, size, status, text};
 
 /// The property with the number by which a test knows a message that it sends.
 pub(crate) const MESSAGE: &str = "MESSAGE";
@@ -32,6 +32,7 @@ impl Brokers {
             if is_batch { entries(request.body()) } else { vec![(request.body().len(), text(request, "i"))] };
         for (length, properties) in &messages {
             let record = record(&queue, *length, properties);
+            self.custodies.add(record.message, &queue, Handling::Sent);
             if decode_properties(properties).contains_key("TRAN_MSG") {
                 return self.begin_transaction(record, properties);
             }

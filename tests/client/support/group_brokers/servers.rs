@@ -107,6 +107,15 @@ impl Brokers {
     /// Takes back the commits that the master of `broker` has not saved, as a kill does.
     pub(crate) fn lose_unsaved_offsets(&mut self, broker: &str) {
         self.queues_at(broker).for_each(|(_, queue)| queue.committed = queue.saved);
+        self.reopen_from(broker, |queue| queue.saved);
+    }
+
+    /// Counts the records of each queue as uncommitted from the offset that `remains` of its commits.
+    fn reopen_from(&mut self, broker: &str, remains: fn(&Queue) -> Option<usize>) {
+        let offsets = self.queues_at(broker).map(|(name, queue)| (name.clone(), remains(queue)));
+        for (name, offset) in Vec::from_iter(offsets) {
+            self.reopen(&name, offset.unwrap_or(0)..usize::MAX);
+        }
     }
 
     /// Ends the master with its connections, and with what it has only in memory.
@@ -114,6 +123,9 @@ impl Brokers {
         self.broker_mut(broker).is_master_down = true;
         self.locks.retain(|(_, queue), _| queue.broker() != broker);
         self.queues_at(broker).for_each(|(_, queue)| queue.reset = None);
+        if self.broker(broker).has_replica {
+            self.reopen_from(broker, |queue| queue.replica_committed);
+        }
         let master = self.master(broker);
         self.forget_clients(|caller| caller.server == master);
         self.went_down.notify_waiters();

@@ -12,13 +12,15 @@ pub(crate) const AFTERMATH: Duration = Duration::from_secs(45);
 /// Requests and dials in a minute without messages, for each process and for the queues.
 pub(crate) const REQUESTS_PER_PROCESS: f64 = 200.0;
 pub(crate) const REQUESTS_OF_QUEUES: f64 = 200.0;
+/// What a replica adds for each process. Its two members read their lists there every 2 s, and send heartbeats.
+pub(crate) const REQUESTS_PER_REPLICA: f64 = 70.0;
 /// How many times as many there may be around a fault.
 pub(crate) const REQUESTS_IN_FAULTS: f64 = 4.0;
 /// The requests that a stored message adds, from its send to its ack.
 pub(crate) const REQUESTS_PER_MESSAGE: f64 = 4.0;
 /// How often a message, or a byte of a body, is fetched on average if nothing disturbs the service.
 pub(crate) const FETCHES: f64 = 1.05;
-/// The same for bytes while processes come and go, from 5 MB on.
+/// The same for bytes while processes come and go, from 1 MB on.
 /// A new owner fetches the buffer of the old one, and the message before its offset.
 pub(crate) const FETCHES_IN_DEPLOYMENTS: f64 = 5.0;
 

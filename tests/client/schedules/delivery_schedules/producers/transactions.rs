@@ -18,6 +18,7 @@ use crate::{
             Defect,
             service::{ORDERS, PAYMENTS, between},
         },
+        seeded::stream,
     },
     support::{
         group_brokers::MESSAGE,
@@ -67,16 +68,17 @@ impl Traffic {
     /// The checker of `process`. Its first calls for a transaction may take minutes, or fail.
     async fn check(self: Arc<Self>, process: usize, message: ReceivedMessage) -> TransactionState {
         let number = message.property(MESSAGE).and_then(|it| it.parse().ok()).expect("a number");
-        self.application.judge().note(format!("p{process} is asked about {number}"));
+        self.application.judge().note(format!("p{process} is asked about m{number}"));
         let asked = self.database.update(number, |progress| progress.checks += 1).expect("a transaction");
         if asked.open_in == Some(process) {
-            let case = format!("p{process} calls its checker for {number}, which it holds open");
+            let case = format!("p{process} calls its checker for m{number}, which it holds open");
             self.application.judge().report(Violation::Transaction, case);
         }
+        let mut rng = stream(self.application.seed, ("checker", number, asked.checks));
         let is_flaky = asked.checks < 3;
-        sleep(between(&mut Rng::new(), MS, if is_flaky { 200 * SECOND } else { SECOND })).await;
+        sleep(between(&mut rng, MS, if is_flaky { 200 * SECOND } else { SECOND })).await;
         match self.database.update(number, |_| ()) {
-            _ if is_flaky && fastrand::u8(..4) == 0 => TransactionState::Unknown,
+            _ if is_flaky && rng.u8(..4) == 0 => TransactionState::Unknown,
             Some(progress) if progress.has_row => TransactionState::Commit,
             Some(progress) if progress.began.elapsed() > MAX_WRITE => TransactionState::Rollback,
             _ => TransactionState::Unknown,
@@ -96,23 +98,23 @@ impl Producers {
     }
 
     /// Writes for up to a minute. Then commits, rolls back, or leaves either to the checks.
-    pub(super) async fn transact(&self, topic: &str) {
+    pub(super) async fn transact(&self, topic: &str, mut rng: Rng) {
         let Some((number, transaction)) = self.begin(topic).await else { return };
-        sleep(between(&mut Rng::new(), MS, MAX_WRITE / 2)).await;
-        let has_row = fastrand::u8(..4) > 0;
+        sleep(between(&mut rng, MS, MAX_WRITE / 2)).await;
+        let has_row = rng.u8(..4) > 0;
         self.decide(number, has_row);
         let began = Instant::now();
         let ended = match has_row {
-            _ if fastrand::u8(..8) == 0 => return self.traffic.application.judge().allow_delay(number),
+            _ if rng.u8(..8) == 0 => return self.traffic.application.judge().allow_delay(number),
             true => transaction.commit().await,
             false => transaction.rollback().await,
         };
         let mut judge = self.traffic.application.judge();
         if let Err(error) = ended {
-            judge.call_failed(began, Cause::fails_sends, error);
+            judge.call_failed(&self.place(), began, Cause::fails_sends, error);
         }
         // A lost commit waits for a checker, which need not be healthy.
-        if judge.incidents.find(began, Cause::fails_sends).is_some() {
+        if judge.incidents.any(&self.place(), began, Cause::fails_sends) {
             judge.allow_delay(number);
         }
     }
@@ -134,8 +136,9 @@ impl Producers {
         let began = Instant::now();
         lock(&database.0).insert(number, Progress { began, open_in: None, has_row: false, checks: 0 });
         let begun = self.transactional().begin_transaction(message, SendOptions::default()).await;
-        let transaction =
-            begun.map_err(|error| application.judge().call_failed(began, Cause::fails_sends, error)).ok()?;
+        let transaction = begun
+            .map_err(|error| application.judge().call_failed(&self.place(), began, Cause::fails_sends, error))
+            .ok()?;
         database.update(number, |progress| progress.open_in = Some(self.process));
         Some((number, transaction))
     }
@@ -145,7 +148,7 @@ impl Producers {
             .database
             .update(number, |progress| *progress = Progress { open_in: None, has_row, ..*progress });
         let mut judge = self.traffic.application.judge();
-        judge.note(format!("p{} ends the transaction {number}, with a row: {has_row}", self.process));
+        judge.note(format!("p{} ends the transaction m{number}, with a row: {has_row}", self.process));
         if has_row {
             judge.set_duty(number, Duty::Required);
         }

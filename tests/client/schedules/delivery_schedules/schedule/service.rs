@@ -23,6 +23,7 @@ pub(crate) const PRICES: &str = "prices";
 /// Another service reads it. It is alone at its broker, so nothing but transactions keeps a client registered there.
 pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) const PAYMENTS_BROKER: &str = "c";
+pub(crate) const BROKERS: [&str; 3] = ["a", "b", PAYMENTS_BROKER];
 pub(crate) const TAG: &str = "wanted";
 
 /// The broker of each queue of the topics that the service reads.
@@ -65,6 +66,12 @@ pub(crate) enum ServiceStep {
     Partition(Duration),
     CloseForWriting(&'static str, Duration),
     Restart(Restart),
+    /// The routes lack a running broker, as after a restart of the name server.
+    Unlist(&'static str, Duration),
+    /// The master of a broker stops, and its replica is elected after this time.
+    Failover(&'static str, Duration),
+    /// An operator moves the group of this topic back in one queue.
+    Rewind(&'static str),
     /// All handlers fail.
     DatabaseFails(Duration),
     /// All handlers wait.
@@ -132,6 +139,19 @@ impl Schedule {
         Self { seed, ..Self::scripted_service(&script.steps) }
     }
 
+    /// A service that goes through a reset, an election and a restart of the name server, in any order and with no idle time.
+    pub(crate) fn of_service_operations(seed: u64) -> Self {
+        let mut script = Script::new(seed, MINUTE);
+        script.steps.extend(vec![Step::Join; script.processes - 2]);
+        let mut episodes = [Script::reset, Script::election, Script::name_server_restart];
+        script.rng.shuffle(&mut episodes);
+        for episode in episodes {
+            episode(&mut script);
+            script.add(ServiceStep::Audit);
+        }
+        Self { seed, ..Self::scripted_service(&script.steps) }
+    }
+
     /// A service with two to four processes that runs for `span` or longer. Beyond a day, it has a census on its first and its last day.
     pub(crate) fn of_service(seed: u64, span: Duration) -> Self {
         let mut script = Script::new(seed, (span / 10).min(12 * HOUR));
@@ -163,20 +183,23 @@ pub(crate) fn between(rng: &mut Rng, shortest: Duration, longest: Duration) -> D
     Duration::from_millis(time.as_millis() as u64)
 }
 
-const EPISODES: [fn(&mut Script); 15] = [
+const EPISODES: [fn(&mut Script); 18] = [
     Script::busy_period,
     Script::restart_in_backlog,
     Script::hung_handler,
     Script::import,
     Script::faults,
+    Script::reset,
     Script::crash_after_idle_period,
     Script::join_at_hot_key,
     Script::large_backlog,
     Script::deployment,
     Script::faults,
+    Script::election,
     Script::rolling_upgrade,
     Script::sparse_backlog,
     Script::pauses_and_limits,
+    Script::name_server_restart,
     Script::churn,
     Script::faults,
 ];
@@ -186,6 +209,8 @@ struct Script {
     rng: Rng,
     steps: Vec<Step>,
     processes: usize,
+    /// The broker that has elections. The other one has no replica.
+    replicated: &'static str,
     /// The least time that its steps take.
     elapsed: Duration,
     /// The limit of an idle period or a fault.
@@ -195,7 +220,9 @@ struct Script {
 impl Script {
     fn new(seed: u64, longest: Duration) -> Self {
         let processes = 2 + seed as usize % 3;
-        Self { rng: Rng::with_seed(seed), steps: Vec::new(), processes, elapsed: Duration::ZERO, longest }
+        let mut rng = Rng::with_seed(seed);
+        let replicated = pick(&mut rng, ["a", "b"]);
+        Self { rng, steps: Vec::new(), processes, replicated, elapsed: Duration::ZERO, longest }
     }
 
     fn add(&mut self, step: ServiceStep) {
@@ -350,9 +377,48 @@ impl Script {
         }
     }
 
+    fn reset(&mut self) {
+        let rewinds = [ORDERS, EVENTS, MAILS, CLICKS].map(ServiceStep::Rewind);
+        self.light_load();
+        self.sleep(MINUTE);
+        self.perhaps_in_deployment(&rewinds);
+    }
+
+    fn election(&mut self) {
+        self.light_load();
+        self.sleep_up_to(MINUTE);
+        // A replica fetches the offsets of its master every 10 s.
+        self.steps.push(Step::CopyOffsets);
+        self.sleep_up_to(10 * SECOND);
+        let failover = ServiceStep::Failover(self.replicated, self.time(SECOND, 30 * SECOND));
+        self.perhaps_in_deployment(&[failover]);
+    }
+
+    fn name_server_restart(&mut self) {
+        self.light_load();
+        self.sleep_up_to(MINUTE);
+        let unlist = ServiceStep::Unlist(pick(&mut self.rng, ["a", "b"]), self.time(5 * SECOND, 30 * SECOND));
+        self.perhaps_in_deployment(&[unlist]);
+    }
+
+    /// Adds `event`. Two times in three, a process is replaced within milliseconds or seconds of it.
+    fn perhaps_in_deployment(&mut self, event: &[ServiceStep]) {
+        let mut parts = vec![Vec::from_iter(event.iter().copied().map(Step::Service))];
+        if self.rng.u8(..3) > 0 {
+            parts.extend([vec![Step::Join], vec![Step::Leave(30 * SECOND)]]);
+        }
+        self.rng.shuffle(&mut parts);
+        for part in parts {
+            self.steps.extend(part);
+            let pause = self.time(10 * MS, 20 * SECOND);
+            self.sleep(pause);
+        }
+        self.sleep(MINUTE);
+    }
+
     fn rolling_upgrade(&mut self) {
         self.load(3 * SECOND, 100_000);
-        for broker in ["a", "b", PAYMENTS_BROKER] {
+        for broker in BROKERS {
             let draining = self.time(SECOND, 15 * MINUTE);
             let outage = self.time(6 * SECOND, 5 * MINUTE);
             self.add(ServiceStep::CloseForWriting(broker, draining + outage));
@@ -415,7 +481,7 @@ impl Script {
         let rng = &mut self.rng;
         let step = match rng.u8(..10) {
             0..3 => ServiceStep::Restart(Restart {
-                broker: pick(rng, ["a", "b", PAYMENTS_BROKER]),
+                broker: pick(rng, BROKERS),
                 outage: time,
                 is_kill: rng.bool(),
                 listed_for: pick(rng, [0, 2]) * MINUTE,

@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{Simulation, service::FULL_BANDWIDTH};
 use crate::{
     schedules::delivery_schedules::{
-        judge::{Cause, Delivery, Violation, bounds},
-        schedule::service::PAYMENTS,
+        judge::{Cause, Delivery, Place, Violation, bounds},
+        schedule::service::{BROKERS, PAYMENTS},
     },
     support::values::{MINUTE, SECOND},
 };
@@ -16,7 +16,7 @@ use crate::{
 /// The time since the last audit.
 pub(super) struct Period {
     began: Instant,
-    first_record: usize,
+    pub(super) first_record: usize,
     /// The judge knows the records before this one.
     next_record: usize,
 }
@@ -47,7 +47,11 @@ impl Simulation<'_> {
                 break;
             }
             if Instant::now() > limit
-                && self.application.judge().incidents.find(Instant::now() - 10 * MINUTE, |_| true).is_none()
+                && !self.application.judge().incidents.any(
+                    &Place::ANYWHERE,
+                    Instant::now() - 10 * MINUTE,
+                    |_| true,
+                )
             {
                 self.report_debts();
                 if !self.has_failed() {
@@ -72,6 +76,7 @@ impl Simulation<'_> {
         self.application.forget_fates();
         self.traffic.database.clear();
         let mut brokers = self.cluster.brokers();
+        brokers.custodies.clear();
         brokers.max_message_size = None;
         (brokers.requests, brokers.served, brokers.served_bytes) = (0, 0, 0);
         drop(take(&mut brokers.dead_letters));
@@ -96,7 +101,7 @@ impl Simulation<'_> {
             if record.queue.topic() == PAYMENTS {
                 let delivery =
                     Delivery { record: index, owner: None, at: Instant::now(), is_finished: false };
-                judge.delivered(record.message, delivery);
+                judge.delivered(delivery, &brokers);
                 judge.processed(record.message);
             }
         }
@@ -106,21 +111,24 @@ impl Simulation<'_> {
     fn judge_cost(&self) {
         let brokers = self.cluster.brokers();
         let mut judge = self.application.judge();
-        let had = |applies: fn(Cause) -> bool| judge.incidents.find(self.period.began, applies).is_some();
+        let had =
+            |applies: fn(Cause) -> bool| judge.incidents.any(&Place::ANYWHERE, self.period.began, applies);
         let had_fault = had(|cause| !matches!(cause, Cause::Deployment | Cause::SlowHandler));
         let had_deployment = had(|cause| cause == Cause::Deployment);
         let wanted = brokers.log[self.period.first_record..].iter().filter(|record| record.tag.is_some());
         let messages = wanted.clone().count() as f64;
         let bytes = wanted.map(|record| record.body.len()).sum::<usize>() as f64;
         let minutes = self.period.began.elapsed().div_duration_f64(MINUTE).max(1.0);
-        let idle = self.processes.len() as f64 * bounds::REQUESTS_PER_PROCESS + bounds::REQUESTS_OF_QUEUES;
+        let replicas = BROKERS.iter().filter(|name| brokers.broker(name).has_replica).count() as f64;
+        let per_process = bounds::REQUESTS_PER_PROCESS + replicas * bounds::REQUESTS_PER_REPLICA;
+        let idle = self.processes.len() as f64 * per_process + bounds::REQUESTS_OF_QUEUES;
         let requests = minutes * idle + messages * bounds::REQUESTS_PER_MESSAGE;
         let (requests, fetched, fetched_bytes) = match (had_fault, had_deployment) {
             (false, false) => (requests, messages * bounds::FETCHES, bytes * bounds::FETCHES),
             (false, true) => (
                 requests * bounds::REQUESTS_IN_FAULTS,
                 f64::INFINITY,
-                bytes.max(5e6) * bounds::FETCHES_IN_DEPLOYMENTS,
+                bytes.max(1e6) * bounds::FETCHES_IN_DEPLOYMENTS,
             ),
             (true, _) => (requests * bounds::REQUESTS_IN_FAULTS, f64::INFINITY, f64::INFINITY),
         };

@@ -8,7 +8,7 @@ use super::Simulation;
 use crate::{
     schedules::delivery_schedules::{
         consumers,
-        judge::{Cause, Violation, bounds},
+        judge::{Violation, bounds},
         limits::Limits,
     },
     support::values::MINUTE,
@@ -30,7 +30,7 @@ impl Simulation<'_> {
     pub(super) async fn seek_to_first(&mut self) {
         self.settle_ownership().await;
         let queue = self.any_queue();
-        self.incident(Cause::Operator, MINUTE);
+        self.moved_back(&queue, 0, MINUTE);
         let records = self.cluster.brokers().queue(&queue).records.clone();
         records.into_iter().for_each(|message| self.application.judge().expect_replay(message));
         for consumer in self.processes.iter().flat_map(|process| &process.consumers) {

@@ -8,11 +8,10 @@ use tokio::time::sleep;
 use super::Simulation;
 use crate::{
     schedules::delivery_schedules::{
-        judge::Cause,
+        judge::{Cause, Place},
         schedule::{Election, Kind},
     },
-    support::group_brokers::Queue,
-    support::values::SECOND,
+    support::{group_brokers::Queue, values::SECOND},
 };
 
 impl Simulation<'_> {
@@ -24,10 +23,18 @@ impl Simulation<'_> {
     pub(super) fn outage(&mut self, time: Duration) {
         let (cluster, broker) = (self.cluster.clone(), self.any_queue().broker().to_owned());
         if !cluster.brokers().broker(&broker).is_master_down {
-            self.incident(Cause::Outage, time);
+            self.incident(Cause::Outage, Place::broker(&broker), time);
             self.stop_master(&broker);
             self.heal_after(time, move || cluster.brokers().restart_master(&broker));
         }
+    }
+
+    /// Elects the replica of a service's broker, which has all messages. To the judge it is an outage, so no consumer that keeps its queue may repeat any.
+    pub(super) fn fail_over(&mut self, broker: &'static str, outage: Duration) {
+        self.incident(Cause::Outage, Place::broker(broker), outage);
+        self.stop_master(broker);
+        let cluster = self.cluster.clone();
+        self.heal_after(outage, move || _ = cluster.brokers().elect(broker));
     }
 
     fn stop_master(&self, broker: &str) {
@@ -61,7 +68,7 @@ impl Simulation<'_> {
         if copies_offsets {
             self.cluster.brokers().copy_offsets(&broker);
         }
-        self.incident(Cause::Operator, 8 * SECOND);
+        self.incident(Cause::Operator, Place::broker(&broker), 8 * SECOND);
         self.stop_master(&broker);
         sleep(self.rng.u32(1..8) * SECOND).await;
         let lost = self.cluster.brokers().elect(&broker);
@@ -83,6 +90,7 @@ impl Simulation<'_> {
         judge.note(format!("{name} has the offset {committed:?}"));
         // Without an offset in the queue a consumer is in doubt, and delivers.
         if committed.is_none_or(|offset| offset > records.len()) {
+            self.cluster.brokers().reopen(name, 0..usize::MAX);
             records.iter().for_each(|message| judge.permit(*message));
         }
         // Messages with the offsets of lost ones are passed for good if the queue has reached the committed offset before a consumer

@@ -9,11 +9,10 @@ use super::Simulation;
 use crate::{
     schedules::delivery_schedules::{
         application::Fate,
-        judge::{Cause, Violation},
+        judge::{Cause, Place, Violation},
         schedule::{Defect, Kind},
     },
-    support::group_network::within,
-    support::values::SECOND,
+    support::{group_network::within, values::SECOND},
 };
 
 impl Simulation<'_> {
@@ -27,10 +26,10 @@ impl Simulation<'_> {
         let messages = self.store(&queue, 2_200);
         let Some((hung, healthy)) = messages.split_first() else { return };
         self.application.set_fate(*hung, Fate::Hangs);
-        self.incident(Cause::SlowHandler, 180 * SECOND);
+        self.incident(Cause::SlowHandler, Place::queue(&queue), 180 * SECOND);
         let waiting = || self.application.judge().unsettled(healthy);
         if !within(180 * SECOND, || waiting() == 0).await {
-            let case = format!("{} messages wait for {hung}", waiting());
+            let case = format!("{} messages wait for m{hung}", waiting());
             self.application.judge().report(Violation::HeldUp, case);
         }
         self.application.set_fate(*hung, Fate::Fails(0));
@@ -43,7 +42,7 @@ impl Simulation<'_> {
         let builder = self.processes[0].client.pull_consumer("audit", &*topic).start(QueuePosition::Earliest);
         let (neighbour, application) =
             (builder.max_buffered(64).build().expect("valid settings"), self.application.clone());
-        self.incident(Cause::Database, 20 * SECOND);
+        self.incident(Cause::Database, Place::ANYWHERE, 20 * SECOND);
         application.block(true);
         self.send(100);
         let reading = async {

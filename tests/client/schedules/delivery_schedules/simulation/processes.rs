@@ -2,15 +2,19 @@
 
 use std::{mem::take, sync::Arc, time::Duration};
 
+use tokio::time::sleep;
+
 use super::Simulation;
 use crate::{
     schedules::delivery_schedules::{
-        consumers::{SMALL_BUFFER, Tuning},
-        judge::Cause,
+        consumers::{HANDOVER_TIMEOUT, SMALL_BUFFER, Tuning},
+        judge::{Cause, Place},
         process::Process,
         schedule::{Defect, Kind, Profile, QueueState, Reset, Step, pick},
+        seeded::stream,
     },
     support::{
+        group_brokers::LOCK_LIFE,
         group_network::Fault,
         link::Link,
         network::{COMMIT, MS},
@@ -28,13 +32,14 @@ impl Simulation<'_> {
             None => host.path().max_latency = pick(&mut self.rng, [0, 3, 50]),
         }
         host.path().keeps_no_history = is_service;
-        if self.schedule.defect == Some(Defect::NoCommits) {
+        if let Some(Defect::NoCommits(broker)) = self.schedule.defect {
+            host.path().faulty_broker = Some(broker);
             host.fail(COMMIT, Fault::Refuse(0, ""));
         }
-        self.joined += 1;
-        self.application.judge().note(format!("p{} joins", self.joined));
-        self.incident(Cause::Deployment, Duration::ZERO);
-        let mut process = Process::new(self.joined, host, link, Arc::clone(&self.application));
+        host.path().rng = stream(self.schedule.seed, ("path", host.number));
+        self.application.judge().note(format!("p{} joins", host.number));
+        self.incident(Cause::Deployment, Place::process(host.number), Duration::ZERO);
+        let mut process = Process::new(host, link, Arc::clone(&self.application));
         if is_service {
             process.produce(&self.traffic);
         }
@@ -54,20 +59,14 @@ impl Simulation<'_> {
                     matches!(step, Step::Reset(Reset { state: QueueState::Stuck | QueueState::Full, .. }))
                 });
                 let buffered = if needs_full_buffer { SMALL_BUFFER } else { 1_024 };
-                Some(Tuning { buffered, span: None, handover_timeout: 10 * SECOND, concurrency: 4 })
+                Some(Tuning { buffered, span: None, handover_timeout: HANDOVER_TIMEOUT, concurrency: 4 })
             }
-            Profile::Members { is_graceful } => {
-                if !is_graceful {
-                    // Any hand-over can run out of its two seconds.
-                    self.incident(Cause::Bound, 600 * SECOND);
-                }
-                Some(Tuning {
-                    buffered: pick(&mut self.rng, [8, 32, 2_048]),
-                    span: Some(pick(&mut self.rng, [2, 8, 2_000])),
-                    handover_timeout: if is_graceful { 30 } else { 2 } * SECOND,
-                    concurrency: self.rng.usize(1..8),
-                })
-            }
+            Profile::Members { is_graceful } => Some(Tuning {
+                buffered: pick(&mut self.rng, [8, 32, 2_048]),
+                span: Some(pick(&mut self.rng, [2, 8, 2_000])),
+                handover_timeout: if is_graceful { 30 } else { 2 } * SECOND,
+                concurrency: self.rng.usize(1..8),
+            }),
         }
     }
 
@@ -87,29 +86,62 @@ impl Simulation<'_> {
     }
 
     pub(super) fn leave(&mut self, bound: Duration) {
-        if self.schedule.kind == Kind::Pull {
-            // A pull consumer does not finish the failed messages that others have overtaken.
-            self.incident(Cause::Bound, bound);
-        }
         let process = self.remove_process();
+        if bound < SECOND {
+            // The schedule leaves no time for a handler or a commit.
+            self.incident(Cause::Crash, Place::process(process.number), bound);
+        }
         self.leaving.spawn(process.leave(bound));
     }
 
     pub(super) fn crash(&mut self, unnoticed: Duration) {
-        self.incident(Cause::Crash, unnoticed);
-        self.remove_process().host.path().linger = unnoticed;
+        let process = self.remove_process();
+        self.incident(Cause::Crash, Place::process(process.number), unnoticed);
+        process.host.path().linger = unnoticed;
+    }
+
+    /// Reports each hand-over lock that expires without a registered holder. The owner of its queue asks for it once a second, and a member
+    /// that joins in between gets it first.
+    pub(super) fn watch_orphaned_locks(&self) {
+        let cluster = self.cluster.clone();
+        let application = Arc::clone(&self.application);
+        tokio::spawn(async move {
+            loop {
+                sleep(SECOND).await;
+                let brokers = cluster.brokers();
+                for ((group, queue), (holder, renewed)) in &brokers.locks {
+                    let expires_next = (LOCK_LIFE - SECOND..LOCK_LIFE).contains(&renewed.elapsed());
+                    if expires_next
+                        && group.ends_with("%handover")
+                        && !brokers.ids(queue.broker()).contains(holder)
+                    {
+                        application.judge().incidents.add(
+                            Cause::OrphanedLock,
+                            Place::queue(queue),
+                            3 * SECOND,
+                        );
+                    }
+                }
+            }
+        });
     }
 
     pub(super) fn cut(&mut self, unnoticed: Duration) {
-        self.incident(Cause::Network, unnoticed);
         let host = self.any_process().host.clone();
+        self.incident(Cause::Network, Place::process(host.number), unnoticed);
         host.path().linger = unnoticed;
         host.cut();
         self.heal_after(MS, move || host.path().linger = Duration::ZERO);
     }
 
     pub(super) fn pause(&mut self, time: Duration) {
-        let consumers = self.any_process().consumers.clone();
+        let process = self.any_process();
+        let place = Place::process(process.number);
+        let consumers = process.consumers.clone();
+        if self.schedule.kind == Kind::KeyOrderedGroup {
+            // A paused member cannot finish the messages that other keys have overtaken.
+            self.incident(Cause::SlowHandler, place, time);
+        }
         consumers.iter().for_each(|consumer| consumer.set_all_paused(true));
         self.heal_after(time, move || consumers.iter().for_each(|consumer| consumer.set_all_paused(false)));
     }
@@ -136,13 +168,21 @@ impl Simulation<'_> {
     }
 
     pub(super) fn fail(&mut self, code: i32, fault: Fault, time: Duration) {
-        self.incident(Cause::Network, time);
         let host = self.any_process().host.clone();
         let broker = match self.schedule.profile {
             Profile::Brokers => pick(&mut self.rng, [None, Some("a")]),
             _ => pick(&mut self.rng, [None, None, Some("a"), Some("b")]),
         };
         self.application.judge().note(format!("{fault:?} for {code} at {broker:?}"));
+        self.incident(
+            Cause::Network,
+            broker.map_or(Place::ANYWHERE, Place::broker).in_process(host.number),
+            time,
+        );
+        // A path has one faulty broker, to which its earlier faults would move.
+        if host.path().faulty_broker != broker {
+            host.heal();
+        }
         host.path().faulty_broker = broker;
         host.fail(code, fault);
         self.heal_after(time, move || host.heal());

@@ -1,4 +1,4 @@
-//! The step in which an operator moves the group in one queue.
+//! The steps in which an operator moves the group in one queue.
 
 use std::time::Duration;
 
@@ -10,11 +10,10 @@ use crate::{
     schedules::delivery_schedules::{
         application::Fate,
         consumers::SMALL_BUFFER,
-        judge::Cause,
+        judge::{Cause, Place},
         schedule::{Defect, Kind, QueueState, Reset},
     },
-    support::network::MS,
-    support::values::SECOND,
+    support::{network::MS, values::SECOND},
 };
 
 /// The time to follow a reset. A held pull takes up to 15 s of it.
@@ -41,7 +40,7 @@ impl Simulation<'_> {
         let passed = &passed[settled.min(offset)..];
         passed.iter().for_each(|message| self.application.judge().excuse(*message));
         replayed.iter().for_each(|message| self.application.judge().expect_replay(*message));
-        self.incident(Cause::Operator, GRACE);
+        self.moved_back(&name, offset, GRACE);
         self.move_group(&name, offset, is_pushed);
         if state == QueueState::Stopped {
             self.join();
@@ -52,6 +51,25 @@ impl Simulation<'_> {
         sleep(3 * SECOND).await;
         self.release(&name, &backlog);
         self.settle().await;
+    }
+
+    /// Moves a group of a service back to its first message since the last audit, whatever its processes are doing.
+    pub(super) fn rewind(&mut self, topic: &str) {
+        let name = self.rng.choice(self.queues_of(topic)).expect("the topic has queues");
+        let records = self.with_queue(&name, |queue| queue.records.clone());
+        let offset = records.partition_point(|record| *record < self.period.first_record);
+        for record in &records[offset..] {
+            let message = self.cluster.brokers().log[*record].message;
+            self.application.judge().expect_replay(message);
+        }
+        self.moved_back(&name, offset, GRACE);
+        self.move_group(&name, offset, false);
+    }
+
+    /// Tells the judge that the messages of a queue from `offset` on may come again, beginning within `time`.
+    pub(super) fn moved_back(&self, name: &MessageQueue, offset: usize, time: Duration) {
+        self.cluster.brokers().reopen(name, offset..usize::MAX);
+        self.incident(Cause::Operator, Place::queue(name), time);
     }
 
     /// Brings a queue into `state`. Returns the messages that were stored for that.

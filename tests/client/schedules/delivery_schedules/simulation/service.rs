@@ -9,10 +9,12 @@ use super::Simulation;
 use crate::{
     schedules::delivery_schedules::{
         application::Fate,
-        judge::Cause,
+        judge::{Cause, Place},
         schedule::{
             Defect,
-            service::{Backlog, MAILS, ORDERS, PAYMENTS, PAYMENTS_BROKER, QUEUES, Restart, ServiceStep},
+            service::{
+                BROKERS, Backlog, MAILS, ORDERS, PAYMENTS, PAYMENTS_BROKER, QUEUES, Restart, ServiceStep,
+            },
         },
     },
     support::{
@@ -63,23 +65,19 @@ impl Simulation<'_> {
             }
             ServiceStep::Bandwidth(rate) => self.set_bandwidth(rate),
             ServiceStep::MaxMessageSize(bytes) => self.cluster.brokers().max_message_size = Some(bytes),
-            ServiceStep::Throttle(time) => {
-                self.cluster.brokers().throttled_until = Some(Instant::now() + time);
-                // A send has to outlast a shorter one.
-                if time >= SECOND {
-                    self.incident(Cause::Network, time);
-                    self.heal_after(time, || ());
-                }
-            }
+            ServiceStep::Throttle(time) => self.throttle(time),
+            ServiceStep::Unlist(broker, time) => self.unlist(broker, time),
+            ServiceStep::Failover(broker, outage) => self.fail_over(broker, outage),
+            ServiceStep::Rewind(topic) => self.rewind(topic),
             ServiceStep::Partition(time) => self.partition(time),
             ServiceStep::CloseForWriting(broker, time) => self.close_for_writing(broker, time),
             ServiceStep::Restart(restart) => self.restart_broker(restart),
             ServiceStep::DatabaseFails(time) => {
-                self.incident(Cause::Database, time);
+                self.incident(Cause::Database, Place::ANYWHERE, time);
                 self.application.fail_all(time);
             }
             ServiceStep::DatabaseHangs(time) => {
-                self.incident(Cause::Database, time);
+                self.incident(Cause::Database, Place::ANYWHERE, time);
                 self.application.block(true);
                 let application = Arc::clone(&self.application);
                 self.heal_after(time, move || application.block(false));
@@ -100,7 +98,7 @@ impl Simulation<'_> {
         self.processes.iter().flat_map(|process| &process.link).for_each(|link| link.set_bandwidth(rate));
     }
 
-    fn queues_of(&self, topic: &str) -> Vec<MessageQueue> {
+    pub(super) fn queues_of(&self, topic: &str) -> Vec<MessageQueue> {
         self.queues.iter().filter(|queue| queue.topic() == topic).cloned().collect()
     }
 
@@ -147,30 +145,57 @@ impl Simulation<'_> {
         self.application.judge().allow_backlog(topic, seconds * SECOND);
     }
 
+    fn throttle(&mut self, time: Duration) {
+        self.cluster.brokers().throttled_until = Some(Instant::now() + time);
+        // A send has to outlast a shorter one.
+        if time >= SECOND {
+            BROKERS.iter().for_each(|broker| self.incident(Cause::Refusal, Place::broker(broker), time));
+            self.heal_after(time, || ());
+        }
+    }
+
+    fn unlist(&mut self, broker: &'static str, time: Duration) {
+        self.leaves_routes(broker, time);
+        let cluster = self.cluster.clone();
+        cluster.brokers().broker_mut(broker).is_unlisted = true;
+        self.heal_after(time, move || cluster.brokers().broker_mut(broker).is_unlisted = false);
+    }
+
+    /// Members learn of it one by one, and divide different queues until all have. So any queue of their topic can be without an owner.
+    fn leaves_routes(&self, broker: &str, time: Duration) {
+        self.incident(Cause::Refusal, Place::broker(broker), time);
+        let groups = self.schedule.groups().into_iter().filter(|group| group.kind.divides_queues());
+        for queues in groups.flat_map(|group| group.topics).map(|topic| self.queues_of(topic)) {
+            if queues.iter().any(|queue| queue.broker() == broker) {
+                queues.iter().for_each(|queue| self.incident(Cause::Refusal, Place::queue(queue), time));
+            }
+        }
+    }
+
     fn partition(&mut self, time: Duration) {
-        self.incident(Cause::Network, time);
-        let process = self.any_process();
-        let host = process.host.clone();
+        let host = self.any_process().host.clone();
+        self.incident(Cause::Network, Place::process(host.number), time);
         host.path().is_partitioned = true;
         host.cut();
         self.heal_after(time, move || host.path().is_partitioned = false);
     }
 
     fn close_for_writing(&mut self, broker: &'static str, time: Duration) {
-        self.incident(Cause::Outage, time);
+        self.incident(Cause::Refusal, Place::broker(broker), time);
         let cluster = self.cluster.clone();
         cluster.brokers().broker_mut(broker).send_backs = SendBacks::ReadOnly;
         self.heal_after(time, move || cluster.brokers().broker_mut(broker).send_backs = SendBacks::Accepted);
     }
 
     fn restart_broker(&mut self, Restart { broker, outage, is_kill, listed_for }: Restart) {
-        self.incident(Cause::Outage, outage);
+        self.incident(Cause::Outage, Place::broker(broker), outage);
         let cluster = self.cluster.clone();
         cluster.brokers().stop_master(broker);
         if is_kill {
             cluster.brokers().lose_unsaved_offsets(broker);
         }
         if listed_for < outage {
+            self.leaves_routes(broker, outage);
             let cluster = cluster.clone();
             self.heal_after(listed_for, move || cluster.brokers().broker_mut(broker).is_unlisted = true);
         }

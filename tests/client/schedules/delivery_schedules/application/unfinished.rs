@@ -1,0 +1,67 @@
+//! Tells the judge where the application itself keeps a message unfinished, so that a hand-over has to repeat it and those after it.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use tokio::time::Instant;
+
+use super::{Handler, Taken};
+use crate::{
+    schedules::delivery_schedules::{
+        judge::{Cause, Place},
+        schedule::Kind,
+    },
+    support::network::lock,
+};
+
+impl Handler {
+    pub(super) fn record_failure(&self, batch: &[Taken]) {
+        for taken in batch {
+            lock(&self.application.failing).entry((self.process, taken.record)).or_insert_with(Instant::now);
+        }
+        match self.group.kind {
+            // These repeat the message in place, while later ones overtake it. A closed pull consumer does not wait for that.
+            Kind::Pull => self.report_unfinished(&batch, RETRY_PAUSE),
+            Kind::KeyOrderedGroup => self.holds(&batch, RETRY_PAUSE),
+            Kind::Group | Kind::OrderedGroup | Kind::Pop => {}
+        }
+    }
+
+    pub(super) fn record_success(&self, batch: &[Taken]) {
+        let mut failing = lock(&self.application.failing);
+        for taken in batch {
+            failing.remove(&(self.process, taken.record));
+        }
+        if self.group.kind != Kind::Pull {
+            return;
+        }
+        // Once the consumer is closed, a failed message is not repeated, and holds the offset before those that finish later.
+        let queue_of = |record: usize| self.application.cluster.brokers().log[record].queue.clone();
+        let overtakes = |taken: &&Taken| {
+            let mut earlier = failing.range((self.process, 0)..(self.process, taken.record));
+            earlier.any(|((_, record), _)| queue_of(*record) == queue_of(taken.record))
+        };
+        self.report_unfinished(&Vec::from_iter(batch.iter().filter(overtakes).copied()), Duration::ZERO);
+    }
+
+    /// Reports that the messages of `batch` stay unfinished for `time`, if a hand-over may not wait that long.
+    pub(super) fn holds(&self, batch: &[Taken], time: Duration) {
+        // The calls that repeat a failed message, or narrow its batch down, add up.
+        let failed_at =
+            |taken: &Taken| lock(&self.application.failing).get(&(self.process, taken.record)).copied();
+        let so_far = batch.iter().filter_map(failed_at).min().map_or(Duration::ZERO, |at| at.elapsed());
+        if so_far + time >= self.handover_timeout / 2 {
+            self.report_unfinished(batch, time);
+        }
+    }
+
+    fn report_unfinished(&self, batch: &[Taken], time: Duration) {
+        let brokers = self.application.cluster.brokers();
+        for queue in BTreeSet::from_iter(batch.iter().map(|it| &brokers.log[it.record].queue)) {
+            let place = Place::queue(queue).in_process(self.process);
+            self.application.judge().incidents.add(Cause::SlowHandler, place, time);
+        }
+    }
+}
+
+/// The default time after which a failed message is repeated in place.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,102 @@
+//! Choosing seeds, reporting those that fail, and the test that a seed replays.
+
+use std::{env, fs, ops::Range, process::Command, thread};
+
+use super::{
+    schedule::{Profile, Schedule},
+    simulation::{Outcome, simulate},
+};
+
+/// The seeds that `SEEDS` names, or else the first `default` ones.
+pub(crate) fn seeds(default: u64) -> Range<u64> {
+    let Ok(seeds) = env::var("SEEDS") else { return 0..default };
+    let parse = |seed: &str| seed.parse::<u64>().expect("SEEDS is a number or a range");
+    match seeds.split_once("..") {
+        Some((first, end)) => parse(first)..parse(end),
+        None => parse(&seeds)..parse(&seeds) + 1,
+    }
+}
+
+/// Runs all schedules, and then panics with a report of each one that has failed.
+pub(super) fn check(schedules: impl IntoIterator<Item = Schedule>) {
+    let mut failures = Vec::new();
+    for schedule in schedules {
+        let outcome = simulate(&schedule);
+        if schedule.profile == Profile::Service {
+            println!("seed {}: {}", schedule.seed, outcome.summary);
+        }
+        if !outcome.violations.is_empty() {
+            failures.push(report(&schedule, &outcome));
+        }
+    }
+    assert!(failures.is_empty(), "{} schedules fail:\n\n{}", failures.len(), failures.join("\n\n"));
+}
+
+/// The violations, the command that replays them, and the history of the first one's message. The whole history goes to a file.
+pub(super) fn report(schedule: &Schedule, outcome: &Outcome) -> String {
+    let Schedule { kind, seed, .. } = schedule;
+    let test = thread::current().name().expect("the thread of a test has its name").to_owned();
+    let short_name = test.rsplit(':').next().unwrap_or_default();
+    let file = format!("{}/{short_name}-{kind:?}-{seed}.log", env!("CARGO_TARGET_TMPDIR"));
+    fs::write(&file, outcome.history.join("\n")).expect("the folder exists");
+    let hours = env::var("HOURS").map(|hours| format!(" HOURS={hours}")).unwrap_or_default();
+    format!(
+        "{kind:?}, seed {seed}: {:?}\n  replay: SEEDS={seed}{hours} {COMMAND} -- --include-ignored --exact {test}\n  history: {file}\n    {}",
+        outcome.violations,
+        outcome.excerpt.join("\n    ")
+    )
+}
+
+/// One process runs all seeds of `test`. Then each seed has a process of its own, as in the command that a failure prints.
+fn assert_replays(test: &str) {
+    let seeds = seeds(2);
+    let together = history_of(test, seeds.clone());
+    let alone = String::from_iter(seeds.map(|seed| history_of(test, seed..seed + 1)));
+    assert!(together.contains(" gets m"), "{test} delivers nothing");
+    for (index, (first, second)) in together.lines().zip(alone.lines()).enumerate() {
+        assert_eq!(first, second, "line {} of {test}", index + 1);
+    }
+    assert_eq!(together.len(), alone.len(), "{test}");
+}
+
+/// Runs a test of the parent module in another process, and returns its history with each request.
+fn history_of(test: &str, seeds: Range<u64>) -> String {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let file = folder.path().join("history");
+    let mut command = Command::new(env::current_exe().expect("the path of this program"));
+    command.args(["--include-ignored", "--exact", &format!("schedules::delivery_schedules::{test}")]);
+    command.env("SEEDS", format!("{seeds:?}")).env("HISTORY", &file).env("LEVEL", "debug");
+    // A violation has to replay too, and the test itself reports it.
+    command.output().expect("the program starts");
+    fs::read_to_string(file).expect("the test exists")
+}
+
+#[test]
+#[cfg_attr(not(rocketmq_simulation), ignore = "RUSTFLAGS has replaced the flags of .cargo/config.toml")]
+fn a_seed_of_brokers_gives_the_same_history_in_two_processes() {
+    assert_replays("unordered_members_keep_the_guarantees_in_any_schedule");
+    assert_replays("ordered_members_keep_the_guarantees_in_any_schedule");
+    assert_replays("a_pull_consumer_keeps_the_guarantees_in_any_schedule");
+    assert_replays("pop_consumers_keep_the_guarantees_in_any_schedule");
+}
+
+#[test]
+#[cfg_attr(not(rocketmq_simulation), ignore = "RUSTFLAGS has replaced the flags of .cargo/config.toml")]
+fn a_seed_of_members_gives_the_same_history_in_two_processes() {
+    assert_replays("unordered_members_finish_every_message_of_every_queue");
+    assert_replays("members_ordered_by_key_also_keep_the_order_of_each_key");
+    assert_replays("members_with_the_offsets_of_their_application_repeat_nothing_in_any_schedule");
+}
+
+#[test]
+#[cfg_attr(not(rocketmq_simulation), ignore = "RUSTFLAGS has replaced the flags of .cargo/config.toml")]
+fn a_seed_of_a_service_gives_the_same_history_in_two_processes() {
+    assert_replays("a_service_recovers_from_any_faults");
+}
+
+/// Builds this program.
+const COMMAND: &str = if cfg!(feature = "week") {
+    "cargo test --profile week -p rocketmq-tests --no-default-features --features week --test week"
+} else {
+    "cargo test --test client"
+};
