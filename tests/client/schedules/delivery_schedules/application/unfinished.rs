@@ -20,8 +20,8 @@ impl Handler {
         }
         match self.group.kind {
             // These repeat the message in place, while later ones overtake it. A closed pull consumer does not wait for that.
-            Kind::Pull => self.report_unfinished(&batch, RETRY_PAUSE),
-            Kind::KeyOrderedGroup => self.holds(&batch, RETRY_PAUSE),
+            Kind::Pull => self.report_unfinished(batch, RETRY_PAUSE),
+            Kind::KeyOrderedGroup => self.holds(batch, RETRY_PAUSE),
             Kind::Group | Kind::OrderedGroup | Kind::Pop => {}
         }
     }
