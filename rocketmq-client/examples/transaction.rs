@@ -1,7 +1,7 @@
 //! Sends messages that are delivered only if their orders are in the database.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     error::Error,
     sync::{Arc, Mutex},
     time::Duration,
@@ -67,12 +67,18 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .subscribe("orders", MessageFilter::All)
         .start(QueuePosition::Earliest)
         .build()?;
-    for expected in ["order-1", "order-3"] {
+    // A transaction that is open during a check can be delivered twice, with the same id. A service makes the id a unique column of
+    // the table that it writes.
+    let mut billed = BTreeMap::new();
+    while billed.len() < 2 {
         let order = consumer.receive().await?;
-        println!("received {}", String::from_utf8_lossy(order.body()));
-        assert_eq!(order.body(), expected);
+        if let Entry::Vacant(row) = billed.entry(order.message_id().to_owned()) {
+            println!("received {}", String::from_utf8_lossy(order.body()));
+            row.insert(order.body().clone());
+        }
         order.ack();
     }
+    assert!(billed.values().all(|order| order != "order-2"));
     client.shutdown(Duration::from_secs(3)).await;
     Ok(())
 }

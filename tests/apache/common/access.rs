@@ -3,12 +3,12 @@
 mod group;
 mod pop;
 
-use std::{net::SocketAddr, num::NonZeroU16, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, num::NonZeroU16, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_client::{
     BrokerSelection, Client, Message, MessageFilter, Producer, QueuePosition, ReceiveError, SendErrorKind,
-    SendOptions,
+    SendOptions, TransactionState,
 };
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec, wait_for};
 use rocketmq_transport::{
@@ -31,9 +31,7 @@ use crate::{
 async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     let cluster = start(ClusterSpec { brokers: with_access_control(version_five), ..ClusterSpec::default() });
     for broker in cluster.brokers() {
-        let user =
-            r#"{"username":"alice","password":"alicesecret","userType":"Normal","userStatus":"enable"}"#;
-        call_as("root", broker, CREATE_USER, ("username", "alice"), user).await;
+        call_as("root", broker, CREATE_USER, ("username", "alice"), ALICE).await;
         let acl = r#"{"subject":"User:alice","policies":[{"policyType":"CUSTOM","entries":[
             {"resource":"Topic:open","actions":["PUB","SUB"],"decision":"ALLOW"},
             {"resource":"Group:unfenced","actions":["SUB"],"decision":"ALLOW"},
@@ -76,6 +74,31 @@ async fn version_five_refuses_unauthorised_sends_and_consumers_at_once() {
     group::on_one_thread(assert_members_of_version_five(&cluster));
     assert_access_findings(&cluster, "root", "alice", &["forbidden"; 2]).await;
     assert_logs_are_explained(&cluster, "root", "alice").await;
+}
+
+/// Such a broker names another internal topic in its checks, to which the account may not send.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_checker_with_the_right_on_its_topic_commits_transactions_that_are_kept_in_rocksdb() {
+    let broker = version_five(BrokerSpec::new("broker-a"))
+        .with("transRocksDBEnable", "true")
+        .with("transWriteOriginTransHalfEnable", "false")
+        .with("transactionCheckInterval", "1000")
+        .with("transactionTimeOut", "1000");
+    let cluster = start(ClusterSpec { brokers: vec![broker], ..ClusterSpec::default() });
+    call_as("root", cluster.brokers()[0], CREATE_USER, ("username", "alice"), ALICE).await;
+    let acl = r#"{"subject":"User:alice","policies":[{"policyType":"CUSTOM","entries":[
+        {"resource":"Topic:open","actions":["PUB"],"decision":"ALLOW"}]}]}"#;
+    call_as("root", cluster.brokers()[0], CREATE_ACL, ("subject", "User:alice"), acl).await;
+    let producer = client_of(&cluster, ("alice", "alicesecret")).producer("shop").timeout(BUDGET);
+    let producer = producer.transaction_checker(async |_| TransactionState::Commit).build().unwrap();
+    for _ in 0..5 {
+        drop(producer.begin_transaction(Message::new("open", "body"), SendOptions::default()).await.unwrap());
+    }
+    let reader = pull::from_start(&client_of(&cluster, ("root", "rootsecret")), "open").wait_for_topic();
+    let (reader, mut ids) = (reader.build().unwrap(), BTreeSet::new());
+    while ids.len() < 5 {
+        ids.insert(pull::next(&reader).await.message_id().to_owned());
+    }
 }
 
 /// The queue of a running member loses all its messages, and three new ones take their offsets.
@@ -281,6 +304,8 @@ fn version_four(broker: BrokerSpec) -> BrokerSpec {
     broker.with("aclEnable", "true").with_file("conf/plain_acl.yml", ACCOUNTS)
 }
 
+const ALICE: &str =
+    r#"{"username":"alice","password":"alicesecret","userType":"Normal","userStatus":"enable"}"#;
 const ACCOUNTS: &str = "globalWhiteRemoteAddresses:
 accounts:
   - accessKey: rootuser

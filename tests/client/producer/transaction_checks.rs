@@ -20,6 +20,8 @@ use tokio::{io::duplex, task::yield_now, time::sleep};
 use crate::{
     producer::transactions::wait_for,
     support::{
+        group_brokers::status,
+        group_network::logged,
         network::{MS, ONE_BROKER, ROUTE, Stored, lock, message, seed_once},
         records::record,
     },
@@ -37,6 +39,8 @@ struct Proxy {
     client: Arc<Mutex<Option<ClientHandle>>>,
     /// The message id and the decision of each answer.
     answers: Arc<Mutex<Vec<(String, i32)>>>,
+    /// Whether it refuses the ends of transactions, as access control can.
+    refuses_ends: bool,
 }
 
 impl Proxy {
@@ -73,6 +77,7 @@ impl Handler for Proxy {
     async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
         let (header, body): (Box<dyn Header>, _) = match request.code().0 {
             ROUTE => (Box::new(()), ONE_BROKER.into()),
+            END_TRANSACTION if self.refuses_ends => return Some(status(16, "no permission")),
             END_TRANSACTION => {
                 if request.field("fromTransactionCheck")? == "true" {
                     let decision = request.field("commitOrRollback")?.parse().ok()?;
@@ -127,6 +132,15 @@ async fn every_check_of_a_burst_reaches_a_slow_checker_and_is_answered() {
     }
     sleep(21 * SECOND).await;
     assert_eq!(lock(&proxy.answers).len(), 600);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_answer_that_is_refused_is_logged() {
+    let (log, proxy) = (LogSink::install(), Proxy { refuses_ends: true, ..Proxy::default() });
+    let _producer = slow_checker(&proxy).await;
+    proxy.check("17", 0, b"apples").await;
+    sleep(21 * SECOND).await;
+    assert!(logged(&log, "no permission"));
 }
 
 #[tokio::test(start_paused = true)]

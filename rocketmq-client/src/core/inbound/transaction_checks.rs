@@ -147,6 +147,7 @@ impl TransactionCheckers {
             return Ok(());
         }
         if is_open {
+            // The application is still working on it, so its checker would find nothing.
             return Ok(());
         }
         let (mut message, _room) = self.read(&header, request).await?;
@@ -242,9 +243,18 @@ impl TransactionChecker {
     /// Answers a check with a remembered decision.
     async fn repeat(&self, broker: &Peer, header: CheckTransaction<'_>, decision: i32) {
         let _in_progress = self.member.begin();
-        let sent = self.send(broker, &self.end_of(header, decision), options(DECISION_TIMEOUT)).await;
-        if let Err(error) = sent.or_else(|error| self.leave_to_check(broker, &error)) {
-            self.log.record_request(&error);
+        if let Err(error) = self.send(broker, &self.end_of(header, decision), options(DECISION_TIMEOUT)).await
+        {
+            self.log_failed_answer(broker, &error);
+        }
+    }
+
+    fn log_failed_answer(&self, broker: &Peer, error: &OperationError) {
+        if let OperationError::Transport(error) = error {
+            self.log.record_request(error);
+        } else if self.log.is_due(&format!("answers at {broker}")) {
+            let group = &**self.member.group();
+            tracing::warn!(group, peer = %broker, %error, "the answer to a transaction check was refused: the broker discards the message after its last check");
         }
     }
 
@@ -255,7 +265,7 @@ impl TransactionChecker {
         end: &EndTransaction<'_>,
         options: CallOptions,
     ) -> Result<(), OperationError> {
-        if end.decision == EndTransaction::ROLLBACK {
+        if end.decision == EndTransaction::ROLLBACK && !end.is_checked {
             // It needs no confirmation: an undecided message is not delivered either.
             self.transport.oneway(broker, end.request(Bytes::new()), options).await?;
             return Ok(());
@@ -297,7 +307,8 @@ impl TransactionChecker {
         message: &ReceivedMessage,
     ) {
         let end = self.end_of(header, decision);
-        match self.transport.oneway(broker, end.request(Bytes::new()), options(DECISION_TIMEOUT)).await {
+        // Java sends this one-way, and so never learns of a refusal.
+        match operation::call(&self.transport, broker, &end, Bytes::new(), options(DECISION_TIMEOUT)).await {
             Ok(_) => {
                 if let Some(trace) = &self.trace {
                     let (tag, keys) = (message.tag(), message.keys().collect());
@@ -305,7 +316,7 @@ impl TransactionChecker {
                     trace.add(TransactionTrace { group, topic, tag, keys, broker, end: &end });
                 }
             }
-            Err(error) => self.log.record_request(&error),
+            Err(error) => self.log_failed_answer(broker, &error),
         }
     }
 

@@ -24,21 +24,16 @@ pub(crate) struct CheckTransaction<'a> {
 impl CheckTransaction<'static> {
     /// Reads the header of `request`, with the topic of its message.
     ///
-    /// Brokers name the topic in which they keep half messages. Access control would refuse a decision that repeats this name, unless the
+    /// Brokers name one of the topics in which they keep half messages. Access control would refuse a decision that repeats this name, unless the
     /// producer may send to every topic.
     pub(crate) fn with_real_topic(request: &Command) -> Result<Self, FieldError> {
         let mut header = Self::decode(request)?;
-        if header.topic == HALF_TOPIC
-            && let Ok(record) = StoredRecord::decode(&request.body_bytes())
-        {
+        if let Ok(record) = StoredRecord::decode(&request.body_bytes()) {
             header.topic = record.topic.into();
         }
         Ok(header)
     }
 }
-
-/// `TopicValidator.RMQ_SYS_TRANS_HALF_TOPIC`.
-const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 
 impl DecodeHeader for CheckTransaction<'static> {
     fn decode(command: &Command) -> Result<Self, FieldError> {
