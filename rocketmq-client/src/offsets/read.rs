@@ -22,9 +22,12 @@ use crate::{
     core::ClientCore,
     error::operation::OperationError,
     message::queue::MessageQueue,
-    protocol::offsets::{
-        commit_offset::CommitOffset,
-        offset::{MaxOffset, MinOffset},
+    protocol::{
+        offsets::{
+            commit_offset::CommitOffset,
+            offset::{MaxOffset, MinOffset},
+        },
+        route::BrokerData,
     },
     runtime::time::until,
 };
@@ -64,6 +67,7 @@ impl QueueReader {
             match until(self.deadline.at(), self.client.reads.acquire(&peer, &self.group, owner, reserved))
                 .await
             {
+                Some(_) if self.has_lost(queue, &peer) => Ok(Err(OffsetError::NoSuchBroker)),
                 Some(permit) => self.send(&peer, queue, permit).await.map(Ok),
                 None => Ok(Err(OffsetError::DeadlineExpired(OffsetStage::Queued))),
             }
@@ -74,6 +78,15 @@ impl QueueReader {
             }
             Err(failure.error().clone().into())
         })
+    }
+
+    /// Whether the broker of `queue` has left the route, and its connection to `peer` has ended. A new one could reach another broker.
+    fn has_lost(&self, queue: &MessageQueue, peer: &Peer) -> bool {
+        let (routes, topic, broker) = (&self.client.routes, queue.topic(), queue.broker());
+        // Only the calls of consumers go to brokers that no route has.
+        self.group.is_some()
+            && routes.reader(topic, broker, BrokerData::MASTER).is_none()
+            && routes.unlisted_master(topic, broker).as_ref() != Some(peer)
     }
 
     async fn send(

@@ -5,7 +5,8 @@ use rocketmq_tests::any_consumer::AnyConsumer;
 use tokio::time::sleep;
 
 use crate::support::{
-    group_network::{Cluster, GROUP, Host, Order, ack_all, owned, started, within},
+    group_network::{Cluster, Fault, GROUP, Host, Order, ack_all, owned, started, within},
+    network::COMMIT,
     values::{HOUR, SECOND},
 };
 
@@ -67,5 +68,20 @@ async fn the_last_address_is_not_dialled_again_for_a_commit() {
     host.cut();
     sleep(SECOND).await;
     consumer.shutdown(10 * SECOND).await;
+    assert_eq!(cluster.committed(0), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_that_is_repeated_does_not_dial_the_last_address_either() {
+    let cluster = two_brokers();
+    let host = cluster.host();
+    let consumer = pull_consumer_without_route(&cluster, &host).await;
+    host.fail(COMMIT, Fault::Refuse(2, "busy"));
+    let replace_broker = async {
+        sleep(SECOND / 100).await;
+        host.cut();
+        host.heal();
+    };
+    tokio::join!(consumer.shutdown(10 * SECOND), replace_broker);
     assert_eq!(cluster.committed(0), 0);
 }
