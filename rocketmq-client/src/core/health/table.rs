@@ -168,8 +168,10 @@ impl HealthRecord {
             Evidence::Responded => {
                 self.is_probe_requested = false;
                 if now < self.until {
+                    // There may have been no cool-down, if the record is from a thread or runtime with a later time.
                     self.health = Health::Degraded;
-                    self.until = (self.since + cool_down(self.cool_downs - 1)).clamp(now, self.until);
+                    self.until =
+                        (self.since + cool_down(self.cool_downs.saturating_sub(1))).clamp(now, self.until);
                 }
             }
         }
