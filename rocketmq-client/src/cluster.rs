@@ -2,6 +2,7 @@
 //!
 //! A client asks the name servers for the route of each topic, and keeps it. A [`RouteError`] is the cause of an operation that had no usable route.
 
+pub(crate) mod broker_windows;
 pub(crate) mod key_query;
 pub(crate) mod log_position;
 pub(crate) mod message_copy;
@@ -13,5 +14,6 @@ pub(crate) mod read_limits;
 pub(crate) mod retry;
 pub(crate) mod retry_queues;
 pub(crate) mod routes;
+pub(crate) mod send_window;
 
 pub use self::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};

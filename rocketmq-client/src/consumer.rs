@@ -19,6 +19,7 @@ mod group;
 mod handler;
 mod held;
 mod long_poll;
+mod lost_acks;
 mod message_stream;
 mod monitor;
 mod offset_store;

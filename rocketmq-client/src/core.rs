@@ -37,6 +37,7 @@ pub(crate) use self::{
 use crate::{
     address::identity::Identity,
     cluster::{
+        broker_windows::BrokerWindows,
         read_limits::ReadLimits,
         routes::{NameServers, Routes},
     },
@@ -62,6 +63,7 @@ pub(crate) struct ClientCore {
     pub(crate) brokers: HealthMonitor,
     pub(crate) log: FailureLogger,
     pub(crate) reads: ReadLimits,
+    pub(crate) windows: BrokerWindows,
     pub(crate) trace: Option<Arc<MessageTrace>>,
     pub(crate) propagation: Propagation,
     pub(crate) identity: Identity,
@@ -120,6 +122,7 @@ impl ClientCore {
             routes,
             log,
             reads,
+            windows: BrokerWindows::default(),
             trace,
             propagation,
             identity,

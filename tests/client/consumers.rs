@@ -3,6 +3,7 @@
 pub(crate) mod batch_limits;
 mod failed_batches;
 pub(crate) mod failed_messages;
+mod failure_bursts;
 mod held_messages;
 mod lost_messages;
 pub(crate) mod neighbours;
@@ -13,6 +14,7 @@ mod rate_and_concurrency;
 mod readiness;
 mod replicas;
 mod resets;
+mod runtimes;
 mod status;
 mod unlisted_brokers;
 pub(crate) mod vocabulary;

@@ -4,6 +4,7 @@ mod broadcast;
 mod buffer;
 mod commits;
 mod failures;
+mod handovers;
 mod lifecycle;
 mod optional_requests;
 mod own_offsets;

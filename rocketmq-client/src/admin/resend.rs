@@ -19,16 +19,15 @@ use super::{
 use crate::{
     cluster::{
         log_position::is_at_its_position,
-        message_copy::{CopyTarget, MessageCopy},
+        message_copy::{CopyTarget, MessageCopy, is_locked_out},
         retry_queues::{RetryQueues, SendBackSafety},
     },
     error::operation::OperationError,
     message::{
         queue::DEAD_LETTER_PREFIX,
         received::{ReceivedMessage, Storage},
-        stored::StoredRecord,
     },
-    protocol::{admin::view_message::ViewMessage, consume::send_back::SendBack},
+    protocol::consume::send_back::SendBack,
 };
 
 /// How a group receives its retries. Brokers cannot tell, and a copy in the wrong retry topic is not delivered.
@@ -237,16 +236,8 @@ async fn send_copy(
         }
     };
     let sent = copy.send(&client.transport, (&broker.name, &broker.peer), target, broker.options()).await;
-    let Some(id) = sent.map_err(|error| broker.failure(error))? else { return Ok(()) };
-    // The response does not say whether a queue lock has diverted the copy. If its record cannot be read, the confirmation counts.
-    let topic = format!("{DEAD_LETTER_PREFIX}{group}");
-    let record =
-        broker.call(&ViewMessage { topic: &topic, log_offset: id.log_offset }).await.unwrap_or_default();
-    if StoredRecord::decode(&record).is_ok_and(|record| record.topic == topic) {
-        Err(no_queues())
-    } else {
-        Ok(())
-    }
+    // With enough retry queues, the letter could be sent back, which no lock prevents.
+    sent.map_err(|error| if is_locked_out(&error) { no_queues() } else { broker.failure(error) })
 }
 
 const FIRST_LEVEL: i32 = 1;

@@ -1,4 +1,8 @@
 //! A copy of a received message for a topic of its consumer group. Unlike a send-back, it costs the body on the wire.
+//!
+//! While the group holds a queue lock, brokers since 5.1.1 divert a retry to the dead letters, and confirm it all the same. No request tells
+//! of such a lock. So a retry has an invalid timer beside its delay level. A broker drops the timer of a message that has a level, but a
+//! diverted one has lost its level: the broker then refuses it for its timer, and stores nothing (`SendMessageProcessor`, `HookUtils`).
 
 use std::{
     borrow::Cow,
@@ -11,13 +15,14 @@ use rocketmq_transport::{CallOptions, Peer, Transport};
 use tokio::runtime::Handle;
 
 use crate::{
+    compatibility::Feature,
     error::operation::OperationError,
     message::{
-        OffsetMessageId,
         compression::{Compression, compress},
         namespace::Namespace,
         properties::{
-            self, DELAY, DELAYS, DISPATCH, ORIGIN_MESSAGE_ID, RETRY_TOPIC, TIMER_DELAY_MS, UNIQ_KEY,
+            self, DELAY, DELAYS, DISPATCH, ORIGIN_MESSAGE_ID, RETRY_TOPIC, TIMER_DELAY_MS, TIMER_DELIVER_MS,
+            UNIQ_KEY,
         },
         queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX},
         received::ReceivedMessage,
@@ -46,7 +51,7 @@ pub(crate) struct MessageCopy<'a> {
 /// Where a copy is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CopyTarget {
-    /// `%RETRY%<group>`, after a delay level as in a send-back. Version 5 makes it a dead letter while the group holds a queue lock.
+    /// `%RETRY%<group>`, after a delay level as in a send-back. Brokers since 5.1.1 refuse it while the group holds a queue lock.
     Retry { delay_level: i32 },
     /// `%RETRY%<group>_<topic>`, which POP reads. Brokers need a group `<group>_<topic>` for it, and create one by default.
     PopRetry { delay: Duration, next_attempt: u32 },
@@ -79,18 +84,26 @@ impl<'a> MessageCopy<'a> {
         Some(Self { message, group, original_topic, body, sys_flag })
     }
 
-    /// Sends the copy once to `broker`, which is at `peer`. Returns its place in the log, if the response tells.
+    /// Sends the copy once to `broker`, which is at `peer`.
     pub(crate) async fn send(
         &self,
         transport: &Transport,
         (broker, peer): (&Arc<str>, &Peer),
         target: CopyTarget,
         options: CallOptions,
-    ) -> Result<Option<OffsetMessageId>, OperationError> {
-        match operation::call(transport, peer, &self.request(broker, target), self.body.clone(), options)
-            .await
-        {
-            Ok(stored) => Ok(stored.ok().and_then(|(_, stored)| stored.offset_message_id.parse().ok())),
+    ) -> Result<(), OperationError> {
+        let mut request = self.request(broker, target);
+        // Version 4 diverts nothing, and would leave the property in the message.
+        let is_guarded = matches!(target, CopyTarget::Retry { .. })
+            && !operation::server_version(transport, peer, options).await?.lacks(Feature::TIMER);
+        if is_guarded {
+            properties::push(request.send.properties.to_mut(), TIMER_DELIVER_MS, ["none"]);
+        }
+        match operation::call(transport, peer, &request, self.body.clone(), options).await {
+            Ok(_) => Ok(()),
+            Err(OperationError::Answer { code, remark }) if is_guarded && remark.contains(OF_TIMER) => {
+                Err(OperationError::Answer { code, remark: format!("{LOCKED_OUT} ({remark})").into() })
+            }
             // A retry topic that was created while the group had `retryQueueNums=0`.
             Err(OperationError::Answer { remark, .. }) if remark.contains(NO_SUCH_QUEUE) => {
                 Err(OperationError::NoRetryQueues { broker: Arc::clone(broker) })
@@ -153,10 +166,18 @@ impl<'a> MessageCopy<'a> {
     }
 }
 
+/// Whether a retry was refused because its group holds a queue lock.
+pub(crate) fn is_locked_out(error: &OperationError) -> bool {
+    matches!(error, OperationError::Answer { remark, .. } if remark.starts_with(LOCKED_OUT))
+}
+
 /// The body as a producer with default settings compresses it, and its `sysFlag`. Uncompressed, it may exceed the limit of brokers.
 async fn compressed(body: &Bytes) -> Option<(Bytes, i32)> {
     let Compression { format, min_bytes } = Compression::default();
-    let body = (body.len() >= min_bytes).then(|| body.clone())?;
+    if body.len() < min_bytes {
+        return None;
+    }
+    let body = body.clone();
     let compressed = joined(spawn_blocking(&Handle::current(), move || compress(&body, format)).await)??;
     Some((compressed.into(), format.sys_flag()))
 }
@@ -167,6 +188,10 @@ fn is_copied(property: &str) -> bool {
         .any(|names| names.contains(&property))
 }
 
+/// What precedes the remark of a broker that has refused a diverted retry.
+const LOCKED_OUT: &str = "the group holds a queue lock, which would make this retry a dead letter";
+/// In each remark about a timer: that it is invalid, or that the broker has no timers.
+const OF_TIMER: &str = "timer message";
 /// The bits of a `sysFlag` that say whether and how a body is compressed (`MessageSysFlag`).
 const COMPRESSION_BITS: i32 = 0x701;
 

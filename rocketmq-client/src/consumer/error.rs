@@ -245,6 +245,10 @@ pub struct SettleError {
 }
 
 impl SettleError {
+    pub(crate) fn not_sent(error: OperationError) -> Self {
+        Self::new(error, Certainty::NotSent)
+    }
+
     pub(super) const fn new(error: OperationError, certainty: Certainty) -> Self {
         Self { error, certainty }
     }

@@ -75,10 +75,7 @@ use crate::{
     error::{build::BuildError, operation::OperationError},
     message::{queue::MessageQueue, received::ReceivedMessage},
     offsets::OffsetResults,
-    runtime::{
-        futures::{boxed, join_all},
-        tasks::RestartableTask,
-    },
+    runtime::futures::{boxed, join_all},
 };
 
 /// A member of a consumer group that divides the queues with the other members, also those of Java and Go. A handle is cheap to clone.
@@ -118,7 +115,6 @@ pub struct GroupConsumer(Arc<GroupConsumerState>);
 /// The state of the handles. No task holds it, so the drop of the last handle closes the member.
 struct GroupConsumerState {
     member: Arc<Member>,
-    task: RestartableTask,
 }
 
 impl GroupConsumerBuilder {
@@ -133,7 +129,7 @@ impl GroupConsumerBuilder {
         let client = &member.client;
         client.group_members.add(&member.group, &member, &client.registration.subscriptions)?;
         client.consumers.add(&member);
-        Ok(GroupConsumer(Arc::new(GroupConsumerState { member, task: RestartableTask::default() })))
+        Ok(GroupConsumer(Arc::new(GroupConsumerState { member })))
     }
 }
 
@@ -174,25 +170,19 @@ impl GroupConsumer {
                 drop(timeout(MIN_PAUSE, division.changed()).await);
             }
         };
-        let ready = member.fetcher.closing.run_until_cancelled(ready).await;
-        ready.filter(|_| !member.fetcher.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed))
+        tokio::select! {
+            biased;
+            () = member.fetcher.closing.cancelled() => Err(ReceiveError::Closed),
+            ready = ready => ready,
+            never = member.fetcher.task.keep_running(|| _ = self.ensure_running()) => match never {},
+        }
     }
 
     /// Starts the main task, unless it runs or the member is closed.
     fn ensure_running(&self) -> &Member {
-        let GroupConsumerState { member, task } = &*self.0;
-        if !task.is_running() && !member.fetcher.closing.is_cancelled() {
-            member.client.ensure_running();
-            member.client.tasks.ensure_running(task, || {
-                member.began();
-                // The shutdowns of the member and of the client wait for these tokens.
-                let tokens = (member.running.token(), member.client.tasks.finishing_token());
-                let member = Arc::clone(member);
-                async move {
-                    rebalance::run(member).await;
-                    drop(tokens);
-                }
-            });
+        let member = &self.0.member;
+        if !member.fetcher.task.is_running() && !member.fetcher.closing.is_cancelled() {
+            start_task(member);
         }
         member
     }
@@ -295,8 +285,8 @@ impl GroupConsumer {
     ///
     /// A message is finished when its future returns `Ok`. An error, a panic or the [`GroupConsumerBuilder::process_timeout`] is logged as by
     /// [`Consumer::run`](crate::Consumer::run), and leads to a [retry](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError)
-    /// chooses otherwise. A future is dropped if the member loses its queue, after the [`GroupConsumerBuilder::handover_timeout`], or 5 s after a
-    /// reset of the offsets.
+    /// chooses otherwise. A future is dropped when the time of a shutdown is up, or 5 s after a reset of the offsets. An ordered member, or one
+    /// with `before_release`, also drops it if it loses its queue, or after the [`GroupConsumerBuilder::handover_timeout`].
     ///
     /// Each future gets a task. One that blocks its thread delays other tasks, also those that renew locks: use `tokio::task::spawn_blocking`.
     ///
@@ -356,9 +346,12 @@ impl GroupConsumer {
         position: QueuePosition,
     ) -> Vec<MessageQueue> {
         let seek = |buffer: &mut Buffer, name: &MessageQueue| {
-            buffer.update(buffer.find(name)?, |queue| {
-                (queue.phase() == Phase::Active).then(|| queue.choose(position))
-            })?
+            let id = buffer.find(name)?;
+            if buffer.get(id)?.phase() != Phase::Active {
+                // The queue is on its way to another member.
+                return None;
+            }
+            buffer.update(id, |queue| queue.choose(position))
         };
         queues
             .into_iter()
@@ -406,7 +399,7 @@ impl GroupConsumer {
     ///
     /// [`receive`](Self::receive) still returns messages that others have overtaken, since the offset cannot pass them. Then it fails as closed.
     pub fn close(&self) {
-        self.0.member.close(None);
+        close(&self.0.member, None);
     }
 
     /// [Closes](Self::close) the consumer, and waits up to `bound` until it has finished its messages, committed, unlocked and left.
@@ -423,9 +416,34 @@ impl GroupConsumer {
     }
 }
 
+/// Starts the main task, unless it runs.
+fn start_task(member: &Arc<Member>) {
+    member.client.ensure_running();
+    member.client.tasks.ensure_running(&member.fetcher.task, || {
+        member.began();
+        // The shutdowns of the member and of the client wait for these tokens.
+        let tokens = (member.running.token(), member.client.tasks.finishing_token());
+        let main = member.fetcher.guard_acks(rebalance::run(Arc::clone(member)));
+        async move {
+            main.await;
+            drop(tokens);
+        }
+    });
+}
+
+/// Closes the member, as [`Member::close`] does.
+fn close(member: &Arc<Member>, time: Option<Duration>) {
+    if member.fetcher.window.read(|buffer| buffer.queues().next().is_some()) {
+        // The runtime of the main task may have ended, and only that task commits and releases the queues.
+        start_task(member);
+    }
+    member.close(time);
+}
+
 /// Closes the member at once, and returns a future that waits for its end.
 fn shut_down(member: Arc<Member>, bound: Duration) -> impl Future<Output = GroupShutdownReport> {
-    member.close(Some(stop_time(bound)));
+    member.fetcher.lost_acks.disable();
+    close(&member, Some(stop_time(bound)));
     async move {
         drop(
             timeout(bound, async { tokio::join!(member.running.wait(), member.fetcher.handlers.wait()) })
@@ -449,7 +467,7 @@ impl DrainedConsumer for Member {
 
 impl Drop for GroupConsumerState {
     fn drop(&mut self) {
-        self.member.close(None);
+        close(&self.member, None);
     }
 }
 

@@ -196,11 +196,6 @@ impl OffsetStore {
         }
     }
 
-    /// Whether a replica of `queue` was sent its own end `offset`, in place of a commit that it has lacked the messages for.
-    pub(super) fn has_copied(&self, queue: &MessageQueue, offset: i64) -> bool {
-        self.replicas.is_lowered(queue, offset)
-    }
-
     /// Waits until the replicas have been asked to store their copies.
     pub(super) async fn flush(&self) {
         self.replicas.flush().await;

@@ -84,6 +84,7 @@ use super::{
         report::{ConsumerReport, ConsumerShutdownReport, Counters},
         supervisor::Supervisor,
     },
+    lost_acks::LostAcksWarning,
     message_stream::MessageStream,
     monitor::Monitor,
     offset_store::OffsetStore,
@@ -216,6 +217,7 @@ impl ConsumerBuilder {
             tasks: client.tasks.clone(),
             transport: client.transport.clone(),
             routes: client.routes.clone(),
+            windows: client.windows.clone(),
             group: Arc::clone(group),
             topic: Arc::clone(topic),
             timeout: self.ack_timeout,
@@ -228,6 +230,7 @@ impl ConsumerBuilder {
                 has_abandoned_polls: AtomicBool::new(false),
                 batch_warning: Once::new(),
                 right_warning: Once::new(),
+                lost_acks: LostAcksWarning::new(),
             },
         }
     }
@@ -498,6 +501,7 @@ impl PopShared {
         let Self { poller, handlers, .. } = self;
         poller.closing.cancel();
         poller.running.close();
+        poller.settler.state.lost_acks.disable();
         let returned = async {
             let short_poll = Some(poller.settings.common.poll_time).filter(|time| *time <= MAX_AWAITED_POLL);
             let wait = RESPONSE_WAIT + short_poll.unwrap_or_default();

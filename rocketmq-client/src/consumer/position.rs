@@ -30,8 +30,8 @@ pub enum InvalidOffset {
     /// It continues at the first message that it may not have received. Default.
     ///
     /// Past the end of the queue, that is the first one stored after the last message that it has pulled. If it has pulled none, it is the
-    /// first one stored since the broker's last start or election. A queue that lacks more than a fifth of its length counts as new, and is
-    /// read from its first message.
+    /// first one stored since the broker's last start or election. A queue is read from its first message if none is proved older, or if it
+    /// lacks more than a fifth of its length.
     #[default]
     Earliest,
     /// It continues with new messages.
@@ -58,6 +58,17 @@ impl QueuePosition {
 pub(crate) fn single<T>(results: OffsetResults<T>) -> Result<T, OffsetError> {
     let (_, result) = results.into_iter().next().expect("each queue has a result");
     result
+}
+
+/// Logs that the next owner of `queue` gets messages again, from `offset` on.
+pub(crate) fn log_leftovers(
+    group: &str,
+    queue: &MessageQueue,
+    offset: Option<i64>,
+    unfinished: u64,
+    repeated: u64,
+) {
+    tracing::warn!(%group, %queue, offset, unfinished, repeated, "a queue is released before its messages are finished: they are repeated");
 }
 
 /// Logs that `queue` continues at `next_offset` in the place of `offset`.

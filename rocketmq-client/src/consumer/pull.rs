@@ -27,7 +27,7 @@ use super::{
     },
     handler::report::ConsumerReport,
     message_stream::MessageStream,
-    position::QueuePosition,
+    position::{QueuePosition, log_leftovers},
     receive::{BatchLimit, DeliverySource, receive, receive_batch},
     run::{run, run_batches},
     status::{ConsumerState, ConsumerStatus},
@@ -37,7 +37,7 @@ use crate::{
     error::build::BuildError,
     message::{queue::MessageQueue, received::ReceivedMessage},
     offsets::OffsetResults,
-    runtime::{futures::boxed, tasks::RestartableTask},
+    runtime::futures::boxed,
 };
 
 /// Receives the messages of queues in the order of their offsets, from brokers of version 4.9 or later. A handle is cheap to clone.
@@ -76,7 +76,6 @@ pub struct PullConsumer(Arc<PullConsumerState>);
 
 struct PullConsumerState {
     shared: Arc<PullShared>,
-    pulling: RestartableTask,
 }
 
 /// The result of [`PullConsumer::shutdown`].
@@ -124,7 +123,7 @@ impl PullConsumerBuilder {
             Fetcher::new(client, vec![settings], fetch, QueueSource { queues: queues.clone(), file: None });
         fetcher.client.consumers.add(&fetcher);
         let shared = Arc::new(PullShared { fetcher, subscription, queues });
-        Ok(PullConsumer(Arc::new(PullConsumerState { shared, pulling: RestartableTask::default() })))
+        Ok(PullConsumer(Arc::new(PullConsumerState { shared })))
     }
 }
 
@@ -145,9 +144,12 @@ impl PullConsumer {
     pub async fn start(&self) -> Result<(), ReceiveError> {
         self.ensure_running();
         let fetcher = self.fetcher();
-        let ready = fetcher.closing.run_until_cancelled(fetcher.monitor().ready()).await;
-        let ready = ready.filter(|_| !fetcher.closing.is_cancelled()).unwrap_or(Err(ReceiveError::Closed));
-        ready.inspect(|()| fetcher.monitor().started())
+        tokio::select! {
+            biased;
+            () = fetcher.closing.cancelled() => Err(ReceiveError::Closed),
+            ready = fetcher.monitor().ready() => ready.inspect(|()| fetcher.monitor().started()),
+            never = fetcher.task.keep_running(|| self.ensure_running()) => match never {},
+        }
     }
 
     /// Returns the state of the consumer, and which name servers and brokers cannot be asked for messages at the moment.
@@ -290,12 +292,13 @@ impl PullConsumer {
     }
 
     fn ensure_running(&self) {
-        let PullConsumerState { shared, pulling } = &*self.0;
         let fetcher = self.fetcher();
-        if !pulling.is_running() && !fetcher.closing.is_cancelled() {
+        if !fetcher.task.is_running() && !fetcher.closing.is_cancelled() {
             fetcher.begin();
             fetcher.client.ensure_running();
-            fetcher.client.tasks.ensure_running(pulling, || background::run(Arc::clone(shared)));
+            fetcher.client.tasks.ensure_running(&fetcher.task, || {
+                fetcher.guard_acks(background::run(Arc::clone(&self.0.shared)))
+            });
         }
     }
 
@@ -375,6 +378,7 @@ impl PullConsumer {
 
 /// Closes the consumer at once, and returns a future that waits for its end.
 fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = PullShutdownReport> {
+    fetcher.lost_acks.disable();
     fetcher.close();
     async move {
         let end = async {
@@ -384,6 +388,7 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
             tokio::join!(commit::commit_last(&fetcher), fetcher.handlers.wait())
         };
         drop(timeout(bound, end).await);
+        warn_of_repeats(&fetcher);
         let (commits, unacked) = fetcher
             .window
             .read(|buffer| (buffer.commit_counts(), buffer.queues().map(QueueState::unacked).sum()));
@@ -405,6 +410,15 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
 }
 
 /// A pull consumer is drained as long as it has a handle, a task, or a message in the application.
+/// A closed consumer does not repeat a failed message, which may fail for ever. So those that have overtaken it come again.
+fn warn_of_repeats(fetcher: &Arc<Fetcher>) {
+    for queue in fetcher.queues(|queue| queue.leftovers().repeated > 0) {
+        if let Some((offset, left)) = queue.read(|state| (state.offset(), state.leftovers())) {
+            log_leftovers(&fetcher.group, &queue.name, offset, left.unfinished, left.repeated);
+        }
+    }
+}
+
 impl DrainedConsumer for Fetcher {
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
         boxed(Arc::clone(&self).drain_with(bound, move || shut_down(self, bound)))

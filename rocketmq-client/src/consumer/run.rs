@@ -31,7 +31,7 @@ use super::{
     error::ReceiveError,
     handler::{
         call::Call,
-        narrowing::{CallRequest, Narrowing},
+        narrowing::{CallRequest, Narrowing, first_part},
         report::{ConsumerReport, Counters, InProgress},
         supervisor::Supervisor,
     },
@@ -56,7 +56,7 @@ where
             Err(error) => return run.end(error).await,
         };
         let Some((call, in_progress, token)) =
-            run.call(&deliveries, || process(ReceivedMessage::clone(&deliveries[0])))
+            run.call(&deliveries, 1, || process(ReceivedMessage::clone(&deliveries[0])))
         else {
             continue;
         };
@@ -88,8 +88,9 @@ where
             Ok(deliveries) => deliveries,
             Err(error) => return answering(&mut requests, &mut process, run.end(error)).await,
         };
-        let messages = || deliveries.iter().map(|it| ReceivedMessage::clone(it)).collect();
-        let Some((call, in_progress, token)) = run.call(&deliveries, || process(messages())) else {
+        let len = first_part(&**source.supervisor(), &deliveries);
+        let messages = || deliveries[..len].iter().map(|it| ReceivedMessage::clone(it)).collect();
+        let Some((call, in_progress, token)) = run.call(&deliveries, len, || process(messages())) else {
             continue;
         };
         let supervisor = Arc::clone(source.supervisor());
@@ -147,10 +148,12 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         }
     }
 
-    /// Calls the function of the application, unless no handler may begin. A shutdown waits until the returned token is dropped.
+    /// Calls the function of the application for the first `len` of `messages`, unless no handler may begin.
+    /// A shutdown waits until the returned token is dropped.
     fn call<F, E>(
         &self,
         messages: &[S::Delivery],
+        len: usize,
         process: impl FnOnce() -> F,
     ) -> Option<(Call<F>, InProgress, TaskTrackerToken)>
     where
@@ -160,11 +163,14 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         let supervisor = self.source.supervisor();
         // The token is taken first. So a shutdown either waits for it, or has begun before `admit` is asked.
         let token = supervisor.handlers().token();
-        let first = messages.first().filter(|_| supervisor.admit(messages))?;
+        let first = messages.first()?;
+        if !supervisor.admit(messages) {
+            return None;
+        }
         messages.iter().for_each(|delivery| supervisor.context(delivery).operations.consumed());
         let in_progress = self.counters.begin_processing(messages.len());
         Some((
-            Call::new(supervisor.context(first).propagation.extract(messages), process),
+            Call::new(supervisor.context(first).propagation.extract(&messages[..len]), process),
             in_progress,
             token,
         ))

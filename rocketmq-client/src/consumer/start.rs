@@ -40,8 +40,6 @@ pub(crate) struct GroupStart {
     began: OnceLock<Instant>,
     /// Set once it is decided whether the group is new, and its start is stored if it is.
     decision: OnceCell<Decision>,
-    /// Set if the group has looked new. Until that time, another consumer that has seen the same may store a start of its own.
-    contested_until: OnceLock<Instant>,
     /// Set once no other consumer is storing the start.
     second_look: OnceCell<()>,
     /// The starts of a new group that are not stored. `None` for a queue whose end could not be read.
@@ -68,8 +66,6 @@ pub(crate) struct Start {
     pub(crate) is_stored: bool,
     /// Whether it comes from a replica. The master may have a later one.
     pub(crate) is_provisional: bool,
-    /// Until when another consumer of a new group may replace it by its own start, which can be earlier.
-    pub(crate) contested_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,8 +82,7 @@ enum Decision {
 impl GroupStart {
     pub(crate) fn new(store: Arc<OffsetStore>, monitor: Monitor, rule: StartRule) -> Self {
         let (began, decision, second_look) = (OnceLock::new(), OnceCell::new(), OnceCell::new());
-        let (contested_until, unstored) = (OnceLock::new(), Mutex::default());
-        Self { store, monitor, rule, began, decision, contested_until, second_look, unstored }
+        Self { store, monitor, rule, began, decision, second_look, unstored: Mutex::default() }
     }
 
     /// Records that the consumer has been started. Only the first call counts.
@@ -123,8 +118,7 @@ impl GroupStart {
                 // Before the start returns. Otherwise the next consumer could find the group new, and pass what was sent since.
                 self.store.write_first(vec![(queue.clone(), offset)]).await;
             }
-            let contested_until = self.contested_until.get().copied();
-            Ok(Start { offset, is_stored: stored.is_some(), is_provisional, contested_until })
+            Ok(Start { offset, is_stored: stored.is_some(), is_provisional })
         })
     }
 
@@ -139,7 +133,9 @@ impl GroupStart {
             match stored? {
                 Some(offset) => {
                     drop(self.decision.set(Decision::HasOffsets));
-                    used.extend((offset > 0).then(|| (queue.clone(), offset)));
+                    if offset > 0 {
+                        used.push((queue.clone(), offset));
+                    }
                 }
                 None if self.position() == QueuePosition::Latest => {
                     let start = self.find(queue, self.start_time()).await?;
@@ -250,7 +246,10 @@ impl GroupStart {
             }
             // The ends come first. So they are from before any consumer of the group has stored a start, and has told its application so.
             let ends = self.ends(&queues).await;
-            if let Some(Err(error)) = ends.first().filter(|_| ends.iter().all(Result::is_err)) {
+            if let Some(Err(error)) = ends.first()
+                && ends.iter().all(Result::is_err)
+            {
+                // No broker has responded, so a later call decides.
                 return Err(error.clone());
             }
             let is_read = |end: &Result<i64, _>| end.is_ok() || self.store.file.is_some();
@@ -258,9 +257,6 @@ impl GroupStart {
                 queues.iter().zip(&ends).filter(|(_, end)| is_read(end)).map(|(queue, _)| queue.clone()),
             );
             let stored = self.store.read(Uncommitted::NotFound, readable).await;
-            if matches!(first[..], [Ok(None)]) {
-                self.contested_until.get_or_init(|| Instant::now() + CONTEST_TIME);
-            }
             if stored.iter().any(|offset| matches!(offset, Ok(Some(_)))) {
                 return Ok(Decision::HasOffsets);
             }
@@ -421,8 +417,6 @@ impl StartTime {
 const MAX_DELAY: Duration = Duration::from_secs(5);
 /// How long a consumer that is storing a start may make no progress.
 const SECOND_LOOK: Duration = Duration::from_secs(2);
-/// Enough for another consumer to store its start, and for the owner of a queue to read it. Brokers have no conditional commit.
-const CONTEST_TIME: Duration = Duration::from_secs(10);
 /// Longer than the restart of a master.
 const MAX_MASTER_WAIT: Duration = Duration::from_secs(300);
 const STORE_ATTEMPTS: usize = 2;

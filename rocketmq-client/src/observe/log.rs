@@ -15,7 +15,7 @@ use self::{repeated::LoggedBrokers, warned::WrittenWarnings};
 use crate::{
     address::{AddressTranslation, AnnouncedAddress},
     compatibility::Feature,
-    runtime::tasks::BackgroundTasks,
+    runtime::tasks::{BackgroundTasks, is_runtime_ending},
 };
 
 /// Logs the failed operations of one client.
@@ -106,7 +106,8 @@ impl FailureLogger {
     /// Whether to log the failure of an operation that is repeated until it succeeds. If so, further ones of `subject`, such as a
     /// broker, are not logged for a minute.
     pub(crate) fn is_due(&self, subject: &str) -> bool {
-        self.0.repeated.is_due(subject, Instant::now())
+        // The end of a program makes such operations fail in arbitrary ways, none of which is a fault of the broker.
+        self.0.repeated.is_due(subject, Instant::now()) && !is_runtime_ending()
     }
 
     /// Whether to warn that `broker` lacks `feature`, as [`is_first_of`](Self::is_first_of).

@@ -7,7 +7,7 @@ use std::{
 };
 
 use rocketmq_transport::{RequestDeadline, Stage, StageClock};
-use tokio::{task::coop::consume_budget, time::Instant};
+use tokio::{runtime::Handle, task::coop::consume_budget, time::Instant};
 use tracing::Span;
 
 use super::{
@@ -61,7 +61,8 @@ impl Producer {
     /// queue has one batch in flight, with the same sizes and without a delay. The wait for earlier
     /// batches counts as [`Stage::Admission`]. A message can fail up to a tenth of its `timeout` early, with the first one of its batch,
     /// and unsent up to a quarter early, if a request would hardly end in time.
-    /// Batches are sent by a task in the runtime of a caller. It continues after the drop of the producer, and
+    /// Batches are sent by a task in the runtime of a caller. If that runtime ends, the task moves to that of another caller whose messages
+    /// it has, or else they fail as [`SendErrorKind::Interrupted`]. It continues after the drop of the producer, and
     /// [`shutdown`](Self::shutdown) waits for it.
     ///
     /// **A submitted message that fails pauses its key**, so that no later one overtakes it. These fail as [`SendErrorKind::KeyPaused`]
@@ -273,7 +274,7 @@ impl<'p> Submission<'p> {
         permit.take().into_iter().for_each(SendPermit::forget);
         match queue {
             _ if !needs_task => {}
-            Some(queue) => QueueTask::spawn(producer.clone(), queue),
+            Some(queue) => QueueTask::spawn(producer.clone(), queue, &Handle::current()),
             None => BatchTask::spawn(producer, &slot.batch, Span::none()),
         }
         Ok(Ok(PendingSend(slot)))

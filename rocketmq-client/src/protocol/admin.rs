@@ -1,6 +1,5 @@
 //! Operations on the cluster, its topics and its index of messages.
 
-#[cfg(feature = "cli")]
 pub(crate) mod broker_config;
 pub(crate) mod cluster_info;
 pub(crate) mod consume_directly;

@@ -21,7 +21,6 @@ pub(crate) const GET_ALL_TOPIC_CONFIG: Code = Code(21);
 /// Returns the settings of one topic (since 5.0).
 pub(crate) const GET_TOPIC_CONFIG: Code = Code(351);
 /// The settings of a broker.
-#[cfg(feature = "cli")]
 pub(crate) const GET_BROKER_CONFIG: Code = Code(26);
 /// Returns the first offset of a queue whose message was stored at a given time or later.
 pub(crate) const SEARCH_OFFSET_BY_TIMESTAMP: Code = Code(29);

@@ -1,6 +1,7 @@
 //! The background tasks of a client, which end together.
 
 use std::{
+    convert::Infallible,
     future::Future,
     panic,
     sync::{
@@ -13,8 +14,14 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use rocketmq_transport::{RequestDeadline, Transport};
-use tokio::{task::JoinError, time::timeout};
+use tokio::{
+    runtime::Handle,
+    sync::Notify,
+    task::{JoinError, unconstrained},
+    time::{sleep, timeout},
+};
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
     task::{TaskTracker, task_tracker::TaskTrackerToken},
@@ -42,13 +49,31 @@ pub(crate) struct BackgroundTasks {
 /// A task that runs as long as its client is used. After the end of its runtime the next use starts it again.
 #[derive(Debug, Default)]
 pub(crate) struct RestartableTask {
-    is_running: Arc<AtomicBool>,
+    state: Arc<TaskState>,
+}
+
+#[derive(Debug, Default)]
+struct TaskState {
+    is_running: AtomicBool,
+    ended: Notify,
 }
 
 impl RestartableTask {
     pub(crate) fn is_running(&self) -> bool {
         // Pairs with the release in the drop of `Running`.
-        self.is_running.load(Acquire)
+        self.state.is_running.load(Acquire)
+    }
+
+    /// Calls `ensure_running` now, and whenever the task has ended. It is for a caller that waits for the work of the task, perhaps in
+    /// another runtime. Cancel safe.
+    pub(crate) async fn keep_running(&self, ensure_running: impl Fn()) -> Infallible {
+        loop {
+            let ended = self.state.ended.notified();
+            ensure_running();
+            ended.await;
+            // The old runtime is still dropping the task's children. The box keeps the future of each caller small.
+            Box::pin(sleep(STOP_LIMIT)).await;
+        }
     }
 }
 
@@ -119,10 +144,10 @@ impl BackgroundTasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        if self.stop.is_cancelled() || background.is_running.swap(true, AcqRel) {
+        if self.stop.is_cancelled() || background.state.is_running.swap(true, AcqRel) {
             return;
         }
-        let running = Running(Arc::clone(&background.is_running));
+        let running = Running(Arc::clone(&background.state));
         let task = boxed(start());
         self.spawn(async move {
             let _running = running;
@@ -145,7 +170,7 @@ impl BackgroundTasks {
 }
 
 /// The output of a task that has ended. A panic of the task is continued in the caller. `None` if the task was aborted,
-/// which does not happen while the caller waits for it.
+/// as at the end of its runtime.
 pub(crate) fn joined<T>(ended: Result<T, JoinError>) -> Option<T> {
     match ended.map_err(JoinError::try_into_panic) {
         Ok(output) => Some(output),
@@ -154,12 +179,20 @@ pub(crate) fn joined<T>(ended: Result<T, JoinError>) -> Option<T> {
     }
 }
 
+/// Whether the runtime of the caller is shutting down. It then drops its tasks one by one, so those that are left see the others fail.
+pub(crate) fn is_runtime_ending() -> bool {
+    let Ok(runtime) = Handle::try_current() else { return false };
+    // Only such a runtime cancels a task before `spawn` returns.
+    matches!(unconstrained(runtime.spawn(async {})).now_or_never(), Some(Err(_)))
+}
+
 /// Held by the running task of a [`RestartableTask`].
-struct Running(Arc<AtomicBool>);
+struct Running(Arc<TaskState>);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.store(false, Release);
+        self.0.is_running.store(false, Release);
+        self.0.ended.notify_waiters();
     }
 }
 

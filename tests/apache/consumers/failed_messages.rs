@@ -21,7 +21,7 @@ use crate::{
     support::{
         relay::relayed_client,
         rmq,
-        setup::{BUDGET, client, client_at, cluster_for_consumers, cluster_of_version_four, pair},
+        setup::{BUDGET, client, client_at, cluster, cluster_for_consumers, cluster_of_version_four, pair},
     },
 };
 
@@ -129,6 +129,35 @@ async fn a_resent_copy_that_a_queue_lock_turns_into_a_dead_letter_is_reported() 
     let resent = client.admin().timeout(BUDGET).resend_dead_letters(name, &letters, ResendMode::Group).await;
     let error = resent.unwrap().remove(0).result.unwrap().letters.remove(0).1.unwrap_err();
     assert!(error.to_string().contains("too few queues"), "{error}");
+}
+
+/// The proxy does not show that a send-back is safe, so the messages are repeated in place there.
+#[tokio::test(flavor = "multi_thread")]
+async fn first_failures_come_again_while_another_member_holds_a_queue_lock() {
+    let without_timers = (cluster(), cluster().namesrv(), "rollout-no-timers".to_owned());
+    let cases =
+        servers("rollout").into_iter().chain([without_timers]).map(async |(cluster, namesrv, name)| {
+            let member = member_that_has_run(cluster, namesrv, &name).await;
+            let queue = json!({ "topic": name, "brokerName": "broker-a", "queueId": 0 });
+            let lock = json!({ "consumerGroup": name, "clientId": "ordered", "mqSet": [queue] });
+            cluster.request(0, LOCK_QUEUES, &[], &lock.to_string()).unwrap();
+            let mut missing = send(&client(cluster), orders(&name, 20)).await;
+            while !missing.is_empty() {
+                let delivery = next(&member).await;
+                assert_eq!(delivery.property("TIMER_DELIVER_MS"), None);
+                if delivery.attempt() > 1 {
+                    missing.remove(delivery.message_id());
+                    delivery.ack();
+                } else if let Err(error) = delivery.retry_after(SECOND).await {
+                    assert!(
+                        name.ends_with("proxy") && error.to_string().contains("queue lock"),
+                        "{name}: {error}"
+                    );
+                }
+            }
+            assert_eq!(cluster.dead_letters(&name).unwrap().len(), 0, "{name}");
+        });
+    join_all(cases).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -379,7 +408,7 @@ fn assert_copy(copy: &ReceivedMessage, original: &ReceivedMessage, attempt: u32)
         (original.message_id(), original.topic(), original.flag(), original.born_at(), attempt)
     );
     assert!(copy.body() == original.body());
-    for name in ["TAGS", "KEYS", "colour"] {
+    for name in ["TAGS", "KEYS", "colour", "TIMER_DELIVER_MS"] {
         assert_eq!(copy.property(name), original.property(name));
     }
     assert_eq!(copy.property("ORIGIN_MESSAGE_ID"), Some(&*original.offset_message_id().to_string()));
@@ -471,6 +500,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 // From Apache's `RequestCode`.
 const UPDATE_BROKER_CONFIG: i32 = 25;
+const LOCK_QUEUES: i32 = 41;
 const UPDATE_GROUP: i32 = 200;
 const SEND_MESSAGE: i32 = 310;
 const SEND_BATCH: i32 = 320;

@@ -8,16 +8,19 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::Client;
+use rocketmq_client::{Client, Delay, Message, SendOptions};
 use rocketmq_tests::apache::Cluster;
 use serde_json::Value;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::starts::commit_at;
-use crate::support::{
-    consumer_cases::{Case, Kind, cases, for_all},
-    relay::relayed_client,
-    setup::{cluster_for_consumers, cluster_of_version_four},
+use crate::{
+    pop::basics::PATIENCE,
+    support::{
+        consumer_cases::{Case, Kind, cases, for_all},
+        relay::relayed_client,
+        setup::{BUDGET, cluster_for_consumers, cluster_of_version_four},
+    },
 };
 
 /// A client, and the number of its pulls of the topic of `case` whose fields `is_counted` accepts.
@@ -56,24 +59,47 @@ async fn the_messages_of_a_quiet_topic_are_not_read_again() {
     .await;
 }
 
+/// Version 4 keeps the offsets of a topic that is deleted.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_whose_queue_has_lost_only_its_last_message_repeats_none() {
-    let cluster = cluster_for_consumers();
-    for_all(&cases(cluster, "lost-last", 1, Kind::ALL), async |case| {
-        case.send(200).await;
-        commit_at(cluster, 0, case, 201);
+async fn a_start_just_past_the_end_of_a_new_topic_gets_all_its_messages() {
+    for (cluster, kinds) in [(cluster_for_consumers(), Kind::ALL), (cluster_of_version_four(), Kind::PULLING)]
+    {
+        for_all(&cases(cluster, "past-new-end", 1, kinds), async |case| {
+            let sent = case.send(200).await;
+            commit_at(cluster, 0, case, 210);
+            case.receive_all(&case.consumer(&case.client()), &sent).await;
+        })
+        .await;
+    }
+}
+
+/// Such messages keep the store host of their first record. A start past the end tells them by these properties.
+#[tokio::test(flavor = "multi_thread")]
+async fn delayed_messages_and_transactions_show_that_they_were_stored_twice() {
+    for (cluster, has_timers) in [(cluster_for_consumers(), true), (cluster_of_version_four(), false)] {
+        let case = &cases(cluster, "stored-twice", 1, &[Kind::Group])[0];
         let consumer = case.started(case.consumer(&case.client())).await;
-        while case.committed().await == [Some(201)] {
-            sleep(Duration::from_millis(100)).await;
+        let producer = case.client().producer("stored-twice").timeout(BUDGET).build().unwrap();
+        let message = |property: &'static str| Message::new(&*case.name, property);
+        let transaction = producer.begin_transaction(message("PGROUP"), SendOptions::default()).await;
+        transaction.unwrap().commit().await.unwrap();
+        producer.send(message("REAL_TOPIC").with_delay(Delay::Level(1))).await.unwrap();
+        if has_timers {
+            producer
+                .send(message("TIMER_OUT_MS").with_delay(Delay::After(Duration::from_secs(2))))
+                .await
+                .unwrap();
         }
-        assert_eq!(case.receive_all(&consumer, &case.send(1).await).await, 0, "{}: repeated", case.name);
-    })
-    .await;
+        for _ in 0..2 + usize::from(has_timers) {
+            let received = timeout(PATIENCE, consumer.receive_and_ack()).await.unwrap().unwrap();
+            assert!(received.property(str::from_utf8(received.body()).unwrap()).is_some(), "{received:?}");
+        }
+    }
 }
 
 #[cfg(feature = "slow")]
 mod slow {
-    use rocketmq_client::{Message, MessageFilter, QueuePosition};
+    use rocketmq_client::{MessageFilter, QueuePosition};
     use rocketmq_tests::{
         any_consumer::AnyConsumer,
         apache::{ClusterSpec, Member, wait_for},
@@ -92,7 +118,8 @@ mod slow {
         let brokers = vec![serving_consumers("broker-a").with("allAckInSyncStateSet", "true"); 2];
         let mut cluster = start(ClusterSpec { has_controller: true, brokers, ..ClusterSpec::default() });
         let master = cluster.wait_until_in_sync("broker-a").unwrap_or_else(|error| panic!("{error}"));
-        let cases = cases(&cluster, "outlived", 1, Kind::ALL);
+        let cases =
+            Vec::from_iter(["outlived", "quiet"].iter().flat_map(|name| cases(&cluster, name, 1, Kind::ALL)));
         for_all(&cases, async |case| {
             // The first copy from the master may have dropped the topic at the replica.
             cluster.create_topic(&case.name, 1).expect("running brokers");
@@ -115,8 +142,16 @@ mod slow {
                 ("commitOffset", "105"),
             ];
             cluster.request(elected, UPDATE_CONSUMER_OFFSET, &fields, "").expect("a running broker");
+            let mut consumer = case.consumer(&case.client());
+            if case.name.starts_with("quiet") {
+                // No message names the new master yet.
+                consumer = case.started(consumer).await;
+                while case.committed().await == [Some(105)] {
+                    sleep(Duration::from_millis(100)).await;
+                }
+            }
             let sent = case.send(3).await;
-            assert_eq!(case.receive_all(&case.consumer(&case.client()), &sent).await, 0, "{}", case.name);
+            assert_eq!(case.receive_all(&consumer, &sent).await, 0, "{}", case.name);
         })
         .await;
     }

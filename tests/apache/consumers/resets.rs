@@ -6,7 +6,7 @@ use std::{num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{
     BrokerSelection, Client, GroupConsumer, GroupConsumerBuilder, Message, MessageFilter, MessageQueue,
-    QueuePosition, ReceivedMessage, ResetPoint, SendOptions,
+    QueuePosition, ReceivedMessage, ResetCheckOptions, ResetPoint, ResetStatus, SendOptions,
 };
 use rocketmq_tests::{
     apache::{Cluster, Process},
@@ -28,6 +28,7 @@ use crate::{
     pop::basics::{self as consumer, PATIENCE, wait_until_passed},
     pull::basics as pull,
     support::{
+        relay::relayed_client,
         rmq,
         setup::{BUDGET, client, cluster_for_consumers, cluster_of_version_four},
     },
@@ -284,6 +285,40 @@ async fn the_command_names_a_pull_consumer_as_not_checked() {
         let (out, _) = topic.command("--to earliest --output json", 0).await;
         assert_outcome(&out, "done", &id, "unchecked");
         consumer.shutdown(BUDGET).await;
+    }
+}
+
+/// The first reset has no effect on the member, as if the pull of a previous owner had used it up.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_that_a_member_has_missed_is_repeated_and_skips_no_later_message() {
+    for cluster in [cluster_for_consumers(), cluster_of_version_four()] {
+        let topic = Topic::with(cluster, "reset-repeated", 20).await;
+        cluster.create_group("reset-elsewhere").unwrap();
+        let member = topic.member().build().unwrap();
+        let _unfinished = next(&member).await;
+        let (asked, mut has_asked) = watch::channel(false);
+        let operator = relayed_client(cluster, move |mut header: Value| {
+            if header["code"] == 222 && header["extFields"]["isForce"] == "true" {
+                header["extFields"]["group"] = "reset-elsewhere".into();
+                asked.send_replace(true);
+            }
+            async move { header }
+        });
+        let (admin, options) = (operator.admin().timeout(BUDGET), ResetCheckOptions::default());
+        let send_later = async {
+            has_asked.wait_for(|it| *it).await.unwrap();
+            sleep(2 * SETTLING).await;
+            topic.send(1, "later").await;
+        };
+        let (outcomes, ()) = tokio::join!(
+            admin.reset_and_check(topic.name, topic.name, ResetPoint::Latest, &options),
+            send_later
+        );
+        let reset = outcomes.unwrap().remove(0).result.unwrap();
+        assert!(matches!(reset.members[0].status, ResetStatus::Followed), "{reset:?}");
+        topic.send(1, "last").await;
+        assert_eq!(next(&member).await.queue_offset(), reset.queues[0].to);
+        member.shutdown(BUDGET).await;
     }
 }
 

@@ -9,7 +9,8 @@ use std::{
 };
 
 use rocketmq_client::{
-    Client, GroupConsumer, GroupDelivery, Message, MessageFilter, MessageQueue, ReceivedMessage, SendOptions,
+    Client, GroupConsumer, GroupDelivery, Message, MessageFilter, MessageQueue, QueuePosition,
+    ReceivedMessage, SendOptions,
 };
 use rocketmq_tests::apache::Cluster;
 
@@ -44,6 +45,26 @@ async fn an_ordered_member_in_a_namespace_reports_its_locks_with_the_names_of_th
     let info = cluster.request(0, 307, &fields, "").unwrap();
     let (_, queue) = info.split_once(r#""queueId":0,"topic":"shop%inspected"}:"#).expect(&info);
     assert!(queue.contains(r#""locked":true"#) && info.contains(r#""PROP_CONSUMEORDERLY":"true""#), "{info}");
+}
+
+/// The application would store the offset of that message, and then drop the backlog before it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_offsets_of_its_own_refuses_a_message_out_of_turn() {
+    let (cluster, name) = (cluster_for_consumers(), "fed-ledger");
+    cluster.create_topic(name, 1).expect("a running broker");
+    let client = client(cluster);
+    let member = client.group_consumer(name).subscribe(name, MessageFilter::All).ordered();
+    let member =
+        member.choose_start(async |_| io::Result::Ok(Some(QueuePosition::Earliest))).build().unwrap();
+    send(&client, name, 0, "first").await;
+    let waiting = send(&client, name, 0, "second").await;
+    let _first = next(&member).await;
+    let mut admin = MqAdmin::start("5.5.0", cluster.namesrv());
+    let command = ["queryMsgById", "-i", &waiting, "-g", name, "-d", member.member_id(), "-t", name];
+    tokio::select! {
+        printed = admin.run(&command) => assert!(printed.contains("choose_start"), "{printed}"),
+        fed = member.receive() => panic!("{fed:?}"),
+    }
 }
 
 /// Java gets queue 0, and our member queue 1.

@@ -60,6 +60,17 @@ async fn a_reset_is_committed_only_where_the_broker_shows_nothing_of_it() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_reset_is_repeated_for_a_queue_until_its_owner_follows() {
+    let (network, broker) = cluster(9, |id, since_reset| match (id, since_reset) {
+        ("owner", Some(12..)) => owner(4, ""),
+        ("owner", _) => owner(9, r#""reportsResets":"true""#),
+        _ => body("{}"),
+    });
+    assert_eq!(check(&network).await.0, ["owner followed"]);
+    assert_eq!(broker.count(222), 3);
+}
+
 /// Returns the status of each member, and the seconds that the call has taken.
 async fn check(network: &Network) -> (Vec<String>, u64) {
     let (admin, began) = (network.client().admin(), Instant::now());

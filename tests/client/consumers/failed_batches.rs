@@ -11,13 +11,14 @@ use std::{
 };
 
 use rocketmq_client::{HandlerError, MessageConsumer, ReceivedMessage};
+use rocketmq_transport::test_support::LogSink;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     consumers::neighbours::{Processed, count, for_each_consumer},
     pull::scripted::SECOND,
     support::{
-        group_network::{Cluster, record_of, within},
+        group_network::{Cluster, Order, record_of, started, within},
         network::MS,
     },
 };
@@ -221,4 +222,34 @@ async fn an_outage_is_no_burst_of_calls() {
             assert!(within(20 * SECOND, || calls.processed.len() > 940).await, "{}", calls.processed.len());
         }
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bad_message_at_the_head_of_an_ordered_batch_fails_alone() {
+    for order in [Order::ByQueue, Order::ByKey] {
+        let (log, cluster, processed) = (LogSink::install(), Cluster::with(1, 8), Processed::default());
+        let consumer = started(order.of(cluster.member()).max_attempts(10)).await;
+        let attempts = processed.clone();
+        drop(consumer.spawn_batches(count(1), count(8), 100 * MS, move |batch: Vec<ReceivedMessage>| {
+            let is_good = batch.iter().all(|it| record_of(it) > 0);
+            attempts.add(batch.iter().filter(|_| is_good).map(|it| it.attempt() as usize));
+            async move { if is_good { Ok(()) } else { Err("invalid") } }
+        }));
+        sleep(30 * SECOND).await;
+        assert_eq!((processed.all(), dead_letters(&cluster)), (vec![1; 7], [0].into()), "{order:?}");
+        assert_eq!(consumer.shutdown(SECOND).await.processed.failed, 10);
+        let named =
+            log.with_message("the handler has failed").into_iter().map(|it| it.fields["message_id"].clone());
+        assert_eq!(BTreeSet::from_iter(named), ["0".to_owned()].into());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_closed_member_still_finds_the_dead_letters_of_a_batch_that_looks_like_an_outage() {
+    let cluster = Cluster::with(1, 8);
+    let consumer = started(cluster.member().max_attempts(1)).await;
+    let calls = run(&cluster, &consumer, |_| Err("invalid".into()));
+    assert!(within(SECOND, || calls.count() > 0).await);
+    let report = consumer.shutdown(10 * SECOND).await;
+    assert_eq!((report.dead_letters, cluster.committed(0)), (8, 8));
 }

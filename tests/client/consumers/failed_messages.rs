@@ -7,16 +7,17 @@ use rocketmq_client::{
     MessageFilter, StartPosition,
 };
 use rocketmq_transport::{
-    Command,
+    Certainty, Command,
     test_support::{LogSink, steady_clock},
 };
 use tokio::time::{Instant, timeout};
 
+pub(crate) use crate::support::group_brokers::VIEW_MESSAGE;
 use crate::{
     pull::scripted::{builder, pull, receive},
     support::{
         group_brokers::SEND_BACK,
-        group_network::{self, Cluster, started},
+        group_network::{self, Cluster, Fault, GROUP, logged, started},
         network::{
             COMMITTED, GROUP_SETTINGS, MS, Network, ONE_BROKER, ONE_RETRY_QUEUE, PULL, ROUTE, Reply, SEND,
             STORED, Scripted, TWO_BROKERS, answer,
@@ -26,7 +27,6 @@ use crate::{
 };
 
 const ALL_GROUP_SETTINGS: i32 = 201;
-pub(crate) const VIEW_MESSAGE: i32 = 33;
 
 /// The response to [`VIEW_MESSAGE`] with this record. Only its body is read.
 pub(crate) fn stored(record: Vec<u8>) -> Reply {
@@ -167,4 +167,36 @@ async fn a_dead_letter_needs_no_route_of_the_retry_topic() {
     let (message, lookups) = (receive(&consumer).await, names.count(ROUTE));
     message.settle(Err(HandlerError::dead_letter("invalid"))).await.unwrap();
     assert_eq!(names.count(ROUTE), lookups);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_lock_of_another_member_makes_no_retry_a_dead_letter() {
+    for shows_records in [true, false] {
+        let (log, cluster) = (LogSink::install(), Cluster::with(1, 1));
+        cluster.brokers().shows_records = shows_records;
+        cluster.brokers().lock_for_ordered_member(GROUP, "a");
+        let consumer = started(cluster.member()).await;
+        let retried = group_network::receive(&consumer).await.retry().await;
+        assert_eq!(cluster.brokers().dead_letters.len(), 0);
+        // Without a safe send-back, the message is repeated in place.
+        assert_eq!(
+            retried.err().map(|error| error.certainty()),
+            (!shows_records).then_some(Certainty::Refused)
+        );
+        assert_eq!(logged(&log, "the group holds a queue lock"), !shows_records);
+        assert_eq!(group_network::receive(&consumer).await.attempt(), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_send_back_follows_a_refused_copy_at_once_unless_the_broker_is_busy() {
+    for (status, is_sent_back) in [(1, true), (17, true), (2, false)] {
+        let cluster = Cluster::with(1, 1);
+        cluster.brokers().shows_records = true;
+        let host = cluster.host();
+        host.fail(SEND, Fault::Refuse(status, "not here"));
+        let consumer = started(host.member()).await;
+        let retried = group_network::receive(&consumer).await.retry().await;
+        assert_eq!((retried.is_ok(), host.seen(SEND).len() == 1), (is_sent_back, is_sent_back), "{status}");
+    }
 }

@@ -3,7 +3,10 @@
 use std::{future::ready, time::Duration};
 
 use futures_util::future::try_join_all;
-use rocketmq_client::{Client, Delivery, GroupDelivery, PulledMessage, QueuePosition, ShutdownReport};
+use rocketmq_client::{
+    Client, Delivery, GroupDelivery, MessageDelivery, PulledMessage, QueuePosition, ShutdownReport,
+};
+use rocketmq_transport::test_support::LogSink;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -11,7 +14,7 @@ use crate::{
     pop::scripted::{self as consumer_network, once},
     pull::scripted::SECOND,
     support::{
-        group_network::{Cluster, GROUP, Order, member, receive, receive_all, run, started, within},
+        group_network::{Cluster, GROUP, Order, logged, member, receive, receive_all, run, started, within},
         network::{ACK, BATCH_ACK},
         records::Popped,
     },
@@ -133,4 +136,15 @@ async fn the_retry_delay_of_an_unordered_member_chooses_the_delay_level() {
     let levels = delay_levels(&host);
     // Level 2 is 5 s.
     assert_eq!(levels[..2], [2, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pull_consumer_warns_of_the_messages_that_its_shutdown_repeats() {
+    let (log, cluster) = (LogSink::install(), Cluster::with(1, 2));
+    let builder = cluster.host().client().build().unwrap().pull_consumer("billing", "orders");
+    let consumer = builder.start(QueuePosition::Earliest).build().unwrap();
+    consumer.receive().await.unwrap().settle(Err("no stock".into())).await.unwrap();
+    consumer.receive().await.unwrap().ack();
+    assert_eq!(consumer.shutdown(Duration::from_secs(10)).await.repeated, 1);
+    assert!(logged(&log, "released before its messages are finished"));
 }

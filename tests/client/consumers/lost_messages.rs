@@ -6,11 +6,13 @@ use rocketmq_client::Message;
 use rocketmq_transport::test_support::LogSink;
 use tokio::time::sleep;
 
-use super::resets::Processed;
+use super::{neighbours::for_each_consumer, resets::Processed};
 use crate::{
     pull::scripted::{SECOND, queue},
     support::{
-        group_brokers::{MAX_OFFSET, MESSAGE, MIN_OFFSET, OFFSET_AT_TIME, RUNTIME_INFO, body_of},
+        group_brokers::{
+            BROKER_CONFIG, MAX_OFFSET, MESSAGE, MIN_OFFSET, OFFSET_AT_TIME, RUNTIME_INFO, body_of,
+        },
         group_network::{Cluster, Fault, GROUP, Host, logged},
         link::Link,
     },
@@ -29,7 +31,9 @@ fn cluster(queues: u32, messages: usize) -> Cluster {
 /// A host whose account has only the rights to pull and to commit.
 pub(super) fn restricted(cluster: &Cluster, fault: Fault) -> Host {
     let host = cluster.host();
-    [OFFSET_AT_TIME, MAX_OFFSET, RUNTIME_INFO].into_iter().for_each(|code| host.fail(code, fault));
+    [OFFSET_AT_TIME, MAX_OFFSET, RUNTIME_INFO, BROKER_CONFIG]
+        .into_iter()
+        .for_each(|code| host.fail(code, fault));
     host
 }
 
@@ -134,6 +138,36 @@ async fn a_start_after_an_election_gets_only_the_messages_that_have_the_offsets_
         cluster.fill(&queue(0), 1);
         sleep(30 * SECOND).await;
         assert_eq!(processed.offsets(), Vec::from_iter(200..201 + added as i64), "member: {is_member}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_past_the_end_of_a_topic_that_was_created_again_gets_all_messages() {
+    for committed in [201, 210, 300] {
+        for_each_consumer!(cluster(1, 200), |builder| builder, |cluster, _, client, consumer| {
+            cluster.brokers().queue(&queue(0)).committed = Some(committed);
+            let processed = Processed::of(consumer, Duration::ZERO);
+            sleep(30 * SECOND).await;
+            assert_eq!(processed.offsets().len(), 200, "from {committed}");
+        });
+    }
+}
+
+/// The new master has delivered them, but they name the one that has stored their first record.
+#[tokio::test(start_paused = true)]
+async fn the_store_host_of_a_delayed_message_or_a_transaction_does_not_prove_it_old() {
+    for property in ["REAL_TOPIC", "TIMER_OUT_MS", "PGROUP"] {
+        for (delayed, is_restricted) in [(205, false), (207, false), (205, true), (207, true)] {
+            let cluster = after_election(3).await;
+            cluster.brokers().log[delayed].stored_by = 1;
+            cluster.brokers().log[delayed].properties = format!("{property}\u{1}1\u{2}");
+            let host = if is_restricted { restricted(&cluster, OPTIONAL[0]) } else { cluster.host() };
+            let processed = Processed::by(&host, true, Duration::ZERO).await;
+            sleep(30 * SECOND).await;
+            // Then neither the broker nor the last message names the present master.
+            let first = if is_restricted && delayed == 207 { 0 } else { 200 };
+            assert_eq!(processed.offsets(), Vec::from_iter(first..203), "{property} of {delayed}");
+        }
     }
 }
 

@@ -1,11 +1,13 @@
-//! Which stored offsets a consumer takes for a reset, and which it knows as its own.
+//! Which stored offsets a consumer takes for a reset, and which only get a warning.
 
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
 
-use rocketmq_client::{GroupConsumer, MessageConsumer, MessageDelivery, PullConsumer, QueuePosition};
+use rocketmq_client::{
+    GroupConsumer, MessageConsumer, MessageDelivery, PullConsumer, QueuePosition, ReceiveError,
+};
 use rocketmq_transport::{Command, test_support::LogSink};
 use tokio::time::sleep;
 
@@ -13,7 +15,7 @@ use crate::{
     pull::scripted::{SECOND, number, queue, receive},
     support::{
         group_brokers::OFFSET_AT_TIME,
-        group_network::{Cluster, Fault, GROUP, Host, logged, owned, started, within},
+        group_network::{Cluster, Fault, GROUP, Host, logged, started, within},
         network::{COMMIT, MS, lock},
     },
 };
@@ -42,7 +44,10 @@ impl Processed {
         let offsets = Arc::clone(&processed.0);
         tokio::spawn(async move {
             loop {
-                let delivery = consumer.receive().await.expect("no broker refuses the consumer");
+                let delivery = match consumer.receive().await {
+                    Err(ReceiveError::Closed) => return,
+                    received => received.expect("no broker refuses the consumer"),
+                };
                 if !work.is_zero() {
                     sleep(work).await;
                 }
@@ -130,9 +135,9 @@ async fn a_commit_that_arrives_after_later_ones_is_no_reset() {
 
 /// The broker tells the reset to the pull whose connection has ended, or forgets it in a restart. It only shows in the stored offset.
 #[tokio::test(start_paused = true)]
-async fn a_reset_that_no_pull_of_a_running_consumer_is_told_is_followed() {
+async fn a_reset_that_no_pull_of_a_running_consumer_is_told_gets_a_warning() {
     for (is_member, restarts) in [(true, false), (true, true), (false, false), (false, true)] {
-        let cluster = cluster(100);
+        let (log, cluster) = (LogSink::install(), cluster(100));
         let host = cluster.host();
         let processed = Processed::by(&host, is_member, Duration::ZERO).await;
         sleep(100 * SECOND).await;
@@ -148,7 +153,8 @@ async fn a_reset_that_no_pull_of_a_running_consumer_is_told_is_followed() {
         assert_eq!(cluster.brokers().queue(&queue(0)).reset, None);
         host.path().refuses_connections = false;
         sleep(60 * SECOND).await;
-        assert_eq!(processed.offsets(), Vec::from_iter(90..100), "member: {is_member}, restart: {restarts}");
+        assert_eq!((processed.offsets().len(), cluster.committed(0)), (0, 100));
+        assert!(logged(&log, "repeat a reset"), "member: {is_member}, restart: {restarts}");
     }
 }
 
@@ -168,12 +174,13 @@ async fn a_late_commit_of_the_previous_owner_repeats_nothing() {
     }
 }
 
-/// Consumers that find a group new at the same time each store the ends that they have read. The earlier ends can arrive last.
+/// It can be a reset that the pull of a previous owner has used up, a late commit, or the start that another consumer has stored.
 #[tokio::test(start_paused = true)]
-async fn the_start_that_another_consumer_stores_for_a_new_group_repeats_nothing() {
+async fn a_stored_offset_below_the_start_is_followed_for_one_hold_time() {
     for is_member in [true, false] {
-        // Long after the start, the same offset is a reset.
-        for (delay, repeats) in [(100 * MS, false), (6 * SECOND, false), (15 * SECOND, true)] {
+        for (delay, repeats) in
+            [(100 * MS, true), (6 * SECOND, true), (28 * SECOND, true), (40 * SECOND, false)]
+        {
             let (log, cluster) = (LogSink::install(), cluster(10));
             cluster.brokers().queue(&queue(0)).first = 2;
             let processed = Processed::at(QueuePosition::Latest, &cluster.host(), is_member, MS).await;
@@ -185,44 +192,23 @@ async fn the_start_that_another_consumer_stores_for_a_new_group_repeats_nothing(
             sleep(60 * SECOND).await;
             let expected = if repeats { vec![10, 11, 9, 10, 11] } else { vec![10, 11] };
             assert_eq!(processed.offsets(), expected, "member: {is_member}, delay: {delay:?}");
-            assert_eq!(logged(&log, "another consumer may have committed"), !repeats);
+            assert_eq!(logged(&log, "continues at another offset"), repeats);
             assert_eq!(cluster.committed(0), 12);
         }
     }
 }
 
-/// A member on a bad link leaves and joins the group's list within seconds. It keeps its queue meanwhile, and commits late.
 #[tokio::test(start_paused = true)]
-async fn a_late_commit_repeats_nothing_in_a_queue_that_a_member_has_just_taken_back() {
-    // After a long absence, the same offset is a reset.
-    for (absence, repeats) in [(SECOND, false), (60 * SECOND, true)] {
-        let cluster = Cluster::with(2, 10);
-        let processed = Processed::by(&cluster.host(), true, Duration::ZERO).await;
+async fn a_later_stored_offset_skips_nothing_and_gets_a_warning() {
+    for is_member in [true, false] {
+        let (log, cluster) = (LogSink::install(), cluster(100));
+        let processed = Processed::by(&cluster.host(), is_member, SECOND).await;
         sleep(SECOND).await;
-        assert_eq!(processed.take().len(), 20);
-        let other = started(cluster.member()).await;
-        assert!(within(10 * SECOND, || owned(&other).len() == 1).await);
-        let moved = queue(owned(&other)[0]);
-        sleep(absence).await;
-        other.shutdown(10 * SECOND).await;
-        sleep(2 * SECOND).await;
-        cluster.brokers().queue(&moved).committed = Some(7);
-        sleep(60 * SECOND).await;
-        assert_eq!(processed.offsets(), if repeats { vec![7, 8, 9] } else { vec![] });
-        assert_eq!(cluster.committed(moved.id()), 10);
+        cluster.brokers().queue(&queue(0)).committed = Some(90);
+        sleep(120 * SECOND).await;
+        assert_eq!(processed.offsets(), Vec::from_iter(0..100), "member: {is_member}");
+        assert!(logged(&log, "the broker has a later offset"));
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_follows_a_previous_owner_that_is_ahead_and_calls_it_no_reset() {
-    let (log, cluster) = (LogSink::install(), cluster(100));
-    let processed = Processed::by(&cluster.host(), true, SECOND).await;
-    sleep(SECOND).await;
-    cluster.brokers().queue(&queue(0)).committed = Some(90);
-    sleep(30 * SECOND).await;
-    assert!(processed.offsets().is_sorted_by(|earlier, later| earlier < later));
-    assert_eq!(cluster.committed(0), 100);
-    assert!(logged(&log, "continues at another offset") && !logged(&log, "reset"));
 }
 
 /// Version 4 sends a reset to the members, and the operator's tool also commits it. A member can see either of them first.
@@ -298,23 +284,19 @@ async fn a_reset_for_which_the_broker_ignores_the_last_commit_is_left_to_the_nex
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_offset_of_a_failed_commit_is_a_reset_only_if_the_broker_has_refused_that_commit() {
-    for (fault, next) in [(Fault::Refuse(16, "forbidden"), 21), (Fault::Lose, 22)] {
+async fn the_offset_of_a_failed_commit_is_unexpected_only_if_the_broker_has_refused_that_commit() {
+    for (fault, warns) in [(Fault::Refuse(16, "forbidden"), true), (Fault::Lose, false)] {
+        let log = LogSink::install();
         let (cluster, host, consumer) = with_one_ack().await;
         host.fail(COMMIT, fault);
         let second = receive(&consumer).await;
         consumer.commit().await.into_complete().unwrap_err();
         second.ack();
-        host.heal();
-        // After this time, offset 21 cannot be the commit of a previous owner.
-        sleep(100 * SECOND).await;
-        assert_eq!(cluster.committed(0), 22);
-        host.crash();
-        sleep(SECOND).await;
         cluster.brokers().queue(&queue(0)).committed = Some(21);
-        host.path().refuses_connections = false;
-        sleep(20 * SECOND).await;
-        assert_eq!(receive(&consumer).await.queue_offset(), next, "{fault:?}");
+        host.heal();
+        sleep(60 * SECOND).await;
+        assert_eq!((receive(&consumer).await.queue_offset(), cluster.committed(0)), (22, 22));
+        assert_eq!(logged(&log, "repeat a reset"), warns, "{fault:?}");
     }
 }
 

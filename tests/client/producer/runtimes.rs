@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{Client, EmbeddedBroker, Producer, QueuePosition};
-use rocketmq_transport::test_support::{LogSink, steady_clock};
+use rocketmq_client::{Client, Duplicates, EmbeddedBroker, Producer, QueuePosition};
+use rocketmq_transport::{
+    Certainty,
+    test_support::{LogSink, steady_clock},
+};
 use tokio::{
     runtime::{Builder, Handle, Runtime},
     time::{Instant, sleep, timeout},
@@ -104,6 +107,53 @@ fn a_shutdown_keeps_its_bound_in_any_runtime() {
         assert!(begun.elapsed() <= 600 * MS, "{:?}", begun.elapsed());
     });
     assert_eq!(broker.count(SEND), 2);
+}
+
+/// The task of a batch or a queue runs in the runtime of its first message.
+#[test]
+fn messages_that_were_submitted_in_another_runtime_are_sent_when_the_first_one_ends() {
+    let keyed = message().with_sharding_key("order-17").unwrap();
+    for (message, is_in_flight) in
+        [(message(), false), (message(), true), (keyed.clone(), false), (keyed, true)]
+    {
+        for duplicates in [Duplicates::default(), Duplicates::Forbid] {
+            let network = Network::default();
+            network.name_server(ONE_BROKER);
+            let broker = network.peer("a:1", |_, _| Reply::Stored(100 * MS, 0));
+            let producer = network.producer().duplicates(duplicates).timeout(60_000 * MS).build().unwrap();
+            let (first, second) = (runtime(), runtime());
+            drop(first.block_on(producer.submit(message.clone())).unwrap());
+            let pending = second.block_on(producer.submit(message.clone())).unwrap();
+            if is_in_flight {
+                first.block_on(async { sleep(50 * MS).await });
+                assert_eq!(broker.count(SEND), 1);
+            }
+            drop(first);
+            let sent = second.block_on(pending);
+            if is_in_flight && duplicates == Duplicates::Forbid {
+                let error = sent.unwrap_err();
+                assert_eq!((error.certainty(), broker.count(SEND)), (Certainty::Unknown, 1));
+                assert!(error.to_string().contains("runtime"), "{error}");
+            } else {
+                sent.unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn a_submitted_message_that_was_in_flight_when_its_runtime_ended_stays_unknown() {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    network.peer("a:1", |_, number| if number == 0 { Reply::Silence } else { answer(13, "illegal") });
+    let producer = network.producer().timeout(60_000 * MS).build().unwrap();
+    let (first, second) = (runtime(), runtime());
+    drop(first.block_on(producer.submit(message())).unwrap());
+    let pending = second.block_on(producer.submit(message())).unwrap();
+    first.block_on(async { sleep(50 * MS).await });
+    drop(first);
+    let error = second.block_on(pending).unwrap_err();
+    assert_eq!((error.code_id(), error.certainty()), ("RMQ-C08", Certainty::Unknown));
 }
 
 /// Without optimisation, a future is copied to the stack of each function that passes it on. Threads have 2 MiB by default.

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     pull::scripted::{SECOND, THREE_QUEUES, broker, builder, number, pull, queue, receive},
     support::{
+        group_brokers::BROKER_CONFIG,
         network::{COMMIT, COMMITTED, Network, ONE_BROKER, PULL, Reply, Scripted, TWO_BROKERS, answer, lock},
         records::{Popped, Pulled, record},
     },
@@ -45,7 +46,7 @@ impl Store {
         if request.code().0 == RUNTIME_INFO {
             return Reply::Body(Duration::ZERO, r#"{"table":{"bootTimestamp":"1018"}}"#);
         }
-        if request.code().0 == TOPIC_STATS {
+        if [TOPIC_STATS, BROKER_CONFIG].contains(&request.code().0) {
             return answer(3, "the proxy does not pass this request on");
         }
         let (id, end) = (number(request, "queueId"), self.times.len() as i64);

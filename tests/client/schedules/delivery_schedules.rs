@@ -295,6 +295,22 @@ fn a_service_follows_resets_and_elections_during_deployments() {
     check(seeds(SCHEDULES / 4).map(Schedule::of_service_operations));
 }
 
+#[test]
+#[ignore = "long: tests/run has it"]
+fn a_service_bears_bursts_of_failures_and_long_handlers() {
+    check(seeds(SCHEDULES / 4).map(Schedule::of_service_handlers));
+}
+
+#[test]
+fn the_locks_of_an_ordered_member_make_no_dead_letter_in_any_schedule() {
+    check(seeds(SCHEDULES / 4).map(|seed| {
+        let mut schedule = Schedule::random(Kind::Group, seed, &[]);
+        let at = seed as usize % schedule.steps.len();
+        schedule.steps.splice(at..at, [Step::ForeignLocks, Step::Send(24)]);
+        schedule
+    }));
+}
+
 /// Members whose commits at broker a are dropped hand over their queues, just after `fault`.
 fn planted_duplicate_after(fault: ServiceStep) -> (Schedule, Outcome) {
     let steps = [

@@ -48,10 +48,12 @@ pub(crate) const LOCK: i32 = 41;
 pub(crate) const UNLOCK: i32 = 42;
 pub(crate) const CONNECTIONS: i32 = 203;
 pub(crate) const ASSIGNMENT: i32 = 400;
+pub(crate) const BROKER_CONFIG: i32 = 26;
 pub(crate) const RUNTIME_INFO: i32 = 28;
 pub(crate) const OFFSET_AT_TIME: i32 = 29;
 pub(crate) const MAX_OFFSET: i32 = 30;
 pub(crate) const MIN_OFFSET: i32 = 31;
+pub(crate) const VIEW_MESSAGE: i32 = 33;
 pub(crate) const END_TRANSACTION: i32 = 37;
 const SEND_REPLY: i32 = 325;
 const RESET: i32 = 220;
@@ -97,6 +99,8 @@ pub(crate) struct Brokers {
     pub(crate) replicas_correct_offsets: bool,
     /// Whether pulls that only look at a message are refused, as the flow control of cold data can.
     pub(crate) refuses_checks: bool,
+    /// Whether brokers show the record at a position of their log. The proxy does not.
+    pub(crate) shows_records: bool,
     /// Whether the copy of a failed message is stored only after its delay.
     pub(crate) delays_copies: bool,
     /// The copies whose delay has yet to begin.
@@ -177,7 +181,7 @@ pub(crate) struct Record {
     pub(crate) key: String,
     pub(crate) tag: Option<String>,
     /// Further properties, encoded.
-    properties: String,
+    pub(crate) properties: String,
     pub(crate) body: Bytes,
     pub(crate) sys_flag: i32,
     /// The topic that the message was sent to.
@@ -190,7 +194,7 @@ pub(crate) struct Record {
     /// By the clock of its broker, in milliseconds since the Unix epoch.
     pub(crate) stored_ms: i64,
     /// The port of the master that has stored it.
-    stored_by: u16,
+    pub(crate) stored_by: u16,
     /// The replica lacked it at an election.
     is_lost: bool,
 }
@@ -372,6 +376,8 @@ impl Brokers {
             END_TRANSACTION => return self.end_transaction(request),
             GROUP_SETTINGS => return self.group_settings(broker, request),
             RUNTIME_INFO => return self.runtime_info(server),
+            BROKER_CONFIG => return with_body(format!("brokerIP1=10.0.0.1\nlistenPort={}\n", server.port)),
+            VIEW_MESSAGE if self.shows_records => return self.view(request),
             POP => return self.pop(broker, request),
             ACK => self.ack(broker, request),
             BATCH_ACK => self.ack_batch(broker, request),

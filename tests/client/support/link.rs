@@ -43,6 +43,11 @@ impl Link {
         }
     }
 
+    /// Limits only the direction to the servers.
+    pub(crate) fn set_upstream(&self, bytes_per_second: u32) {
+        *self.directions[0].bytes_per_second.lock().expect("no panic") = Some(bytes_per_second);
+    }
+
     /// Ends all connections.
     pub(crate) fn cut(&self) {
         self.cut.notify_waiters();

@@ -1,6 +1,6 @@
 //! Resetting the offsets of a consumer group, and watching its members until they have followed.
 //!
-//! The check only reads. A pull would use up a pending reset, and a commit could set back a member that has followed.
+//! A broker tells a reset to one pull, whose response nobody may read. So the reset is repeated for each queue whose owner has missed it.
 
 use std::time::Duration;
 
@@ -49,6 +49,9 @@ impl Admin {
     /// Members are asked for their offsets before the reset, and then five times a second until they have followed or
     /// [`wait`](ResetCheckOptions::wait) is over. The timeout applies to the reset, and to each of these requests. Members that cannot be
     /// asked are [`Unchecked`](crate::ResetStatus::Unchecked), and are not waited for. Consumers that are not registered are not seen.
+    ///
+    /// Every 5 s, the reset is repeated for the queues whose owners have certainly missed it. At a broker before 5.2, that can also make
+    /// the other queues repeat messages.
     ///
     /// # Errors
     ///
@@ -101,10 +104,18 @@ impl Check<'_> {
         let queues = self.reset.run(&self.caller()).await?;
         let mut watch = Watch::new(&self.reset.topic, &queues, before);
         let waiting = Instant::now();
+        let mut next_repeat = waiting + REPEAT_INTERVAL;
         while !self.wait.is_zero() {
             self.look(&mut watch, began).await;
             if !watch.is_waiting() || waiting.elapsed() >= self.wait {
                 break;
+            }
+            if Instant::now() >= next_repeat {
+                if let Err(error) = self.reset.repeat(&self.caller(), &watch.missed()).await {
+                    // The first reset stands, and the result names those who have not followed it.
+                    tracing::warn!(%error, "a reset that a member has missed was not repeated");
+                }
+                next_repeat = Instant::now() + REPEAT_INTERVAL;
             }
             sleep(INTERVAL).await;
         }
@@ -159,5 +170,7 @@ impl Check<'_> {
     }
 }
 
+/// A member that has a reset pending notices it with its next commit, by default within this time.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Shorter than the 500 ms for which a Java member of version 5 stays at the new offset before it pulls.
 const INTERVAL: Duration = Duration::from_millis(200);

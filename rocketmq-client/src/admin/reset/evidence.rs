@@ -106,14 +106,29 @@ impl Evidence {
         if self.has_followed {
             return Conclusion::Followed;
         }
-        let Some(last) = self.last.filter(|_| !self.repeats_nothing()) else {
-            return Conclusion::NotFollowed;
-        };
         // A broker ignores commits while a reset is pending.
         let is_pending = self.old != self.to && stats.is_some_and(|it| it.consumer_offset == self.to);
-        let would_report = last.reports_resets && self.before.is_some() && !self.was_released;
-        let is_idle = self.before.is_some_and(|before| !last.has_consumed_since(&before));
-        if is_pending || would_report || is_idle { Conclusion::NotFollowed } else { Conclusion::Inconclusive }
+        if is_pending || !self.is_owned() || self.is_missed() {
+            Conclusion::NotFollowed
+        } else {
+            Conclusion::Inconclusive
+        }
+    }
+
+    /// Whether the member owns the queue and has certainly not followed, so that another reset repeats nothing twice.
+    pub(super) fn is_missed(&self) -> bool {
+        let Some(last) = self.last else { return false };
+        if self.has_followed {
+            return false;
+        }
+        if self.repeats_nothing() {
+            // It is still before the new offset.
+            return true;
+        }
+        // A new owner may have begun at the new offset, and caught up.
+        let Some(before) = self.before else { return false };
+        let would_report = last.reports_resets && !self.was_released;
+        would_report || !last.has_consumed_since(&before)
     }
 
     /// Behind an unfinished message at the new offset there may be finished ones, which the reset repeats.
@@ -123,7 +138,11 @@ impl Evidence {
 
     /// Signs of a move back that remain when a member that reports no resets has caught up.
     fn has_restarted(&self, sample: &Sample, stats: Option<QueueStats>) -> bool {
-        let Some(before) = self.before.filter(|_| !sample.reports_resets) else { return false };
+        if sample.reports_resets {
+            // Its own report is better evidence.
+            return false;
+        }
+        let Some(before) = self.before else { return false };
         let has_nothing_new = stats.is_some_and(|it| it.broker_offset <= self.old);
         // Java follows a reset by dropping the queue and taking it again.
         self.was_released || has_nothing_new && sample.has_consumed_since(&before)

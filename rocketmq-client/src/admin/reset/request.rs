@@ -145,7 +145,7 @@ impl Reset {
         let ids = members.member_ids();
         let is_corrected = is_nearest && (is_ignored || !ids.is_empty() && ids.iter().all(|id| is_ours(id)));
         let timestamp = self.timestamp() - i64::from(is_nearest && !is_corrected && self.timestamp() > 0);
-        let request = RequestReset { group, topic, timestamp };
+        let request = RequestReset { group, topic, timestamp, only: None };
         let mut response = broker.call(&request).await?;
         if response == ResetResponse::NoOffset {
             self.commit(broker, &queues).await?;
@@ -158,7 +158,12 @@ impl Reset {
         let (mut unstored, mut passed_on) = (Vec::new(), Vec::new());
         for reset in &mut queues {
             let accepted = accepted.iter().find(|it| it.queue.queue_id == reset.queue.id().cast_signed());
-            reset.to = accepted.filter(|_| !is_corrected).map_or(reset.to, |it| it.offset);
+            if let Some(accepted) = accepted
+                && !is_corrected
+            {
+                // The queue may have grown since the plan.
+                reset.to = accepted.offset;
+            }
             if is_ignored || accepted.is_none() {
                 unstored.push(reset.clone());
             } else if !ids.is_empty() {
@@ -168,6 +173,27 @@ impl Reset {
         unstored.extend(self.unmoved(broker, passed_on).await.map_err(after_a_change)?);
         self.commit(broker, &unstored).await?;
         Ok(queues)
+    }
+
+    /// Resets `queues` to the same offsets again. No queue skips a message that was stored since the first reset.
+    pub(super) async fn repeat(
+        &self,
+        broker: &BrokerCaller,
+        queues: &[QueueReset],
+    ) -> Result<(), AdminError> {
+        // A broker that only passes resets on can be told the offsets in no other way.
+        self.commit(broker, queues).await?;
+        for QueueReset { queue, to, .. } in queues {
+            let only = Some((queue.id().cast_signed(), *to));
+            let request =
+                RequestReset { group: &self.group, topic: &self.topic, timestamp: self.timestamp(), only };
+            match broker.call(&request).await? {
+                ResetResponse::Accepted(offsets) if offsets.len() == 1 => broker.renew(),
+                // The broker has taken the request as one for all queues.
+                _ => break,
+            }
+        }
+        Ok(())
     }
 
     /// The `queues` whose committed offset shows nothing of the reset. A broker that leaves a reset to the members stores nothing, so a

@@ -1,6 +1,9 @@
 //! Tracking which members at one broker own the queues of a reset, and which of them have yet to follow it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{
     evidence::{Conclusion, Evidence, Sample},
@@ -121,6 +124,14 @@ impl<'a> Watch<'a> {
 
     pub(super) fn is_waiting(&self) -> bool {
         self.members.values().any(|member| member.can_be_asked() && self.open(member).next().is_some())
+    }
+
+    /// The resets that a current report shows as missed.
+    pub(super) fn missed(&self) -> Vec<QueueReset> {
+        let reporting = self.members.values().filter(|member| member.failure.is_none());
+        let evidence = reporting.flat_map(|member| &member.queues);
+        let indexes = BTreeSet::from_iter(evidence.filter(|(_, it)| it.is_missed()).map(|(index, _)| *index));
+        indexes.into_iter().map(|index| self.queues[index].reset.clone()).collect()
     }
 
     /// The queues in which `member` has yet to follow.

@@ -18,13 +18,13 @@ use std::{
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
+use self::ready_list::ReadyList;
 pub(crate) use self::{
     backlog::{BatchKeys, Content, Entry},
     lease::{LOCK_LIFE, Lease},
     queue::{Epoch, Leftovers, Phase, PullStart, Pulled, QueueId, QueueState, StoredMessage, Ticket},
     signals::{BrokerSignals, DueSignals, QueueSignals, Signal},
 };
-use self::{ready_list::ReadyList, stored::Release};
 use crate::{
     consumer::{
         long_poll::MAX_BATCH,
@@ -52,8 +52,6 @@ pub(crate) struct Buffer {
     paused: (bool, BTreeSet<MessageQueue>),
     /// Where queues continue once they are added.
     moves: BTreeMap<MessageQueue, Move>,
-    /// The queues that were removed, and may come back. At most one entry for each queue that the consumer's topics have had.
-    releases: BTreeMap<MessageQueue, Release>,
     is_closed: bool,
     /// The queues that were removed after the close.
     removed: CommitCounts,
@@ -123,7 +121,6 @@ impl Buffer {
             share: rules.limits,
             paused: Default::default(),
             moves: BTreeMap::new(),
-            releases: BTreeMap::new(),
             is_closed: false,
             removed: CommitCounts::default(),
             leftovers: Leftovers::default(),
@@ -145,9 +142,6 @@ impl Buffer {
         let (is_paused, is_closed) = (self.paused.0 != self.paused.1.contains(&name), self.is_closed);
         let id = self.add_unnamed(name.clone(), topic, signals, now);
         self.names.insert(name.clone(), id);
-        if let Some(release) = self.releases.remove(&name).filter(|release| now < release.until) {
-            self.update(id, |queue| queue.stored.taken_back(release));
-        }
         if let Some(to) = self.moves.remove(&name) {
             self.move_queue(name, to, now);
         }
@@ -177,15 +171,13 @@ impl Buffer {
     }
 
     /// Removes a queue. Results of its messages have no effect any more.
-    pub(crate) fn remove(&mut self, id: QueueId, now: Instant) {
+    pub(crate) fn remove(&mut self, id: QueueId) {
         self.update(id, |queue| queue.advance(Phase::Released));
         let Some(slot) = self.queues.remove(&id) else { return };
         if self.find(&slot.queue.name) == Some(id) {
             self.names.remove(&slot.queue.name);
             if self.is_closed {
                 self.removed.count(&slot.queue);
-            } else if let Some(release) = slot.queue.stored.released(now) {
-                self.releases.insert(slot.queue.name, release);
             }
         }
     }
@@ -260,7 +252,11 @@ impl Buffer {
 
     /// Why a queue is not pulled although none of its buffered messages can begin. `None` if it is pulled, or waits for receivers.
     pub(crate) fn stall(&self, id: QueueId) -> Option<Stall> {
-        let queue = self.get(id).filter(|queue| !queue.is_paused && !queue.has_ready())?;
+        let queue = self.get(id)?;
+        if queue.is_paused || queue.has_ready() {
+            // It is up to the application when this queue goes on.
+            return None;
+        }
         Some(match self.rules.room_in_span(queue, queue.waiting_pull?) {
             None => Stall::Span,
             Some(_) => Stall::Share,
@@ -320,7 +316,11 @@ impl Buffer {
                 .get(id)
                 .is_some_and(|slot| slot.queue.phase == Phase::Draining && slot.is_ready(&self.rules))
         };
-        let index = self.may_have_draining.then(|| self.ready.waiting.iter().position(is_draining)).flatten();
+        if !self.may_have_draining {
+            // This saves a search of the list for each message.
+            return false;
+        }
+        let index = self.ready.waiting.iter().position(is_draining);
         self.ready.waiting.rotate_left(index.unwrap_or(0));
         self.may_have_draining = index.is_some();
         index.is_some()
@@ -416,6 +416,13 @@ impl Buffer {
         Some(leftovers)
     }
 
+    /// Ends the hand-over of a queue that is still draining, unless the buffer is closed.
+    pub(crate) fn reactivate(&mut self, id: QueueId) {
+        if !self.is_closed {
+            self.update(id, QueueState::reactivate);
+        }
+    }
+
     /// What the consumer has left behind since its close, and would leave behind if it ended now.
     pub(crate) fn leftovers(&self) -> Leftovers {
         let kept = self.queues().filter(|queue| queue.phase < Phase::Released);
@@ -448,7 +455,10 @@ impl BufferRules {
     /// How many messages from `offset` on fit into the span and into the queue's `share`. `None` if they are not worth a request.
     fn demand(&self, queue: &QueueState, share: Size, offset: i64) -> Option<usize> {
         let Size { messages, bytes } = queue.buffered();
-        let in_share = room(share.messages, messages).filter(|_| bytes < share.bytes && !queue.is_paused)?;
+        if queue.is_paused || bytes >= share.bytes {
+            return None;
+        }
+        let in_share = room(share.messages, messages)?;
         let in_span = self.room_in_span(queue, offset)?;
         Some(in_span.min(MAX_BATCH).min(if self.has_strict_shares { in_share } else { MAX_BATCH }))
     }

@@ -117,7 +117,11 @@ async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
 
 /// The offset of `queue` that a commit would have.
 fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
-    let offset = queue.offset().filter(|_| queue.phase() != Phase::Lost)?;
+    if queue.phase() == Phase::Lost {
+        // A commit could set the next owner back.
+        return None;
+    }
+    let offset = queue.offset()?;
     let is_due = match scope {
         Scope::Leaving => queue.phase() != Phase::Active && !queue.stored.has(offset),
         Scope::Changed => !queue.stored.has(offset),
@@ -145,12 +149,13 @@ impl Commit {
                 let offset = due_offset(state, scope)?;
                 copies
                     .extend(state.activity.server.clone().map(|server| (state.name.clone(), offset, server)));
-                let waits = state.stored.is_provisional || (may_wait && state.stored.is_unread);
-                is_postponed |= waits;
-                (!waits).then(|| {
-                    state.stored.send(offset);
-                    offset
-                })
+                if state.stored.is_provisional || (may_wait && state.stored.is_unread) {
+                    // The commit would replace an offset that the queue has not seen.
+                    is_postponed = true;
+                    return None;
+                }
+                state.stored.send(offset);
+                Some(offset)
             };
             if let Some(offset) = queue.update(send).flatten() {
                 offsets.push((queue, offset));
@@ -173,14 +178,15 @@ impl Commit {
                 Written::Ignored if state.phase() != Phase::Active => state.stored.confirm(*offset),
                 Written::Ignored => {
                     state.stored.reject();
-                    state.stored.expect_reset(Instant::now());
+                    // A reset is pending, and another pull may be told of it first.
+                    state.stored.watch(Instant::now());
                     ignored.push(queue.clone());
                 }
                 Written::Failed(certainty) => {
                     if certainty != Certainty::Unknown {
                         state.stored.reject();
                     }
-                    state.stored.doubt();
+                    state.stored.forget();
                 }
             });
         }

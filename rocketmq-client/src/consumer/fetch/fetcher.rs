@@ -25,6 +25,7 @@ use crate::{
         filter::MessageFilter,
         handler::{context::HandlerContext, report::Counters},
         held::HeldMessages,
+        lost_acks::LostAcksWarning,
         monitor::Monitor,
         offset_store::{OffsetFile, OffsetStore},
         position::QueuePosition,
@@ -38,7 +39,10 @@ use crate::{
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
     protocol::consume::pull::{PullRequest, TOOLS_GROUP},
-    runtime::sync::Mutex,
+    runtime::{
+        sync::Mutex,
+        tasks::{RestartableTask, is_runtime_ending},
+    },
 };
 
 /// The core of a pull consumer or a group consumer. The fetcher keeps the client alive.
@@ -53,6 +57,11 @@ pub(crate) struct Fetcher {
     pub(super) retries: RetrySender,
     /// Cancelled when the consumer closes.
     pub(crate) closing: CancellationToken,
+    /// Cancelled when a closed member has no more time for the handlers that have outlasted their queues.
+    pub(crate) stopping: CancellationToken,
+    /// The main task, which owns all other tasks of the consumer.
+    pub(crate) task: RestartableTask,
+    pub(crate) lost_acks: LostAcksWarning,
     /// Counts the handlers that a shutdown waits for.
     pub(crate) handlers: TaskTracker,
     pub(crate) held: Arc<HeldMessages>,
@@ -132,6 +141,9 @@ impl Fetcher {
             window: Arc::new(Window::new(buffer, limits, prefetch)),
             retries: RetrySender::new(Arc::clone(&client), Arc::clone(&group)),
             closing: client.tasks.shutdown_token(),
+            stopping: CancellationToken::new(),
+            task: RestartableTask::default(),
+            lost_acks: LostAcksWarning::new(),
             handlers: TaskTracker::new(),
             held: Arc::default(),
             filling: WaitingBatches::default(),
@@ -235,6 +247,20 @@ impl Fetcher {
         }
     }
 
+    /// Runs `main` as the main task. If its runtime drops it, the queues stay in the buffer for the next main task, which may never come.
+    pub(crate) fn guard_acks<F: Future<Output = ()>>(
+        self: &Arc<Self>,
+        main: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        let mut guard = AckGuard { fetcher: Arc::clone(self), has_ended: false };
+        async move {
+            main.await;
+            // A commit that has failed was logged, unless the end of the runtime has made it fail.
+            guard.has_ended = !is_runtime_ending();
+            drop(guard);
+        }
+    }
+
     pub(super) fn report_unreadable(&self, topic: usize, error: &CorruptMessage) {
         let Topic { context, settings, .. } = &self.topics[topic];
         let text = "a message cannot be read and is skipped";
@@ -243,6 +269,25 @@ impl Fetcher {
 
     pub(crate) fn skipped_and_truncated(&self) -> (u64, u64) {
         (self.skipped.load(Relaxed), self.truncated.load(Relaxed))
+    }
+}
+
+/// Warns if it is dropped before its task has ended, while the brokers lack acks.
+struct AckGuard {
+    fetcher: Arc<Fetcher>,
+    has_ended: bool,
+}
+
+impl Drop for AckGuard {
+    fn drop(&mut self) {
+        let Fetcher { window, settings, lost_acks, group, .. } = &*self.fetcher;
+        if self.has_ended || settings.is_read_only {
+            return;
+        }
+        let lacks_acks = |queue: &QueueState| queue.finished() > 0 && queue.is_committed() == Some(false);
+        if window.read(|buffer| buffer.queues().any(lacks_acks)) {
+            lost_acks.write(group);
+        }
     }
 }
 

@@ -15,53 +15,38 @@
 //! *The first new message* is the first one that was stored after the message that is gone. If the consumer has pulled none, as at its start,
 //! [`first_after_outage`] decides. Both searches use only pulls, so they need no further right.
 
+mod pop;
+mod search;
+
 use std::{
-    net::SocketAddr,
-    ops::Range,
     sync::atomic::Ordering::Relaxed,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
-use bytes::Bytes;
-use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
-use rocketmq_transport::{Excerpt, Peer};
+use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::pop::commit_within_queues;
+use self::search::{Master, Origin, TIMEOUT, first_after_outage, first_new};
 use super::{
     buffer::{Content, Epoch, QueueState, StoredMessage},
     fetcher::Queue,
-    request::{PullTarget, READ_TIMEOUT},
+    request::PullTarget,
 };
 use crate::{
     cluster::{
-        optional::{is_unanswered, is_unserved, optional_call},
+        optional::{is_unserved, optional_call},
         queue_offsets::QueueOffsets,
     },
     consumer::{
         error::ReceiveError,
         filter::MessageFilter,
         long_poll::MIN_PAUSE,
-        offset_store::OffsetStore,
-        position::{InvalidOffset, QueuePosition, log_move, single},
+        position::{InvalidOffset, QueuePosition, log_move},
     },
-    core::ClientCore,
     error::operation::OperationError,
-    message::{
-        queue::MessageQueue,
-        received::{DecodeLimits, decode_packed},
-    },
-    offsets::OffsetError,
-    protocol::{
-        admin::runtime_info::GetRuntimeInfo,
-        consume::pull::{PullRequest, PullResponse, PullStatus},
-        offsets::offset::{MaxOffset, SearchOffset},
-        operation::{self, Operation, exchange},
-    },
-    runtime::{
-        futures::{BoxFuture, boxed},
-        sync::Mutex,
-        time::Backoff,
-    },
+    protocol::{consume::pull::PullResponse, offsets::offset::SearchOffset},
+    runtime::{futures::boxed, sync::Mutex, time::Backoff},
 };
 
 /// Watches one queue for lost messages. The task of the queue owns it, and shares it between the pulls and [`run`](Self::run).
@@ -111,6 +96,7 @@ impl<'a> LossWatch<'a> {
         if let Some((first, last)) = bounds {
             let is_new_queue_possible = response.min_offset == 0 && known.last.is_some();
             known.checked = if is_new_queue_possible || known.needs_read {
+                // These messages may be those of a new topic, which only the next check can tell.
                 known.checked.or(Some(first))
             } else {
                 Some(last)
@@ -137,7 +123,11 @@ impl<'a> LossWatch<'a> {
         target: &PullTarget<'_>,
     ) -> Result<Option<PullResponse>, OperationError> {
         let last = self.known.lock().last;
-        let Some(last) = last.filter(|_| !self.has_contact(&target.peer)) else { return Ok(None) };
+        let Some(last) = last else { return Ok(None) };
+        if self.has_contact(&target.peer) {
+            // The server cannot have restarted since its last response.
+            return Ok(None);
+        }
         match boxed(is_gone(target, last)).await {
             Err(error @ OperationError::Answer { .. }) => {
                 // The flow control of cold data refuses old messages only. New ones must not wait for that.
@@ -177,8 +167,8 @@ impl<'a> LossWatch<'a> {
             _ if offset < earliest => earliest,
             (_, Some(last)) => first_new(earliest..latest, read, |it| it.stored_at > last.stored_at).await?,
             (_, None) => {
-                let booted = boot_time(&queue.fetcher.client, &target.peer, &queue.name);
-                first_after_outage(offset, earliest..latest, booted, read).await?
+                let master = Master::ask(&queue.fetcher.client, &target.peer, &queue.name);
+                first_after_outage(offset, earliest..latest, master, read).await?
             }
         };
         if offset < earliest {
@@ -204,7 +194,11 @@ impl<'a> LossWatch<'a> {
             sleep(MIN_PAUSE).await;
         }
         let rewind = |state: &mut QueueState| {
-            let next_offset = state.offset().filter(|_| state.epoch() == epoch)?.min(next_offset);
+            if state.epoch() != epoch {
+                // The queue has been moved or given up meanwhile.
+                return None;
+            }
+            let next_offset = state.offset()?.min(next_offset);
             state.seek(QueuePosition::Offset(next_offset));
             Some(next_offset)
         };
@@ -241,9 +235,12 @@ impl LossWatch<'_> {
 
     /// Reads the message before the pull in flight, for a queue that has pulled none since its `seek`. Returns `None` to be called again.
     async fn remember_previous(&self, seek: Option<Epoch>) -> Option<()> {
-        let pull_in_flight =
-            |state: &QueueState| state.next_offset().filter(|_| state.activity.idle_since.is_none());
-        let offset = self.queue.read(pull_in_flight)?.filter(|offset| *offset > 0)? - 1;
+        let (next, idle_since) = self.queue.read(|state| (state.next_offset(), state.activity.idle_since))?;
+        if idle_since.is_some() || next? <= 0 {
+            // No pull is in flight, or no message precedes it.
+            return None;
+        }
+        let offset = next? - 1;
         let (found, _) = read_message(&PullTarget::master(self.queue)?, offset).await.ok()?;
         let mut known = self.known.lock();
         if known.seek == seek && known.last.is_none() {
@@ -255,7 +252,8 @@ impl LossWatch<'_> {
 
     /// Finds out whether the queue still has the message that was checked `before`. If it does not, the next pull looks for that message.
     async fn check(&self, before: KnownMessages, searches: &mut Searches) -> Option<()> {
-        let (checked, master) = before.checked.zip(PullTarget::master(self.queue))?;
+        let checked = before.checked?;
+        let master = PullTarget::master(self.queue)?;
         let may_search = !before.needs_read && Instant::now() >= searches.next;
         let searched = if may_search { has_older_message(&master, checked).await } else { Ok(false) };
         match &searched {
@@ -274,6 +272,7 @@ impl LossWatch<'_> {
         }
         let mut known = self.known.lock();
         if known.seek != before.seek {
+            // The queue has moved during the check, so the result is stale.
             return None;
         }
         known.needs_read &= !before.needs_read;
@@ -313,26 +312,12 @@ async fn is_gone(
     known: StoredMessage,
 ) -> Result<Option<PullResponse>, OperationError> {
     let (found, response) = read_message(target, known.offset).await?;
-    let is_gone = found.map_or(response.max_offset <= known.offset, |it| it.stored_at != known.stored_at);
+    let is_gone = match found {
+        Some(message) => message.stored_at != known.stored_at,
+        // A message that has only expired leaves the end of the queue behind it.
+        None => response.max_offset <= known.offset,
+    };
     Ok(is_gone.then_some(response))
-}
-
-/// When and where a message was stored.
-#[derive(Clone, Copy, Debug)]
-struct Origin {
-    stored_at: SystemTime,
-    server: SocketAddr,
-}
-
-impl Origin {
-    /// That of the message at `offset`. `None` if the outcome of a pull does not have that message in a readable form.
-    fn of(status: PullStatus, response: &PullResponse, offset: i64) -> Option<Self> {
-        let PullStatus::Found(body) = status else { return None };
-        let offset = offset.saturating_sub(response.offset_delta.unwrap_or(0));
-        let mut messages = decode_packed(body, &"".into(), DecodeLimits::default()).flatten();
-        let message = messages.find(|it| it.header.queue_offset() == offset)?.header;
-        Some(Self { stored_at: message.stored_at(), server: message.offset_message_id().store_host })
-    }
 }
 
 async fn read_message(
@@ -343,164 +328,6 @@ async fn read_message(
     Ok((Origin::of(status, &response, offset), response))
 }
 
-/// Where a group continues whose `offset` is past the end of a queue with the offsets `stored`, if it is not known which messages it has had.
-///
-/// A queue that lacks more than a fifth of its length is a new one. Any other has lost its end in an outage, and the messages since then
-/// have two things in common: one server has stored them, and it was `booted` before. The last message that differs in either marks the outage.
-///
-/// If no message differs and the boot is known, no message was stored since the outage, or the queue is new after all. A lack of a tenth
-/// then counts as a new queue.
-async fn first_after_outage<F: Future<Output = Result<Option<Origin>, OperationError>>>(
-    offset: i64,
-    stored: Range<i64>,
-    booted: impl Future<Output = Result<Option<SystemTime>, OperationError>>,
-    read: impl Fn(i64) -> F,
-) -> Result<i64, OperationError> {
-    let lack = offset.abs_diff(stored.end);
-    let length = stored.end.abs_diff(stored.start);
-    if stored.is_empty() || lack > length / 5 {
-        return Ok(stored.start);
-    }
-    let booted = booted.await?;
-    let Some(last) = read(stored.end - 1).await? else { return Ok(stored.start) };
-    let is_new = |it: Origin| it.server == last.server && Some(it.stored_at) >= booted;
-    let first = first_new(stored.clone(), read, is_new).await?;
-    let has_only_lost_its_end = first == stored.start && booted.is_some() && lack.saturating_mul(10) < length;
-    Ok(if has_only_lost_its_end { stored.end } else { first })
-}
-
-/// The offset from which on all `stored` messages are new. It is the end if the last one is old.
-///
-/// Reads single messages: from the end in steps that double, and then by bisection. A message that cannot be read counts as new.
-async fn first_new<F: Future<Output = Result<Option<Origin>, OperationError>>>(
-    stored: Range<i64>,
-    read: impl Fn(i64) -> F,
-    is_new: impl Fn(Origin) -> bool,
-) -> Result<i64, OperationError> {
-    // The message before `low` is old, and the one at `high` is new.
-    let Range { start: mut low, end: mut high } = stored;
-    let mut step = 1_i64;
-    while low < high {
-        let offset = high.saturating_sub(step).max(low + (high - low) / 2);
-        if read(offset).await?.is_none_or(&is_new) {
-            high = offset;
-        } else {
-            low = offset + 1;
-        }
-        step = step.saturating_mul(2);
-    }
-    Ok(high)
-}
-
-/// When the server of `queue` at `peer` was started. Warns if it does not tell, which needs a right on the cluster.
-///
-/// Fails if the server is busy or unreachable. One missing response may be a passing fault as well, and would cost a whole queue of duplicates.
-async fn boot_time(
-    client: &ClientCore,
-    peer: &Peer,
-    queue: &MessageQueue,
-) -> Result<Option<SystemTime>, OperationError> {
-    let ask = |timeout| {
-        operation::call(&client.transport, peer, &GetRuntimeInfo, Bytes::new(), optional_call(timeout))
-    };
-    let mut info = ask(TIMEOUT).await;
-    if info.as_ref().is_err_and(is_unanswered) {
-        info = ask(3 * TIMEOUT).await;
-    }
-    let info = match info {
-        Err(error) if !is_unserved(&error) => return Err(error),
-        info => info,
-    };
-    let table = info.as_ref().ok().and_then(|info| Some(&info.as_ref().ok()?.table));
-    let boot_ms = table.and_then(|table| table.get("bootTimestamp")?.parse().ok());
-    let booted = boot_ms.and_then(|boot_ms| UNIX_EPOCH.checked_add(Duration::from_millis(boot_ms)));
-    if booted.is_none() && client.log.is_first_of("boot time", queue.broker()) {
-        let error = info.err().map(tracing::field::display);
-        tracing::warn!(%queue, error, "the broker does not tell when it was started: a queue that has lost messages may be repeated as a whole");
-    }
-    Ok(booted)
-}
-
-/// Moves the `used` offsets of a POP group at `peer` back if they are past the ends of their queues. The broker would skip to the end.
-pub(crate) async fn commit_within_queues(
-    store: &OffsetStore,
-    peer: &Peer,
-    used: Vec<(MessageQueue, i64)>,
-) -> Result<(), OffsetError> {
-    let commits = Vec::from_iter(
-        used.into_iter().map(|(queue, offset)| commit_within_queue(store, peer, queue, offset)),
-    );
-    stream::iter(commits).buffer_unordered(MAX_POP_QUEUES).try_collect().await
-}
-
-fn commit_within_queue<'f>(
-    store: &'f OffsetStore,
-    peer: &'f Peer,
-    queue: MessageQueue,
-    offset: i64,
-) -> BoxFuture<'f, Result<(), OffsetError>> {
-    boxed(async move {
-        let client = &store.client;
-        let group = client.routes.namespace().qualify(&store.group);
-        let topic = client.routes.namespace().qualify(queue.topic());
-        let at =
-            QueueOffsets::of(&client.transport, &client.log, peer, (&queue, &topic), optional_call(TIMEOUT));
-        if Some(offset) <= named_end(at).await.map_err(OffsetError::Operation)? {
-            return Ok(());
-        }
-        let pull = |offset| {
-            let pull = PullRequest::new(
-                group.clone(),
-                topic.clone(),
-                queue.broker(),
-                queue.id().cast_signed(),
-                offset,
-            );
-            async move {
-                let call =
-                    exchange(&client.bulk, peer, pull.request(Bytes::new()), optional_call(READ_TIMEOUT));
-                let (status, response) = PullRequest::outcome(&call.await?.response)?;
-                Ok((Origin::of(status, &response, offset), response))
-            }
-        };
-        // Some brokers continue POP where the last pull of the group has ended. So the last pull is always that of the message before the offset.
-        let search = async {
-            let (_, PullResponse { min_offset, max_offset, .. }) = pull(offset - 1).await?;
-            if offset <= max_offset {
-                return Ok(None);
-            }
-            let read = |offset| pull(offset).map_ok(|(origin, _)| origin);
-            let next_offset =
-                first_after_outage(offset, min_offset..max_offset, boot_time(client, peer, &queue), read)
-                    .await?;
-            pull(next_offset - 1).await.map(|_| Some(next_offset))
-        };
-        if let Some(next_offset) = search.await.map_err(OffsetError::Operation)? {
-            single(store.commit(vec![(queue.clone(), next_offset)]).await)?;
-            log_move(&queue, Some(offset), next_offset, "truncated");
-        }
-        Ok(())
-    })
-}
-
-/// The end of a queue. `None` if the broker does not serve that request, as without the right `GET`.
-async fn named_end(at: QueueOffsets<'_>) -> Result<Option<i64>, OperationError> {
-    match at.offset::<MaxOffset<'_>>(&at.header()).await {
-        Err(error) if is_unserved(&error) => {
-            if at.log.is_first_of("end of a queue", at.broker) {
-                let broker = Excerpt::name(at.broker);
-                tracing::warn!(%broker, %error, "the broker does not name the end of a queue: a start pulls one message to learn it");
-            }
-            Ok(None)
-        }
-        end => end,
-    }
-}
-
-/// How many queues of a POP group are checked at the same time.
-const MAX_POP_QUEUES: usize = 8;
-/// The time limit of a request that returns no message.
-const TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_CHECK: Duration = Duration::from_secs(1);
 /// The interval of the checks, and the longest time without a pull that needs no check. No broker restarts that quickly.
 const MAX_GAP: Duration = Duration::from_secs(5);

@@ -76,6 +76,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
                 biased;
                 () = window.wait(arrived) => {}
                 () = ended => {}
+                never = fetcher.task.keep_running(&self.ensure_running) => match never {},
             }
         }
     }
@@ -109,7 +110,10 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
     /// The messages of an ordered batch have already waited while the batches of other queues were filling.
     fn batch_deadline(&self, first: &Fetched, wait: Duration) -> Option<Instant> {
         let since = self.fetcher.window.read(|buffer| buffer.get(first.ticket.queue)?.caught_up_since());
-        since.filter(|_| self.fetcher.settings.is_ordered()).unwrap_or_else(Instant::now).checked_add(wait)
+        match since {
+            Some(since) if self.fetcher.settings.is_ordered() => since.checked_add(wait),
+            _ => Instant::now().checked_add(wait),
+        }
     }
 
     fn changed(&self) -> Notified<'_> {
@@ -270,8 +274,8 @@ impl Supervisor for Fetcher {
         &self.closing
     }
 
-    fn is_ordered(&self) -> bool {
-        self.settings.is_ordered()
+    fn order_key(&self, delivery: &Fetched) -> Option<u64> {
+        delivery.ticket.key
     }
 
     fn is_last_attempt(&self, delivery: &Fetched) -> bool {
@@ -354,23 +358,24 @@ async fn until_stopped(deliveries: &[Fetched]) {
 
 /// Waits until the handler of `delivery` has to be stopped, because its queue was released or moved.
 async fn stopped(delivery: &Fetched) {
-    let window = &delivery.fetcher.window;
-    let ticket = delivery.ticket;
-    let Some(signals) = window.read(|buffer| Some(Arc::clone(&buffer.get(ticket.queue)?.signals))) else {
-        return;
-    };
-    loop {
+    let (fetcher, ticket) = (&delivery.fetcher, delivery.ticket);
+    let signals = fetcher.window.read(|buffer| Some(Arc::clone(&buffer.get(ticket.queue)?.signals)));
+    while let Some(signals) = &signals {
         let changed = signals.changed.notified();
-        let now = Instant::now();
-        match window
-            .read(|buffer| buffer.get(ticket.queue).map_or(Some(now), |queue| queue.stop_time(ticket, now)))
+        match fetcher
+            .window
+            .read(|buffer| buffer.get(ticket.queue).map(|it| (it.phase(), it.stop_time(ticket))))
         {
-            None => changed.await,
-            Some(at) if at <= now => return,
-            Some(at) => tokio::select! {
+            None | Some((Phase::Released | Phase::Lost, _)) => break,
+            Some((_, None)) => changed.await,
+            Some((_, Some(at))) => tokio::select! {
                 () = changed => {}
-                () = Box::pin(sleep_until(at)) => {}
+                () = Box::pin(sleep_until(at)) => return,
             },
         }
+    }
+    if fetcher.settings.lets_handlers_finish {
+        // The next owner repeats the message anyway. Stopping the handler would only leave its work half done.
+        fetcher.stopping.cancelled().await;
     }
 }

@@ -5,19 +5,12 @@
 //! | The broker sends the new offsets to each member. | before 5.2 | The queue moves: [`follow_pushed`]. |
 //! | The response to a pull names the new offset. Only one pull is told. | since 5.2 | The queue moves, also if that pull was abandoned: [`pull`]. |
 //! | The broker ignores a commit, because no pull has been told yet. | since 5.2 | The consumer pulls at once: [`ask`]. |
-//! | The stored offset is none that this consumer may have stored. | all | The consumer pulls at once. If that pull is not told, a watched queue moves to the stored offset: [`check`]. |
+//! | The stored offset is not the last commit. | all | The consumer pulls at once. If that pull is not told, the [`verdict`] applies: [`check`]. |
 //!
 //! The stored offset is read for two kinds of queue. An *idle* queue makes no pulls, because it is full or paused. A *watched* queue may have
 //! a pull at the broker whose response nobody reads: one of its previous owner, or of a connection that has ended. That pull uses a reset up.
-//!
-//! A stored offset repeats no message if it can be an ordinary commit. A reset to such an offset is missed if it is used up, and gets a warning.
-//!
-//! - The consumer may have stored it. A broker returns to such offsets after a restart or an election, or when a commit arrives late.
-//! - Another owner of the queue may have stored it, because it is not before the last commits that preceded the watch. Java's members
-//!   commit after their successor has begun. If that owner is ahead, the queue follows it.
-//! - The group has looked new a moment ago. Each consumer that finds it so stores its own start for all queues.
-//!
-//! A member whose application has chosen the position follows no stored offset, since the broker may still have one from before that choice.
+
+mod verdict;
 
 use std::{
     sync::{Arc, Weak},
@@ -28,6 +21,7 @@ use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Certainty, LateAnswer, Peer, RequestDeadline};
 use tokio::time::Instant;
 
+use self::verdict::{Evidence, Verdict, decide};
 use super::{
     buffer::{Buffer, Epoch, Move, Phase, QueueId, QueueState},
     fetcher::{Fetcher, Queue},
@@ -56,6 +50,7 @@ pub(crate) fn follow_pushed(fetcher: &Fetcher, name: MessageQueue, next_offset: 
         let queue = buffer.find(&name).and_then(|id| buffer.get(id));
         let last_reset = queue.and_then(|queue| queue.last_reset);
         if last_reset.is_some_and(|last| last.offset == next_offset && last.at > arrived) {
+            // Following it twice would repeat the messages since then.
             return None;
         }
         let offset = queue.and_then(QueueState::offset);
@@ -99,7 +94,11 @@ async fn follow_late(late: LateAnswer, window: Weak<Window<Buffer>>, id: QueueId
 fn follow_told(window: &Window<Buffer>, id: QueueId, asked: Epoch, next_offset: i64) {
     let reset = |queue: &mut QueueState| {
         let offset = queue.offset();
-        queue.reset(asked, next_offset, Instant::now()).then(|| (queue.name.clone(), offset))
+        if queue.reset(asked, next_offset, Instant::now()) {
+            Some((queue.name.clone(), offset))
+        } else {
+            None
+        }
     };
     if let Some((name, offset)) = window.apply(|buffer| buffer.update(id, reset)).flatten() {
         log_move(&name, offset, next_offset, "reset");
@@ -125,12 +124,12 @@ pub(super) fn needs_regular_check(queue: &QueueState, now: Instant) -> bool {
         && (is_idle || needs_check_before_commit(queue))
 }
 
-/// Whether a commit could replace a stored offset that `queue` has to follow.
+/// Whether a commit could replace a stored offset that `queue` has not seen.
 pub(super) const fn needs_check_before_commit(queue: &QueueState) -> bool {
     queue.stored.is_watched() || queue.stored.is_provisional || queue.stored.is_unread
 }
 
-/// Reads the offsets that the masters have stored for `queues`, which belong to one consumer, and follows those that are not its own.
+/// Reads the offsets that the masters have stored for `queues`, which belong to one consumer, and acts on unexpected ones.
 ///
 /// The caller holds the commit locks of their brokers, so no commit is in flight.
 pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
@@ -141,9 +140,11 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
         let at = Instant::now();
         let offsets = store.read_briefly(queues.iter().map(|queue| queue.name.clone()).collect()).await;
         let readings = queues.iter().zip(epochs).zip(offsets).filter_map(|((queue, epoch), offset)| {
-            let is_sent = !offset.as_ref().is_err_and(|error| error.certainty() == Certainty::NotSent);
-            // Without a master, the response may have come from a replica.
-            if !is_sent || store.lacks_master(&queue.name) {
+            if offset.as_ref().is_err_and(|error| error.certainty() == Certainty::NotSent) {
+                return None;
+            }
+            if store.lacks_master(&queue.name) {
+                // The response may have come from a replica.
                 return None;
             }
             // Also after a failure: a broker that refuses reads, or is too slow for them, must still get the commits.
@@ -164,103 +165,88 @@ struct Reading<'a> {
     epoch: Epoch,
 }
 
-/// What a reading shows.
-enum Finding {
-    /// The queue has moved from one offset to the other.
-    Moved { from: i64, to: i64, cause: &'static str },
-    /// The broker has an offset of this consumer from before the last one that it has confirmed.
-    EarlierCommit { confirmed: i64 },
-    /// The broker has an offset that the queue has passed, and that another owner may have committed.
-    OtherCommit,
-}
-
 impl Reading<'_> {
     async fn compare(self) {
-        let Queue { fetcher, name, .. } = self.queue;
-        let is_copy = self.offset.is_some_and(|offset| fetcher.store.has_copied(name, offset));
-        let is_foreign =
-            |state: &QueueState| !is_copy && self.offset.is_some_and(|offset| !state.stored.is_own(offset));
-        if self.queue.read(|state| is_foreign(state) && state.phase() == Phase::Active) == Some(true) {
+        let needs_pull = |state: &QueueState| {
+            // A queue that is being given up leaves a pending reset to its next owner.
+            state.phase() == Phase::Active && self.evidence(state).is_some_and(|it| !it.is_expected)
+        };
+        if self.queue.read(needs_pull) == Some(true) {
             ask(self.queue).await;
         }
-        match self.queue.update(|state| self.apply(state, is_foreign(state))).flatten() {
-            Some(Finding::Moved { from, to, cause }) => log_move(name, Some(from), to, cause),
-            Some(Finding::EarlierCommit { confirmed }) => self.warn_of_earlier_commit(confirmed),
-            Some(Finding::OtherCommit) => self.warn_of_other_commit(),
-            None => {}
+        let applied = self.queue.update(|state| {
+            let (evidence, doubted) = (self.evidence(state), state.stored.doubted());
+            state.stored.checked(self.at);
+            let evidence = evidence?;
+            let verdict = decide(evidence);
+            apply(verdict, evidence.stored, state);
+            Some((verdict, evidence, doubted))
+        });
+        if let Some((verdict, evidence, doubted)) = applied.flatten() {
+            self.log(verdict, evidence, doubted);
         }
     }
 
-    fn warn_of_earlier_commit(&self, confirmed: i64) {
-        let Queue { fetcher, name, .. } = self.queue;
-        if fetcher.client.log.is_due(&format!("earlier commit {} {}", fetcher.group, name.broker())) {
-            tracing::warn!(
-                group = %fetcher.group,
-                queue = %name,
-                offset = self.offset,
-                confirmed,
-                "the broker has gone back to an earlier commit: the consumer goes on, so repeat a reset to this offset"
-            );
-        }
-    }
-
-    fn warn_of_other_commit(&self) {
-        let Queue { fetcher, name, .. } = self.queue;
-        if fetcher.client.log.is_due(&format!("other commit {} {}", fetcher.group, name.broker())) {
-            tracing::warn!(
-                group = %fetcher.group,
-                queue = %name,
-                offset = self.offset,
-                "another consumer may have committed an earlier offset: this one goes on, so repeat a reset to that offset"
-            );
-        }
-    }
-
-    fn apply(&self, state: &mut QueueState, is_foreign: bool) -> Option<Finding> {
-        let is_watched = state.stored.is_watched();
-        let may_be_commit = self.offset.is_some_and(|stored| state.stored.may_be_of_other_owner(stored))
-            || state.stored.may_be_other_start(self.at);
-        let is_first_at_master = std::mem::take(&mut state.stored.is_provisional);
-        state.stored.looked(self.at);
-        let (stored, offset) =
-            self.offset.zip(state.offset()).filter(|_| state.seek_epoch() == self.epoch)?;
-        if !is_foreign {
-            let confirmed =
-                state.stored.last_known().filter(|confirmed| stored < *confirmed && is_watched)?;
-            return Some(Finding::EarlierCommit { confirmed });
-        }
-        if is_first_at_master {
-            state.stored.read(stored);
-            return (stored > offset).then(|| {
-                if state.has_passed(stored) {
-                    return Finding::OtherCommit;
-                }
-                state.seek(QueuePosition::Offset(stored));
-                Finding::Moved { from: offset, to: stored, cause: "master" }
-            });
-        }
-        // A later offset skips messages. It may be that of another consumer of the queue, or of a tool that has made the last reset.
-        let shares_queues = self.queue.fetcher.settings.shares_queues();
-        let may_skip = !shares_queues && state.last_reset.is_none() && !state.is_chosen;
-        if !is_watched || stored == offset || (stored > offset && !may_skip) {
+    fn evidence(&self, state: &QueueState) -> Option<Evidence> {
+        if state.seek_epoch() != self.epoch {
+            // The queue has moved since the broker was asked, so this answer is stale.
             return None;
         }
-        if (may_be_commit && state.has_passed(stored)) || (state.is_chosen && !shares_queues) {
-            // The next commit replaces the offset.
-            state.stored.read(stored);
-            return Some(Finding::OtherCommit);
-        }
-        state.reset(state.epoch(), stored, Instant::now());
-        state.stored.read(stored);
-        if shares_queues {
-            // Two consumers must not set each other back again and again.
-            state.stored.end_watch();
-        }
-        Some(Finding::Moved {
-            from: offset,
-            to: stored,
-            cause: if may_be_commit { "stored" } else { "reset" },
+        let stored = self.offset?;
+        Some(Evidence {
+            stored,
+            is_expected: state.stored.is_expected(stored),
+            position: state.offset()?,
+            is_passed: state.has_passed(stored),
+            recent_start: state.stored.recent_start(self.at),
+            is_first_at_master: state.stored.is_provisional,
         })
+    }
+
+    /// `doubted` is the offset that the broker had before a request failed, if one has.
+    fn log(&self, verdict: Verdict, Evidence { stored, position, .. }: Evidence, doubted: Option<i64>) {
+        let Queue { fetcher, name, .. } = self.queue;
+        let group = &fetcher.group;
+        // A read-only consumer expects its group to move.
+        let is_due = || {
+            !fetcher.settings.is_read_only
+                && fetcher.client.log.is_due(&format!("{verdict:?} {group} {}", name.broker()))
+        };
+        match (verdict, doubted) {
+            (Verdict::Agreed, _) => {}
+            (Verdict::Rewind, _) => log_move(name, Some(position), stored, "stored"),
+            (Verdict::CatchUp, _) => log_move(name, Some(position), stored, "master"),
+            (Verdict::IgnoreEarlier | Verdict::IgnoreLater, _) if !is_due() => {}
+            (Verdict::IgnoreEarlier, Some(confirmed)) if stored < confirmed => tracing::warn!(
+                %group, queue = %name, offset = stored, confirmed,
+                "the broker has gone back to an earlier commit: the consumer goes on, so repeat a reset to this offset"
+            ),
+            (Verdict::IgnoreEarlier, _) => tracing::warn!(
+                %group, queue = %name, offset = stored,
+                "another consumer may have committed an earlier offset: this one goes on, so repeat a reset to that offset"
+            ),
+            (Verdict::IgnoreLater, _) => tracing::warn!(
+                %group, queue = %name, offset = stored, position,
+                "the broker has a later offset: the consumer skips nothing, so repeat a reset to this offset"
+            ),
+        }
+    }
+}
+
+fn apply(verdict: Verdict, stored: i64, state: &mut QueueState) {
+    match verdict {
+        Verdict::Rewind => {
+            state.reset(state.epoch(), stored, Instant::now());
+            state.stored.read(stored);
+        }
+        Verdict::CatchUp => {
+            state.seek(QueuePosition::Offset(stored));
+            state.stored.read(stored);
+        }
+        // This makes a commit due, without which the next owner would repeat messages.
+        Verdict::IgnoreEarlier => state.stored.read(stored),
+        // No commit becomes due, since it could set back a consumer that is ahead.
+        Verdict::IgnoreLater | Verdict::Agreed => state.stored.expect(stored),
     }
 }
 

@@ -42,13 +42,16 @@ pub(crate) struct FetchSettings {
     pub(crate) commit_interval: Duration,
     /// Whether it leaves the position of its group as it is: it commits nothing, and pulls as another group.
     pub(crate) is_read_only: bool,
+    /// Whether handlers go on after the release of their queue, beside its next owner. Otherwise they are stopped.
+    pub(crate) lets_handlers_finish: bool,
     pub(crate) retry: RetryPolicy,
 }
 
 /// The behaviour that the kind of a consumer fixes, and that the application cannot set.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    pub(crate) access: QueueAccess,
+    /// Whether each queue has one owner in the group at a time. An ordered owner needs the lock of the queue.
+    pub(crate) is_exclusive: bool,
     /// Whether a failed message goes through the retry topic, unless the consumer is ordered. Otherwise it is repeated in place.
     pub(crate) has_retry_topic: bool,
     /// Whether a message goes to the dead letters after its last attempt. Otherwise it is logged and skipped.
@@ -63,17 +66,6 @@ pub(crate) struct Rules {
     pub(crate) keeps_statistics: bool,
     /// Where a new group begins a queue whose first message is still in the broker's memory: at offset 0, or at its start position.
     pub(crate) young_queues: Uncommitted,
-}
-
-/// Who else uses the queues and offsets of a consumer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum QueueAccess {
-    /// Other consumers of the group may read the same queues at the same time, and commit there.
-    Shared,
-    /// Each queue has one owner in the group at a time. An ordered owner needs the lock of the queue.
-    Exclusive,
-    /// The consumer has offsets of its own, so other readers do not matter.
-    Private,
 }
 
 /// Which messages of a queue follow each other.
@@ -97,6 +89,7 @@ impl FetchSettings {
             max_pulls: 16,
             commit_interval: Duration::from_secs(5),
             is_read_only: false,
+            lets_handlers_finish: false,
             retry: RetryPolicy::new(DelayLimit::TwoHours),
         }
     }
@@ -115,14 +108,9 @@ impl FetchSettings {
         matches!(self.order, Order::ShardingKey | Order::Key(_))
     }
 
-    /// Whether other consumers of the group may read the same queues at the same time, and commit there.
-    pub(super) fn shares_queues(&self) -> bool {
-        self.rules.access == QueueAccess::Shared
-    }
-
     /// Whether no message may begin without the lock of its queue.
     pub(crate) fn needs_locks(&self) -> bool {
-        self.is_ordered() && self.rules.access == QueueAccess::Exclusive
+        self.is_ordered() && self.rules.is_exclusive
     }
 
     /// Whether a failed message stays in the buffer, instead of going to the retry topic.

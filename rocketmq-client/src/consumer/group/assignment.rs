@@ -77,6 +77,7 @@ impl BrokerAssignment {
         let mut stop_at = self.member.stop_at.subscribe();
         let signals = self.member.fetcher.broker(&self.broker);
         self.tasks.spawn(boxed(commit::run(Arc::clone(&self.member.fetcher), Arc::clone(&self.broker))));
+        self.adopt();
         loop {
             let is_closed = stop_at.borrow_and_update().is_some();
             while let Ok(more) = changes.try_recv() {
@@ -95,6 +96,7 @@ impl BrokerAssignment {
             if !is_closed || self.owned.values().any(QueueOwnership::is_in_use) {
                 self.renew().await;
             }
+            // A change that has arrived meanwhile may take a pending queue away again.
             if changes.is_empty() {
                 self.acquire().await;
             }
@@ -107,12 +109,24 @@ impl BrokerAssignment {
         }
     }
 
+    /// Continues the queues of an earlier task, whose runtime has ended. Their positions and leases are still in the buffer.
+    fn adopt(&mut self) {
+        for queue in self.member.fetcher.queues(|queue| *queue.name.broker() == *self.broker) {
+            // The pull of the earlier task may still be held.
+            queue.update(|state| state.stored.lose_contact(Instant::now()));
+            self.tasks.spawn(puller::run(queue.clone()));
+            let name = queue.name.clone();
+            let mut owned = QueueOwnership::new(Arc::clone(&self.member), queue, self.member.needs_locks());
+            owned.keep();
+            self.owned.insert(name, owned);
+        }
+    }
+
     fn apply(&mut self, changes: Vec<Change>) {
         for change in changes {
             match change {
                 Change::Take(pending) => match self.owned.get_mut(&pending.queue) {
-                    // The queue may still be draining. `remove_released` makes it pending again.
-                    Some(owned) => owned.is_wanted = true,
+                    Some(owned) => owned.keep(),
                     None => drop(self.pending.insert(pending.queue.clone(), pending)),
                 },
                 Change::GiveUp(queue) => match self.owned.get_mut(&queue) {
@@ -267,7 +281,10 @@ impl BrokerAssignment {
                 && self.pending.values().any(|pending| pending.may_be_held_by(id))
         };
         let mut ids = Vec::from_iter(siblings.into_iter().filter(is_suspect).map(|(id, _)| id));
-        let Some(master) = self.locks.master().filter(|_| !ids.is_empty()) else { return Vec::new() };
+        if ids.is_empty() {
+            return ids;
+        }
+        let Some(master) = self.locks.master() else { return Vec::new() };
         // The membership reports a server that fails.
         let listed = self.member.list_at(&master).await.unwrap_or_default();
         for id in ids.iter().filter(|id| listed.contains(id)) {

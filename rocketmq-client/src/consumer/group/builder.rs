@@ -13,7 +13,7 @@ use crate::{
     consumer::{
         fetch::{
             hook::Hook,
-            settings::{FetchSettings, Order, QueueAccess, Rules},
+            settings::{FetchSettings, Order, Rules},
         },
         filter::MessageFilter,
         handler::message_log::describe_error,
@@ -173,7 +173,10 @@ impl GroupConsumerBuilder {
 
     /// Sets how long messages in progress may take once their queue goes to another member. Default 10 s, from 1 ms to 30 s.
     ///
-    /// Then their handlers are stopped, and the next owner receives them again. An unordered member waits for the previous owner for this time,
+    /// Then the queue is released, and the next owner receives them again. Their handlers run on, unless the member is ordered or has
+    /// [`before_release`](Self::before_release). A queue that comes back within this time simply continues.
+    ///
+    /// An unordered member waits for the previous owner for this time,
     /// the [`rebalance_interval`](Self::rebalance_interval) and 2 s, so all members should have the same. After a change of the topic's
     /// queues it waits up to 35 s longer.
     ///
@@ -288,6 +291,7 @@ impl GroupConsumerBuilder {
 
     /// The same for queues that it gives up: after their last message, and before they are released to the next owner. Default: none.
     ///
+    /// Handlers that have outlasted the [`handover_timeout`](Self::handover_timeout) may still be running.
     /// If the member has lost a lock, for example because its process was stopped, another one may have the queue already.
     pub fn on_revoked(mut self, revoked: impl Fn(&[MessageQueue]) + Send + Sync + 'static) -> Self {
         self.settings.on_revoked = Some(Arc::new(revoked));
@@ -299,6 +303,7 @@ impl GroupConsumerBuilder {
     ///
     /// It is awaited after the previous owner has released the queue, and before the first pull. With `None`, the queue begins as without this
     /// setting. The member still commits to the broker, so that operators see the lag. The function is not called for the retry topic.
+    /// Such a member refuses the messages of `mqadmin queryMsgById`, which would come out of turn.
     ///
     /// After an error, a panic, a negative offset or the [`process_timeout`](Self::process_timeout), it is called again within 3 s. Only its
     /// own queue waits, which the log and the [status](crate::ReceiveError::Hook) show.
@@ -328,6 +333,8 @@ impl GroupConsumerBuilder {
 
     /// Sets a function that is awaited for each queue that the member gives up: after the handlers of the queue have ended, and before its
     /// lock is released. Default: none. It is not called for the retry topic, and cannot be after a crash.
+    ///
+    /// So that it comes after the last handler, a member with this function stops those that outlast the `handover_timeout`.
     ///
     /// Failures are treated as those of [`choose_start`](Self::choose_start). An ordered member waits for the lock. An unordered one waits for
     /// the handlers and this function together only as long as [`handover_timeout`](Self::handover_timeout) says.
@@ -392,7 +399,7 @@ impl fmt::Debug for GroupConsumerBuilder {
 
 /// The rules of members that divide the queues.
 const CLUSTERING: Rules = Rules {
-    access: QueueAccess::Exclusive,
+    is_exclusive: true,
     has_retry_topic: true,
     has_dead_letters: true,
     drop_is_failure: true,
@@ -405,7 +412,7 @@ const CLUSTERING: Rules = Rules {
 
 /// The rules of a member that reads all queues. The retry topic and the dead letters belong to the whole group, so it uses neither.
 const BROADCASTING: Rules = Rules {
-    access: QueueAccess::Private,
+    is_exclusive: false,
     has_retry_topic: false,
     has_dead_letters: false,
     // Failed messages stay in the buffer, and one queue must not fill it with them.

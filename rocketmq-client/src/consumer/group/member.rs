@@ -43,6 +43,7 @@ use crate::{
     runtime::{
         sync::{Mutex, MutexGuard},
         system::wall_clock,
+        time::until,
     },
 };
 
@@ -109,7 +110,9 @@ pub struct GroupShutdownReport {
 impl Member {
     pub(super) fn new(builder: GroupConsumerBuilder) -> Result<Self, BuildError> {
         let topics = builder.checked_topics()?;
-        let GroupConsumerBuilder { client, common, fetch, settings, .. } = builder;
+        let GroupConsumerBuilder { client, common, mut fetch, settings, .. } = builder;
+        // An order, and the hook, both need the last handler to end before the next owner begins.
+        fetch.lets_handlers_finish = !fetch.is_ordered() && settings.before_release.is_none();
         let open =
             |path| OffsetFile::open(path, client.routes.namespace().qualify(&common.group).into_owned());
         let file = settings.broadcast.as_deref().map(open).transpose()?.map(Arc::new);
@@ -207,6 +210,18 @@ impl Member {
         self.running.close();
         if self.running.is_empty() {
             self.close_file();
+        }
+    }
+
+    /// Stops the handlers that are left when the time of the close is up.
+    pub(super) async fn stop_handlers_in_time(self: Arc<Self>) {
+        let mut stop_at = self.stop_at.subscribe();
+        loop {
+            let at = *stop_at.borrow_and_update();
+            // A later shutdown can set another time.
+            if until(at, stop_at.changed()).await.is_none() {
+                return self.fetcher.stopping.cancel();
+            }
         }
     }
 

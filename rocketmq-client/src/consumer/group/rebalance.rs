@@ -48,7 +48,9 @@ pub(super) async fn run(member: Arc<Member>) {
             drop(events.send(Event::Route(topic, route)))
         })));
     }
+    watchers.spawn(boxed(Arc::clone(&member).stop_handlers_in_time()));
     let mut rebalancer = Rebalancer::new(Arc::clone(&member), events);
+    rebalancer.adopt();
     while let Some(Some(event)) = member.fetcher.closing.run_until_cancelled(received.recv()).await {
         rebalancer.apply(event);
     }
@@ -61,14 +63,20 @@ pub(super) async fn run(member: Arc<Member>) {
         }
     }
     member.close_file();
-    // A server that has left the routes may be gone for good, and no member asks it for the others.
+    // Dropping a server ends the membership there.
     let listed = mem::take(&mut rebalancer.servers).into_keys().collect::<BTreeSet<_>>();
     let mut has_left = true;
     while let Some(ended) = rebalancer.memberships.join_next().await {
-        has_left &= joined(ended).is_some_and(|(peer, is_confirmed)| is_confirmed || !listed.contains(&peer));
+        has_left &= match joined(ended) {
+            // A server that has left the routes may be gone for good, and no member asks it for the others.
+            Some((peer, is_confirmed)) => is_confirmed || !listed.contains(&peer),
+            None => false,
+        };
     }
     member.state().has_left = has_left;
     member.fetcher.store.flush().await;
+    // The handlers of released queues may still run. They hold up no other member any more.
+    member.fetcher.stopping.run_until_cancelled(member.fetcher.handlers.wait()).await;
 }
 
 /// Stores the start of a new group in the topic with this index, also if the member gets none of its queues, or only later.
@@ -100,8 +108,8 @@ struct Rebalancer {
     assignment_tasks: JoinSet<()>,
 }
 
-#[derive(Default)]
 /// What the member knows about one topic, and its share of that topic.
+#[derive(Default)]
 struct TopicView {
     route: Option<Arc<TopicRoute>>,
     queues: Vec<MessageQueue>,
@@ -142,6 +150,14 @@ impl Rebalancer {
         }
     }
 
+    /// Takes the queues of an earlier main task, whose runtime has ended, as the share until the first division.
+    fn adopt(&mut self) {
+        for queue in self.member.fetcher.queues(|_| true) {
+            self.send(Arc::clone(queue.name.shared_broker()), Vec::new());
+            self.topics[queue.id.topic].share.insert(queue.name);
+        }
+    }
+
     fn apply(&mut self, event: Event) {
         let has_changed = match event {
             Event::Route(index, route) => self.set_route(index, route),
@@ -176,10 +192,12 @@ impl Rebalancer {
         view.servers.extend(view.listers.iter().map(|(peer, _)| peer.clone()));
         let before = mem::replace(&mut view.queues, sorted_queues(&topic.name, &route));
         if view.route.is_some() && before != view.queues {
+            // The other members keep their old shares until their own next lookups.
             view.queues_changed_at = Some(Instant::now());
         }
         view.route = Some(route);
         self.follow_servers();
+        // The monitors are new, and lack what their servers have said so far.
         self.topics[index].listers.iter().for_each(|(peer, monitor)| self.report(peer, monitor));
         true
     }
@@ -212,6 +230,7 @@ impl Rebalancer {
 
     /// Records what the server `peer` has said. Returns whether this is its first listing, or the members have changed.
     fn set_listing(&mut self, peer: &Peer, listing: Listing) -> bool {
+        // The server may have left the routes while its listing was on the way.
         let Some(server) = self.servers.get_mut(peer) else { return false };
         let before = server.members().cloned();
         let has_failed = matches!(listing, Listing::Failed(_));
@@ -220,7 +239,7 @@ impl Rebalancer {
         for (view, topic) in self.topics.iter().zip(&self.member.fetcher.topics) {
             for (_, monitor) in view.listers.iter().filter(|(lister, _)| lister == peer) {
                 self.report(peer, monitor);
-                // A new member has a fresh route, and all must divide the same queues.
+                // A server that fails may have moved. A new member has a fresh route, and all must divide the same queues.
                 if has_failed || (has_changed && !is_first) {
                     self.member.client.routes.request_refresh(&topic.name);
                 }
@@ -249,38 +268,44 @@ impl Rebalancer {
     fn rebalance(&mut self) {
         let member = Arc::clone(&self.member);
         let mut changes = BTreeMap::<_, Vec<_>>::new();
+        let mut add = |queue: &MessageQueue, change| {
+            changes.entry(Arc::clone(queue.shared_broker())).or_default().push(change)
+        };
         for (index, (view, topic)) in self.topics.iter_mut().zip(&member.fetcher.topics).enumerate() {
             let Some(share) = view.divide(&member, topic, &self.servers) else { continue };
-            for queue in view.share.difference(&share).chain(share.difference(&view.share)).cloned() {
-                let of_broker = changes.entry(Arc::clone(queue.shared_broker())).or_default();
-                of_broker.push(if share.contains(&queue) {
-                    Change::Take(
-                        PendingQueue::new(&member, queue, index).after_route_change(view.queues_changed_at),
-                    )
-                } else {
-                    member.fetcher.update(|buffer| buffer.cancel_move(&queue));
-                    Change::GiveUp(queue)
-                });
+            for queue in view.share.difference(&share) {
+                // A reset that waits for this queue would be outdated when the queue comes back.
+                member.fetcher.update(|buffer| buffer.cancel_move(queue));
+                add(queue, Change::GiveUp(queue.clone()));
+            }
+            for queue in share.difference(&view.share) {
+                let pending = PendingQueue::new(&member, queue.clone(), index);
+                add(queue, Change::Take(pending.after_route_change(view.queues_changed_at)));
             }
             view.share = share;
             member.metrics[index].rebalanced();
         }
+        // The tasks of the brokers read both when they take a queue.
         self.record_siblings();
         self.share_buffer();
         for (broker, changes) in changes {
-            let assignment = self.assignments.entry(broker).or_insert_with_key(|broker| {
-                let (sender, receiver) = mpsc::unbounded_channel();
-                self.assignment_tasks.spawn(boxed(
-                    BrokerAssignment::new(Arc::clone(&member), Arc::clone(broker)).run(receiver),
-                ));
-                sender
-            });
-            // The task has ended if the member is closed.
-            drop(assignment.send(changes));
+            self.send(broker, changes);
         }
-        member.is_divided.send_replace(
-            self.topics.iter().zip(member.subscribed()).all(|(view, _)| view.divided.is_some()),
-        );
+        // The retry topic comes last. It may not exist yet, so the start does not wait for it.
+        let subscribed = &self.topics[..member.subscribed().count()];
+        member.is_divided.send_replace(subscribed.iter().all(|view| view.divided.is_some()));
+    }
+
+    /// Passes `changes` to the task of `broker`, which the first call starts.
+    fn send(&mut self, broker: Arc<str>, changes: Vec<Change>) {
+        let assignment = self.assignments.entry(broker).or_insert_with_key(|broker| {
+            let (sender, receiver) = mpsc::unbounded_channel();
+            let assignment = BrokerAssignment::new(Arc::clone(&self.member), Arc::clone(broker));
+            self.assignment_tasks.spawn(boxed(assignment.run(receiver)));
+            sender
+        });
+        // The task has ended if the member is closed.
+        drop(assignment.send(changes));
     }
 
     /// Divides the room in the buffer among the queues of the share.
@@ -298,6 +323,7 @@ impl Rebalancer {
     fn record_siblings(&self) {
         let members = self.topics.iter().flat_map(|view| &view.divided).flat_map(|(members, _)| members);
         let siblings = &mut self.member.state().siblings;
+        // Each one counts as gone, unless it is listed below.
         siblings.retain(|_, left| left.get_or_insert_with(Instant::now).elapsed() < LOCK_LIFE);
         siblings.extend(
             members.filter(|id| hands_over(id) && **id != self.member.id).map(|id| (id.clone(), None)),
@@ -320,12 +346,17 @@ impl TopicView {
         }
         let mut members = merged_members(listers.filter_map(Server::members));
         if members.is_empty() {
+            // No server has a complete list at the moment. That is no evidence that anyone has left.
             members.clone_from(&self.divided.as_ref()?.0);
         }
-        if self.divided.as_ref().is_some_and(|(known, queues)| (known, queues) == (&members, &self.queues)) {
+        if let Some((known, queues)) = &self.divided
+            && *known == members
+            && *queues == self.queues
+        {
             return None;
         }
         let share = if member.is_broadcast() {
+            // Each broadcasting member reads all queues.
             self.queues.iter().cloned().collect()
         } else {
             share(
@@ -336,28 +367,25 @@ impl TopicView {
                 &self.queues,
             )?
         };
-        let group = &*member.group;
-        let name = &*topic.name;
-        let queues = self.queues.len();
-        if share.is_empty() && members.len() > queues && queues > 0 && !topic.settings.is_optional {
-            tracing::warn!(
-                group,
-                topic = name,
-                members = members.len(),
-                queues,
-                "the group has more members than the topic has queues: this one gets none"
-            );
-        } else {
-            tracing::info!(
-                group,
-                topic = name,
-                members = members.len(),
-                queues,
-                own = share.len(),
-                "the queues of a topic were divided"
-            );
-        }
+        log_division(member, topic, members.len(), self.queues.len(), share.len());
         self.divided = Some((members, self.queues.clone()));
         Some(share)
+    }
+}
+
+fn log_division(member: &Member, topic: &Topic, members: usize, queues: usize, own: usize) {
+    let (group, name) = (&*member.group, &*topic.name);
+    // The retry topic usually has one queue, so it is normal to get none of it.
+    let is_spare = own == 0 && members > queues && queues > 0 && !topic.settings.is_optional;
+    if is_spare {
+        tracing::warn!(
+            group,
+            topic = name,
+            members,
+            queues,
+            "the group has more members than the topic has queues: this one gets none"
+        );
+    } else {
+        tracing::info!(group, topic = name, members, queues, own, "the queues of a topic were divided");
     }
 }

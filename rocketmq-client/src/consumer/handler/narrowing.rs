@@ -1,6 +1,9 @@
 //! What becomes of a batch after its handler: a failure is narrowed down, so that good messages do not share the fate of a bad one.
+//!
+//! The batch is halved until the bad messages are alone. If several messages fail and none succeeds, the cause is taken to be an *outage*,
+//! and batches fail as a whole. Messages that have to follow a failed one are taken back without an attempt.
 
-use std::{fmt, iter, ops::Deref, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, iter, ops::Deref, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::{
@@ -45,6 +48,9 @@ struct Search<'a, S: Supervisor, F> {
     in_progress: InProgress,
     /// The number of calls in a row that have failed.
     failures: u32,
+    /// The number of parts that have failed without being split.
+    failed_parts: u32,
+    has_succeeded: bool,
     /// This number of failures in a row means an outage. Fewer are enough to find two bad messages at the beginning of the batch.
     max_failures: u32,
 }
@@ -58,17 +64,18 @@ impl<F> Narrowing<F> {
     /// Whether a failed batch is worth further calls. During an outage, only one batch in each [`OUTAGE_INTERVAL`] is.
     fn may_begin(&self) -> bool {
         let mut outage = self.outage.lock();
+        let Some(next) = &mut *outage else { return true };
         let now = Instant::now();
-        outage.as_mut().is_none_or(|next| {
-            let is_due = *next <= now;
-            *next = if is_due { now + OUTAGE_INTERVAL } else { *next };
-            is_due
-        })
+        if now < *next {
+            return false;
+        }
+        *next = now + OUTAGE_INTERVAL;
+        true
     }
 }
 
 impl<F: Future<Output = Result<(), E>> + Send + 'static, E: fmt::Display + Send + 'static> Narrowing<F> {
-    /// Runs `call` for the whole `batch`, and further calls if that fails. Settles each message and counts its outcome.
+    /// Runs `call` for the [first part](first_part) of `batch`, and further calls as needed. Settles each message and counts its outcome.
     pub(crate) async fn process<S: Supervisor>(
         &self,
         supervisor: &S,
@@ -84,6 +91,8 @@ impl<F: Future<Output = Result<(), E>> + Send + 'static, E: fmt::Display + Send 
             parts: Vec::new(),
             in_progress,
             failures: 0,
+            failed_parts: 0,
+            has_succeeded: false,
             max_failures,
         };
         search.run(call).await;
@@ -104,18 +113,20 @@ where
     F: Future<Output = Result<(), E>> + Send + 'static,
     E: fmt::Display + Send + 'static,
 {
-    /// Settles all messages. The first `call` is for the whole batch.
+    /// Settles all messages. `call` is for the [first part](first_part).
     async fn run(mut self, mut call: Call<F>) {
-        let mut len = self.rest.len();
         let batch = self.rest.len();
-        let mut calls = 0;
+        let mut len = first_part(self.supervisor, &self.rest);
+        if len < batch {
+            self.parts.push(batch - len);
+        }
         loop {
-            calls += 1;
             let processed = call.run(self.supervisor, &self.rest, len).await;
             match &processed {
                 None => return self.conclude(iter::repeat_n(&processed, self.rest.len())).await,
                 Some(Ok(())) => {
                     self.failures = 0;
+                    self.has_succeeded = true;
                     *self.narrowing.outage.lock() = None;
                     self.conclude(iter::repeat_n(&processed, len)).await;
                 }
@@ -124,9 +135,9 @@ where
                     None => self.failed(len, len == batch, &processed).await,
                 },
             }
-            if self.failures == self.max_failures
-                || (self.parts.is_empty() && calls > 1 && self.failures == calls)
-            {
+            // A small batch has too few calls for `max_failures`. One bad message is no outage, also if no other one could be tried.
+            let have_all_failed = self.parts.is_empty() && !self.has_succeeded && self.failed_parts > 1;
+            if self.failures == self.max_failures || have_all_failed {
                 self.narrowing.outage.lock().get_or_insert_with(|| Instant::now() + OUTAGE_INTERVAL);
             }
             let Some(next) = self.parts.pop() else { return };
@@ -148,6 +159,7 @@ where
             && failure.action() == FailureAction::Retry
             && !self.narrowing.may_begin()
         {
+            // Another batch has just found the outage.
             self.failures = self.max_failures + 1;
         }
         // The handler has asked for a delay, or fails whatever it gets. Then only a dead letter is a reason to go on.
@@ -159,13 +171,14 @@ where
         if len > 1 && (!gives_up || is_fatal(&self.rest[..len])) {
             self.split(len);
         } else if self.is_outage() && !is_fatal(&self.rest) {
+            // The other parts would fail, too.
             self.parts.clear();
             self.conclude(iter::repeat_n(processed, self.rest.len())).await;
         } else {
+            self.failed_parts += 1;
+            let keys = self.keys(&self.rest[..len]);
             self.conclude(iter::repeat_n(processed, len)).await;
-            if self.supervisor.is_ordered() {
-                self.take_back();
-            }
+            self.take_back(&keys);
         }
     }
 
@@ -180,7 +193,8 @@ where
         }
         let first = len / 2;
         // If bad messages at the beginning of a batch looked like an outage, its next attempt must not begin with them again.
-        if !self.supervisor.is_ordered() && self.rest[0].attempt() > 1 && fastrand::bool() {
+        let may_swap = || self.keys(&self.rest[..first]).is_disjoint(&self.keys(&self.rest[first..len]));
+        if self.rest[0].attempt() > 1 && may_swap() && fastrand::bool() {
             self.rest[..len].rotate_right(first);
         }
         self.parts.extend([len - first, first]);
@@ -193,7 +207,10 @@ where
         let part = &self.rest[..len];
         let call = async {
             if self.is_outage() {
-                supervisor.closing().run_until_cancelled(sleep(OUTAGE_PAUSE)).await?;
+                sleep(OUTAGE_PAUSE).await;
+            }
+            if !supervisor.may_begin(&self.rest) {
+                return None;
             }
             let (reply, call) = oneshot::channel();
             let sender = supervisor.context(&part[0]).propagation.extract(part);
@@ -224,25 +241,51 @@ where
 
     /// Settles the first `len` messages, of which the handler has named those that have failed.
     async fn conclude_named(&mut self, len: usize, named: &[NamedFailure]) {
-        let len = if self.supervisor.is_ordered() { named[0].index + 1 } else { len };
+        // In an ordered batch, everything after the first failure comes again.
+        let keys = self.keys(&self.rest);
+        let len = if keys.is_empty() { len } else { named[0].index + 1 };
         let mut outcomes = Vec::from_iter((0..len).map(|_| Some(Ok(()))));
         for NamedFailure { index, action, reason } in named.iter().filter(|failure| failure.index < len) {
             outcomes[*index] =
                 Some(Err(HandlerFailure { reason: reason.clone(), choice: Choice::of(*action) }));
         }
         self.conclude(outcomes.iter()).await;
-        if self.supervisor.is_ordered() {
-            self.take_back();
-        }
+        self.take_back(&keys);
     }
 
-    /// Gives back the messages that have to wait for a failed one. They are counted when they are delivered again.
-    fn take_back(&mut self) {
-        self.parts.clear();
-        for delivery in self.rest.drain(..) {
-            self.in_progress.split().outcome = Some(Handled::Postponed);
-            self.supervisor.take_back(delivery, Duration::ZERO);
+    /// The order keys of `part`. There are none in an unordered consumer.
+    fn keys(&self, part: &[S::Delivery]) -> BTreeSet<u64> {
+        part.iter().filter_map(|it| self.supervisor.order_key(it)).collect()
+    }
+
+    /// Gives back the messages with one of `keys`, which have to wait for a failed one. They are counted when they are delivered again.
+    fn take_back(&mut self, keys: &BTreeSet<u64>) {
+        if keys.is_empty() {
+            return;
         }
+        let supervisor = self.supervisor;
+        let must_wait = |it: &S::Delivery| supervisor.order_key(it).is_some_and(|key| keys.contains(&key));
+        // The parts cover the end of `rest`, the last one first.
+        let mut from_the_end = self.rest.iter().rev();
+        self.parts.retain_mut(|len| {
+            *len = from_the_end.by_ref().take(*len).filter(|it| !must_wait(it)).count();
+            *len > 0
+        });
+        for delivery in self.rest.extract_if(.., |it| must_wait(it)) {
+            self.in_progress.split().outcome = Some(Handled::Postponed);
+            supervisor.take_back(delivery, Duration::ZERO);
+        }
+    }
+}
+
+/// How many messages of `batch` its first call gets.
+pub(crate) fn first_part<S: Supervisor>(supervisor: &S, batch: &[S::Delivery]) -> usize {
+    let key = supervisor.order_key(&batch[0]);
+    if batch[0].attempt() > 2 && key.is_some() && batch.iter().all(|it| supervisor.order_key(it) == key) {
+        // The others cannot pass a message that keeps failing, and one call shows whether it still does.
+        1
+    } else {
+        batch.len()
     }
 }
 

@@ -26,8 +26,8 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     /// Cancelled when the consumer closes.
     fn closing(&self) -> &CancellationToken;
 
-    /// Whether no message of a batch may be processed before an earlier one.
-    fn is_ordered(&self) -> bool;
+    /// The messages of a batch with the same key are processed in their order. `None` if the consumer keeps no order.
+    fn order_key(&self, delivery: &Self::Delivery) -> Option<u64>;
 
     /// Whether any failure makes this message a dead letter.
     fn is_last_attempt(&self, delivery: &Self::Delivery) -> bool;

@@ -42,8 +42,6 @@ pub(super) struct ReplicaCopies {
     pending: Mutex<BTreeMap<Peer, BTreeMap<MessageQueue, i64>>>,
     /// What the replicas have confirmed. Held while copies are sent, so that none overtakes a later one.
     copied: tokio::sync::Mutex<HashMap<(Peer, MessageQueue), i64>>,
-    /// For each queue, the last offset that was lowered to the end of a replica.
-    lowered: Mutex<HashMap<MessageQueue, i64>>,
     /// Whether a replica has told its end only to a pull. Later copies then pull at once.
     pulls_for_ends: AtomicBool,
     running: TaskTracker,
@@ -58,7 +56,6 @@ impl ReplicaCopies {
             group: Arc::clone(group),
             pending: Mutex::default(),
             copied: tokio::sync::Mutex::default(),
-            lowered: Mutex::default(),
             pulls_for_ends: AtomicBool::new(false),
             running: TaskTracker::new(),
         }
@@ -79,10 +76,6 @@ impl ReplicaCopies {
         if needs_task {
             self.tasks.spawn_to_end(self.running.track_future(Arc::clone(self).copy_pending()));
         }
-    }
-
-    pub(super) fn is_lowered(&self, queue: &MessageQueue, offset: i64) -> bool {
-        self.lowered.lock().get(queue) == Some(&offset)
     }
 
     pub(super) async fn flush(&self) {
@@ -154,9 +147,6 @@ impl ReplicaCopies {
             }
             Err(error) => return Err(error),
         };
-        if end < offset {
-            self.lowered.lock().insert(queue.clone(), end);
-        }
         let offset = offset.min(end);
         let at = QueueOffsets { options: call_options(RequestDeadline::after(TIMEOUT)), ..at };
         at.offset(&CommitOffset {

@@ -292,6 +292,10 @@ impl BackgroundAck {
 
 impl Drop for BackgroundAck {
     fn drop(&mut self) {
+        if self.observed.is_some() {
+            // It has no result, so its task was dropped.
+            self.delivery.settler.state.lost_acks.write(&self.delivery.settler.group);
+        }
         // The outcome is counted first, because a task that waits for the acks reads the counters as soon as it wakes.
         drop(self.handler.take());
         self.delivery.settler.state.background_acks.end(self.delivery.body().len());

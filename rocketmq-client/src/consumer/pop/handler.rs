@@ -45,8 +45,12 @@ impl Supervisor for Handlers {
         &self.poller.closing
     }
 
-    fn is_ordered(&self) -> bool {
-        self.order == DeliveryOrder::PerQueue
+    fn order_key(&self, _: &Delivery) -> Option<u64> {
+        match self.order {
+            // An ordered batch has the messages of one queue.
+            DeliveryOrder::PerQueue => Some(0),
+            DeliveryOrder::Any => None,
+        }
     }
 
     fn is_last_attempt(&self, delivery: &Delivery) -> bool {

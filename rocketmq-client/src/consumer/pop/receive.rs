@@ -67,6 +67,7 @@ impl PopShared {
             biased;
             next = next => next,
             () = poller.closing.cancelled() => Err(ReceiveError::Closed),
+            never = self.polling.keep_running(|| self.ensure_running()) => match never {},
         }
     }
 

@@ -22,12 +22,14 @@ use super::{
 use crate::{
     address::broker::BrokerAddress,
     cluster::{
+        broker_windows::BrokerWindows,
         retry::{BrokerRetry, combined, retry_after},
         routes::Routes,
     },
     consumer::{
         error::SettleError,
         handler::{message_log::MessageLog, report::Counters},
+        lost_acks::LostAcksWarning,
         retry::{Destination, RetrySender},
     },
     error::operation::{OperationError, PeerFailure},
@@ -53,6 +55,7 @@ pub(super) struct Settler {
     pub(super) tasks: BackgroundTasks,
     pub(super) transport: Transport,
     pub(super) routes: Routes,
+    pub(super) windows: BrokerWindows,
     pub(super) group: Arc<str>,
     pub(super) topic: Arc<str>,
     pub(super) timeout: Duration,
@@ -72,6 +75,7 @@ pub(super) struct SettlerState {
     pub(super) has_abandoned_polls: AtomicBool,
     pub(super) batch_warning: Once,
     pub(super) right_warning: Once,
+    pub(super) lost_acks: LostAcksWarning,
 }
 
 impl SettlerState {
@@ -315,6 +319,8 @@ impl Settler {
         next: NextAttempt,
     ) -> BoxFuture<'a, Result<(), SettleError>> {
         boxed(async move {
+            let permit =
+                self.windows.acquire(&record.broker().name, 0).await.map_err(SettleError::not_sent)?;
             let (began, duration) = (Instant::now(), duration.min(MAX_INVISIBLE_TIME));
             let (handle, _) = record.outcome();
             let request = ChangeInvisibleTime {
@@ -324,6 +330,7 @@ impl Settler {
             };
             let deadline = RequestDeadline::after(self.timeout);
             let changed = self.retry(record, &handle, deadline).call(&self.transport, &request).await;
+            permit.end(changed.as_ref().err().map(PeerFailure::error));
             let changed =
                 changed.map_err(|failure| self.settle_error(&handle, &failure))?.map_err(|error| {
                     let error =

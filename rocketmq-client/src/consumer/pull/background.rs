@@ -133,7 +133,7 @@ fn remove_missing(queues: &BTreeSet<MessageQueue>, assigned: &mut BTreeMap<Messa
         let stays = queues.contains(queue) || !brokers.contains(queue.broker());
         if !stays {
             tracing::warn!(%queue, "a queue was removed: messages that are left in it are not received");
-            assigned.fetcher.update(|buffer| buffer.remove(assigned.id, Instant::now()));
+            assigned.fetcher.update(|buffer| buffer.remove(assigned.id));
         }
         stays
     });

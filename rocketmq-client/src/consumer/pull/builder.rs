@@ -7,7 +7,7 @@ use tracing::Span;
 
 use crate::{
     consumer::{
-        fetch::settings::{FetchSettings, Order, QueueAccess, Rules},
+        fetch::settings::{FetchSettings, Order, Rules},
         filter::MessageFilter,
         position::{InvalidOffset, QueuePosition},
         settings::{ConsumerSettings, check},
@@ -217,7 +217,7 @@ impl fmt::Debug for PullConsumerBuilder {
 
 /// The rules of a consumer whose application chooses the queues, and decides what is processed.
 const RULES: Rules = Rules {
-    access: QueueAccess::Shared,
+    is_exclusive: false,
     has_retry_topic: false,
     has_dead_letters: true,
     drop_is_failure: false,

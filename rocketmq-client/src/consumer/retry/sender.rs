@@ -2,7 +2,7 @@
 //!
 //! The client sends a copy of the message, which depends on nothing that a broker has stored. A send-back only names a position in the
 //! broker's log, and the broker confirms it even if another message is there or if it discards the result. So a send-back is the last resort
-//! for a message whose copy is rejected, and is made only after the broker has shown that it is safe.
+//! for a message whose copy is refused, as under a queue lock, and is made only after the broker has shown that it is safe.
 
 use std::{
     sync::{Arc, Once},
@@ -17,6 +17,7 @@ use super::copy_brokers::{copy_brokers, readable_queues};
 use crate::{
     address::broker::BrokerAddress,
     cluster::{
+        broker_windows::BrokerWindows,
         log_position::is_at_its_position,
         message_copy::{CopyTarget, MessageCopy},
         optional::may_stay_unanswered,
@@ -28,7 +29,7 @@ use crate::{
     core::ClientCore,
     error::operation::OperationError,
     message::{queue::RETRY_PREFIX, received::ReceivedMessage},
-    protocol::{consume::send_back::SendBack, operation, status::is_rejection},
+    protocol::{code, consume::send_back::SendBack, operation, status::StatusClass},
     runtime::futures::{BoxFuture, boxed},
 };
 
@@ -37,6 +38,7 @@ use crate::{
 pub(crate) struct RetrySender {
     transport: Transport,
     routes: Routes,
+    windows: BrokerWindows,
     group: Arc<str>,
     retry_topic: Arc<str>,
     timeout: Duration,
@@ -59,8 +61,10 @@ impl Destination {
     fn retry(self, message: &ReceivedMessage) -> Option<(i32, i32)> {
         let Self::Retry { delay, max_attempts } = self else { return None };
         let level = delay.map_or(SendBack::GROWING_DELAY, SendBack::level_of);
-        (message.attempt() < max_attempts)
-            .then(|| (level, i32::try_from(max_attempts - 1).unwrap_or(i32::MAX)))
+        if message.attempt() >= max_attempts {
+            return None;
+        }
+        Some((level, i32::try_from(max_attempts - 1).unwrap_or(i32::MAX)))
     }
 }
 
@@ -69,6 +73,7 @@ impl RetrySender {
         Self {
             transport: client.transport.clone(),
             routes: client.routes.clone(),
+            windows: client.windows.clone(),
             retry_topic: format!("{RETRY_PREFIX}{group}").into(),
             unchecked_warning: Once::new(),
             timeout: DEFAULT_TIMEOUT,
@@ -76,7 +81,7 @@ impl RetrySender {
         }
     }
 
-    /// Sets the time for a copy. A send-back after it has the same time again, together with its checks.
+    /// Sets the time for a copy. A send-back after it has the same time again, together with its checks. The wait for the window does not count.
     pub(crate) fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
@@ -112,31 +117,39 @@ impl RetrySender {
             drop(self.routes.whole(&self.retry_topic, deadline, &|_| false).await);
         }
         let Err(error) = self.copy(message, target).await else { return Ok(()) };
-        let is_final = is_rejection(error.error()) || !MessageCopy::is_possible(message);
-        let master = |topic| self.routes.master(topic, broker);
-        let master = master(message.queue().topic()).or_else(|| master(message.topic()));
-        let deadline = RequestDeadline::after(self.timeout);
-        match master {
-            Some(master) if is_final && self.may_send_back(message, target, &master, deadline).await => {
-                let sent = self.send_back(message, to, &master, deadline).await;
-                // An earlier broker may have stored the copy.
-                let certainty = |last: &OperationError| combined(error.certainty(), last.certainty());
-                sent.map_err(|last| SettleError::new(last.clone(), certainty(&last)))
-            }
-            _ => Err(error),
+        if MessageCopy::is_possible(message) && !is_refusal(error.error()) {
+            return Err(error);
         }
+        let master = |topic| self.routes.master(topic, broker);
+        let Some(master) = master(message.queue().topic()).or_else(|| master(message.topic())) else {
+            return Err(error);
+        };
+        // The check reads the whole record, so it needs the room of a copy.
+        let Ok(permit) = self.windows.acquire(message.queue().shared_broker(), message.body().len()).await
+        else {
+            return Err(error);
+        };
+        let deadline = RequestDeadline::after(self.timeout);
+        let is_safe = self.may_send_back(message, target, &master, deadline).await;
+        permit.end(is_safe.as_ref().err());
+        if !matches!(is_safe, Ok(true)) {
+            return Err(error);
+        }
+        let sent = self.send_back(message, to, &master, deadline).await;
+        // An earlier broker may have stored the copy.
+        sent.map_err(|last| SettleError::new(last.clone(), combined(error.certainty(), last.certainty())))
     }
 
     /// Whether `master` shows that it has `message` at its position, and would store it where the group reads it.
     ///
-    /// Java's consumers make neither request, so a broker may refuse or ignore them. The answer is then no: the message stays unsettled.
+    /// Java's consumers make neither request, so a broker may refuse or ignore them. The message then stays unsettled.
     async fn may_send_back(
         &self,
         message: &ReceivedMessage,
         target: CopyTarget,
         master: &Peer,
         deadline: RequestDeadline,
-    ) -> bool {
+    ) -> Result<bool, OperationError> {
         let namespace = self.routes.namespace();
         let options = may_stay_unanswered(call_options(deadline));
         let group = namespace.qualify(&self.group);
@@ -154,12 +167,15 @@ impl RetrySender {
                         "a failed message stays unsettled: no broker takes its copy, and its broker does not show that a send-back is safe"
                     );
                 });
-                return false;
+                return Err(error);
             }
         };
-        let is_retry = target != CopyTarget::DeadLetters;
-        let readable = is_retry.then(|| self.readable_retry_queues(broker).unwrap_or(0));
-        is_at_position && queues.safety(readable) == SendBackSafety::Safe
+        let readable = match target {
+            // A dead letter does not pass through the retry topic.
+            CopyTarget::DeadLetters => None,
+            _ => Some(self.readable_retry_queues(broker).unwrap_or(0)),
+        };
+        Ok(is_at_position && queues.safety(readable) == SendBackSafety::Safe)
     }
 
     fn readable_retry_queues(&self, broker: &str) -> Option<i32> {
@@ -194,19 +210,32 @@ impl RetrySender {
         let no_queues = || {
             SettleError::new(OperationError::NoRetryQueues { broker: Arc::clone(own) }, Certainty::Refused)
         };
-        let Some(copy) = MessageCopy::new(message, &self.group, self.routes.namespace()).await else {
-            return Err(SettleError::new(no_body(), Certainty::NotSent));
-        };
+        if !MessageCopy::is_possible(message) {
+            return Err(SettleError::not_sent(no_body()));
+        }
         let brokers = copy_brokers(&self.routes, message, &self.retry_topic, target);
         let mut failure: Option<SettleError> = None;
-        let deadline = RequestDeadline::after(self.timeout);
+        let mut time_left = self.timeout;
         for (index, (broker, topic)) in brokers.iter().enumerate() {
             // A silent broker leaves time for the next one.
-            let share = if index + 1 < brokers.len() { 2 } else { 1 };
-            let deadline = deadline.capped_at(Instant::now() + deadline.remaining(Instant::now()) / share);
-            let Err(error) = self.copy_to(&copy, (broker, topic), target, deadline).await else {
-                return Ok(());
+            let time = if index + 1 < brokers.len() { time_left / 2 } else { time_left };
+            let attempt = async {
+                let permit = self
+                    .windows
+                    .acquire(&broker.name, message.body().len())
+                    .await
+                    .map_err(SettleError::not_sent)?;
+                // Made within the window, since each compression takes a thread.
+                let copy = MessageCopy::new(message, &self.group, self.routes.namespace()).await;
+                let copy = copy.ok_or_else(|| SettleError::not_sent(no_body()))?;
+                let began = Instant::now();
+                let sent =
+                    self.copy_to(&copy, (broker, topic), target, RequestDeadline::from(began, time)).await;
+                time_left = time_left.saturating_sub(began.elapsed());
+                permit.end(sent.as_ref().err().map(SettleError::error));
+                sent
             };
+            let Err(error) = attempt.await else { return Ok(()) };
             let earlier = failure.map_or(Certainty::NotSent, |failure| failure.certainty());
             failure = Some(SettleError::new(error.error().clone(), combined(earlier, error.certainty())));
         }
@@ -236,8 +265,20 @@ impl RetrySender {
             }
         };
         let mut retry = BrokerRetry::new(&self.routes, topic, &broker.name, broker.peer.clone(), deadline);
-        let sent = retry.run(send).await;
-        sent.map(drop).map_err(|failure| SettleError::new(failure.error().clone(), failure.certainty()))
+        // Apache's brokers create a missing retry topic. A server that does not will not have it a moment later either.
+        let lacks_topic = |error: &OperationError| {
+            matches!(error, OperationError::Answer { code: code::TOPIC_NOT_EXIST, .. })
+        };
+        let sent = retry.run_unless(lacks_topic, send).await;
+        sent.map_err(|failure| SettleError::new(failure.error().clone(), failure.certainty()))
+    }
+}
+
+/// Whether a broker has refused a copy for a reason that a send-back may not have. A busy or silent broker needs no further requests.
+fn is_refusal(error: &OperationError) -> bool {
+    match error {
+        OperationError::Answer { code, remark } => StatusClass::of(*code, remark) != StatusClass::Unavailable,
+        error => error.is_permanent(),
     }
 }
 

@@ -100,8 +100,13 @@ pub(super) fn reset_offsets(
     let (group, topic): (String, String) = (request.require("group")?, request.require("topic")?);
     let (timestamp_ms, state): (i64, _) = (request.require("timestamp")?, broker.state);
     let mut offsets = Vec::new();
-    for queue in (0..broker.topic_config(&topic)?.read_queues).map(|id| broker.queue(&topic, id)) {
+    // Java sends -1 for all queues, and for no offset.
+    let only = request.require("queueId").unwrap_or(-1);
+    let chosen = request.require("offset").unwrap_or(-1_i64);
+    let ids = (0..broker.topic_config(&topic)?.read_queues).filter(|id| only < 0 || *id == only);
+    for queue in ids.map(|id| broker.queue(&topic, id)) {
         let offset = match timestamp_ms {
+            _ if only >= 0 && chosen >= 0 => chosen,
             ..0 => state.store.queue_len(queue),
             _ => state.store.offset_at(queue, timestamp_ms),
         };

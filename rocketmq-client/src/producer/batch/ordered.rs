@@ -4,7 +4,10 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
-use tokio::task::yield_now;
+use tokio::{
+    runtime::{self, Handle},
+    task::yield_now,
+};
 
 use super::sending::{BatchSender, Sending};
 use crate::{
@@ -19,18 +22,19 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// Sends the batches of a queue. If its task panics or its runtime ends, its drop fails those that are left.
+/// Sends the batches of a queue. If its runtime ends, it moves to that of another caller, or else fails those that are left.
 pub(crate) struct QueueTask {
     producer: Arc<ProducerState>,
     queue: MessageQueue,
+    runtime: runtime::Id,
     /// Set when the task ends normally. Its drop then leaves the queue alone, since a new task may own it.
     has_ended: bool,
 }
 
 impl QueueTask {
     /// Starts the task for a queue that has just got its first batch.
-    pub(crate) fn spawn(producer: Arc<ProducerState>, queue: MessageQueue) {
-        tokio::spawn(boxed(Self { producer, queue, has_ended: false }.run()));
+    pub(crate) fn spawn(producer: Arc<ProducerState>, queue: MessageQueue, runtime: &Handle) {
+        runtime.spawn(boxed(Self { producer, queue, runtime: runtime.id(), has_ended: false }.run()));
     }
 
     async fn run(mut self) {
@@ -92,7 +96,7 @@ impl QueueTask {
     }
 
     fn sender<'a>(&'a self, batch: &'a Batch) -> BatchSender<'a> {
-        BatchSender { producer: &self.producer, batch, queue: Some(&self.queue) }
+        BatchSender { producer: &self.producer, batch, queue: Some(&self.queue), runtime: self.runtime }
     }
 }
 
@@ -101,6 +105,9 @@ impl Drop for QueueTask {
         while !self.has_ended
             && let Some(batch) = self.producer.batcher.first_of(&self.queue)
         {
+            if let Some(runtime) = self.sender(&batch).next_runtime() {
+                return Self::spawn(Arc::clone(&self.producer), self.queue.clone(), &runtime);
+            }
             self.sender(&batch).finish();
         }
     }

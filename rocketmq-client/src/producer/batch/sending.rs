@@ -3,7 +3,10 @@
 use std::{mem, time::Duration};
 
 use rocketmq_transport::{RequestDeadline, Stage, StageClock};
-use tokio::time::Instant;
+use tokio::{
+    runtime::{self, Handle},
+    time::Instant,
+};
 use tracing::Instrument;
 
 use crate::{
@@ -13,7 +16,7 @@ use crate::{
     },
     producer::{
         outcome::{attempts::Attempts, error::SendError, error_kind::SendErrorKind},
-        policy::{options::SendOptions, plan},
+        policy::{options::SendOptions, plan, retry::Duplicates},
         send::{
             observed::ObservedSend,
             state::{MessageKind, SendState},
@@ -34,9 +37,11 @@ pub(super) struct BatchSender<'a> {
     pub(super) batch: &'a Batch,
     /// Set if its messages have keys.
     pub(super) queue: Option<&'a MessageQueue>,
+    /// The runtime of the task.
+    pub(super) runtime: runtime::Id,
 }
 
-/// Messages that were taken out of a batch to be sent. Its drop fails those that are left, with an unknown outcome.
+/// Messages that were taken out of a batch to be sent. Those that are left at its drop have an unknown outcome.
 pub(super) struct Sending<'a> {
     pub(super) sender: BatchSender<'a>,
     pub(super) entries: Vec<BatchEntry>,
@@ -59,6 +64,14 @@ pub(super) fn waited<'p>(producer: &'p ProducerState, entry: &BatchEntry) -> Sen
     send.is_accepted = true;
     send.clock = StageClock::start(Stage::Admission, entry.began);
     send.message_id = entry.id.as_deref().map_or(send.message_id, |id| *id);
+    send
+}
+
+/// The same for a message whose request was dropped in flight.
+fn interrupted<'p>(producer: &'p ProducerState, entry: &BatchEntry) -> SendState<'p> {
+    let mut send = waited(producer, entry);
+    send.clock.enter(Stage::AwaitingResponse, send.now);
+    send.attempts = Attempts::interrupted();
     send
 }
 
@@ -85,21 +98,40 @@ impl<'a> BatchSender<'a> {
         Sending { sender: self, entries, ids: Vec::new() }
     }
 
+    /// A runtime that can take the task over after its drop, because it has submitted some of its messages.
+    pub(super) fn next_runtime(self) -> Option<Handle> {
+        match self.queue {
+            Some(queue) => self.producer.batcher.next_runtime(queue, self.runtime),
+            None => self.batch.next_runtime(self.runtime),
+        }
+    }
+
+    /// The send of `entry` by itself, with what is known of its earlier requests.
+    fn resumed(self, entry: &BatchEntry) -> SendState<'a> {
+        if self.batch.was_interrupted(entry) {
+            interrupted(self.producer, entry)
+        } else {
+            waited(self.producer, entry)
+        }
+    }
+
     /// Fails the messages that are still in the batch, and records its end.
     pub(super) fn finish(self) {
-        self.fail_unsent(self.batch.take(), &SendErrorKind::Closed);
+        self.fail_unsent(self.batch.take(), &SendErrorKind::Interrupted);
         self.producer.batcher.batch_finished(self.batch, self.queue);
     }
 
     pub(super) fn fail_unsent(self, entries: Vec<BatchEntry>, kind: &SendErrorKind) {
-        let errors = entries.iter().map(|entry| waited(self.producer, entry).fail(kind.clone())).collect();
+        let errors = entries.iter().map(|entry| self.resumed(entry).fail(kind.clone())).collect();
         self.fail(entries, errors);
     }
 
     /// Pauses the keys before any caller learns of a failure, so that it can resume them at once.
     fn fail(self, entries: Vec<BatchEntry>, errors: Vec<SendError>) {
-        let queue = self.queue.filter(|_| !entries.is_empty());
-        let later = queue.map(|queue| self.producer.batcher.pause(queue, entries.iter().zip(&errors)));
+        if entries.is_empty() {
+            return;
+        }
+        let later = self.queue.map(|queue| self.producer.batcher.pause(queue, entries.iter().zip(&errors)));
         self.report(entries, errors);
         for (batch, paused) in later.into_iter().flatten() {
             BatchSender { batch: &batch, ..self }.fail_paused(paused);
@@ -109,7 +141,7 @@ impl<'a> BatchSender<'a> {
     /// Fails messages because of an earlier one with their key.
     pub(super) fn fail_paused(self, paused: impl IntoIterator<Item = (BatchEntry, SendErrorKind)>) {
         let (errors, entries) =
-            paused.into_iter().map(|(it, kind)| (waited(self.producer, &it).fail(kind), it)).unzip();
+            paused.into_iter().map(|(it, kind)| (self.resumed(&it).fail(kind), it)).unzip();
         self.report(entries, errors);
     }
 
@@ -155,8 +187,13 @@ impl Sending<'_> {
     pub(super) async fn request(&mut self) -> BatchEnd {
         let (BatchSender { producer, queue, .. }, entries, began) =
             (self.sender, &mut self.entries, Instant::now());
-        let earlier = entries.iter().map(|entry| entry.id.as_deref().copied()).collect::<Option<Vec<_>>>();
-        self.ids = earlier.unwrap_or_else(|| producer.keys.several(entries.len(), began));
+        self.ids = producer.keys.several(entries.len(), began);
+        for (id, entry) in self.ids.iter_mut().zip(&*entries) {
+            // A message that was sent before keeps its id, by which a duplicate can be recognised.
+            if let Some(earlier) = &entry.id {
+                *id = **earlier;
+            }
+        }
         let keys = &self.ids;
         let limited = entries.iter().map(|it| it.deadline).filter(|deadline| deadline.at().is_some());
         let deadline = limited.min_by_key(RequestDeadline::at).unwrap_or(RequestDeadline::never());
@@ -169,6 +206,9 @@ impl Sending<'_> {
         let mut send = SendState::new(producer, message, options);
         send.is_accepted = true;
         send.message_id = keys[0];
+        if entries.iter().any(|entry| self.sender.batch.was_interrupted(entry)) {
+            send.attempts = Attempts::interrupted();
+        }
         if keys.len() > 1 {
             send.kind = MessageKind::Batch;
             send.may_be_split = true;
@@ -231,13 +271,17 @@ impl Drop for Sending<'_> {
             return;
         }
         self.keep_ids();
-        let interrupted = |entry| {
-            let mut send = waited(self.sender.producer, entry);
-            send.clock.enter(Stage::AwaitingResponse, send.now);
-            send.attempts = Attempts::interrupted();
-            send.fail(SendErrorKind::Closed)
-        };
-        let errors = self.entries.iter().map(interrupted).collect();
+        let producer = self.sender.producer;
+        if producer.settings.duplicates != Duplicates::Forbid && self.sender.next_runtime().is_some() {
+            // The request is repeated there, as after a lost connection. A shutdown still has to wait for it.
+            self.entries[0].in_progress.get_or_insert_with(|| producer.member.begin());
+            return self.sender.batch.put_back_interrupted(mem::take(&mut self.entries));
+        }
+        let errors = self
+            .entries
+            .iter()
+            .map(|it| interrupted(producer, it).fail(SendErrorKind::Interrupted))
+            .collect();
         self.sender.fail(mem::take(&mut self.entries), errors);
     }
 }

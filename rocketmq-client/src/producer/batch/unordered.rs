@@ -4,6 +4,7 @@ use std::{iter, sync::Arc};
 
 use rocketmq_transport::Certainty;
 use tokio::{
+    runtime::{self, Handle},
     task::yield_now,
     time::{Instant, sleep, timeout},
 };
@@ -23,24 +24,37 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// Sends a batch. If its task panics or its runtime ends, its drop fails the messages that are left.
+/// Sends a batch. If its runtime ends, it moves to that of another caller, or else fails the messages that are left.
 pub(crate) struct BatchTask {
     producer: Arc<ProducerState>,
     batch: Arc<Batch>,
+    runtime: runtime::Id,
+    has_ended: bool,
 }
 
 impl BatchTask {
     #[inline(never)]
     pub(crate) fn spawn(producer: &Arc<ProducerState>, batch: &Arc<Batch>, span: Span) {
-        let task = Self { producer: Arc::clone(producer), batch: Arc::clone(batch) };
+        Self::spawn_in(&Handle::current(), producer, batch, span);
+    }
+
+    fn spawn_in(runtime: &Handle, producer: &Arc<ProducerState>, batch: &Arc<Batch>, span: Span) {
+        let mut task = Self {
+            producer: Arc::clone(producer),
+            batch: Arc::clone(batch),
+            runtime: runtime.id(),
+            has_ended: false,
+        };
         let sent = async move {
             tokio::select! {
                 biased;
                 () = task.batch.is_abandoned.notified() => {}
                 () = task.run() => {}
             }
+            task.has_ended = true;
+            drop(task);
         };
-        tokio::spawn(boxed(sent.instrument(span)));
+        runtime.spawn(boxed(sent.instrument(span)));
     }
 
     async fn run(&self) {
@@ -97,12 +111,17 @@ impl BatchTask {
     }
 
     fn sender(&self) -> BatchSender<'_> {
-        BatchSender { producer: &self.producer, batch: &self.batch, queue: None }
+        BatchSender { producer: &self.producer, batch: &self.batch, queue: None, runtime: self.runtime }
     }
 }
 
 impl Drop for BatchTask {
     fn drop(&mut self) {
+        if !self.has_ended
+            && let Some(runtime) = self.sender().next_runtime()
+        {
+            return Self::spawn_in(&runtime, &self.producer, &self.batch, Span::none());
+        }
         self.sender().finish();
     }
 }

@@ -65,6 +65,9 @@ pub enum SendErrorKind {
     /// The broker lacks what the message needs, such as a delay by time. Nothing was sent to it.
     #[error(transparent)]
     Unsupported(UnsupportedFeature),
+    /// The task that was to send the message was dropped, because its runtime has ended. The producer can be used in another runtime.
+    #[error("the runtime that was sending it has ended")]
+    Interrupted,
 }
 
 impl SendErrorKind {
@@ -89,7 +92,7 @@ impl SendErrorKind {
             Self::QueueSaturated(_) => 3,
             Self::Answer { .. } => 4,
             Self::UnreadableAnswer(_) => 5,
-            Self::Closed => 6,
+            Self::Closed | Self::Interrupted => 6,
         }]
     }
 
@@ -108,6 +111,7 @@ impl SendErrorKind {
             Self::DeadlineExpired
             | Self::Route(_)
             | Self::Closed
+            | Self::Interrupted
             | Self::KeyPaused { .. }
             | Self::Unsupported(_) => Certainty::NotSent,
             // Only attempts fail in these ways, and an attempt has its own certainty.

@@ -34,6 +34,7 @@ pub(crate) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<E
         | SendErrorKind::QueueSaturated(_)
         | SendErrorKind::KeyPaused { .. }
         | SendErrorKind::Unsupported(_)
+        | SendErrorKind::Interrupted
         | SendErrorKind::Closed => None,
     }
 }

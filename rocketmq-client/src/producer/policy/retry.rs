@@ -82,6 +82,7 @@ pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decisi
         | SendErrorKind::NoSuchQueue(_)
         | SendErrorKind::QueueSaturated(_)
         | SendErrorKind::KeyPaused { .. }
+        | SendErrorKind::Interrupted
         | SendErrorKind::Closed => Decision::Stop,
     }
 }

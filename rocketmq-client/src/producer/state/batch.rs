@@ -5,10 +5,15 @@ use std::{
     ops::RangeInclusive,
     sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
+    thread,
 };
 
 use rocketmq_transport::{Certainty, RequestDeadline};
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    runtime::{self, Handle},
+    sync::Notify,
+    time::Instant,
+};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Span;
 
@@ -59,6 +64,10 @@ struct Gathered {
     has_task: bool,
     /// Whether no message can join.
     is_complete: bool,
+    /// The runtimes in which its messages were submitted, except those that have dropped its task.
+    runtimes: Vec<Handle>,
+    /// Whether a request was in flight when its task was dropped.
+    was_interrupted: bool,
 }
 
 #[derive(Default)]
@@ -193,7 +202,7 @@ impl Batch {
             stored: OnceLock::new(),
         });
         let (began, deadline, bytes) = (first.began, first.deadline, first.message.body().len());
-        let number = batch.gathered.lock().add(first);
+        let number = batch.gathered.lock().add(first, origin);
         BatchSlot { batch, number, began, deadline, bytes }
     }
 
@@ -214,7 +223,7 @@ impl Batch {
             return Err(Box::new(entry));
         }
         let (began, deadline, bytes) = (entry.began, entry.deadline, entry.message.body().len());
-        let number = gathered.add(entry);
+        let number = gathered.add(entry, self.origin);
         drop(gathered);
         Ok(BatchSlot { batch: self, number, began, deadline, bytes })
     }
@@ -280,6 +289,28 @@ impl Batch {
         extracted
     }
 
+    /// A runtime that can take over the task of the batch, which the runtime `ended` has dropped: another one that has submitted a message of it.
+    pub(crate) fn next_runtime(&self, ended: runtime::Id) -> Option<Handle> {
+        if thread::panicking() {
+            // The task has failed, and would fail there as well.
+            return None;
+        }
+        let runtimes = &mut self.gathered.lock().runtimes;
+        runtimes.retain(|runtime| runtime.id() != ended);
+        runtimes.first().cloned()
+    }
+
+    /// Returns messages whose request was dropped in flight.
+    pub(crate) fn put_back_interrupted(&self, entries: Vec<BatchEntry>) {
+        self.gathered.lock().was_interrupted = true;
+        self.put_back(entries);
+    }
+
+    /// Whether a broker may have `entry` from such a request.
+    pub(crate) fn was_interrupted(&self, entry: &BatchEntry) -> bool {
+        entry.id.is_some() && self.gathered.lock().was_interrupted
+    }
+
     pub(crate) fn has_callers(&self) -> bool {
         self.gathered.lock().callers > 0
     }
@@ -332,7 +363,14 @@ impl Batch {
 impl Gathered {
     /// Returns the number of the message.
     #[inline(always)]
-    fn add(&mut self, entry: BatchEntry) -> usize {
+    fn add(&mut self, entry: BatchEntry, origin: Origin) -> usize {
+        // The callers of `send` share a batch only within one runtime.
+        if origin != Origin::Send
+            && let Ok(runtime) = Handle::try_current()
+            && self.runtimes.iter().all(|known| known.id() != runtime.id())
+        {
+            self.runtimes.push(runtime);
+        }
         let number = self.slots.len();
         self.slots.push(SlotState::default());
         (self.callers, self.bytes) = (self.callers + 1, self.bytes + entry.size);

@@ -25,9 +25,10 @@ use super::{
     sharding_keys::{PausedKey, ShardingKeys},
     size_limit::SizeLimit,
     turns::Turns,
-    window::{FullWindow, HeldTurns, SubmitWindow, WindowCharge},
+    window::{FullWindow, HeldTurns, WindowCharge},
 };
 use crate::{
+    cluster::send_window::{HEADER_BYTES, SendWindow},
     message::{queue::MessageQueue, validate},
     producer::outcome::{error::SendError, error_kind::SendErrorKind},
     runtime::sync::Mutex,
@@ -102,7 +103,7 @@ struct BatcherState {
     topics: TopicTable,
     submitted: Submitted,
     /// The window of the link to the brokers.
-    window: SubmitWindow,
+    window: SendWindow,
 }
 
 /// The batches by topic. Topics that have none are removed whenever the table has doubled.
@@ -138,7 +139,7 @@ struct TopicBatches {
 struct QueueBatches {
     /// The first one may be in flight.
     batches: VecDeque<Arc<Batch>>,
-    window: SubmitWindow,
+    window: SendWindow,
 }
 
 /// The batch that the next message without a key can join.
@@ -179,7 +180,7 @@ impl Batcher {
         let state = BatcherState {
             topics: TopicTable::default(),
             submitted: Submitted::default(),
-            window: SubmitWindow::new(timeout, 0),
+            window: SendWindow::new(timeout, 0),
         };
         Self {
             limits,
@@ -320,7 +321,7 @@ impl Batcher {
             Some(known) => known,
             None => {
                 let window =
-                    SubmitWindow::new(self.timeout, self.max_bytes().saturating_mul(MIN_QUEUED_BATCHES));
+                    SendWindow::new(self.timeout, self.max_bytes().saturating_mul(MIN_QUEUED_BATCHES));
                 let new = QueueBatches { batches: VecDeque::new(), window };
                 topic.ordered.entry(queue.clone()).or_insert(new)
             }
@@ -363,6 +364,20 @@ impl Batcher {
                 topic.ordered.remove(queue);
             }
             first
+        })
+    }
+
+    /// The [next runtime](Batch::next_runtime) for the task of `queue`.
+    pub(crate) fn next_runtime(&self, queue: &MessageQueue, ended: runtime::Id) -> Option<runtime::Handle> {
+        self.with_topic(queue.topic(), |topic| {
+            // Each batch has to forget the runtime, or two ended ones could pass the task back and forth.
+            topic
+                .ordered
+                .get(queue)?
+                .batches
+                .iter()
+                .map(|batch| batch.next_runtime(ended))
+                .fold(None, Option::or)
         })
     }
 
@@ -520,8 +535,6 @@ pub(crate) const MAX_TURN: Duration = Duration::from_millis(20);
 const MAX_SUBMITTED_REQUESTS: usize = 128;
 /// The batches for which the window of a queue has room at first. The last one waits for three round trips.
 const MIN_QUEUED_BATCHES: usize = 4;
-/// The usual size of the header of a send.
-const HEADER_BYTES: usize = 300;
 /// The number of topics that are kept although they have no batches.
 const MIN_TOPICS: usize = 64;
 

@@ -28,6 +28,10 @@ pub(crate) struct RequestReset<'a> {
     pub(crate) topic: &'a str,
     /// Milliseconds since 1970, or [`LATEST`](Self::LATEST).
     pub(crate) timestamp: i64,
+    /// The id of one queue and its new offset, in place of the time.
+    ///
+    /// A broker that only passes resets on ignores both. It names each queue's offset at the time, or its committed one if that is earlier.
+    pub(crate) only: Option<(i32, i64)>,
 }
 
 impl RequestReset<'_> {
@@ -40,7 +44,11 @@ impl Header for RequestReset<'_> {
         fields.str("topic", self.topic);
         fields.int("timestamp", self.timestamp);
         // Allows a move forward.
-        fields.bool("isForce", true);
+        fields.bool("isForce", self.only.is_none());
+        if let Some((queue_id, offset)) = self.only {
+            fields.int("queueId", queue_id.into());
+            fields.int("offset", offset);
+        }
     }
 
     /// Brokers choose the form of the offsets by the language, and fail if they do not know it.

@@ -1,9 +1,10 @@
 //! The handler of all consumers, which tells the judge what it is given.
 
+mod cut_off;
 mod unfinished;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::Duration,
 };
@@ -53,8 +54,8 @@ pub(super) struct Application {
     cluster: Cluster,
     judge: Mutex<Judge>,
     fates: Mutex<BTreeMap<usize, Fate>>,
-    /// When a call with a record has first failed in a process, by process and record, until one succeeds there.
-    failing: Mutex<BTreeMap<(usize, usize), Instant>>,
+    /// The process and the record of each failed call, until one succeeds there.
+    failing: Mutex<BTreeSet<(usize, usize)>>,
     /// Whether handlers wait before they do anything with their message.
     is_blocked: watch::Sender<bool>,
     /// Until then, each handler fails.
@@ -120,6 +121,8 @@ pub(super) struct Handler {
     pub(super) member_id: OnceLock<String>,
     /// How often the consumer has taken each queue.
     assignments: Mutex<BTreeMap<MessageQueue, usize>>,
+    /// From when on the end of the process may stop a call.
+    stops_at: Mutex<Option<Instant>>,
     rng: Mutex<Rng>,
 }
 
@@ -152,6 +155,7 @@ impl Handler {
             limits: Mutex::default(),
             member_id: OnceLock::new(),
             assignments: Mutex::default(),
+            stops_at: Mutex::default(),
         })
     }
 
@@ -224,8 +228,10 @@ impl Handler {
     /// Processes all of `batch`, or none if one of them fails.
     pub(super) async fn process(self: Arc<Self>, batch: Vec<Taken>) -> Result<(), HandlerError> {
         let application = &self.application;
+        let call = self.begin_call(batch[0]);
         application.unblocked().await;
         self.work(&batch).await;
+        call.finish();
         let is_down = Instant::now() < *lock(&application.fails_until);
         let failure = match is_down {
             true => Some((batch[0].message, "the database is down".into())),

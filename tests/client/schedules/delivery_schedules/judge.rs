@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use self::incidents::Incidents;
 pub(super) use self::{
-    duplicates::Delivery,
+    duplicates::{Delivery, PROCESS_TIMEOUT},
     incidents::{Cause, Place},
 };
 use super::history::History;
@@ -46,6 +46,8 @@ pub(super) enum Violation {
     Order,
     /// An ordered member begins a message without the lock of its queue.
     Unlocked,
+    /// An unordered member drops a running handler without need.
+    CutOff,
     /// A queue stays without an owner, or with several.
     Ownership,
     /// A consumer exceeds the rate or the concurrency that it was given.

@@ -69,6 +69,9 @@ impl Process {
         }
         self.application.judge().note(format!("p{} shuts down", self.number));
         self.application.judge().incidents.add(Cause::Deployment, Place::process(self.number), bound);
+        // A shutdown keeps the end of its time for the last requests.
+        let for_handlers = bound - Duration::from_millis(1_500).min(bound / 3);
+        self.handlers.iter().for_each(|handler| handler.may_stop_after(for_handlers));
         match &self.consumers[..] {
             // Only the shutdown of the client waits for the messages that the application has from a pull consumer.
             [only @ (AnyConsumer::Group(_) | AnyConsumer::Pop(_))] => only.shutdown(bound).await,
@@ -82,6 +85,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.host.crash();
+        self.handlers.iter().for_each(|handler| handler.may_stop_after(Duration::ZERO));
         self.producers.iter().for_each(|producers| producers.abort());
     }
 }

@@ -179,6 +179,8 @@ pub(super) enum Step {
     RefuseSendBacks(SendBacks),
     /// The group's `retryQueueNums` at all brokers.
     RetryQueues(u32),
+    /// An ordered member of the group has left a lock at each broker, as in a rollout. Brokers may or may not allow a checked send-back.
+    ForeignLocks,
     Reset(Reset),
     /// A handler hangs until more messages of its queue are processed than a buffer holds.
     Hang,

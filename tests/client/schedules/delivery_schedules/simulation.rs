@@ -38,7 +38,7 @@ use super::{
 };
 use crate::support::{
     group_brokers::{SendBacks, UPTIME_MS},
-    group_network::{ANY, Cluster, Fault, within},
+    group_network::{ANY, Cluster, Fault, GROUP, within},
     network::MS,
     values::SECOND,
 };
@@ -250,6 +250,7 @@ impl<'a> Simulation<'a> {
             Step::Elect(election) => self.elect(election).await,
             Step::RefuseSendBacks(how) => self.refuse_send_backs(how),
             Step::RetryQueues(count) => self.set_retry_queues(count).await,
+            Step::ForeignLocks => self.add_foreign_locks(),
             Step::Reset(reset) => self.reset(reset).await,
             Step::Hang => self.hang().await,
             Step::Neighbour => self.add_neighbour().await,
@@ -359,6 +360,12 @@ impl<'a> Simulation<'a> {
         let last = self.queues.iter().map(MessageQueue::broker).max().expect("a queue");
         self.cluster.brokers().broker_mut(last).send_backs =
             if last == "a" { SendBacks::Refused } else { how };
+    }
+
+    fn add_foreign_locks(&self) {
+        let mut brokers = self.cluster.brokers();
+        brokers.shows_records = self.schedule.seed.is_multiple_of(2);
+        self.queues.iter().for_each(|queue| brokers.lock_for_ordered_member(GROUP, queue.broker()));
     }
 
     /// No message fails around the change: a client cannot know of it before it has read the settings again.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Command, Response};
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::{Brokers, Handling, Record, sends::decode_properties, size, status, text, with_body};
 use crate::support::values::number;
@@ -56,6 +57,7 @@ impl Brokers {
         let id = self.rng.u32(..settings.retry_queues);
         let queue = MessageQueue::new(format!("{RETRY}{group}"), broker, id);
         let copy = Record { queue, retries: record.retries + 1, is_finished: false, ..record };
+        self.custodies.add(copy.message, &copy.queue, Handling::Sent);
         let max_retries = text(request, "maxReconsumeTimes").parse().unwrap_or(16);
         if number(request, "delayLevel") < 0 || copy.retries > max_retries {
             self.dead_letters.push(Record { queue: dead_letter_queue(&group, broker), ..copy });
@@ -64,6 +66,23 @@ impl Brokers {
         }
         // Otherwise the copy is in a queue that the topic does not have, and nobody can read it.
         status(0, "")
+    }
+
+    pub(super) fn view(&mut self, request: &Command) -> Response {
+        let index = size(request, "offset");
+        let queue = self.log[index].queue.clone();
+        match self.queues[&queue].records.binary_search(&index) {
+            Ok(offset) => {
+                Response { body: self.encode(&queue, offset, String::new()).into(), ..status(0, "") }
+            }
+            Err(_) => status(1, "can not find message by the offset"),
+        }
+    }
+
+    /// Gives an ordered member of `group` a lock at `broker`, which it does not renew.
+    pub(crate) fn lock_for_ordered_member(&mut self, group: &str, broker: &str) {
+        self.locks
+            .insert((group.to_owned(), retry_queue(group, broker)), ("0@ordered".into(), Instant::now()));
     }
 
     /// Whether a record has neither expired nor been lost.
@@ -86,20 +105,30 @@ impl Brokers {
         if queue.id() > 0 && !self.queues.contains_key(&queue) {
             return status(29, "request queueId[] is illegal");
         }
+        let retries: i32 = text(request, "j").parse().unwrap_or(0);
+        let is_dead = topic.starts_with(DLQ) || retries > text(request, "l").parse().unwrap_or(16);
+        let is_diverted = !is_dead && self.has_lock(group, broker);
+        if is_diverted {
+            // A diverted copy loses its delay level, so the broker reads its timer.
+            if properties.get("TIMER_DELIVER_MS").is_some_and(|time| time.parse::<i64>().is_err()) {
+                return status(13, "timer message illegal");
+            }
+            self.violations
+                .push(format!("a lock makes the retry of m{} a dead letter", self.log[original].message));
+        }
         self.log[original].is_finished = true;
         let copy = Record {
             queue: queue.clone(),
             body: request.body_bytes(),
             sys_flag: number(request, "f") as i32,
             origin: properties.get("RETRY_TOPIC").copied().unwrap_or(&topic).to_owned(),
-            retries: text(request, "j").parse().unwrap_or(0),
+            retries,
             is_finished: false,
             ..self.log[original].clone()
         };
         self.custodies.add(copy.message, &queue, Handling::Sent);
-        let is_exhausted = copy.retries > text(request, "l").parse().unwrap_or(16);
         let offset = self.queues.get(&queue).map_or(0, |queue| queue.records.len());
-        if topic.starts_with(DLQ) || is_exhausted || self.has_lock(group, broker) {
+        if is_dead || is_diverted {
             self.dead_letters.push(Record { queue: dead_letter_queue(group, broker), ..copy });
         } else if let Some(level) = properties.get("DELAY").filter(|_| self.delays_copies) {
             let level: usize = level.parse().expect("a number");

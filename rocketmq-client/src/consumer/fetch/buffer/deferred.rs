@@ -43,6 +43,12 @@ impl DeferredKeys {
         Some(key.from)
     }
 
+    /// Records that the messages of all keys from `offset` on were dropped, so that a later pull accepts them again.
+    pub(super) fn truncate(&mut self, offset: i64) {
+        self.pulled_to = self.pulled_to.min(offset);
+        self.keys.retain(|_, key| key.from < offset);
+    }
+
     /// Whether an entry that was pulled belongs in the buffer.
     pub(super) fn accepts(&self, key: Option<u64>, offset: i64) -> bool {
         self.keys.is_empty()

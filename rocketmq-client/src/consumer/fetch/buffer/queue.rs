@@ -36,8 +36,6 @@ pub(crate) struct QueueState {
     /// Set if the queue only holds a message of an operator, who waits for its result.
     pub(crate) operator: Option<mpsc::UnboundedSender<Result<(), String>>>,
     pub(crate) last_reset: Option<Reset>,
-    /// Whether the application has chosen the position. The offset at the broker then says nothing about where the queue should be.
-    pub(crate) is_chosen: bool,
     /// The offset of a pull that waits for demand.
     pub(super) waiting_pull: Option<i64>,
     /// The signals to send after the current change.
@@ -85,12 +83,14 @@ pub(crate) struct QueueId {
 /// Active ──not in the share any more, or closed──▶ Draining ──finished, or out of time──▶ Released ──committed──▶ removed, unlocked
 ///    └───────────────────────────────────────────────┴──another member may have the queue──▶ Lost ─────────────────▶ removed
 /// ```
+///
+/// A draining queue that returns to the share is active again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Active,
     /// Nothing is pulled. Only messages below those that have begun are left: without them, the offset could not pass the finished ones.
     Draining,
-    /// No message begins, and handlers are stopped.
+    /// No message begins.
     Released,
     /// The same, and nothing is committed, since that could set the next owner back.
     Lost,
@@ -196,7 +196,6 @@ impl QueueState {
             lease: None,
             operator: None,
             last_reset: None,
-            is_chosen: false,
             waiting_pull: None,
             due: Vec::new(),
             phase: Phase::Active,
@@ -276,20 +275,16 @@ impl QueueState {
 impl QueueState {
     /// Where the next pull begins. `None` while there is to be none.
     pub(crate) fn next_pull(&self) -> Option<(Epoch, PullStart)> {
-        (self.phase == Phase::Active && !self.is_paused && !self.has_failed)
-            .then_some((self.epoch, self.next_pull))
+        if self.phase != Phase::Active || self.is_paused || self.has_failed {
+            return None;
+        }
+        Some((self.epoch, self.next_pull))
     }
 
     /// Sets where the group is, unless `epoch` has ended.
     pub(crate) fn start(&mut self, epoch: Epoch, start: Start, now: Instant) {
         if self.begin_at(epoch, start.offset) {
-            self.stored.read(start.offset);
-            if !start.is_stored {
-                self.stored.forget();
-            }
-            self.stored.is_provisional = start.is_provisional;
-            self.stored.contested_until = start.contested_until;
-            self.stored.watch(now);
+            self.stored.begin(start, now);
         }
     }
 
@@ -303,10 +298,15 @@ impl QueueState {
 
     /// Adds the response to a pull, unless `epoch` has ended.
     pub(crate) fn add(&mut self, epoch: Epoch, pulled: Pulled, now: Instant) {
-        let Some(mut next) = self.next_offset().filter(|_| self.epoch == epoch) else { return };
+        if self.epoch != epoch {
+            // The queue has been moved or interrupted since the request, so these messages may not follow those that it has.
+            return;
+        }
+        let Some(mut next) = self.next_offset() else { return };
         if self.backlog.size().messages == 0 {
             self.activity.buffered_since = now;
             if pulled.entries.is_empty() {
+                // The queue is quiet, and need not keep the memory of its last backlog.
                 self.backlog.shrink();
                 self.begin_times.shrink_to_fit();
             }
@@ -331,13 +331,14 @@ impl QueueState {
         next = next.max(pulled.next_offset);
         self.begin_at(epoch, next);
         self.deferred.pulled(next);
-        self.stored.pulled(pulled.end, pulled.bounds.map(|(_, last)| last.offset), now);
         (self.activity.responded, self.activity.end) = (now, Some((pulled.end, now)));
     }
 
     /// Ends the pulls of `epoch` with a `failure`, which comes after the buffered messages.
     pub(crate) fn fail(&mut self, epoch: Epoch, failure: Content) {
-        if let Some(offset) = self.next_offset().filter(|_| self.epoch == epoch) {
+        if self.epoch == epoch
+            && let Some(offset) = self.next_offset()
+        {
             self.has_failed = true;
             self.backlog.push(Entry { offset, key: None, content: failure });
         }
@@ -385,7 +386,10 @@ impl QueueState {
     fn stop_pulls(&mut self) {
         if let Some(first) = self.backlog.truncate(self.begun_to.max(NO_OFFSET + 1)) {
             self.unfinished.truncate(first);
-            self.next_pull = PullStart::At(QueuePosition::Offset(first));
+            self.deferred.truncate(first);
+            // The pulls may have gone further back, for a deferred key.
+            let next = self.next_offset().map_or(first, |next| next.min(first));
+            self.next_pull = PullStart::At(QueuePosition::Offset(next));
         }
         self.has_failed = false;
         self.interrupt();
@@ -402,13 +406,15 @@ impl QueueState {
         self.dropped = None;
         self.has_failed = false;
         self.unacked = 0;
+        if let QueuePosition::Offset(offset) = position {
+            self.stored.moved(offset);
+        }
     }
 
-    /// Continues at the `position` that the application has chosen. A later offset at the master no longer replaces it.
+    /// Continues at the `position` that the application has chosen. No stored offset replaces it.
     pub(crate) fn choose(&mut self, position: QueuePosition) {
         self.seek(position);
-        self.is_chosen = true;
-        self.stored.is_provisional = false;
+        self.stored.chosen();
     }
 
     /// Continues at the offset that an operator has chosen, which the consumer has asked for in the epoch `asked`. Returns false if it has
@@ -500,6 +506,7 @@ impl QueueState {
             self.backlog.put_back(Entry::new(message, ticket.key), due);
             self.due.extend(due.map(|_| Signal::Delay));
         } else {
+            // The queue has been moved or released, so the message is no longer this consumer's to repeat.
             self.backlog.release(ticket.key);
         }
         self.end();
@@ -541,10 +548,10 @@ impl QueueState {
         self.offset() == Some(ticket.offset)
     }
 
-    /// When the handler of a message is stopped. A reset gives it some time, but not enough to block the messages at the new offset.
-    pub(crate) fn stop_time(&self, ticket: Ticket, now: Instant) -> Option<Instant> {
-        let reset = self.last_reset.filter(|reset| reset.epoch > ticket.epoch);
-        if self.phase >= Phase::Released { Some(now) } else { reset.map(|reset| reset.at + RESET_GRACE) }
+    /// When a reset stops the handler of an earlier message. It gets some time, but not enough to block the messages at the new offset.
+    pub(crate) fn stop_time(&self, ticket: Ticket) -> Option<Instant> {
+        let reset = self.last_reset?;
+        if reset.epoch > ticket.epoch { Some(reset.at + RESET_GRACE) } else { None }
     }
 
     /// The first message that has begun and is unfinished: its offset, about when it began, and whether it was dropped.
@@ -577,6 +584,14 @@ impl QueueState {
             }
             // A Java member reads the offset without waiting for the release.
             self.signal(Signal::CommitNow);
+        }
+    }
+
+    /// Makes a draining queue active again. Its pulls continue after the messages that it has kept.
+    pub(super) fn reactivate(&mut self) {
+        if self.phase == Phase::Draining {
+            self.phase = Phase::Active;
+            self.signal(Signal::Changed);
         }
     }
 

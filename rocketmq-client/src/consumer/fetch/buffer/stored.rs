@@ -1,11 +1,13 @@
 //! What a consumer knows about the offset that the broker has stored for a queue.
 //!
-//! The commits ask whether the broker has the current offset. The check for resets asks whether an offset can be the consumer's own, and
-//! whether the queue is watched.
+//! The commits ask whether the broker has the current offset. The check for resets asks whether an offset is expected, and whether the
+//! queue is watched.
 
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
+
+use crate::consumer::start::Start;
 
 #[derive(Debug, Default)]
 pub(crate) struct StoredOffset {
@@ -15,21 +17,18 @@ pub(crate) struct StoredOffset {
     /// member, which has moved on since.
     is_repeated: bool,
     in_flight: Option<SentCommit>,
-    /// The offsets that the broker is known to have had, the latest first.
-    history: VecDeque<i64>,
-    /// How many offsets of the `history` the broker may have now. After a restart or an election it may have any.
-    possible: usize,
-    /// The last offsets that the broker has named or confirmed, also repeated ones. After a crash or an election it usually has one of them.
-    recent: [Option<i64>; 3],
-    /// The commits that were written and got no response, the latest first. The broker may carry them out at any time.
-    unanswered: VecDeque<i64>,
-    watch: Option<Watch>,
+    /// The last offset that the broker has named or confirmed.
+    last_known: Option<i64>,
+    /// An offset that the broker may have got since: that of a commit without a response, or of a reset.
+    unconfirmed: Option<i64>,
+    /// Until when the broker may hold a pull whose response nobody reads. `None` once the offset was read after that time.
+    watched_until: Option<Instant>,
+    /// The offset at which the queue has begun, and until when the broker may hold a pull of the previous owner.
+    start: Option<(i64, Instant)>,
     /// Whether a pull has failed, and no read of the offset has reached the broker since.
     pub(crate) is_unread: bool,
     /// Whether the queue has begun at a replica, and the master has not been asked yet. The master may have a later offset.
     pub(crate) is_provisional: bool,
-    /// Until when any offset can be the start that another consumer of a new group has stored.
-    pub(super) contested_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -39,31 +38,13 @@ struct SentCommit {
     is_overtaken: bool,
 }
 
-/// The time in which the broker may still hold a pull whose response nobody reads.
-#[derive(Clone, Copy, Debug)]
-struct Watch {
-    until: Instant,
-    /// The end of the queue when the watch began. A message from there on ends all pulls that were held.
-    end: Option<i64>,
-    /// The lowest offset that another owner of the queue can commit: where the group was shortly before the watch began. `None` if
-    /// the broker has said that a reset is pending.
-    shared_from: Option<i64>,
-}
-
-/// Where the group was shortly before the consumer released a queue.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Release {
-    shared_from: i64,
-    /// From when on it is too old to explain a commit.
-    pub(super) until: Instant,
-}
-
 /// Commits.
 impl StoredOffset {
     /// Records that the broker has named `offset`.
     pub(crate) fn read(&mut self, offset: i64) {
-        self.remember(offset);
-        (self.confirmed, self.possible) = (Some(offset), 1);
+        self.confirmed = Some(offset);
+        self.last_known = Some(offset);
+        self.unconfirmed = None;
         // Version 4 may name 0 without storing it, and refuses a reset until each queue has an offset.
         self.is_repeated |= offset == 0;
     }
@@ -91,7 +72,7 @@ impl StoredOffset {
     /// Records that the broker has stored the commit of `offset`.
     pub(crate) fn confirm(&mut self, offset: i64) {
         if self.in_flight.take().is_some_and(|commit| commit.is_overtaken) {
-            self.remember(offset);
+            self.expect(offset);
         } else {
             self.read(offset);
         }
@@ -105,7 +86,7 @@ impl StoredOffset {
     /// Records that the outcome of the commit will never be known. Does nothing if the commit has ended in another way.
     pub(crate) fn abandon(&mut self) {
         if let Some(commit) = self.in_flight.take() {
-            push_latest(&mut self.unanswered, commit.offset);
+            self.unconfirmed = Some(commit.offset);
         }
     }
 
@@ -113,128 +94,92 @@ impl StoredOffset {
     pub(crate) const fn forget(&mut self) {
         self.confirmed = None;
     }
+}
 
-    /// Records that a request has failed. The broker may have been replaced since, and lack any number of commits.
-    pub(crate) fn doubt(&mut self) {
-        (self.confirmed, self.possible) = (None, self.history.len());
+/// The check for resets.
+impl StoredOffset {
+    /// Records where the queue begins at `now`.
+    pub(super) fn begin(&mut self, start: Start, now: Instant) {
+        self.read(start.offset);
+        if !start.is_stored {
+            self.forget();
+        }
+        self.is_provisional = start.is_provisional;
+        self.watch(now);
+        // A master that is down holds no pull, and returns with an offset from before the commits at its replica.
+        if !start.is_provisional {
+            self.start = Some((start.offset, now + MAX_HOLD));
+        }
     }
 
-    /// Records that the queue has followed a reset to `offset`. The operator's tool may have stored that too, which is no further reset.
-    pub(super) fn followed(&mut self, offset: i64) {
-        self.remember(offset);
-        self.confirmed = None;
-        self.is_provisional = false;
-        if let Some(watch) = &mut self.watch {
-            watch.shared_from = Some(offset);
+    /// The offset at which the queue has begun, if that was less than a hold time before `now`.
+    pub(crate) fn recent_start(&self, now: Instant) -> Option<i64> {
+        let (offset, until) = self.start?;
+        if now < until { Some(offset) } else { None }
+    }
+
+    /// Records a move of the queue. Its own commits from `offset` on must not look like a reset.
+    pub(super) fn moved(&mut self, offset: i64) {
+        if let Some((start, _)) = &mut self.start {
+            *start = offset.min(*start);
         }
+    }
+
+    /// Records that the application has chosen the position, which no offset from before that choice may replace.
+    pub(super) const fn chosen(&mut self) {
+        self.start = None;
+        self.is_provisional = false;
+    }
+
+    /// Records that the queue has followed a reset to `offset`. The broker or the operator's tool may have stored that too.
+    pub(super) const fn followed(&mut self, offset: i64) {
+        self.confirmed = None;
+        self.unconfirmed = Some(offset);
+        self.is_provisional = false;
         if let Some(commit) = &mut self.in_flight {
             commit.is_overtaken = true;
         }
     }
 
-    /// Whether the broker can have `offset` from this consumer.
-    pub(crate) fn is_own(&self, offset: i64) -> bool {
-        let history = self.history.iter().take(self.possible);
-        let in_flight = self.in_flight.as_ref().map(|commit| &commit.offset);
-        history.chain(&self.unanswered).chain(in_flight).any(|own| *own == offset)
+    /// Records that the broker has had `offset`, and leaves open whether a commit is due.
+    pub(crate) const fn expect(&mut self, offset: i64) {
+        self.last_known = Some(offset);
     }
 
-    /// The last offset that the broker is known to have had.
-    pub(crate) fn last_known(&self) -> Option<i64> {
-        self.history.front().copied()
+    pub(crate) fn is_expected(&self, offset: i64) -> bool {
+        self.last_known == Some(offset) || self.unconfirmed == Some(offset)
     }
 
-    fn remember(&mut self, offset: i64) {
-        self.recent.rotate_right(1);
-        self.recent[0] = Some(offset);
-        self.possible += usize::from(push_latest(&mut self.history, offset));
+    /// The last offset that the broker is known to have had, if it may have lost it since.
+    pub(crate) const fn doubted(&self) -> Option<i64> {
+        if self.confirmed.is_none() { self.last_known } else { None }
     }
-}
 
-/// The watch for a reset that another pull uses up.
-impl StoredOffset {
     /// Begins a watch, because the broker may hold a pull from before `now`.
     pub(crate) fn watch(&mut self, now: Instant) {
-        self.watch = Some(Watch { until: now + MAX_HOLD, end: None, shared_from: self.shared_from() });
-    }
-
-    fn shared_from(&self) -> Option<i64> {
-        self.watch.map_or(self.recent.into_iter().flatten().min(), |watch| watch.shared_from)
-    }
-
-    /// What to remember of a queue that is released at `now`.
-    pub(super) fn released(&self, now: Instant) -> Option<Release> {
-        Some(Release { shared_from: self.shared_from()?, until: now + MAX_HOLD })
-    }
-
-    /// Records that the queue is back after `release`. The watch at its start then allows for commits of the owners before and since.
-    pub(super) const fn taken_back(&mut self, release: Release) {
-        self.recent[0] = Some(release.shared_from);
-    }
-
-    /// Begins a watch, because the broker has said at `now` that a reset is pending. Another pull may be told of it first.
-    pub(crate) fn expect_reset(&mut self, now: Instant) {
-        self.watch = Some(Watch { until: now + MAX_HOLD, end: None, shared_from: None });
-    }
-
-    /// Whether a member that has had the queue before or during the watch can have committed `offset`.
-    pub(crate) fn may_be_of_other_owner(&self, offset: i64) -> bool {
-        self.watch.and_then(|watch| watch.shared_from).is_some_and(|from| from <= offset)
-    }
-
-    /// Whether an offset that was `read_at` that time can be another consumer's start of a new group. Not while a reset is pending.
-    pub(crate) fn may_be_other_start(&self, read_at: Instant) -> bool {
-        self.watch.is_some_and(|watch| watch.shared_from.is_some())
-            && self.contested_until.is_some_and(|until| read_at < until)
+        self.watched_until = Some(now + MAX_HOLD);
     }
 
     /// Records that a pull has ended without a response at `now`. The broker may still hold the pull, or may have been replaced.
     pub(crate) fn lose_contact(&mut self, now: Instant) {
-        self.doubt();
+        self.forget();
         self.watch(now);
         self.is_unread = true;
     }
 
     pub(crate) const fn is_watched(&self) -> bool {
-        self.watch.is_some()
+        self.watched_until.is_some()
     }
 
-    /// Records a response at `now` with the `end` of the queue and the offset of its `last` message.
-    pub(super) fn pulled(&mut self, end: i64, last: Option<i64>, now: Instant) {
-        if let Some(watch) = &mut self.watch
-            && last >= Some(*watch.end.get_or_insert(end))
-        {
-            watch.until = watch.until.min(now + WAKE_TIME);
-        }
-    }
-
-    /// Ends the watch if no pull could be held any more when the stored offset was `read_at`.
-    pub(crate) fn looked(&mut self, read_at: Instant) {
-        self.watch.take_if(|watch| watch.until <= read_at);
-    }
-
-    pub(crate) const fn end_watch(&mut self) {
-        self.watch = None;
+    /// Records that the master's offset was `read_at` that time. The watch ends if no pull could be held any more.
+    pub(crate) fn checked(&mut self, read_at: Instant) {
+        self.is_provisional = false;
+        self.watched_until.take_if(|until| *until <= read_at);
     }
 }
 
-/// Adds `offset` to the front of `offsets`. Returns false if it is there already.
-fn push_latest(offsets: &mut VecDeque<i64>, offset: i64) -> bool {
-    let is_new = offsets.front() != Some(&offset);
-    if is_new {
-        offsets.truncate(MAX_REMEMBERED - 1);
-        offsets.push_front(offset);
-    }
-    is_new
-}
-
-/// The different offsets that each list keeps: 85 minutes of commits at the default interval. Brokers save their offsets every 5 s, and
-/// replicas fetch them every 10 s. Commits that never reach a broker do not count, so the length of an outage does not matter.
-const MAX_REMEMBERED: usize = 1_024;
-/// The longest poll time, and the interval at which brokers check the pulls that they hold.
+/// The hold time: the longest poll time, plus the interval at which brokers check the pulls that they hold.
 const MAX_HOLD: Duration = Duration::from_secs(35);
-/// How long a broker takes to run the pulls that a message has ended.
-const WAKE_TIME: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -248,18 +193,18 @@ mod tests {
         stored
     }
 
-    fn own(stored: &StoredOffset) -> Vec<i64> {
-        (0..10).filter(|offset| stored.is_own(*offset)).collect()
+    fn expected(stored: &StoredOffset) -> Vec<i64> {
+        (0..10).filter(|offset| stored.is_expected(*offset)).collect()
     }
 
     #[test]
-    fn a_confirmed_commit_replaces_earlier_offsets_until_a_request_fails() {
+    fn a_confirmed_commit_replaces_the_earlier_offset_and_is_due_again_after_a_lost_pull() {
         let mut stored = committing();
-        assert_eq!((own(&stored), stored.has(5)), (vec![3, 5], false));
+        assert!(!stored.has(3) && !stored.has(5));
         stored.confirm(5);
-        assert_eq!((own(&stored), stored.has(5)), (vec![5], true));
-        stored.doubt();
-        assert_eq!((own(&stored), stored.has(5)), (vec![3, 5], false));
+        assert_eq!((expected(&stored), stored.has(5)), (vec![5], true));
+        stored.lose_contact(Instant::now());
+        assert_eq!((expected(&stored), stored.has(5)), (vec![5], false));
     }
 
     #[test]
@@ -267,27 +212,28 @@ mod tests {
         let mut stored = committing();
         stored.reject();
         stored.abandon();
-        assert_eq!(own(&stored), [3]);
+        assert_eq!(expected(&stored), [3]);
     }
 
     #[test]
-    fn an_unanswered_commit_can_be_carried_out_after_a_later_one() {
+    fn an_unanswered_commit_is_expected_until_a_later_one_is_confirmed() {
         let mut stored = committing();
         stored.abandon();
+        assert_eq!(expected(&stored), [3, 5]);
         stored.send(7);
         stored.confirm(7);
-        assert_eq!(own(&stored), [5, 7]);
+        assert_eq!(expected(&stored), [7]);
     }
 
     #[test]
-    fn another_owner_commits_only_during_a_watch_and_not_below_its_start() {
-        let of_other = |stored: &StoredOffset| [2, 3, 4].map(|offset| stored.may_be_of_other_owner(offset));
-        let mut stored = committing();
-        assert_eq!(of_other(&stored), [false; 3]);
-        stored.watch(Instant::now());
-        stored.confirm(5);
-        assert_eq!(of_other(&stored), [false, true, true]);
-        stored.expect_reset(Instant::now());
-        assert_eq!(of_other(&stored), [false; 3]);
+    fn a_start_counts_for_one_hold_time_and_only_a_move_back_changes_it() {
+        let (mut stored, now) = (StoredOffset::default(), Instant::now());
+        stored.begin(Start { offset: 5, is_stored: true, is_provisional: false }, now);
+        stored.moved(8);
+        assert_eq!([now, now + MAX_HOLD].map(|at| stored.recent_start(at)), [Some(5), None]);
+        stored.moved(2);
+        assert_eq!(stored.recent_start(now), Some(2));
+        stored.chosen();
+        assert_eq!(stored.recent_start(now), None);
     }
 }

@@ -11,10 +11,11 @@ use crate::consumer::{
         fetcher::Queue,
     },
     group::member::Member,
+    position::log_leftovers,
     receive::RECEIVER_WAIT,
 };
 
-/// One queue that the member has taken. Dropping this value removes the queue from the buffer.
+/// One queue that the member has taken. If this value is dropped with its runtime, the queue stays in the buffer.
 pub(super) struct QueueOwnership {
     member: Arc<Member>,
     pub(super) queue: Queue,
@@ -90,6 +91,13 @@ impl QueueOwnership {
         self.queue.update(|state| state.advance(Phase::Draining));
     }
 
+    /// Ends the hand-over, because the queue is in the share again. One that is already released is taken anew after its removal.
+    pub(super) fn keep(&mut self) {
+        self.is_wanted = true;
+        self.given_up_at = None;
+        self.queue.fetcher.update(|buffer| buffer.reactivate(self.queue.id));
+    }
+
     pub(super) fn lose(&self, cause: &str) {
         if !self.is_lost() {
             self.queue.fetcher.update(|buffer| buffer.advance(self.queue.id, Phase::Lost));
@@ -99,23 +107,27 @@ impl QueueOwnership {
         }
     }
 
-    /// When the handlers are stopped, if the queue is being given up.
-    ///
-    /// The next owner of an ordered queue waits for the lock however long that takes, so each finished message renews the time.
+    /// When the queue is released at the latest, if it is being given up.
     fn stop_at(&self) -> Option<Instant> {
-        let progress =
-            self.queue.read(QueueState::last_progress).flatten().filter(|_| self.member.needs_locks());
-        let handover =
-            self.given_up_at.map(|at| at.max(progress.unwrap_or(at)) + self.member.settings.handover_timeout);
+        let since = match (self.given_up_at, self.queue.read(QueueState::last_progress).flatten()) {
+            // The next owner of an ordered queue waits for the lock however long that takes, so each finished message renews the time.
+            (Some(at), Some(progress)) if self.member.needs_locks() => Some(at.max(progress)),
+            (at, _) => at,
+        };
+        let handover = since.map(|since| since + self.member.settings.handover_timeout);
         let untaken = self.untaken.map(|(since, _)| since + RECEIVER_WAIT);
         [handover, untaken, *self.member.stop_at.borrow()].into_iter().flatten().min()
     }
 
     /// Records since when the queue has had a message that could begin, while the receivers have stayed `idle`.
     fn watch_receivers(&mut self, idle: Option<IdleReceivers>, now: Instant) {
-        let idle = idle.filter(|_| self.queue.read(QueueState::has_ready) == Some(true));
-        self.untaken =
-            idle.map(|idle| self.untaken.filter(|(_, before)| *before == idle).unwrap_or((now, idle)));
+        self.untaken = match (idle, self.untaken) {
+            (None, _) => None,
+            _ if self.queue.read(QueueState::has_ready) != Some(true) => None,
+            // No message has finished since the last look, so the wait goes on.
+            (Some(idle), Some((since, before))) if idle == before => Some((since, idle)),
+            (Some(idle), _) => Some((now, idle)),
+        };
     }
 
     /// Releases the queue if it is drained or its time is up.
@@ -135,7 +147,9 @@ impl QueueOwnership {
         else {
             return;
         };
-        self.released_at = (phase >= Phase::Released).then_some(now);
+        if phase >= Phase::Released {
+            self.released_at = Some(now);
+        }
         let group = &self.member.group;
         let queue = &self.queue.name;
         if offset != self.standing.0 || in_progress == 0 {
@@ -148,7 +162,10 @@ impl QueueOwnership {
 
     fn release(&self, is_time_up: bool) {
         let release = |buffer: &mut Buffer| {
-            let state = buffer.get(self.queue.id).filter(|state| is_time_up || state.is_drained())?;
+            let state = buffer.get(self.queue.id)?;
+            if !is_time_up && !state.is_drained() {
+                return None;
+            }
             let has_paused_gap = state.is_drained() && state.has_paused_gap();
             let offset = state.offset();
             Some((has_paused_gap, offset, buffer.advance(self.queue.id, Phase::Released)?))
@@ -160,11 +177,11 @@ impl QueueOwnership {
         if has_paused_gap {
             tracing::warn!(%group, %queue, repeated, "a paused queue is released: messages that have overtaken others are repeated");
         } else if unfinished + repeated > 0 {
-            tracing::warn!(%group, %queue, offset, unfinished, repeated, "a queue is released before its messages are finished: they are repeated");
+            log_leftovers(group, queue, offset, unfinished, repeated);
         }
     }
 
-    /// Removes the queue if nothing is left to wait for: the handlers and then the hook have ended, and the offset is committed. No commit follows.
+    /// Removes the queue if nothing is left to wait for: stopped handlers and then the hook have ended, and the offset is committed. No commit follows.
     pub(super) fn remove_if_over(&mut self, now: Instant) -> Option<Removed> {
         let waited = now - self.released_at?;
         if self.queue.read(QueueState::in_progress)? > 0 && waited < STOP_LIMIT {
@@ -180,24 +197,34 @@ impl QueueOwnership {
             let state = buffer.get(self.queue.id)?;
             let lacks_commit = state.phase() != Phase::Lost && state.is_committed() == Some(false);
             let has_running_message = state.in_progress() > 0;
-            let is_over = !lacks_commit || waited >= COMMIT_LIMIT;
-            (is_over && !state.stored.is_committing()).then(|| {
-                buffer.remove(self.queue.id, Instant::now());
-                Removed { lacks_commit, has_running_message }
-            })
+            if state.stored.is_committing() {
+                // The unlock must not overtake the commit.
+                return None;
+            }
+            if lacks_commit && waited < COMMIT_LIMIT {
+                return None;
+            }
+            buffer.remove(self.queue.id);
+            Some(Removed { lacks_commit, has_running_message })
         })
     }
 
+    /// When the queue has to be looked at again, even without a signal.
     pub(super) fn next_step(&self) -> Option<Instant> {
-        let soon = (self.released_at.is_some() || self.queue.fetcher.closing.is_cancelled())
-            .then(|| Instant::now() + STOP_LIMIT);
-        soon.into_iter().chain(self.stop_at().filter(|_| self.released_at.is_none())).min()
+        let soon = Instant::now() + STOP_LIMIT;
+        if self.released_at.is_some() {
+            Some(soon)
+        } else if self.queue.fetcher.closing.is_cancelled() {
+            // No signal tells that the receivers have become idle.
+            Some(self.stop_at().map_or(soon, |at| at.min(soon)))
+        } else {
+            self.stop_at()
+        }
     }
 }
 
 impl Drop for QueueOwnership {
     fn drop(&mut self) {
-        self.queue.fetcher.update(|buffer| buffer.remove(self.queue.id, Instant::now()));
         self.member.metrics[self.queue.id.topic].revoked();
     }
 }

@@ -23,8 +23,12 @@ use crate::{
     protocol::admin::consume_directly::{ConsumeResult, ConsumedDirectly},
 };
 
-/// Passes the message of `request` to the application. The error says why the application has not given a result. If the future is dropped, the handler is stopped.
+/// Passes the message of `request` to the application. The error says why the application has not given a result.
 pub(super) async fn consume(member: &Member, request: &Command) -> Result<ConsumedDirectly, String> {
+    if member.fetcher.settings.choose_start.is_some() {
+        tracing::warn!(group = %member.group, "an operator's message is refused: {OWN_OFFSETS}");
+        return Err(OWN_OFFSETS.to_owned());
+    }
     let name = request.require::<String>("brokerName").map_err(|error| error.to_string())?.into();
     let record = member.fetcher.topics[0].settings.messages(request.body_bytes(), &name);
     let began = Instant::now();
@@ -93,9 +97,10 @@ struct RemoveOnDrop(Queue);
 
 impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
-        self.0.fetcher.update(|buffer| buffer.remove(self.0.id, Instant::now()));
+        self.0.fetcher.update(|buffer| buffer.remove(self.0.id));
     }
 }
 
+const OWN_OFFSETS: &str = "this member keeps its own offsets (choose_start), and a message out of turn would make it skip earlier ones";
 /// Brokers wait 10 s for the response.
 const MAX_WAIT: Duration = Duration::from_secs(8);

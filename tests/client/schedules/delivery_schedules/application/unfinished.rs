@@ -2,8 +2,6 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use tokio::time::Instant;
-
 use super::{Handler, Taken};
 use crate::{
     schedules::delivery_schedules::{
@@ -16,7 +14,7 @@ use crate::{
 impl Handler {
     pub(super) fn record_failure(&self, batch: &[Taken]) {
         for taken in batch {
-            lock(&self.application.failing).entry((self.process, taken.record)).or_insert_with(Instant::now);
+            lock(&self.application.failing).insert((self.process, taken.record));
         }
         match self.group.kind {
             // These repeat the message in place, while later ones overtake it. A closed pull consumer does not wait for that.
@@ -38,18 +36,14 @@ impl Handler {
         let queue_of = |record: usize| self.application.cluster.brokers().log[record].queue.clone();
         let overtakes = |taken: &&Taken| {
             let mut earlier = failing.range((self.process, 0)..(self.process, taken.record));
-            earlier.any(|((_, record), _)| queue_of(*record) == queue_of(taken.record))
+            earlier.any(|(_, record)| queue_of(*record) == queue_of(taken.record))
         };
         self.report_unfinished(&Vec::from_iter(batch.iter().filter(overtakes).copied()), Duration::ZERO);
     }
 
     /// Reports that the messages of `batch` stay unfinished for `time`, if a hand-over may not wait that long.
     pub(super) fn holds(&self, batch: &[Taken], time: Duration) {
-        // The calls that repeat a failed message, or narrow its batch down, add up.
-        let failed_at =
-            |taken: &Taken| lock(&self.application.failing).get(&(self.process, taken.record)).copied();
-        let so_far = batch.iter().filter_map(failed_at).min().map_or(Duration::ZERO, |at| at.elapsed());
-        if so_far + time >= self.handover_timeout / 2 {
+        if time >= self.handover_timeout / 2 {
             self.report_unfinished(batch, time);
         }
     }

@@ -83,6 +83,6 @@ impl Delivery {
 }
 
 /// The default of the consumers that pull.
-const PROCESS_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+pub(crate) const PROCESS_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// The default of a producer. The response to a stored send can be lost for this long.
 const SEND_TIMEOUT: Duration = Duration::from_secs(3);

@@ -58,6 +58,8 @@ pub(crate) enum ServiceStep {
     Import(usize),
     /// The bytes per second of each link, until the next audit.
     Bandwidth(u32),
+    /// The same for the direction to the brokers.
+    Upstream(u32),
     /// The brokers' `maxMessageSize`, until the next audit.
     MaxMessageSize(usize),
     /// Brokers refuse all sends with status 215.
@@ -107,6 +109,10 @@ pub(crate) enum Backlog {
     Sparse,
     /// Twelve messages of 4 MiB.
     Large,
+    /// 20 messages of one queue that fail once, each with 150 kB that cannot be compressed.
+    Failing,
+    /// Two messages in each queue, whose handlers take this time.
+    Long(Duration),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -149,6 +155,16 @@ impl Schedule {
             episode(&mut script);
             script.add(ServiceStep::Audit);
         }
+        Self { seed, ..Self::scripted_service(&script.steps) }
+    }
+
+    /// A service whose handlers all fail at once on a slow link, and outlast a hand-over.
+    pub(crate) fn of_service_handlers(seed: u64) -> Self {
+        let mut script = Script::new(seed, MINUTE);
+        script.scale(Step::Join, script.processes - 2);
+        script.failure_burst();
+        script.add(ServiceStep::Audit);
+        script.long_handlers_in_deployment();
         Self { seed, ..Self::scripted_service(&script.steps) }
     }
 
@@ -322,6 +338,23 @@ impl Script {
         self.light_load();
         self.add(ServiceStep::Import(1_000));
         self.sleep(30 * SECOND);
+    }
+
+    fn failure_burst(&mut self) {
+        let rate = pick(&mut self.rng, [300_000, 500_000]);
+        self.add(ServiceStep::Upstream(rate));
+        self.light_load();
+        self.sleep_up_to(10 * SECOND);
+        self.add(ServiceStep::Backlog(ORDERS, Backlog::Failing));
+        self.sleep(30 * SECOND);
+    }
+
+    fn long_handlers_in_deployment(&mut self) {
+        let work = self.time(12 * SECOND, MINUTE);
+        self.light_load();
+        self.add(ServiceStep::Backlog(ORDERS, Backlog::Long(work)));
+        self.sleep(SECOND);
+        self.replace_process();
     }
 
     fn crash_after_idle_period(&mut self) {

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use rocketmq_client::MessageQueue;
 use tokio::time::{Instant, sleep};
 
@@ -64,6 +65,12 @@ impl Simulation<'_> {
                 producers.spawn(Arc::clone(&producers).import(count));
             }
             ServiceStep::Bandwidth(rate) => self.set_bandwidth(rate),
+            ServiceStep::Upstream(rate) => {
+                self.processes
+                    .iter()
+                    .flat_map(|process| &process.link)
+                    .for_each(|link| link.set_upstream(rate));
+            }
             ServiceStep::MaxMessageSize(bytes) => self.cluster.brokers().max_message_size = Some(bytes),
             ServiceStep::Throttle(time) => self.throttle(time),
             ServiceStep::Unlist(broker, time) => self.unlist(broker, time),
@@ -108,10 +115,16 @@ impl Simulation<'_> {
         let queue = &queues[self.rng.usize(..queues.len())];
         let seconds = match backlog {
             Backlog::Slow => {
-                for message in queues.iter().flat_map(|queue| self.store(queue, 1_200 / queues.len())) {
-                    self.application.set_fate(message, Fate::Takes(3 * SECOND));
-                }
+                self.store_slow(&queues, 1_200 / queues.len(), 3 * SECOND);
                 240
+            }
+            Backlog::Long(work) => {
+                self.store_slow(&queues, 2, work);
+                0
+            }
+            Backlog::Failing => {
+                self.store_failing(queue);
+                10
             }
             Backlog::Hung(time) => {
                 let hung = self.store(queue, 2_200)[0];
@@ -143,6 +156,20 @@ impl Simulation<'_> {
             }
         };
         self.application.judge().allow_backlog(topic, seconds * SECOND);
+    }
+
+    fn store_slow(&self, queues: &[MessageQueue], each: usize, work: Duration) {
+        for message in queues.iter().flat_map(|queue| self.store(queue, each)) {
+            self.application.set_fate(message, Fate::Takes(work));
+        }
+    }
+
+    fn store_failing(&mut self, queue: &MessageQueue) {
+        let body = Bytes::from_iter((0..150_000).map(|_| self.rng.u8(..)));
+        for message in self.store(queue, 20) {
+            self.cluster.brokers().log[message].body = body.clone();
+            self.application.set_fate(message, Fate::Fails(1));
+        }
     }
 
     fn throttle(&mut self, time: Duration) {

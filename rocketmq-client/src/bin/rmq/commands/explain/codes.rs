@@ -187,8 +187,8 @@ pub(crate) const CODES: [CodeText; 38] = [
     },
     CodeText {
         code: "RMQ-C10",
-        meaning: "The producer or consumer was shut down. A send ends so before its first attempt, or between two.",
-        developer: "Do not send after a shutdown.",
+        meaning: "The producer or consumer was shut down. A send ends so before its first attempt, or between two. A batch also ends so if its runtime does.",
+        developer: "Do not send after a shutdown, and flush submitted messages before their runtime ends.",
         operator: "Nothing, if the program was being stopped. Otherwise check the program.",
     },
     CodeText {

@@ -1,0 +1,105 @@
+//! Paces the requests that the consumers of a client make for single messages: copies, send-backs, and changes of the invisible time.
+//!
+//! A failed batch needs one for each of its messages. All at once, they would time out behind each other although the broker carries them out,
+//! and keep the link from sends and commits. So each waits for room in a [`SendWindow`], and its own time begins afterwards. Each broker has
+//! a window, so that a silent one does not hold up the others.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
+
+use super::{
+    retry::retry_after,
+    send_window::{HEADER_BYTES, SendWindow},
+};
+use crate::{error::operation::OperationError, runtime::sync::Mutex};
+
+/// The windows of a client, by the names of their brokers. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BrokerWindows(Arc<Mutex<BTreeMap<Arc<str>, Arc<BrokerWindow>>>>);
+
+#[derive(Debug)]
+struct BrokerWindow {
+    window: Mutex<SendWindow>,
+    freed: Notify,
+    /// The last error which has shown that the broker is silent, unreachable or busy.
+    failure: watch::Sender<Option<OperationError>>,
+}
+
+/// The room for one request, until this value is dropped.
+pub(crate) struct WindowPermit {
+    broker: Arc<BrokerWindow>,
+    bytes: u32,
+    began: Instant,
+    is_answered: bool,
+}
+
+impl BrokerWindows {
+    /// Waits in turn for room for a request with a body of `bytes`. Cancel safe.
+    ///
+    /// Fails with the error of a request ahead of it that has found `broker` unavailable. Otherwise each one in the line would wait for
+    /// the timeouts of all before it.
+    pub(crate) async fn acquire(
+        &self,
+        broker: &Arc<str>,
+        bytes: usize,
+    ) -> Result<WindowPermit, OperationError> {
+        let broker = Arc::clone(self.0.lock().entry(Arc::clone(broker)).or_insert_with(BrokerWindow::new));
+        let bytes = u32::try_from(bytes + HEADER_BYTES).unwrap_or(u32::MAX);
+        let failure = broker.failure.subscribe();
+        let mut turn = None;
+        loop {
+            let freed = broker.freed.notified();
+            if failure.has_changed().unwrap_or(false)
+                && let Some(error) = &*failure.borrow()
+            {
+                return Err(error.clone());
+            }
+            let admitted = {
+                let mut window = broker.window.lock();
+                window.admit(bytes, turn.as_ref(), Instant::now()).map(|()| window.add(bytes))
+            };
+            match admitted {
+                Ok(()) => break,
+                Err(line) if turn.is_none() => turn = Some(line.lock_owned().await),
+                Err(_) => freed.await,
+            }
+        }
+        Ok(WindowPermit { broker, bytes, began: Instant::now(), is_answered: false })
+    }
+}
+
+impl BrokerWindow {
+    fn new() -> Arc<Self> {
+        let window = Mutex::new(SendWindow::new(SHORTEST_TIMEOUT, 0));
+        Arc::new(Self { window, freed: Notify::new(), failure: watch::Sender::default() })
+    }
+}
+
+impl WindowPermit {
+    /// Records the end of the request, with its `error` if it has failed.
+    pub(crate) fn end(mut self, error: Option<&OperationError>) {
+        match error {
+            Some(error) if retry_after(error).is_some() => {
+                drop(self.broker.failure.send_replace(Some(error.clone())))
+            }
+            // A refusal shows the speed of the link as well as a success does.
+            Some(_) | None => self.is_answered = true,
+        }
+    }
+}
+
+impl Drop for WindowPermit {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        let request_time = if self.is_answered { Some(now - self.began) } else { None };
+        self.broker.window.lock().remove(self.bytes as usize, request_time, now);
+        self.broker.freed.notify_waiters();
+    }
+}
+
+/// The windows are sized for other requests with this much time, which then wait about half a second behind them.
+const SHORTEST_TIMEOUT: Duration = Duration::from_secs(2);
