@@ -20,8 +20,16 @@ impl Handler {
             // These repeat the message in place, while later ones overtake it. A closed pull consumer does not wait for that.
             Kind::Pull => self.report_unfinished(batch, RETRY_PAUSE),
             Kind::KeyOrderedGroup => self.holds(batch, RETRY_PAUSE),
+            Kind::Group if self.has_no_safe_retry() => self.holds(batch, UNSENT_RETRY_PAUSE),
             Kind::Group | Kind::OrderedGroup | Kind::Pop => {}
         }
+    }
+
+    /// Whether a queue lock would divert the copy of a failed message, and no send-back can be checked.
+    fn has_no_safe_retry(&self) -> bool {
+        let (brokers, group) = (self.application.cluster.brokers(), self.group.name);
+        !brokers.shows_records
+            && brokers.locks.keys().any(|(_, queue)| brokers.lock_holder(group, queue).is_some())
     }
 
     pub(super) fn record_success(&self, batch: &[Taken]) {
@@ -59,3 +67,5 @@ impl Handler {
 
 /// The default time after which a failed message is repeated in place.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The same for one that could not be sent to the retry topic.
+const UNSENT_RETRY_PAUSE: Duration = Duration::from_secs(5);
