@@ -198,8 +198,9 @@ impl Routes {
         if let Ok(found) = &outcome
             && task.is_requested
             && !has_changed
+            && !found.route.is_from_proxy
         {
-            // Another name server may have a newer route.
+            // Another name server may have a newer route. Another proxy would only name itself, and so move all connections and members.
             self.name_servers().current().did_not_help(&found.source);
         }
         if outcome.is_ok() {
