@@ -84,6 +84,7 @@ impl Membership {
         // `leave` cancels no request in flight. An abandoned heartbeat could reach the server after the unregistration.
         while !leave.is_cancelled() {
             let listing = self.refresh().await.unwrap_or_else(Listing::Failed);
+            let needs_no_list = self.member.is_broadcast() && matches!(listing, Listing::Members(_));
             let pause = match listing {
                 Listing::Failed(_) | Listing::NoSuchGroup => pauses.next(),
                 Listing::Members(_) if self.is_current() => {
@@ -96,6 +97,11 @@ impl Membership {
             if self.comparison.has_newcomer {
                 self.compare().await;
             }
+            if needs_no_list && self.is_current() {
+                // Its share does not depend on the others, and their list can be long.
+                self.renew_until_failure(&leave).await;
+                continue;
+            }
             tokio::select! {
                 () = self.pause(pause) => {}
                 () = notice.notified() => {}
@@ -103,6 +109,18 @@ impl Membership {
             }
         }
         self.leave().await
+    }
+
+    /// Sends only heartbeats, until one fails, the connection ends, or `leave`.
+    async fn renew_until_failure(&mut self, leave: &CancellationToken) {
+        loop {
+            let pause = self.next_heartbeat.saturating_duration_since(Instant::now());
+            leave.run_until_cancelled(self.pause(pause)).await;
+            // The next refresh repeats a heartbeat that has failed, and reports its error.
+            if leave.is_cancelled() || !self.is_current() || self.send_heartbeat().await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Ends the registration. Returns whether the server has confirmed that.
