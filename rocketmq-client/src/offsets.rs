@@ -122,6 +122,8 @@ impl Offsets {
     pub(crate) fn for_consumers_of(mut self, group: &Arc<str>) -> Self {
         // Without its last commit, the next owner of a queue would repeat messages.
         self.limits.servers.unlisted = true;
+        // The group has a limit of its own, so a call need leave none of it to other callers.
+        self.limits.concurrency = self.client.reads.max();
         Self { group: Some(Arc::clone(group)), ..self }
     }
 
@@ -244,8 +246,8 @@ impl Offsets {
     /// The group must exist at the broker, which creates it when its first consumer connects. Otherwise the result is an
     /// [`OffsetError::Operation`] with status 26. Brokers of version 4 accept commits of any group.
     ///
-    /// The commits to a topic are carried out one after the other at each broker, over all calls of the client: a broker can lose one of two
-    /// that it handles at the same time. A commit whose outcome is unknown is not repeated, because it could replace a later one.
+    /// At each broker, the first commit of a call to a topic is sent alone, over all calls of the client: a broker can lose one of a group's
+    /// first two if it handles them at the same time. A commit whose outcome is unknown is not repeated, because it could replace a later one.
     ///
     /// # Cancel safety
     ///

@@ -32,12 +32,23 @@ type ReadsByBroker = HashMap<(Peer, Reader), Arc<BrokerReads>>;
 /// Whose limit a read counts toward: that of the consumers of a group, or with `None` that of all other callers.
 pub(crate) type Reader = Option<Arc<str>>;
 
+/// What only one request at a time may do at a broker.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Exclusive {
+    Read(MessageQueue),
+    /// An earlier commit could replace a later one.
+    Commit(MessageQueue),
+    /// A commit that may be the group's first to a topic, for which queue 0 stands. A broker that handles two of these at the same time loses
+    /// one, and confirms both (`ConsumerOffsetManager.commitOffset` in 4.9.7 and 5.5.0).
+    FirstCommit(MessageQueue),
+}
+
 /// The reads of one [`Reader`] at one broker.
 #[derive(Debug)]
 struct BrokerReads {
     permits: Arc<Semaphore>,
-    /// The queues with a read that has a permit or waits for one.
-    queues: Mutex<HashSet<MessageQueue>>,
+    /// What the requests do that have a permit or wait for one.
+    reserved: Mutex<HashSet<Exclusive>>,
     /// Notified when a read ends.
     ended: Notify,
 }
@@ -45,17 +56,17 @@ struct BrokerReads {
 /// The permit for one read. Its drop returns it.
 #[derive(Debug)]
 pub(crate) struct ReadPermit {
-    _queue: ReadQueue,
+    _reservations: [Option<Reservation>; 2],
     _permit: OwnedSemaphorePermit,
     /// Keeps the limit of the permit from being forgotten.
     _broker: Arc<BrokerReads>,
 }
 
-/// The exclusive right to read a queue.
+/// The right to do something [`Exclusive`]. Its drop returns it.
 #[derive(Debug)]
-struct ReadQueue {
+pub(crate) struct Reservation {
     broker: Arc<BrokerReads>,
-    queue: MessageQueue,
+    what: Exclusive,
 }
 
 impl ReadLimits {
@@ -64,22 +75,33 @@ impl ReadLimits {
         Self { max, turns: Arc::default(), brokers: Arc::default() }
     }
 
-    /// Waits for a permit to read `queue` at `peer`. Permits are granted in the order of the calls. Cancel safe.
-    ///
-    /// The permit is one of `reader`. The queue is reserved among the requests of `owner`, which is the same unless requests of different
-    /// readers must not overlap.
+    pub(crate) const fn max(&self) -> NonZeroUsize {
+        self.max
+    }
+
+    /// Waits until no other request of `owner` does `what` at `peer`. Cancel safe.
+    pub(crate) async fn reserve(&self, peer: &Peer, owner: &Reader, what: Exclusive) -> Reservation {
+        let broker = self.broker(peer, owner);
+        loop {
+            let ended = broker.ended.notified();
+            if broker.reserved.lock().insert(what.clone()) {
+                return Reservation { broker: Arc::clone(&broker), what };
+            }
+            ended.await;
+        }
+    }
+
+    /// Waits for a permit of `reader` at `peer`, which keeps `reservations`. Permits are granted in the order of the calls. Cancel safe.
     pub(crate) async fn acquire(
         &self,
         peer: &Peer,
         reader: &Reader,
-        owner: &Reader,
-        queue: &MessageQueue,
+        reservations: [Option<Reservation>; 2],
     ) -> ReadPermit {
-        let queue = self.broker(peer, owner).lock(queue).await;
         let broker = self.broker(peer, reader);
         let permit =
             Arc::clone(&broker.permits).acquire_owned().await.expect("the semaphore is never closed");
-        ReadPermit { _queue: queue, _permit: permit, _broker: broker }
+        ReadPermit { _reservations: reservations, _permit: permit, _broker: broker }
     }
 
     /// A number that grows with each call, from which a call takes its starting point.
@@ -91,7 +113,10 @@ impl ReadLimits {
     /// Whether `reader` has a read of `queue` in flight at `peer`.
     pub(crate) fn is_read(&self, peer: &Peer, reader: &Reader, queue: &MessageQueue) -> bool {
         let key = (peer.clone(), reader.clone());
-        self.brokers.lock().get(&key).is_some_and(|broker| broker.queues.lock().contains(queue))
+        self.brokers
+            .lock()
+            .get(&key)
+            .is_some_and(|broker| broker.reserved.lock().contains(&Exclusive::Read(queue.clone())))
     }
 
     fn broker(&self, peer: &Peer, reader: &Reader) -> Arc<BrokerReads> {
@@ -104,7 +129,7 @@ impl ReadLimits {
         brokers.retain(|_, broker| Arc::strong_count(broker) > 1);
         let broker = Arc::new(BrokerReads {
             permits: Arc::new(Semaphore::new(self.max.get().min(Semaphore::MAX_PERMITS))),
-            queues: Mutex::default(),
+            reserved: Mutex::default(),
             ended: Notify::new(),
         });
         brokers.insert(key, Arc::clone(&broker));
@@ -112,22 +137,9 @@ impl ReadLimits {
     }
 }
 
-impl BrokerReads {
-    /// Waits until no other read of `queue` is in flight.
-    async fn lock(self: &Arc<Self>, queue: &MessageQueue) -> ReadQueue {
-        loop {
-            let ended = self.ended.notified();
-            if self.queues.lock().insert(queue.clone()) {
-                return ReadQueue { broker: Arc::clone(self), queue: queue.clone() };
-            }
-            ended.await;
-        }
-    }
-}
-
-impl Drop for ReadQueue {
+impl Drop for Reservation {
     fn drop(&mut self) {
-        self.broker.queues.lock().remove(&self.queue);
+        self.broker.reserved.lock().remove(&self.what);
         self.broker.ended.notify_waiters();
     }
 }

@@ -163,7 +163,7 @@ impl OffsetStore {
                 return drop(self.write(offsets).await);
             }
             self.copy_to_replicas(offsets.clone());
-            // A broker carries out the commits one after the other, so each has the time of several reads.
+            // Commits follow each other until one is confirmed, so each has the time of several reads.
             let calls = self.offsets_for(4 * offsets.len());
             let results = calls.commit(&self.group, offsets.clone()).await;
             let is_unknown = |result: &Result<(), _>| matches!(result, Err(OffsetError::Operation(error)) if is_unknown_group(error));

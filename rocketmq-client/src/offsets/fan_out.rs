@@ -77,8 +77,15 @@ pub(super) fn run(
         let brokers = find_brokers(&client.routes, &queues, servers, deadline, &mut outcomes).await;
         let route = began.elapsed();
         let (client, silence_grace) = (Arc::clone(client), limits.silence_grace);
-        let reader =
-            QueueReader { client, group, operation, deadline, silence_grace, announced: OnceLock::new() };
+        let reader = QueueReader {
+            client,
+            group,
+            operation,
+            deadline,
+            silence_grace,
+            announced: OnceLock::new(),
+            committed: Mutex::default(),
+        };
         let fan_out =
             Arc::new(FanOut { reader, queues, brokers: brokers.into_iter().map(Mutex::new).collect() });
         fan_out.run(limits.concurrency.get(), &mut outcomes).await;

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::error::OffsetError;
 use crate::{
-    cluster::read_limits::Reader,
     message::{queue::MessageQueue, validate},
     protocol::offsets::committed_offset::Uncommitted,
 };
@@ -47,26 +46,6 @@ impl OffsetOperation {
     /// Whether the operation changes nothing at the broker.
     pub(super) const fn is_read(&self) -> bool {
         !matches!(self, Self::Commit { .. })
-    }
-
-    /// The queue to reserve for the operation on `queue`, so that operations that may not overlap follow each other.
-    ///
-    /// A broker that handles the first two commits of a group to a topic at the same time loses one of them, and responds to both with
-    /// success (`ConsumerOffsetManager.commitOffset` in 4.9.7 and 5.5.0). So all commits of a group to a topic reserve the same queue. It
-    /// does not exist, so no read can block it.
-    pub(super) fn reserved_queue(&self, queue: &MessageQueue) -> MessageQueue {
-        match self {
-            Self::Commit { .. } => queue.clone().with_id(u32::MAX),
-            _ => queue.clone(),
-        }
-    }
-
-    /// Among whose requests the queue is reserved if `reader` makes the call. The commits of a group follow each other, whoever makes them.
-    pub(super) fn reserved_among(&self, reader: &Reader) -> Reader {
-        match self {
-            Self::Commit { group, .. } => Some(Arc::clone(group)),
-            _ => reader.clone(),
-        }
     }
 
     /// The name in log lines.

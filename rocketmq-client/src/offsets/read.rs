@@ -1,6 +1,7 @@
 //! The operation on one queue, until its outcome is final.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, LazyLock, OnceLock},
     time::Duration,
 };
@@ -16,7 +17,7 @@ use crate::{
     address::AnnouncedAddress,
     cluster::{
         queue_offsets::QueueOffsets,
-        read_limits::{ReadPermit, Reader},
+        read_limits::{Exclusive, ReadPermit, Reader},
         retry::{BrokerRetry, call_options},
     },
     core::ClientCore,
@@ -29,7 +30,7 @@ use crate::{
         },
         route::BrokerData,
     },
-    runtime::time::until,
+    runtime::{sync::Mutex, time::until},
 };
 
 /// The outcome for one queue. `None` if the broker has no offset.
@@ -47,6 +48,8 @@ pub(super) struct QueueReader {
     pub(super) silence_grace: Duration,
     /// The address of a broker that could not be connected to, if the broker should announce another one.
     pub(super) announced: OnceLock<AnnouncedAddress>,
+    /// Queue 0 of each topic and broker at which a commit of this call was confirmed, with the address.
+    pub(super) committed: Mutex<BTreeSet<(Peer, MessageQueue)>>,
 }
 
 impl QueueReader {
@@ -56,17 +59,13 @@ impl QueueReader {
     /// If the future is dropped, a request that was not started is withdrawn.
     pub(super) async fn run(&self, peer: Peer, queue: &MessageQueue) -> QueueOutcome {
         let (routes, topic) = (&self.client.routes, queue.shared_topic());
-        let reserved = &self.operation.reserved_queue(queue);
-        let owner = &self.operation.reserved_among(&self.group);
         let mut retry = BrokerRetry::new(routes, topic, queue.broker(), peer, self.deadline);
         if !self.operation.is_read() {
             // A repeated commit could replace a later one.
             retry = retry.at_most_once();
         }
         let request = |peer| async move {
-            match until(self.deadline.at(), self.client.reads.acquire(&peer, &self.group, owner, reserved))
-                .await
-            {
+            match until(self.deadline.at(), self.acquire(&peer, queue)).await {
                 Some(_) if self.has_lost(queue, &peer) => Ok(Err(OffsetError::NoSuchBroker)),
                 Some(permit) => self.send(&peer, queue, permit).await.map(Ok),
                 None => Ok(Err(OffsetError::DeadlineExpired(OffsetStage::Queued))),
@@ -78,6 +77,27 @@ impl QueueReader {
             }
             Err(failure.error().clone().into())
         })
+    }
+
+    /// Waits until the request for `queue` may be sent. Cancel safe.
+    async fn acquire(&self, peer: &Peer, queue: &MessageQueue) -> ReadPermit {
+        let reads = &self.client.reads;
+        let OffsetOperation::Commit { group, .. } = &self.operation else {
+            let own = reads.reserve(peer, &self.group, Exclusive::Read(queue.clone())).await;
+            return reads.acquire(peer, &self.group, [Some(own), None]).await;
+        };
+        // The commits of a group wait for each other, whoever makes them.
+        let owner = Some(Arc::clone(group));
+        let own = reads.reserve(peer, &owner, Exclusive::Commit(queue.clone())).await;
+        let topic = queue.clone().with_id(0);
+        let may_be_first = || !self.committed.lock().contains(&(peer.clone(), topic.clone()));
+        let mut first = None;
+        if may_be_first() {
+            let reservation = reads.reserve(peer, &owner, Exclusive::FirstCommit(topic.clone())).await;
+            // Another commit of this call may have been confirmed meanwhile.
+            first = may_be_first().then_some(reservation);
+        }
+        reads.acquire(peer, &self.group, [Some(own), first]).await
     }
 
     /// Whether the broker of `queue` has left the route, and its connection to `peer` has ended. A new one could reach another broker.
@@ -129,7 +149,9 @@ impl QueueReader {
             OffsetOperation::Commit { group, offsets } => {
                 let (group, offset) = (namespace.qualify(group), offsets[queue]);
                 let (topic, queue_id, broker) = (at.topic.into(), at.queue_id, at.broker.into());
-                at.offset(&CommitOffset { group, topic, queue_id, offset, broker }).await
+                let confirmed = at.offset(&CommitOffset { group, topic, queue_id, offset, broker }).await?;
+                self.committed.lock().insert((peer.clone(), queue.clone().with_id(0)));
+                Ok(confirmed)
             }
         }
     }
