@@ -79,6 +79,7 @@ features! {
     ORDERED_POP = (5, 1, 1), "ordered POP", "use an ordered GroupConsumer";
     EXACT_SEARCH = (5, 1, 1), "an exact search by time", "";
     UPPER_BOUNDARY = (5, 1, 4), "the upper boundary of a search", "";
+    ORDERED_BATCH_ACK = (5, 1, 4), "several acks of ordered messages in one request", "";
     RECALL = (5, 3, 2), "a recall", "the message will be delivered";
     PRIORITY = (5, 4, 0), "a priority", "the message is delivered as any other";
 }

@@ -7,6 +7,7 @@ pub(crate) mod embedded;
 mod handlers;
 mod memory;
 mod order;
+mod ordered_backlog;
 mod outcomes;
 mod prefetch;
 mod responses;

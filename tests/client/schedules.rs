@@ -2,5 +2,6 @@
 
 mod consumer_schedules;
 pub(crate) mod delivery_schedules;
+mod load_shapes;
 mod pipeline_schedules;
 mod pull_schedules;

@@ -7,20 +7,9 @@ use rocketmq_transport::{Admission, CallOptions, Class, RequestDeadline};
 use super::{
     error::ReceiveError,
     monitor::SourceMonitor,
-    window::{Buffered, Credit, Window},
+    window::{Buffered, Window},
 };
 use crate::runtime::time::Backoff;
-
-/// The options of a request for the messages of `credit`. A broker without messages may hold it for [`CallOptions::suspend`], which is
-/// `poll_time`, or less if others wait for the credit.
-pub(super) fn call_options<B: Buffered>(poll_time: Duration, credit: &Credit<'_, B>) -> CallOptions {
-    let suspend = if credit.is_contended { SHORT_POLL.min(poll_time) } else { poll_time };
-    let mut options = options_with(suspend);
-    if credit.is_contended {
-        options.connect_within = SHORT_POLL;
-    }
-    options
-}
 
 /// The options of a request for messages that a broker may hold for `suspend`.
 pub(super) fn options_with(suspend: Duration) -> CallOptions {
@@ -47,8 +36,6 @@ pub(super) fn report_failure<B: Buffered>(error: ReceiveError, source: &SourceMo
 pub(super) const POLL_PAUSES: Backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
 /// How long after the poll time a response counts as lost.
 const POLL_MARGIN: Duration = Duration::from_secs(10);
-/// The poll time, and the limit for a dial, if the window is too small for all requests at the same time.
-const SHORT_POLL: Duration = Duration::from_secs(1);
 /// The first pause. A broker that responds at once that it has no message is asked again after the same time.
 pub(super) const MIN_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(3);

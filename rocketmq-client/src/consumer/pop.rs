@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | `PopShared`: starts the tasks, and hands messages out | `receive.rs` | the handles; the drop of the last one closes the consumer |
 //! | one task that follows the route, and returns surplus messages | `receive_all.rs` | `PopShared` |
-//! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `polling.rs` | the task that follows the route |
+//! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `polling.rs`, `ordered.rs` | the task that follows the route |
 //! | `Poller`: makes one request | `poll.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs` | a clone in each task |
 //! | the buffer | `buffer.rs` | the pollers, under the lock of their window |
 //! | the receipt handles and invisible times of a response | `lease.rs`, `batch_message.rs` | the messages of that response |
@@ -35,6 +35,7 @@ mod dead_letters;
 mod delivery;
 mod handler;
 mod lease;
+mod ordered;
 mod poll;
 mod polling;
 mod proxy;
@@ -286,7 +287,7 @@ impl Consumer {
     /// Each delivery is settled by itself. Acks that are awaited together share requests.
     ///
     /// In an [ordered](ConsumerBuilder::ordered) consumer, a batch has the consecutive messages of one queue that one response has brought: at
-    /// most 32, and no more than the queue's share of [`ConsumerBuilder::max_buffered`].
+    /// most 32. It has no more than the queue's share of [`ConsumerBuilder::max_buffered`] if that is set, or if a batch takes over a second.
     ///
     /// # Errors
     ///
@@ -360,7 +361,7 @@ impl Consumer {
     /// The invisible time is extended while a message is processed. [`ConsumerBuilder::on_expired`] says if that has failed.
     ///
     /// An ack does not count toward `concurrency`: it is sent [in the background](Delivery::ack_in_background), and `run` waits for all
-    /// before it returns. An ordered message, or one of a batch that is stored as one record, counts until its ack is confirmed.
+    /// before it returns. A message of a batch that is stored as one record counts until its ack is confirmed.
     ///
     /// Each failure is logged as a warning, and many share a line. The line has the causes of a [`HandlerError`](crate::HandlerError), a `Box<dyn Error + Send + Sync>` or an
     /// `io::Error`. Other types are formatted with `{:#}`, which has the causes for `anyhow` and `eyre`. So box an error of your own to

@@ -46,6 +46,9 @@ use crate::runtime::sync::{Mutex, MutexGuard};
 ///
 /// A request that a broker holds reserves no bytes, or idle queues would keep them from the others. So if the responses of all requesters
 /// together would exceed the limit, a requester that may have messages makes a *trial*: a request that reserves bytes and is not held.
+///
+/// The same holds for messages if the window is *crowded*: it has more requesters than room for messages. Each held request then asks for one
+/// message beyond the limit.
 #[derive(Debug)]
 pub(crate) struct Window<B> {
     /// No request is made while the buffer and the expected responses have this many bytes.
@@ -71,6 +74,10 @@ pub(crate) struct Size {
 impl Size {
     pub(super) const fn add(self, other: Self) -> Self {
         Self { messages: self.messages + other.messages, bytes: self.bytes + other.bytes }
+    }
+
+    pub(super) const fn sub(self, other: Self) -> Self {
+        Self { messages: self.messages - other.messages, bytes: self.bytes - other.bytes }
     }
 }
 
@@ -185,13 +192,13 @@ impl ResponseHistory {
 pub(crate) struct Credit<'a, B: Buffered> {
     window: &'a Window<B>,
     pub(super) messages: usize,
-    /// Whether the window is too small for requests of all requesters at the same time.
-    pub(super) is_contended: bool,
-    /// The part of [`WindowState::held`] that belongs to this request.
-    held: usize,
+    /// The part of [`WindowState::requested`] that belongs to this request. Atomic only because a request shares its credit.
+    reserved: AtomicUsize,
+    /// Whether that part also counts in [`WindowState::held`].
+    may_be_held: bool,
     /// The expected length of the response. Zero for a request that a broker may hold, and for a trial.
     bytes: usize,
-    /// The bytes of a trial, until they [lapse](Self::lapse). Atomic only because a request shares its credit.
+    /// The bytes of a trial, until they [lapse](Self::lapse).
     trial_bytes: AtomicUsize,
     /// Whether the broker must not hold the request.
     pub(super) is_trial: bool,
@@ -350,8 +357,8 @@ impl<B: Buffered> Window<B> {
         Some(Credit {
             window: self,
             messages,
-            is_contended: false,
-            held: 0,
+            reserved: AtomicUsize::new(0),
+            may_be_held: false,
             bytes,
             trial_bytes: AtomicUsize::new(0),
             is_trial: false,
@@ -405,21 +412,25 @@ impl<B: Buffered> Window<B> {
             return None;
         }
         let messages = state.free(self.limits).min(state.share(self.limits, demand));
-        let held = if demand.may_be_held { messages } else { 0 };
-        state.requested += messages;
-        state.held += held;
         let bytes = state.bytes_for(self.limits, demand);
-        state.expected_bytes += bytes;
         let trial_bytes = if demand.may_be_held { bytes } else { 0 };
-        let is_contended = state.requesters > self.limits.messages;
+        let is_crowded = demand.may_be_held && state.is_crowded(self.limits);
+        let is_trial = trial_bytes > 0 || (is_crowded && state.may_overfill(self.limits, demand.expected));
+        // If held requests took room in a crowded window, quiet queues would have to take turns.
+        let reserved = if is_crowded && !is_trial { 0 } else { messages };
+        state.requested += reserved;
+        if demand.may_be_held {
+            state.held += reserved;
+        }
+        state.expected_bytes += bytes;
         Some(Credit {
             window: self,
             messages,
-            is_contended,
-            held,
+            reserved: AtomicUsize::new(reserved),
+            may_be_held: demand.may_be_held,
             bytes: bytes - trial_bytes,
             trial_bytes: AtomicUsize::new(trial_bytes),
-            is_trial: trial_bytes > 0,
+            is_trial,
             byte_share: state.byte_share(self.limits),
             is_ahead: false,
         })
@@ -496,6 +507,20 @@ impl<B: Buffered> WindowState<B> {
         self.max_messages.min(self.max_at_rate).max(self.requesters.min(limits.messages))
     }
 
+    const fn is_crowded(&self, limits: Size) -> bool {
+        self.requesters > limits.messages
+    }
+
+    /// Whether a request that takes no room is likely to bring a message that the receivers have no time for.
+    fn may_overfill(&self, limits: Size, expected: Expected) -> bool {
+        match expected {
+            Expected::Nothing => false,
+            // At a start, all queues may have a backlog.
+            Expected::Unknown | Expected::Backlog(_) => true,
+            Expected::Perhaps(_) => 2 * self.free(limits) <= self.max_messages(limits),
+        }
+    }
+
     /// The most messages that one request may ask for.
     fn share(&self, limits: Size, Demand { max, may_be_held, .. }: Demand) -> usize {
         let limit = self.max_messages(limits);
@@ -568,16 +593,27 @@ impl<B: Buffered> Credit<'_, B> {
         Size { messages: self.messages, bytes: self.bytes }
     }
 
-    /// Gives the bytes of a trial back after [`TRIAL_TIME`], so that a silent broker does not keep them from the others. Never ends.
+    /// Gives back after [`TRIAL_TIME`] what only a trial reserves, so that a silent broker does not keep it from the others. Never ends.
     pub(super) async fn lapse(&self) -> Infallible {
         if self.is_trial {
             // Boxed, so that the future of every other request stays small.
             Box::pin(sleep(TRIAL_TIME)).await;
             let mut state = self.window.state();
             state.expected_bytes -= self.trial_bytes.swap(0, Relaxed);
+            if state.is_crowded(self.window.limits) {
+                self.return_messages(&mut state);
+            }
             self.window.unlock(state, false);
         }
         pending().await
+    }
+
+    fn return_messages(&self, state: &mut WindowState<B>) {
+        let reserved = self.reserved.swap(0, Relaxed);
+        state.requested -= reserved;
+        if self.may_be_held {
+            state.held -= reserved;
+        }
     }
 
     /// Replaces the expected length of the response by the real one. Returns false if the response is longer than expected, and exceeds the limit.
@@ -598,10 +634,8 @@ impl<B: Buffered> Drop for Credit<'_, B> {
         if self.is_ahead {
             state.ahead.messages -= self.messages;
             state.ahead.bytes -= self.bytes;
-        } else {
-            state.requested -= self.messages;
         }
-        state.held -= self.held;
+        self.return_messages(&mut state);
         state.expected_bytes -= self.bytes + *self.trial_bytes.get_mut();
         self.window.unlock(state, false);
     }

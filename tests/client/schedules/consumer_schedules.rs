@@ -154,7 +154,8 @@ impl Ledger {
         };
         let requested = usize::try_from(requested).expect("a positive number");
         let taken = self.taken(now);
-        if requested + taken > window {
+        // With less room than brokers, the other one may hold a request for one further message.
+        if requested + taken > window + usize::from(window < 2) {
             self.excess.push(format!("{requested} requested in addition to {taken}"));
         }
         self.polls.push(Poll {

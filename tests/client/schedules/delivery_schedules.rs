@@ -96,6 +96,15 @@ fn all_consumers_keep_the_guarantees_while_only_members_and_the_network_fail() {
 }
 
 #[test]
+#[ignore = "long: tests/run has it"]
+fn all_consumers_keep_the_guarantees_with_the_queues_and_buffers_of_the_grid() {
+    check(
+        seeds(SCHEDULES / 8)
+            .flat_map(|seed| Kind::ALL.map(|kind| Schedule::random(kind, seed, &[]).with_shape())),
+    );
+}
+
+#[test]
 fn handlers_of_batches_keep_the_guarantees_in_any_schedule() {
     let random = |seed| Kind::ALL.map(|kind| Schedule::random(kind, seed, &[Hazard::SendBacks]));
     check(seeds(SCHEDULES / 4).flat_map(random).map(|schedule| Schedule { has_batches: true, ..schedule }));

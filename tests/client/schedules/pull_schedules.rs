@@ -148,7 +148,9 @@ impl Ledger {
         let poll_time = Duration::from_millis(field("suspendTimeoutMillis").cast_unsigned());
         let requested = usize::try_from(most).expect("a positive number");
         let taken = self.taken(now, window);
-        if requested + taken > window {
+        // With less room than queues, each other one may have a held pull for one further message.
+        let held = if window < QUEUES as usize { QUEUES as usize - 1 } else { 0 };
+        if requested + taken > window + held {
             self.violations.push(format!("{requested} requested in addition to {taken}"));
         }
         let (reply, delivered, end_at) = match act {

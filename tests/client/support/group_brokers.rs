@@ -4,6 +4,7 @@
 
 mod clients;
 mod custody;
+mod ordered_pop;
 mod pop;
 mod retries;
 mod sends;
@@ -30,6 +31,7 @@ pub(crate) use self::{
 use self::{
     clients::Registrations,
     custody::Custodies,
+    ordered_pop::OrderedDelivery,
     pop::Lease,
     servers::{Broker, Created},
     transactions::HalfMessage,
@@ -57,6 +59,8 @@ pub(crate) const VIEW_MESSAGE: i32 = 33;
 pub(crate) const END_TRANSACTION: i32 = 37;
 const SEND_REPLY: i32 = 325;
 const RESET: i32 = 220;
+
+pub(crate) const VERSION_5_1_3: i16 = 439;
 
 /// Its pulls are not told the resets of the modelled group.
 const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
@@ -244,6 +248,9 @@ pub(crate) struct Queue {
     pub(crate) replica_first: Option<usize>,
     /// The end of the queue at the replica, if replication has stalled.
     pub(crate) replica_end: Option<usize>,
+    /// The last response to an ordered POP.
+    delivery: OrderedDelivery,
+    /// Wakes the held pulls and ordered POPs.
     arrived: Arc<Notify>,
 }
 
@@ -378,6 +385,7 @@ impl Brokers {
             RUNTIME_INFO => return self.runtime_info(server),
             BROKER_CONFIG => return with_body(format!("brokerIP1=10.0.0.1\nlistenPort={}\n", server.port)),
             VIEW_MESSAGE if self.shows_records => return self.view(request),
+            POP if text(request, "order") == "true" => return self.pop_in_order(broker, request),
             POP => return self.pop(broker, request),
             ACK => self.ack(broker, request),
             BATCH_ACK => self.ack_batch(broker, request),
@@ -591,6 +599,11 @@ pub(crate) fn status(code: i32, remark: &'static str) -> Response {
 
 pub(crate) fn with_body(body: impl ToString) -> Response {
     Response { body: body.to_string().into(), ..status(0, "") }
+}
+
+/// Marks a response without fields as one of Apache's proxy.
+pub(crate) fn from_proxy(response: Response) -> Response {
+    Response { header: Box::new(header([("TRACE_ON", true)])), ..response }
 }
 
 fn header<const N: usize>(fields: [(&'static str, impl ToString); N]) -> TextFields<N> {

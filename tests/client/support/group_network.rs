@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use crate::support::{
-    group_brokers::{Brokers, Caller, Server, status, text, with_body},
+    group_brokers::{Brokers, Caller, Server, from_proxy, status, text, with_body},
     network::{MS, POP, PULL, ROUTE, lock, seed_once},
     values::{SECOND, is_check, number, queue},
 };
@@ -72,6 +72,10 @@ pub(crate) struct Path {
     pub(crate) is_partitioned: bool,
     /// The name server repeats the routes that it has told this host.
     pub(crate) has_stale_routes: bool,
+    /// The servers behave as Apache's proxy: routes say so, and a connection drops its responses while it writes one of over 64 KiB.
+    pub(crate) is_proxied: bool,
+    /// The name server of each lookup of `orders`.
+    pub(crate) name_servers: Vec<String>,
     /// Each request and each response takes a random time up to this number of milliseconds.
     pub(crate) max_latency: u64,
     /// Each of them takes this time in addition.
@@ -206,9 +210,8 @@ impl Cluster {
     /// Waits until a POP is due.
     async fn hold_pop(&self, broker: &str, pop: &Command) {
         let deadline = Instant::now() + Duration::from_millis(number(pop, "pollTime").cast_unsigned());
-        let changed = self.brokers().changed.clone();
         loop {
-            let Some(until) = self.brokers().hold_pop(broker, pop, deadline) else { return };
+            let Some((until, changed)) = self.brokers().hold_pop(broker, pop, deadline) else { return };
             let _ = timeout_at(until, changed.notified()).await;
         }
     }
@@ -290,6 +293,7 @@ impl Host {
             server: server.clone(),
             close: close.clone(),
             caller: OnceLock::new(),
+            writable_at: Mutex::new(Instant::now()),
         };
         let mut config = ServerConfig::default();
         // Brokers do not limit their responses.
@@ -316,7 +320,8 @@ impl Host {
         if !(path.has_stale_routes && path.routes.contains_key(&topic)) {
             path.routes.insert(topic.clone(), self.cluster.brokers().route(&topic));
         }
-        path.routes[&topic].as_ref().map_or_else(|| status(17, "No topic route info"), with_body)
+        let route = path.routes[&topic].as_ref().map_or_else(|| status(17, "No topic route info"), with_body);
+        if path.is_proxied { from_proxy(route) } else { route }
     }
 
     fn count_in_flight(&self, queue: Option<i64>, change: isize) {
@@ -359,6 +364,8 @@ struct Connection {
     server: Server,
     close: Arc<Notify>,
     caller: OnceLock<Caller>,
+    /// Until then, a proxy drops responses.
+    writable_at: Mutex<Instant>,
 }
 
 impl Connection {
@@ -368,6 +375,9 @@ impl Connection {
         self.host.cluster.brokers().requests += 1;
         if !path.keeps_no_history {
             path.seen.push(request.clone());
+            if code == ROUTE && text(request, "topic") == "orders" {
+                path.name_servers.push(self.server.broker.clone());
+            }
         }
         if path.faulty_broker.is_some_and(|broker| broker != self.server.broker) {
             return None;
@@ -377,6 +387,16 @@ impl Connection {
             Fault::RefuseOnce(_) | Fault::LoseOneResponse => path.faults.remove(&code),
             fault => Some(fault),
         }
+    }
+
+    /// Returns whether `response` is written. A proxy writes 100 MB a second.
+    fn write(&self, response: &Response) -> bool {
+        let (mut writable_at, now) = (lock(&self.writable_at), Instant::now());
+        let is_written = now >= *writable_at;
+        if is_written && response.body.len() > 64 << 10 && self.host.path().is_proxied {
+            *writable_at = now + Duration::from_nanos(10 * response.body.len() as u64);
+        }
+        is_written
     }
 
     async fn respond(&self, request: Command) -> Option<Response> {
@@ -416,7 +436,7 @@ impl Handler for Connection {
             (has_messages && text(&request, "topic") == "orders").then(|| number(&request, "queueId"));
         self.host.count_in_flight(queue, 1);
         wait(before).await;
-        let response = self.respond(request).await;
+        let response = self.respond(request).await.filter(|response| self.write(response));
         wait(after).await;
         self.host.count_in_flight(queue, -1);
         response

@@ -25,3 +25,8 @@ pub(crate) fn queue(id: u32) -> MessageQueue {
 pub(crate) fn count(number: usize) -> NonZeroUsize {
     NonZeroUsize::new(number).expect("not zero")
 }
+
+/// The numbers of queues in the benchmark's grid.
+pub(crate) const GRID_QUEUES: [u32; 3] = [4, 64, 256];
+/// A `max_buffered` with less room than most of those have queues.
+pub(crate) const SMALLEST_BUFFER: usize = 16;

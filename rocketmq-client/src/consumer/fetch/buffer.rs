@@ -6,6 +6,7 @@ mod lease;
 mod offset_set;
 mod queue;
 mod ready_list;
+mod shares;
 mod signals;
 mod stored;
 
@@ -18,12 +19,15 @@ use std::{
 use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
-use self::ready_list::ReadyList;
 pub(crate) use self::{
     backlog::{BatchKeys, Content, Entry},
     lease::{LOCK_LIFE, Lease},
     queue::{Epoch, Leftovers, Phase, PullStart, Pulled, QueueId, QueueState, StoredMessage, Ticket},
     signals::{BrokerSignals, DueSignals, QueueSignals, Signal},
+};
+use self::{
+    ready_list::ReadyList,
+    shares::{Shares, Usage},
 };
 use crate::{
     consumer::{
@@ -46,8 +50,7 @@ pub(crate) struct Buffer {
     /// False if no draining queue is ready.
     may_have_draining: bool,
     size: Size,
-    /// Each queue's part of the limits.
-    share: Size,
+    shares: Shares,
     /// Whether queues are paused, and the exceptions. This also applies to queues that are added later.
     paused: (bool, BTreeSet<MessageQueue>),
     /// Where queues continue once they are added.
@@ -79,6 +82,7 @@ struct Slot {
     queue: QueueState,
     /// Its part of [`Buffer::size`].
     counted: Size,
+    usage: Usage,
     is_listed: bool,
     /// Whether its lease was found to have ended, which is for good.
     is_expired: bool,
@@ -118,7 +122,7 @@ impl Buffer {
             ready: ReadyList::default(),
             may_have_draining: false,
             size: Size::default(),
-            share: rules.limits,
+            shares: Shares::new(rules.limits),
             paused: Default::default(),
             moves: BTreeMap::new(),
             is_closed: false,
@@ -165,7 +169,13 @@ impl Buffer {
         let queue = QueueState::new(id, name, Arc::new(signals), now);
         self.queues.insert(
             id,
-            Box::new(Slot { queue, counted: Size::default(), is_listed: false, is_expired: false }),
+            Box::new(Slot {
+                queue,
+                counted: Size::default(),
+                usage: Usage::default(),
+                is_listed: false,
+                is_expired: false,
+            }),
         );
         id
     }
@@ -205,25 +215,28 @@ impl Buffer {
     /// The part of [`update`](Self::update) that is compiled once for all changes.
     fn update_dyn(&mut self, id: QueueId, change: &mut dyn FnMut(&mut QueueState)) {
         let Some(slot) = self.queues.get_mut(&id) else { return };
-        let (slot, rules, share) = (&mut **slot, &self.rules, self.share);
+        let (slot, rules, share) = (&mut **slot, &self.rules, self.shares.equal);
         change(&mut slot.queue);
         let (size, is_ready) = (slot.queue.buffered(), slot.is_ready(rules));
-        // A backlog exceeds its share after a response with large bodies, or when the share shrinks. If no receiver can take from it, the
+        let usage = Usage { buffered: size, has_backlog: slot.queue.has_backlog() };
+        self.shares.record(mem::replace(&mut slot.usage, usage), usage);
+        // A queue exceeds the equal share by what it has borrowed, or after a response with large bodies. If no receiver can take from it, the
         // excess must not keep the other queues from being read.
         let counted = if is_ready {
             size
         } else {
             Size { messages: size.messages.min(share.messages), bytes: size.bytes.min(share.bytes) }
         };
-        let before = mem::replace(&mut slot.counted, counted);
-        self.size.messages = self.size.messages + counted.messages - before.messages;
-        self.size.bytes = self.size.bytes + counted.bytes - before.bytes;
+        self.size = self.size.add(counted).sub(mem::replace(&mut slot.counted, counted));
         if is_ready && !mem::replace(&mut slot.is_listed, true) {
             self.ready.waiting.push_back(id);
         }
         let queue = &mut slot.queue;
         self.may_have_draining |= queue.phase == Phase::Draining;
-        if queue.waiting_pull.is_some_and(|offset| rules.demand(queue, share, offset).is_some()) {
+        if queue
+            .waiting_pull
+            .is_some_and(|offset| rules.demand(queue, self.shares.of(usage), offset).is_some())
+        {
             queue.waiting_pull = None;
             queue.signal(Signal::Demand);
         }
@@ -244,8 +257,8 @@ impl Buffer {
 
     /// How many messages from `offset` on a queue can take. If none, it gets [`Signal::Demand`] once that changes.
     pub(crate) fn demand(&mut self, id: QueueId, offset: i64) -> Option<usize> {
-        let queue = &mut self.queues.get_mut(&id)?.queue;
-        let demand = self.rules.demand(queue, self.share, offset);
+        let Slot { queue, usage, .. } = &mut **self.queues.get_mut(&id)?;
+        let demand = self.rules.demand(queue, self.shares.of(*usage), offset);
         queue.waiting_pull = demand.is_none().then_some(offset);
         demand
     }
@@ -265,12 +278,9 @@ impl Buffer {
 
     /// Whether a queue may have pulls in flight that are `requested` in all, and reach up to the offset `end`.
     pub(crate) fn has_room_ahead(&self, id: QueueId, end: i64, requested: Size) -> bool {
-        let (Some(queue), BufferRules { max_span, has_strict_shares, prefetch, .. }) =
-            (self.get(id), self.rules)
-        else {
-            return false;
-        };
-        let (buffered, share) = (queue.buffered(), self.share);
+        let Some(Slot { queue, usage, .. }) = self.queues.get(&id).map(Box::as_ref) else { return false };
+        let BufferRules { max_span, has_strict_shares, prefetch, .. } = self.rules;
+        let (buffered, share) = (usage.buffered, self.shares.of(*usage));
         let Size { messages, bytes } = buffered.add(requested);
         let is_in_share =
             bytes <= share.bytes && (messages <= share.messages || prefetch == Prefetch::Adaptive);
@@ -355,9 +365,7 @@ impl Buffer {
 
     /// Divides the limits among this number of queues.
     pub(crate) fn share_among(&mut self, queues: usize) {
-        let part = |limit: usize| (limit / queues.max(1)).max(1);
-        self.share =
-            Size { messages: part(self.rules.limits.messages), bytes: part(self.rules.limits.bytes) };
+        self.shares.divide_among(queues);
         self.update_all(|_| ());
     }
 
@@ -460,7 +468,13 @@ impl BufferRules {
         }
         let in_share = room(share.messages, messages)?;
         let in_span = self.room_in_span(queue, offset)?;
-        Some(in_span.min(MAX_BATCH).min(if self.has_strict_shares { in_share } else { MAX_BATCH }))
+        let allowed = match (self.has_strict_shares, self.prefetch) {
+            (false, _) => MAX_BATCH,
+            (true, Prefetch::Fixed) => in_share,
+            // The application has set no number of messages, so only the bytes are strict. Many queues then still get full responses.
+            (true, Prefetch::Adaptive) => in_share.max((share.bytes - bytes) / queue.activity.message_bytes),
+        };
+        Some(in_span.min(MAX_BATCH).min(allowed))
     }
 
     fn room_in_span(&self, queue: &QueueState, offset: i64) -> Option<usize> {

@@ -2,6 +2,8 @@
 //!
 //! Each broker has a loop and a lock, so a queue never has two commits in flight. A commit must not replace the offset of a reset that the
 //! queue has not followed yet, so [`resets::check`] runs first wherever that is possible.
+//!
+//! Changed offsets are committed at each interval. Unchanged ones are committed again after a failed pull, and as [`Repeats`] says.
 
 use std::{
     collections::BTreeSet,
@@ -33,8 +35,46 @@ enum Scope {
     /// Those that have changed, of queues that are being given up.
     Leaving,
     Changed,
-    /// Also unchanged ones, because a broker that was killed has lost those that it had not saved.
-    All,
+    /// Also unchanged ones that are due again.
+    Regular,
+}
+
+/// When the unchanged offsets at one broker are committed again.
+struct Repeats {
+    /// One of each topic. A broker ignores that commit after a reset, which an idle queue would otherwise learn at the end of its poll time.
+    next_sample: Instant,
+    /// All, in case that a broker or a replica has lost them without a sign.
+    next_all: Instant,
+}
+
+impl Repeats {
+    fn after(now: Instant) -> Self {
+        Self { next_sample: now + SAMPLE_INTERVAL, next_all: now + REPEAT_INTERVAL }
+    }
+
+    /// Makes the offsets that are due at `now` part of the next regular commit.
+    fn apply(&mut self, fetcher: &Arc<Fetcher>, broker: &str, now: Instant) {
+        if now >= self.next_all {
+            *self = Self::after(now);
+            repeat_all(fetcher, broker);
+        } else if now >= self.next_sample {
+            self.next_sample = now + SAMPLE_INTERVAL;
+            let mut sampled = BTreeSet::new();
+            for queue in fetcher.queues(|queue| queue.name.broker() == broker) {
+                if !sampled.contains(&queue.id.topic)
+                    && queue.update(|state| state.stored.repeat()) == Some(true)
+                {
+                    sampled.insert(queue.id.topic);
+                }
+            }
+        }
+    }
+}
+
+fn repeat_all(fetcher: &Arc<Fetcher>, broker: &str) {
+    for queue in fetcher.queues(|queue| queue.name.broker() == broker) {
+        queue.update(|state| state.stored.repeat());
+    }
 }
 
 /// Commits the offsets of the queues at `broker`. Each broker has its own loop, so that none delays the others. Never ends.
@@ -43,14 +83,19 @@ pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
     let (mut next_commit, mut next_check) =
         (Instant::now().checked_add(interval), Instant::now() + CHECK_INTERVAL);
     let sooner = |at: Option<Instant>, delay| Some(at.into_iter().fold(Instant::now() + delay, Instant::min));
+    let mut repeats = Repeats::after(Instant::now());
     loop {
         until(Some(next_commit.map_or(next_check, |at| at.min(next_check))), signals.commit.notified()).await;
         let (_lock, now) = (signals.commit_lock.lock().await, Instant::now());
-        let scope = if next_commit.is_some_and(|at| at <= now) { Scope::All } else { Scope::Leaving };
-        if signals.commits_soon.swap(false, Relaxed) && scope != Scope::All {
+        let scope = if next_commit.is_some_and(|at| at <= now) { Scope::Regular } else { Scope::Leaving };
+        if signals.commits_soon.swap(false, Relaxed) {
+            // A reset usually moves all queues, and the ignored commits of the others tell them so.
+            repeats.next_all = now;
             next_commit = sooner(next_commit, EARLY_COMMIT);
-        } else if scope == Scope::All {
+        }
+        if scope == Scope::Regular {
             next_commit = now.checked_add(interval);
+            repeats.apply(&fetcher, &broker, now);
         }
         let is_check_due = now >= next_check;
         if is_check_due {
@@ -87,7 +132,12 @@ pub(crate) fn commit_last(fetcher: &Arc<Fetcher>) -> BoxFuture<'_, ()> {
         let at_broker = async |broker: Arc<str>| {
             let signals = fetcher.broker(&broker);
             let mut has_repeated = signals.commit_lock.lock().await;
-            let scope = if std::mem::replace(&mut *has_repeated, true) { Scope::Changed } else { Scope::All };
+            let scope = if std::mem::replace(&mut *has_repeated, true) {
+                Scope::Changed
+            } else {
+                repeat_all(fetcher, &broker);
+                Scope::Regular
+            };
             resets::check(
                 fetcher.queues(|queue| *queue.name.broker() == *broker && may_overwrite(queue, scope)),
             )
@@ -107,7 +157,7 @@ fn brokers(fetcher: &Fetcher) -> BTreeSet<Arc<str>> {
 
 /// Returns false if a commit has failed. The caller holds the commit lock of `broker`.
 async fn commit(fetcher: &Arc<Fetcher>, broker: &str, scope: Scope) -> bool {
-    let scope = if scope == Scope::All && fetcher.store.file.is_some() { Scope::Changed } else { scope };
+    let scope = if scope == Scope::Regular && fetcher.store.file.is_some() { Scope::Changed } else { scope };
     let commit = Commit::begin(fetcher, |queue| queue.name.broker() == broker, scope);
     let written = fetcher.store.write(commit.offsets()).await;
     let is_complete = !written.iter().any(|it| matches!(it, Written::Failed(_))) && !commit.is_postponed;
@@ -125,7 +175,7 @@ fn due_offset(queue: &QueueState, scope: Scope) -> Option<i64> {
     let is_due = match scope {
         Scope::Leaving => queue.phase() != Phase::Active && !queue.stored.has(offset),
         Scope::Changed => !queue.stored.has(offset),
-        Scope::All => !queue.stored.has(offset) || queue.stored.is_repeated(),
+        Scope::Regular => !queue.stored.has(offset) || queue.stored.is_repeat_due(),
     };
     is_due.then_some(offset)
 }
@@ -143,7 +193,7 @@ impl Commit {
         let filter = |queue: &QueueState| !fetcher.settings.is_read_only && filter(queue);
         for queue in fetcher.queues(|queue| filter(queue) && due_offset(queue, scope).is_some()) {
             // After an outage, a commit waits longer for its connection than the read does, and would get there first.
-            let is_regular = scope == Scope::All && !fetcher.store.lacks_master(&queue.name);
+            let is_regular = scope == Scope::Regular && !fetcher.store.lacks_master(&queue.name);
             let send = |state: &mut QueueState| {
                 let may_wait = is_regular && state.phase() == Phase::Active;
                 let offset = due_offset(state, scope)?;
@@ -212,3 +262,5 @@ fn may_overwrite(queue: &QueueState, scope: Scope) -> bool {
 /// The delay of the commit of a start or a reset, so that it serves many queues.
 const EARLY_COMMIT: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);

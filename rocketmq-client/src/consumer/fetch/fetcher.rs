@@ -16,6 +16,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     buffer::{BrokerSignals, Buffer, Phase, QueueId, QueueSignals, QueueState},
+    dropped::DroppedResponses,
     settings::FetchSettings,
     statistics::TopicStatistics,
 };
@@ -55,6 +56,7 @@ pub(crate) struct Fetcher {
     pub(crate) window: Arc<Window<Buffer>>,
     pub(crate) store: Arc<OffsetStore>,
     pub(super) retries: RetrySender,
+    pub(super) dropped: DroppedResponses,
     /// Cancelled when the consumer closes.
     pub(crate) closing: CancellationToken,
     /// Cancelled when a closed member has no more time for the handlers that have outlasted their queues.
@@ -140,6 +142,7 @@ impl Fetcher {
             topics: topics.into_iter().map(topic).collect(),
             window: Arc::new(Window::new(buffer, limits, prefetch)),
             retries: RetrySender::new(Arc::clone(&client), Arc::clone(&group)),
+            dropped: DroppedResponses::default(),
             closing: client.tasks.shutdown_token(),
             stopping: CancellationToken::new(),
             task: RestartableTask::default(),
@@ -299,6 +302,11 @@ impl Queue {
     /// The address of its master, if the route has one.
     pub(super) fn master(&self) -> Option<Peer> {
         self.fetcher.client.routes.master(self.name.topic(), self.name.broker())
+    }
+
+    /// Whether its requests go through Apache's proxy.
+    pub(super) fn is_proxied(&self) -> bool {
+        self.fetcher.client.routes.cached_whole(self.name.topic()).is_some_and(|route| route.is_from_proxy)
     }
 
     /// A pull for the first message from `offset` on that passes `filter`. The broker responds at once.

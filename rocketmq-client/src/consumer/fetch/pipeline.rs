@@ -13,7 +13,7 @@ use super::{
     buffer::{Buffer, Content, Pulled},
     forecast::{Asked, Forecast, Stride},
     read::read,
-    request::PullTarget,
+    request::{PullResult, PullTarget},
 };
 use crate::{
     consumer::window::{Buffered, Credit, Size},
@@ -32,8 +32,6 @@ pub(super) struct Pipeline<'a> {
     unrequested: Range<i64>,
     sent: u32,
 }
-
-type PullResult = Result<(PullStatus, PullResponse), OperationError>;
 
 struct Pull<'a> {
     asked: Asked,
@@ -120,7 +118,7 @@ impl<'a> Pipeline<'a> {
     /// Makes further pulls, up to the depth and as long as the application keeps up.
     fn add_pulls(&mut self, offset: i64, forecast: &Forecast) {
         let (queue, fetcher) = (self.target.queue, &self.target.queue.fetcher);
-        let depth = forecast.depth.requests().min(fetcher.settings.max_pulls);
+        let depth = forecast.depth.requests().min(self.target.max_pulls());
         let Some(stride) = forecast.stride.filter(|_| depth > 1) else { return };
         self.unrequested.start =
             if self.pulls.is_empty() { offset } else { self.unrequested.start.max(offset) };

@@ -19,12 +19,12 @@ use super::{
     loss::LossWatch,
     pipeline::{InOrder, Pipeline},
     read::read,
-    request::PullTarget,
+    request::{PullResult, PullTarget},
 };
 use crate::{
     consumer::{
         error::ReceiveError,
-        long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, call_options, report_failure},
+        long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, options_with, report_failure},
         monitor::{MAX_ABSENCE, SourceMonitor},
         position::QueuePosition,
         start::StartTime,
@@ -216,8 +216,11 @@ impl<'a> Puller<'a> {
         let Some((id, peer)) = self.server() else { return };
         // A broker may respond at once that it has no message.
         self.next_request = self.last_in_route + MIN_PAUSE;
-        let options = call_options(self.monitor.poll_time(queue.topic().settings.poll_time), &credit);
-        let (target, in_flight) = (PullTarget { queue, epoch, id, peer, options }, InFlight::new(queue));
+        let options = options_with(self.monitor.poll_time(queue.topic().settings.poll_time));
+        let target = PullTarget { queue, epoch, id, peer, is_proxy: queue.is_proxied(), options };
+        let in_flight = InFlight::new(queue);
+        // Only the response to a pull that is not held can be missed in time, if a proxy drops it.
+        let may_be_held = !(credit.is_trial || (target.is_proxy && backlog.is_some()));
         if let Some(backlog) = backlog.filter(|_| self.may_pipeline(&target)) {
             return boxed(self.pull_backlog(&target, backlog, credit)).await;
         }
@@ -228,7 +231,7 @@ impl<'a> Puller<'a> {
         };
         let result = tokio::select! {
             biased;
-            result = self.request(&target, offset, &credit) => result,
+            result = self.request(&target, asked, may_be_held) => result,
             never = credit.lapse() => match never {},
         };
         drop(in_flight);
@@ -241,7 +244,7 @@ impl<'a> Puller<'a> {
         target: &PullTarget<'_>,
         asked: Asked,
         credit: Credit<'_, Buffer>,
-        result: Result<(PullStatus, PullResponse), OperationError>,
+        result: PullResult,
     ) {
         let queue = self.queue;
         match result {
@@ -287,7 +290,7 @@ impl<'a> Puller<'a> {
 
     /// Whether several pulls would help, and no check is due before them.
     fn may_pipeline(&self, target: &PullTarget<'_>) -> bool {
-        self.forecast.depth.requests().min(self.queue.fetcher.settings.max_pulls) > 1
+        self.forecast.depth.requests().min(target.max_pulls()) > 1
             && self.forecast.stride.is_some()
             && self.filter == FilterState::Valid
             && self.loss.has_contact(&target.peer)
@@ -400,16 +403,16 @@ impl<'a> Puller<'a> {
     async fn request(
         &mut self,
         target: &PullTarget<'_>,
-        offset: i64,
-        credit: &Credit<'_, Buffer>,
-    ) -> Result<(PullStatus, PullResponse), OperationError> {
+        Asked { offset, messages, .. }: Asked,
+        may_be_held: bool,
+    ) -> PullResult {
         if let Some(response) = self.loss.before_pull(target).await? {
             return Ok((PullStatus::OffsetInvalid, response));
         }
-        let (status, response) = if credit.is_trial {
-            boxed(target.pull_stored(offset, credit.messages)).await?
+        let (status, response) = if may_be_held {
+            target.pull(offset, messages).await?
         } else {
-            target.pull(offset, credit.messages).await?
+            boxed(target.pull_stored(offset, messages)).await?
         };
         if self.filter == FilterState::Unproven && matches!(status, PullStatus::Found(_)) {
             self.filter = boxed(filter_check::prove(target, offset)).await?;
@@ -450,7 +453,10 @@ impl<'a> Puller<'a> {
         self.pauses.reset();
         let bounds = pulled.bounds;
         let is_current = self.queue.update(|state| {
-            state.activity.server = Some(target.peer.clone());
+            if state.activity.server.replace(target.peer.clone()).is_some_and(|last| last != target.peer) {
+                // A new master or a replica may lack the offset.
+                state.stored.repeat();
+            }
             let is_current = state.epoch() == target.epoch;
             state.add(target.epoch, pulled, Instant::now());
             is_current

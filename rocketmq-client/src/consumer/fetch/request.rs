@@ -7,6 +7,7 @@ use rocketmq_transport::{CallOptions, Peer, RequestDeadline};
 
 use super::{
     buffer::{Epoch, QueueState},
+    dropped,
     fetcher::Queue,
     resets,
 };
@@ -25,6 +26,8 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
+pub(super) type PullResult = Result<(PullStatus, PullResponse), OperationError>;
+
 /// A queue at one server.
 pub(super) struct PullTarget<'a> {
     pub(super) queue: &'a Queue,
@@ -33,6 +36,8 @@ pub(super) struct PullTarget<'a> {
     /// The broker id of the server.
     pub(super) id: i64,
     pub(super) peer: Peer,
+    /// Whether the server is a proxy, which [drops responses](dropped).
+    pub(super) is_proxy: bool,
     pub(super) options: CallOptions,
 }
 
@@ -42,40 +47,39 @@ impl<'a> PullTarget<'a> {
         let peer = queue.master()?;
         let (epoch, options) =
             (queue.read(QueueState::epoch)?, call_options(RequestDeadline::after(READ_TIMEOUT)));
-        Some(Self { queue, epoch, id: BrokerData::MASTER, peer, options })
+        Some(Self { queue, epoch, id: BrokerData::MASTER, peer, is_proxy: queue.is_proxied(), options })
     }
 
     pub(super) const fn is_master(&self) -> bool {
         self.id == BrokerData::MASTER
     }
 
+    /// The most pulls of the queue that may be in flight.
+    pub(super) fn max_pulls(&self) -> usize {
+        let fetcher = &self.queue.fetcher;
+        if self.is_proxy && fetcher.dropped.are_recent() { 1 } else { fetcher.settings.max_pulls }
+    }
+
     /// Asks for up to `messages` from `offset` on. The broker holds the request while it has none.
-    pub(super) async fn pull(
-        &self,
-        offset: i64,
-        messages: usize,
-    ) -> Result<(PullStatus, PullResponse), OperationError> {
+    pub(super) async fn pull(&self, offset: i64, messages: usize) -> PullResult {
         let mut request = self.request_for(offset, messages);
         request.sys_flag |= PullRequest::SUSPEND;
         request.suspend_ms = millis(self.options.suspend);
-        self.send(request, self.options).await
+        tokio::select! {
+            biased;
+            result = self.send_once(request, self.options) => result,
+            // Boxed, so that the future of a pull at a broker stays small.
+            result = async { boxed(dropped::check_held(self, offset, messages)).await }, if self.is_proxy => result,
+        }
     }
 
     /// The same for messages that are already stored, with a deadline of its own. The broker responds at once.
-    pub(super) async fn pull_stored(
-        &self,
-        offset: i64,
-        messages: usize,
-    ) -> Result<(PullStatus, PullResponse), OperationError> {
+    pub(super) async fn pull_stored(&self, offset: i64, messages: usize) -> PullResult {
         self.send(self.request_for(offset, messages), options_with(Duration::ZERO)).await
     }
 
     /// Asks for the first message from `offset` on that passes `filter`. The broker responds at once.
-    pub(super) fn peek(
-        &self,
-        offset: i64,
-        filter: &'a MessageFilter,
-    ) -> BoxFuture<'_, Result<(PullStatus, PullResponse), OperationError>> {
+    pub(super) fn peek(&self, offset: i64, filter: &'a MessageFilter) -> BoxFuture<'_, PullResult> {
         boxed(async move { self.send(self.queue.pull_request(offset, filter), self.options).await })
     }
 
@@ -84,14 +88,27 @@ impl<'a> PullTarget<'a> {
         PullRequest { max_messages, ..self.queue.pull_request(offset, &self.queue.topic().settings.filter) }
     }
 
-    async fn send(
-        &self,
-        request: PullRequest<'_>,
-        options: CallOptions,
-    ) -> Result<(PullStatus, PullResponse), OperationError> {
-        if self.is_master() {
-            return resets::pull(self.queue, self.epoch, &self.peer, request, options).await;
+    /// Sends a pull that is not held.
+    async fn send(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
+        if self.is_proxy {
+            return boxed(dropped::repeat(self, || self.send_once(request.clone(), options))).await;
         }
+        self.send_once(request, options).await
+    }
+
+    async fn send_once(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
+        let result = if self.is_master() {
+            resets::pull(self.queue, self.epoch, &self.peer, request, options).await
+        } else {
+            self.send_to_replica(request, options).await
+        };
+        if self.is_proxy {
+            self.queue.fetcher.dropped.record(&result);
+        }
+        result
+    }
+
+    async fn send_to_replica(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
         let (transport, offset) = (&self.queue.fetcher.client.bulk, request.queue_offset);
         let completed = exchange(transport, &self.peer, request.request(Bytes::new()), options).await?;
         let (status, response) = PullRequest::outcome(&completed.response)?;

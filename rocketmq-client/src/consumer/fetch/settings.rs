@@ -87,7 +87,7 @@ impl FetchSettings {
             order: Order::None,
             max_span: None,
             max_pulls: 16,
-            commit_interval: Duration::from_secs(5),
+            commit_interval: Duration::from_secs(1),
             is_read_only: false,
             lets_handlers_finish: false,
             retry: RetryPolicy::new(DelayLimit::TwoHours),

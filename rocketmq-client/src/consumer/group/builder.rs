@@ -187,12 +187,13 @@ impl GroupConsumerBuilder {
     }
 
     /// Sets how often each broker is asked for the members, since notices can be lost and the proxy sends none. Default 2 s, from 1 ms to 20 s.
+    /// A broadcasting member asks only when it registers.
     pub const fn rebalance_interval(mut self, interval: Duration) -> Self {
         self.settings.rebalance_interval = interval;
         self
     }
 
-    /// Sets how often the offsets are committed. A crash repeats the messages since then. Default 5 s, from 1 ms to 1 hour.
+    /// Sets how often changed offsets are committed. A crash repeats the messages since then. Default 1 s, from 1 ms to 1 hour.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
         self.fetch.commit_interval = interval;
         self
@@ -210,7 +211,7 @@ impl GroupConsumerBuilder {
     /// Sets how many messages are requested before the application receives them, over all topics. Default 2,048, and up to 4,096 more in
     /// [further pulls](Self::max_pulls_per_queue) while the application keeps up. A number that is set covers those too.
     ///
-    /// Use at least twice as many as the member has queues. With fewer than queues, one after the other is asked, for up to a second each.
+    /// Use at least twice as many as the member has queues. With fewer than queues, each that was quiet can bring one further message.
     /// A queue whose messages all wait for an earlier one counts with no more than its share, here and in the limit by bytes.
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.common.set_max_buffered(messages);

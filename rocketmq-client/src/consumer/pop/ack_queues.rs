@@ -63,7 +63,7 @@ struct AckQueue {
     has_flush: bool,
     /// Whether a flush is about to take the waiting acks.
     is_flush_due: bool,
-    /// Whether the broker does not know requests with several acks. These are all before version 5.1.3.
+    /// Whether the broker does not know requests with several acks. These are all before version 5.1.3, or 5.1.4 for ordered messages.
     is_single_only: bool,
     /// The timer of the last flush, which nobody waits for. A timer that is the earliest of its runtime wakes a thread with a system call.
     /// While this one runs, those of the next acks and flushes are not the earliest.
@@ -77,13 +77,18 @@ impl AckQueue {
 
     /// The flush that the caller has to start for the waiting acks, if any. A queue that has become idle frees the room of a burst.
     fn next_flush(&mut self) -> Option<Role> {
+        self.flush_from(ENOUGH_ACKS)
+    }
+
+    /// The same if `enough` acks are worth a request beside those in flight.
+    fn flush_from(&mut self, enough: usize) -> Option<Role> {
         let role = match self.waiting.len() {
             0 if !self.has_flush => {
                 self.waiting.shrink_to(ENOUGH_ACKS);
                 return None;
             }
             1.. if !self.has_flush => Role::Leading,
-            ENOUGH_ACKS.. if !self.is_flush_due => Role::Extra,
+            waiting if waiting >= enough && !self.is_flush_due => Role::Extra,
             _ => return None,
         };
         (self.has_flush, self.is_flush_due) = (true, true);
@@ -235,12 +240,20 @@ impl AckQueues {
         true
     }
 
-    /// Sends each ack for `broker` alone from now on. Returns those that wait.
-    fn separate(&self, broker: &BrokerAddress) -> Vec<WaitingAck> {
+    /// Sends each ack for `broker` alone from now on, also those that wait.
+    pub(super) fn send_alone(&self, broker: &BrokerAddress) {
         let mut brokers = self.brokers();
-        let Some(queue) = brokers.get_mut(broker) else { return Vec::new() };
+        let queue = brokers.entry(broker.clone()).or_default();
         queue.is_single_only = true;
-        mem::take(&mut queue.waiting)
+        let waiting = mem::take(&mut queue.waiting);
+        drop(brokers);
+        waiting.into_iter().for_each(|ack| ack.waiter.end(AckResult::Separate(None)));
+    }
+
+    /// Sends the acks for `broker` without waiting for the response to earlier ones.
+    pub(super) fn flush_now(self: &Arc<Self>, broker: &BrokerAddress) {
+        let flush = self.brokers().get_mut(broker).and_then(|queue| queue.flush_from(1));
+        self.start_flush(broker, flush);
     }
 
     fn start_flush(self: &Arc<Self>, broker: &BrokerAddress, role: Option<Role>) {
@@ -272,7 +285,7 @@ impl AckQueues {
                 if handles.len() > 1 && retry_after(&error).is_none() =>
             {
                 if code == Code::REQUEST_CODE_NOT_SUPPORTED {
-                    waiters.extend(self.separate(broker).into_iter().map(|ack| ack.waiter));
+                    self.send_alone(broker);
                 }
                 AckResult::Separate(Some(error))
             }
@@ -326,7 +339,7 @@ struct Flush {
 enum Role {
     /// Later acks wait for its drop, which starts the next flush.
     Leading,
-    /// It runs beside the leading one, because many acks wait.
+    /// It runs beside the leading one, because many acks wait, or an ordered queue waits for them.
     Extra,
 }
 

@@ -78,8 +78,9 @@ impl ConsumerBuilder {
     /// All consumers of a group must have this setting. Messages that belong together are sent to the same queue with
     /// a [sharding key](crate::Message::with_sharding_key). Those of a batch that its topic stores as one record are delivered together.
     ///
-    /// Each queue has a request of its own, so [`max_buffered`](Self::max_buffered) should be at least the number of queues. For
-    /// [batches](crate::Consumer::receive_batch), multiply that by their size.
+    /// Each queue has a request of its own, for as many messages as the application takes of it in a second, and at most 32. They follow each
+    /// other without waiting for the broker to confirm their acks, so a crash can repeat several, in their order. If
+    /// [`max_buffered`](Self::max_buffered) is set, a request has no more than the queue's share of it.
     pub const fn ordered(mut self) -> Self {
         self.order = DeliveryOrder::PerQueue;
         self
@@ -145,10 +146,10 @@ impl ConsumerBuilder {
 
     /// Sets how many messages are requested before the application receives them. Default 32, and more while a broker has a backlog and
     /// the application keeps up: as many as it takes in four round trips, and at most 1,024 for each broker. If it then slows down, those
-    /// beyond 32 go back to their brokers within 5 s. A number that is set is never exceeded, and from 64 on allows several requests at once.
+    /// beyond 32 go back to their brokers within 5 s. A number that is set covers those too, and from 64 on allows several requests at once.
     ///
-    /// Messages wait in the buffer during their invisible time. So use few if the application takes long for each, but at least as many as the
-    /// topic has brokers. Otherwise one broker after the other is asked.
+    /// Messages wait in the buffer during their invisible time. So use few if the application takes long for each. With fewer than the
+    /// topic has brokers, or queues in an ordered consumer, each of those that was quiet can bring one further message.
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.common.set_max_buffered(messages);

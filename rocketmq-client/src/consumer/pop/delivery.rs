@@ -131,15 +131,13 @@ impl Delivery {
         let handle = self.lease.is_independent().then(|| record.outcome().0);
         let observed = self.settler.observer.begin(ConsumerOperation::Ack, Some(&self.message)).detach();
         self.settler.state.background_acks.begin(self.body().len());
+        let ordered = record.is_ordered().then(|| self.lease.clone());
         let ack = BackgroundAck { delivery: self, handler, observed: Some(observed), deadline };
-        match handle {
-            Some(handle) => acks.ack_then(
-                record.broker(),
-                handle,
-                deadline,
-                Box::new(|result| ack.continue_after(Some(result))),
-            ),
-            None => ack.continue_after(None),
+        let Some(handle) = handle else { return ack.continue_after(None) };
+        acks.ack_then(record.broker(), handle, deadline, Box::new(|result| ack.continue_after(Some(result))));
+        if let Some(lease) = ordered {
+            // The next message of its queue need not wait for the broker.
+            lease.settle(Outcome::Ack);
         }
     }
 
@@ -260,6 +258,11 @@ impl BackgroundAck {
     /// Completes the ack. `queued` is its result, if it went through the ack queue of its broker. Only a failure needs a task.
     fn continue_after(self, queued: Option<AckResult>) {
         if matches!(queued, Some(AckResult::Ended(Ok(())))) {
+            let record = &self.delivery.lease.record;
+            // Only an ordered queue waits for this.
+            if record.is_ordered() {
+                record.acked();
+            }
             return self.end(&Ok(()));
         }
         let span = self.observed.as_ref().map_or_else(Span::none, |observed| observed.span.clone());

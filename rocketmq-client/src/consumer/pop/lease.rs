@@ -3,10 +3,7 @@
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 use rocketmq_transport::Peer;
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep_until},
-};
+use tokio::{sync::Notify, time::Instant};
 
 use super::{batch_message::BatchMessage, dead_letters::DeadLetter, source::Source};
 use crate::{
@@ -14,7 +11,10 @@ use crate::{
     consumer::{handler::report::Counters, retry::Destination},
     message::received::ReceivedMessage,
     protocol::consume::receipt_handle::ReceiptHandle,
-    runtime::sync::{Mutex, MutexGuard},
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        time::until,
+    },
 };
 
 /// One message of a [`LeasedRecord`]. Cheap to clone.
@@ -38,7 +38,7 @@ pub(super) struct ResponseLease {
     records: Mutex<Vec<LeaseState>>,
     /// Held while the invisible time of a record with several messages is extended, because that replaces their handle.
     extension: tokio::sync::Mutex<()>,
-    /// Notified when the invisible time of an ordered record ends or changes.
+    /// Notified when an ordered record is settled, or its invisible time changes.
     changed: Notify,
 }
 
@@ -64,6 +64,8 @@ struct LeaseState {
     is_batch: bool,
     /// The outcome over the messages that are settled.
     outcome: Outcome,
+    /// Whether all its messages are settled. The broker may not know that yet.
+    is_settled: bool,
     /// Whether the record counts as a buffered one whose return is not confirmed.
     is_returning: bool,
     is_acked: bool,
@@ -145,6 +147,7 @@ impl ResponseLease {
                 unsettled: BTreeSet::new(),
                 is_batch: false,
                 outcome: Outcome::Ack,
+                is_settled: false,
                 is_returning: false,
                 is_acked: false,
                 awaiting_ack: Vec::new(),
@@ -248,38 +251,57 @@ impl LeasedRecord {
 
     /// Waits until an ordered record was acked, or the broker can deliver it again.
     pub(super) async fn ended(&self) {
+        self.until(|_| None::<()>).await;
+    }
+
+    /// Waits for the outcome of an ordered record. Returns whether the next one may follow it: it was processed, or is a dead letter.
+    pub(super) async fn is_passed(&self) -> bool {
+        let outcome = |state: &mut LeaseState| match state.outcome {
+            _ if state.is_acked => Some(true),
+            _ if !state.is_settled => None,
+            Outcome::Ack => Some(true),
+            Outcome::Release | Outcome::Retry(_) => Some(false),
+            // Its copy may still fail.
+            Outcome::DeadLetter(_) => None,
+        };
+        self.until(outcome).await.unwrap_or(false)
+    }
+
+    /// Waits until `check` returns a value for an ordered record. `None` at the end of the invisible time.
+    async fn until<T>(&self, check: impl Fn(&mut LeaseState) -> Option<T>) -> Option<T> {
         loop {
             let changed = self.response.changed.notified();
-            match self.valid_until() {
-                Some(until) if until <= Instant::now() => return,
-                Some(until) => tokio::select! {
-                    () = sleep_until(until) => {}
-                    () = changed => {}
-                },
-                None => changed.await,
-            }
+            let valid_until = match self.state(|state| (check(state), state.valid_until)) {
+                (Some(output), _) => return Some(output),
+                (None, Some(end)) if end <= Instant::now() => return None,
+                (None, valid_until) => valid_until,
+            };
+            until(valid_until, changed).await;
         }
+    }
+
+    pub(super) fn is_ordered(&self) -> bool {
+        self.response.is_ordered
     }
 
     fn state<T>(&self, access: impl FnOnce(&mut LeaseState) -> T) -> T {
         access(&mut self.response.records()[self.index])
     }
 
-    /// Changes the end of the invisible time.
-    fn change(&self, change: impl FnOnce(&mut LeaseState)) {
-        self.state(change);
+    /// Changes what an ordered queue may wait for.
+    fn change<T>(&self, change: impl FnOnce(&mut LeaseState) -> T) -> T {
+        let output = self.state(change);
         if self.response.is_ordered {
             self.response.changed.notify_waiters();
         }
+        output
     }
 }
 
 impl Lease {
-    /// Whether its record has no other message, and no queue waits for it. Its ack then needs nothing but its handle.
+    /// Whether its record has no other message. Its ack then needs nothing but its handle.
     pub(super) fn is_independent(&self) -> bool {
-        self.in_batch.is_none()
-            && !self.record.response.is_ordered
-            && !self.record.state(|state| state.is_batch)
+        self.in_batch.is_none() && !self.record.state(|state| state.is_batch)
     }
 
     /// Sets the outcome of the message. Returns whether all messages of its record are settled now. A message that needs a copy is
@@ -292,10 +314,11 @@ impl Lease {
             }
             message.settled();
         }
-        self.record.state(|state| {
+        self.record.change(|state| {
             state.unsettled.remove(&self.queue_offset);
             state.outcome = state.outcome.and(outcome);
-            state.unsettled.is_empty()
+            state.is_settled = state.unsettled.is_empty();
+            state.is_settled
         })
     }
 }

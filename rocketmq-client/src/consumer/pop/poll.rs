@@ -22,10 +22,12 @@ use super::{
     start::BrokerStarts,
 };
 use crate::{
+    address::broker::BrokerAddress,
+    compatibility::{Feature, ServerVersion},
     consumer::{
         error::ReceiveError,
         handler::error::FailureAction,
-        long_poll::{MAX_BATCH, call_options, millis},
+        long_poll::{MAX_BATCH, millis, options_with},
         monitor::{Monitor, SourceMonitor},
         settings::ConsumerSettings,
         unreadable,
@@ -60,7 +62,7 @@ pub(super) struct Poller {
 #[derive(Debug)]
 pub(super) struct PollSettings {
     pub(super) common: ConsumerSettings,
-    /// How many messages of an ordered queue are requested at once: as many as the last receiver has asked for. `Relaxed`, because it guards no memory.
+    /// How many messages of an ordered queue are handed out at once: as many as the last receiver has asked for. `Relaxed`, because it guards no memory.
     pub(super) ordered_messages: AtomicUsize,
     pub(super) invisible_time: Duration,
     pub(super) batch_size: BatchSize,
@@ -79,6 +81,8 @@ pub(super) struct Poll<'a> {
     pub(super) attempt_id: &'a str,
     pub(super) peer: &'a Peer,
     pub(super) poll_time: Duration,
+    /// The number of messages to ask for if the credit has fewer.
+    pub(super) prefetch: usize,
 }
 
 /// The response to a [`Poll`].
@@ -96,8 +100,7 @@ impl Poller {
         poll: Poll<'_>,
         credit: &Credit<'_, LeaseBuffer>,
     ) -> Result<Popped, ReceiveError> {
-        let connect_within = call_options(poll.poll_time, credit).connect_within;
-        let start = poll.starts.position(poll.monitor, poll.peer, connect_within).await?;
+        let start = poll.starts.position(poll.monitor, poll.peer).await?;
         poll.monitor.positioned();
         match self.pop(poll, start, credit).await {
             Ok(popped) => Ok(popped),
@@ -112,15 +115,14 @@ impl Poller {
         credit: &'a Credit<'a, LeaseBuffer>,
     ) -> BoxFuture<'a, Result<Popped, OperationError>> {
         boxed(async move {
-            let Poll { source, attempt_id, peer, .. } = poll;
+            let Poll { source, attempt_id, peer, poll_time, prefetch, .. } = poll;
             let broker = &source.broker;
             let acks = &self.settler.acks;
             let transport = &self.settler.transport.bulk();
             let PollSettings { common, invisible_time, batch_size, .. } = &*self.settings;
             let (expression_type, expression) = common.filter.expression();
-            let options = call_options(poll.poll_time, credit);
-            let poll_time = options.suspend;
-            let max_messages = credit.messages.min(batch_size.messages(credit.byte_share));
+            let options = options_with(poll_time);
+            let max_messages = credit.messages.max(prefetch).min(batch_size.messages(credit.byte_share));
             let request = PopRequest {
                 group: Cow::Borrowed(&acks.group),
                 topic: Cow::Borrowed(&acks.topic),
@@ -148,6 +150,7 @@ impl Poller {
             let Completed { response, clock, .. } =
                 call.await.inspect_err(|error| batch_size.reduce(error))?;
             let popped = operation::read::<PopRequest<'_>>(&response)?.map_err(unreadable_response)?;
+            self.adapt_acks(poll, ServerVersion(response.version()));
             batch_size.adapt(&response.body_bytes());
             // The invisible time begins with the delivery, which is just before the response, and never later than a broker holds a request.
             let held = clock.spent(Stage::AwaitingResponse).unwrap_or_default();
@@ -161,6 +164,15 @@ impl Poller {
         })
     }
 
+    /// Version 5.1.3 confirms a request with several acks of ordered messages, and ignores them. A server without a version may be that one.
+    fn adapt_acks(&self, Poll { source, peer, .. }: Poll<'_>, version: ServerVersion) {
+        if source.is_ordered() && (version.release().is_none() || version.lacks(Feature::ORDERED_BATCH_ACK)) {
+            self.settler
+                .acks
+                .send_alone(&BrokerAddress { name: Arc::clone(&source.broker), peer: peer.clone() });
+        }
+    }
+
     /// The messages of a response, with their leases. Messages that the filter rejects are acked.
     fn read(
         &self,
@@ -170,7 +182,7 @@ impl Poller {
         valid_until: Option<Instant>,
     ) -> Vec<Leased> {
         let broker = &source.broker;
-        let messages = self.decode(response, broker);
+        let messages = self.decode(response, source);
         let handles = response.receipt_handles(
             broker,
             messages.iter().map(|PackedMessage { header: message, .. }| PoppedMessage {
@@ -187,6 +199,10 @@ impl Poller {
                 Ok(handle) => handle,
                 Err(error) => {
                     tracing::warn!(%error, "a message has no valid handle and is delivered again");
+                    if source.is_ordered() {
+                        // The others must not overtake it.
+                        break;
+                    }
                     continue;
                 }
             };
@@ -203,9 +219,9 @@ impl Poller {
         leased
     }
 
-    fn decode(&self, response: &PopResponse, broker: &Arc<str>) -> Vec<PackedMessage> {
+    fn decode(&self, response: &PopResponse, source: &Source) -> Vec<PackedMessage> {
         let mut messages = Vec::with_capacity(MAX_BATCH);
-        for message in self.settings.common.messages(response.body.clone(), broker) {
+        for message in self.settings.common.messages(response.body.clone(), &source.broker) {
             match message {
                 Ok(mut message) => {
                     // Brokers of version 5.0 deliver a retry under the name of its retry topic.
@@ -215,7 +231,12 @@ impl Poller {
                     messages.push(message);
                 }
                 // The record has no receipt handle, so the broker delivers it again after the invisible time.
-                Err(error) => self.report_unreadable(&error),
+                Err(error) => {
+                    self.report_unreadable(&error);
+                    if source.is_ordered() {
+                        break;
+                    }
+                }
             }
         }
         messages

@@ -6,11 +6,11 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
     buffer::{LeaseBuffer, Leased},
-    lease::{LeasedRecord, Outcome},
+    ordered::OrderedQueue,
     poll::{Poll, Poller, Popped},
     source::Source,
     start::BrokerStarts,
@@ -46,10 +46,10 @@ impl Poller {
         let mut pauses = POLL_PAUSES;
         let mut last_in_route = Instant::now();
         let mut attempt_id = source.new_attempt_id();
-        let mut unsettled = Vec::new();
+        let mut ordered = source.is_ordered().then(|| OrderedQueue::new(&self));
         let mut backlog = BacklogEstimate::default();
         while let Some(credit) =
-            self.closing.run_until_cancelled(self.reserve(&source, &backlog, &mut unsettled)).await
+            self.closing.run_until_cancelled(self.reserve(&backlog, ordered.as_mut())).await
         {
             let Some(peer) = self.settler.routes.master(&self.settler.topic, &source.broker) else {
                 drop(credit);
@@ -59,18 +59,18 @@ impl Poller {
                 continue;
             };
             last_in_route = Instant::now();
-            let may_be_held = unsettled.is_empty() && !credit.is_trial;
+            let may_be_held = !ordered.as_ref().is_some_and(OrderedQueue::is_blocked) && !credit.is_trial;
             let usual = if may_be_held { self.settings.common.poll_time } else { Duration::ZERO };
-            let poll_time = monitor.poll_time(usual);
             let request = Poll {
                 source: &source,
                 monitor: &monitor,
                 starts: &starts,
                 attempt_id: &attempt_id,
                 peer: &peer,
-                poll_time,
+                poll_time: monitor.poll_time(usual),
+                prefetch: ordered.as_ref().map_or(0, OrderedQueue::prefetch),
             };
-            let pause = match self.receive(request, credit, &mut backlog, &mut unsettled).await {
+            let pause = match self.receive(request, credit, &mut backlog, ordered.as_mut()).await {
                 Ok(interval) => {
                     pauses.reset();
                     attempt_id = source.new_attempt_id();
@@ -110,7 +110,7 @@ impl Poller {
         poll: Poll<'_>,
         credit: Credit<'_, LeaseBuffer>,
         backlog: &mut BacklogEstimate,
-        unsettled: &mut Vec<LeasedRecord>,
+        ordered: Option<&mut OrderedQueue<'_>>,
     ) -> Result<Duration, ReceiveError> {
         let flight = backlog.depth.begin(Instant::now());
         let popped = tokio::select! {
@@ -123,7 +123,7 @@ impl Poller {
         // A broker may respond at once that it has no message. After a trial, the request that it holds follows at once.
         let interval =
             if popped.messages.is_empty() && !credit.is_trial { MIN_PAUSE } else { Duration::ZERO };
-        self.take_in(poll.source, popped.messages, &credit, unsettled);
+        self.take_in(popped.messages, ordered);
         drop(credit);
         if backlog.rest == 0 {
             backlog.depth.rest();
@@ -139,50 +139,31 @@ impl Poller {
         }
     }
 
-    /// Waits until the next request may be made. `unsettled` are the records that an ordered queue waits for.
-    ///
-    /// While those records are with the broker after a failure, the queue is asked now and then: a reset of the offsets only applies at a request.
+    /// Waits until the next request may be made.
     async fn reserve(
         &self,
-        source: &Source,
         backlog: &BacklogEstimate,
-        unsettled: &mut Vec<LeasedRecord>,
+        ordered: Option<&mut OrderedQueue<'_>>,
     ) -> Credit<'_, LeaseBuffer> {
-        while let Some(record) = unsettled.last() {
-            if timeout(RESET_CHECK, record.ended()).await.is_ok() {
-                unsettled.pop();
-            } else if unsettled
-                .iter()
-                .all(|it| !it.is_valid(Instant::now()) || matches!(it.outcome().1, Outcome::Retry(_)))
-            {
-                break;
-            }
+        let mut max = MAX_BATCH;
+        if let Some(queue) = ordered {
+            queue.until_next_request().await;
+            max = queue.demand();
         }
-        let ordered = self.settings.ordered_messages.load(Relaxed).min(MAX_BATCH);
-        let max = if source.is_ordered() { ordered } else { MAX_BATCH };
         self.window.reserve(max, backlog.responses.expected()).await
     }
 
-    /// Puts the messages of a response into the buffer.
-    fn take_in(
-        &self,
-        source: &Source,
-        mut messages: Vec<Leased>,
-        credit: &Credit<'_, LeaseBuffer>,
-        unsettled: &mut Vec<LeasedRecord>,
-    ) {
+    /// Passes the messages of a response on to the buffer.
+    fn take_in(&self, messages: Vec<Leased>, ordered: Option<&mut OrderedQueue<'_>>) {
         if messages.is_empty() {
             return self.window.update(LeaseBuffer::shrink);
         }
-        if source.is_ordered() {
-            *unsettled = messages.iter().map(|leased| leased.lease.record.clone()).collect();
-            if credit.messages > 1 {
-                messages[0].following = messages.split_off(1);
-            }
-        }
         // A failure that lasts is reported again.
         drop(self.window.take_failure());
-        self.release(self.window.update(|buffer| buffer.push(messages)));
+        match ordered {
+            Some(queue) => queue.take_in(messages),
+            None => self.release(self.window.update(|buffer| buffer.push(messages))),
+        }
     }
 
     /// Keeps further requests in flight while the broker has a backlog and the application keeps up. No broker holds these requests.
@@ -204,7 +185,8 @@ impl Poller {
                     poll.monitor.responded();
                     let now = self.learn(backlog, flight, &popped);
                     popped.messages.iter_mut().for_each(|leased| leased.ahead_since = Some(now));
-                    self.take_in(poll.source, popped.messages, &credit, &mut Vec::new());
+                    self.take_in(popped.messages, None);
+                    drop(credit);
                     self.settings.prefetched.notify_one();
                 }
                 Some((Err(error), ..)) => result = result.and(Err(error)),
@@ -290,8 +272,6 @@ fn is_misdirected(error: &ReceiveError) -> bool {
         if StatusClass::of(*code, remark) == StatusClass::Misdirected)
 }
 
-/// How often an ordered queue is asked while it waits for a retry.
-const RESET_CHECK: Duration = Duration::from_secs(3);
 /// The most requests at one broker. Further ones would mostly find its queues locked.
 const MAX_IN_FLIGHT: usize = 16;
 /// How long a message may wait beyond the limit of the buffer.

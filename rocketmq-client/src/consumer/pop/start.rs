@@ -97,7 +97,7 @@ impl BrokerStarts {
             let peer = routes
                 .master(topic, &source.broker)
                 .ok_or_else(|| ReceiveError::NoMaster { broker: Arc::clone(&source.broker) })?;
-            let position = self.position(&source, &peer, REQUEST_TIMEOUT).await?;
+            let position = self.position(&source, &peer).await?;
             self.pop_nothing(&source, &peer, position).await
         };
         while let Err(error) = attempt().await {
@@ -113,11 +113,9 @@ impl BrokerStarts {
         &'a self,
         source: &'a SourceMonitor,
         peer: &'a Peer,
-        connect_within: Duration,
     ) -> BoxFuture<'a, Result<StartPosition, ReceiveError>> {
         boxed(async move {
-            let version =
-                operation::server_version(&self.settler.transport, peer, options(connect_within)).await;
+            let version = operation::server_version(&self.settler.transport, peer, options()).await;
             let version = version.map_err(OperationError::from);
             if let Err(error) = version.and_then(|version| Ok(version.require(self.order.feature())?)) {
                 return Err(pop_error(&self.settler, source, peer, error).await);
@@ -222,7 +220,7 @@ impl BrokerStarts {
             attempt_id: Cow::Borrowed(""),
             broker: Cow::Borrowed(&source.broker),
         };
-        match operation::call(transport, peer, &request, Bytes::new(), options(REQUEST_TIMEOUT)).await {
+        match operation::call(transport, peer, &request, Bytes::new(), options()).await {
             Ok(_) => Ok(()),
             Err(error) => Err(pop_error(&self.settler, source, peer, error).await),
         }
@@ -240,10 +238,8 @@ fn is_withheld(error: &OffsetError) -> bool {
     }
 }
 
-fn options(connect_within: Duration) -> CallOptions {
-    let mut options = call_options(RequestDeadline::after(REQUEST_TIMEOUT));
-    options.connect_within = connect_within;
-    options
+fn options() -> CallOptions {
+    call_options(RequestDeadline::after(REQUEST_TIMEOUT))
 }
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

@@ -19,6 +19,7 @@ use crate::{
             fetcher::{Fetcher, Queue},
             puller, resets,
         },
+        long_poll::MAX_BATCH,
         route_watcher::RouteWatcher,
     },
     core::registration::subscriptions::Subscription,
@@ -108,7 +109,7 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
             .into_iter()
             .collect::<BTreeSet<_>>();
         remove_missing(&queues, &mut assigned);
-        fetcher.window.set_requesters(queues.len());
+        fetcher.window.set_requesters(requesters(queues.len(), fetcher.window.limits.messages));
         if fetcher.settings.is_ordered() {
             // A queue that waits for a failed message must leave room for the others.
             fetcher.update(|buffer| buffer.share_among(queues.len()));
@@ -124,6 +125,15 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
             });
         }
     }
+}
+
+/// Into how many shares a buffer of `limit` messages is divided.
+fn requesters(queues: usize, limit: usize) -> usize {
+    if queues <= MAX_BATCH {
+        return queues;
+    }
+    // The default share is now less than a response. So the held pulls leave half of the room to the queues with a backlog.
+    queues.max((2 * queues).min(limit))
 }
 
 /// Removes the queues that their broker does not have any more, which ends their tasks. A broker that is not in the route may be restarted.

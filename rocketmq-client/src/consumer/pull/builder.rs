@@ -126,7 +126,7 @@ impl PullConsumerBuilder {
     /// Sets how many messages are requested before the application receives them, over all queues. Default 1,024, and up to 4,096 more in
     /// [further pulls](Self::max_pulls_per_queue) while the application keeps up. A number that is set covers those too.
     ///
-    /// Use at least as many as there are queues. Otherwise one queue after the other is asked, for up to a second each.
+    /// With fewer than there are queues, each queue that was quiet can bring one further message.
     #[doc(alias("prefetch", "backpressure"))]
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.settings.set_max_buffered(messages);
@@ -174,7 +174,7 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// Sets how often the offsets are committed. Default 5 s. [`Duration::MAX`] means only by
+    /// Sets how often changed offsets are committed. Default 1 s. [`Duration::MAX`] means only by
     /// [`commit`](crate::PullConsumer::commit) and at the end.
     pub const fn commit_interval(mut self, interval: Duration) -> Self {
         self.fetch.commit_interval = interval;

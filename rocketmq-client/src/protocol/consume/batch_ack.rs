@@ -56,9 +56,9 @@ impl BatchAck {
         Self { acks: Vec::new(), broker_name: broker.to_owned() }
     }
 
-    /// Whether a message can be acked with others. Ordered deliveries can only be acked alone.
+    /// Whether a message can be acked with others.
     pub(crate) fn accepts(handle: &ReceiptHandle) -> bool {
-        !handle.is_ordered() && relative_offset(handle).is_some()
+        relative_offset(handle).is_some()
     }
 
     /// Adds the ack of a message that `group` received from `topic`.
@@ -198,14 +198,6 @@ mod tests {
         let mut batch = BatchAck::new("b");
         batch.add("g", "t", &"5 1 1 0 1 b 0 5".parse().unwrap()).unwrap();
         assert_eq!((&*batch.acks[0].topic, &*batch.acks[0].retry), ("t", "1"));
-    }
-
-    #[test]
-    fn an_ordered_delivery_is_not_acked_with_others() {
-        for (revive_queue, is_accepted) in [(0, true), (7, true), (999, false)] {
-            let handle = format!("5 1 1 {revive_queue} 0 b 0 5").parse().unwrap();
-            assert_eq!(BatchAck::accepts(&handle), is_accepted);
-        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::support::{
     group_brokers::{LOCK, SendBacks},
     group_network::{ANY, Fault, GROUP},
     network::{COMMIT, COMMITTED, HEARTBEAT, MS, POP, PULL, ROUTE, SEND},
-    values::SECOND,
+    values::{GRID_QUEUES, SECOND, SMALLEST_BUFFER},
 };
 
 #[derive(Clone, Debug)]
@@ -25,6 +25,10 @@ pub(super) struct Schedule {
     pub(super) kind: Kind,
     /// The brokers at the beginning. Each has two queues and a replica.
     pub(super) brokers: &'static [&'static str],
+    /// The number of queues that `orders` has at least.
+    pub(super) queues: u32,
+    /// The `max_buffered` of all consumers. Default: what the profile chooses.
+    pub(super) buffered: Option<usize>,
     pub(super) has_wrong_clocks: bool,
     /// Whether the handlers get batches, which fail as a whole.
     pub(super) has_batches: bool,
@@ -299,6 +303,8 @@ impl Schedule {
             profile: Profile::Brokers,
             kind,
             brokers,
+            queues: 0,
+            buffered: None,
             has_wrong_clocks: false,
             has_batches: false,
             has_own_offsets: false,
@@ -340,6 +346,13 @@ impl Schedule {
             self.steps.splice(at..at, [Step::Limit(limits), Step::Send(60)]);
         }
         self
+    }
+
+    /// Draws the number of queues and the size of the buffer from the shapes of the benchmark's grid.
+    pub(super) fn with_shape(self) -> Self {
+        let mut rng = Rng::with_seed(!(self.seed * 4 + self.kind as u64));
+        let buffered = pick(&mut rng, [Some(SMALLEST_BUFFER), None]);
+        Self { queues: pick(&mut rng, GRID_QUEUES), buffered, ..self }
     }
 
     pub(super) fn needs_replica(&self, broker: &str) -> bool {

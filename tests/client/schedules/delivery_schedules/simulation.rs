@@ -155,6 +155,11 @@ impl<'a> Simulation<'a> {
             Profile::Members { .. } => return self.start_members(),
             Profile::Service => return self.start_service().await,
         }
+        for broker in
+            self.schedule.brokers.iter().cycle().take(self.schedule.queues as usize).skip(self.queues.len())
+        {
+            self.add_queue("orders", broker);
+        }
         self.join();
         let Schedule { start, kind, .. } = *self.schedule;
         match start {

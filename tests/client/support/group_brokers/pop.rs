@@ -1,13 +1,15 @@
 //! Unordered POP: the committed offset passes a message at its delivery, and one that is not acked in time is copied to a retry topic.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Command, Response};
 use serde_json::Value;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
-use super::{Brokers, Record, header, queue_of, size, status, string, text};
+use super::{
+    Brokers, Record, VERSION_5_1_3, header, ordered_pop::REVIVE_QUEUE, queue_of, size, status, string, text,
+};
 use crate::support::values::number;
 
 /// A delivery that is not acked.
@@ -39,8 +41,16 @@ impl Brokers {
         !self.leases.is_empty()
     }
 
-    /// Until when a POP is held at most, if there is no message for it.
-    pub(crate) fn hold_pop(&mut self, broker: &str, pop: &Command, deadline: Instant) -> Option<Instant> {
+    /// Until when a POP is held at most, if there is no message for it, and what ends that earlier.
+    pub(crate) fn hold_pop(
+        &mut self,
+        broker: &str,
+        pop: &Command,
+        deadline: Instant,
+    ) -> Option<(Instant, Arc<Notify>)> {
+        if text(pop, "order") == "true" {
+            return self.hold_in_order(broker, pop, deadline);
+        }
         self.revive(broker);
         let is_empty = self.popped_queues(broker, pop).iter().all(|name| {
             let queue = &self.queues[name];
@@ -48,7 +58,7 @@ impl Brokers {
         });
         let leases = self.leases.iter().filter(|lease| lease.handle.queue.broker() == broker);
         let until = leases.map(|lease| lease.until).fold(deadline, Instant::min);
-        (is_empty && Instant::now() < deadline).then_some(until)
+        (is_empty && Instant::now() < deadline).then(|| (until, self.changed.clone()))
     }
 
     pub(super) fn pop(&mut self, broker: &str, request: &Command) -> Response {
@@ -90,7 +100,7 @@ impl Brokers {
     }
 
     /// Applies a reset, and corrects an offset that the queue does not have. The latest position of a broker is its last message.
-    fn pop_offset(&mut self, name: &MessageQueue, from_first: bool) -> usize {
+    pub(super) fn pop_offset(&mut self, name: &MessageQueue, from_first: bool) -> usize {
         let queue = self.queue(name);
         let end = queue.records.len();
         let initial = if from_first || queue.is_young() { 0 } else { end.saturating_sub(1) };
@@ -122,7 +132,12 @@ impl Brokers {
     }
 
     pub(super) fn ack(&mut self, broker: &str, request: &Command) {
-        self.end_lease(&handle_of(broker, request));
+        let handle = handle_of(broker, request);
+        if is_ordered(request) {
+            self.ack_in_order(&handle.queue, handle.offset, handle.pop_time);
+        } else {
+            self.end_lease(&handle);
+        }
     }
 
     /// Ends only one. In paused time, an extension and a POP after a reset can make the same handle.
@@ -143,13 +158,22 @@ impl Brokers {
                 topic => retry_queue(&string(&acks["c"]), &topic, broker),
             };
             for bit in set_bits(&string(&acks["b"])) {
-                self.end_lease(&Handle { queue: queue.clone(), offset: start as usize + bit, pop_time });
+                let offset = start as usize + bit;
+                // Version 5.1.3 confirms the acks of ordered messages, and ignores them.
+                if acks["rq"] == REVIVE_QUEUE && self.version != Some(VERSION_5_1_3) {
+                    self.ack_in_order(&queue, offset, pop_time);
+                } else {
+                    self.end_lease(&Handle { queue: queue.clone(), offset, pop_time });
+                }
             }
         }
     }
 
     /// Makes a new lease, also if the old one has ended.
     pub(super) fn change_invisible_time(&mut self, broker: &str, request: &Command) -> Response {
+        if is_ordered(request) {
+            return self.change_in_order(broker, request, handle_of(broker, request).pop_time);
+        }
         self.ack(broker, request);
         let pop_time = self.now_ms(broker);
         self.lease(Handle { pop_time, ..handle_of(broker, request) }, request);
@@ -162,6 +186,10 @@ fn leased(pop_time: i64, invisible_ms: i64, rest: usize) -> Response {
     let fields =
         [("popTime", pop_time), ("invisibleTime", invisible_ms), ("reviveQid", 1), ("restNum", rest as i64)];
     Response { header: Box::new(header(fields)), ..status(0, "") }
+}
+
+fn is_ordered(request: &Command) -> bool {
+    text(request, "extraInfo").split(' ').nth(3) == Some(&REVIVE_QUEUE.to_string())
 }
 
 fn handle_of(broker: &str, request: &Command) -> Handle {

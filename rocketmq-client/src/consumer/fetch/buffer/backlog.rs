@@ -66,7 +66,7 @@ impl Entry {
         Self { offset: message.queue_offset(), key, content: Content::Message(message) }
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         match &self.content {
             Content::Message(message) => message.stored_len(),
             Content::Unreadable(_) | Content::Failure(_) => 0,

@@ -134,6 +134,8 @@ pub(crate) struct Activity {
     pub(crate) server: Option<Peer>,
     /// The offset that the next message will have, and when the broker said so.
     pub(crate) end: Option<(i64, Instant)>,
+    /// The length of the longest message in the last response with any. At least 1, and the maximum before the first.
+    pub(super) message_bytes: usize,
     /// When a message has begun.
     pub(crate) begun: Instant,
     /// When the buffer was last empty.
@@ -184,6 +186,7 @@ impl QueueState {
             responded: now,
             server: None,
             end: None,
+            message_bytes: usize::MAX,
             begun: now,
             buffered_since: now,
         };
@@ -281,6 +284,14 @@ impl QueueState {
         Some((self.epoch, self.next_pull))
     }
 
+    /// Whether the broker is known to have messages that this queue will pull.
+    pub(super) fn has_backlog(&self) -> bool {
+        match (self.phase, self.next_offset(), self.activity.end) {
+            (Phase::Active, Some(next), Some((end, _))) => next < end,
+            _ => false,
+        }
+    }
+
     /// Sets where the group is, unless `epoch` has ended.
     pub(crate) fn start(&mut self, epoch: Epoch, start: Start, now: Instant) {
         if self.begin_at(epoch, start.offset) {
@@ -310,6 +321,9 @@ impl QueueState {
                 self.backlog.shrink();
                 self.begin_times.shrink_to_fit();
             }
+        }
+        if let Some(longest) = pulled.entries.iter().map(Entry::len).max() {
+            self.activity.message_bytes = longest.max(1);
         }
         for mut entry in pulled.entries {
             // A batch that is stored as one record is returned as a whole.

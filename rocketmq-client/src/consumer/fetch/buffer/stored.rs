@@ -16,6 +16,8 @@ pub(crate) struct StoredOffset {
     /// Whether the offset is committed again although it has not changed. An offset that was only read is not: it may be that of another
     /// member, which has moved on since.
     is_repeated: bool,
+    /// Whether the next regular commit has the offset in any case.
+    is_repeat_due: bool,
     in_flight: Option<SentCommit>,
     /// The last offset that the broker has named or confirmed.
     last_known: Option<i64>,
@@ -53,9 +55,14 @@ impl StoredOffset {
         self.confirmed == Some(offset)
     }
 
-    /// Whether the offset is committed regularly even if the broker has confirmed it. A broker that is killed loses its last commits.
-    pub(crate) const fn is_repeated(&self) -> bool {
+    /// Makes the offset part of the next regular commit, even if the broker has confirmed it. Returns false if it is not to be repeated.
+    pub(crate) const fn repeat(&mut self) -> bool {
+        self.is_repeat_due = self.is_repeated;
         self.is_repeated
+    }
+
+    pub(crate) const fn is_repeat_due(&self) -> bool {
+        self.is_repeat_due
     }
 
     pub(crate) const fn is_committing(&self) -> bool {
@@ -67,6 +74,7 @@ impl StoredOffset {
         self.in_flight = Some(SentCommit { offset, is_overtaken: false });
         self.confirmed = None;
         self.is_repeated = true;
+        self.is_repeat_due = false;
     }
 
     /// Records that the broker has stored the commit of `offset`.

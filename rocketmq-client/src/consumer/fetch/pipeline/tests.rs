@@ -127,7 +127,7 @@ async fn returned(broker: &Broker, offsets: &[i64]) -> Vec<(i64, i64)> {
     let epoch = queue.read(QueueState::epoch).expect("an assigned queue");
     queue.update(|state| state.begin_at(epoch, offsets[0]));
     let (peer, options) = ("a:1".parse().expect("an address"), options_with(Duration::ZERO));
-    let target = PullTarget { queue: &queue, epoch, id: BrokerData::MASTER, peer, options };
+    let target = PullTarget { queue: &queue, epoch, id: BrokerData::MASTER, peer, is_proxy: false, options };
     let size = Size { messages: STRIDE.messages, bytes: STRIDE.bytes };
     let credit = || queue.fetcher.window.reserve_ahead(size, usize::MAX).expect("room for three pulls");
     let mut forecast = Forecast::default();

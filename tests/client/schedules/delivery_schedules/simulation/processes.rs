@@ -58,7 +58,8 @@ impl Simulation<'_> {
                 let needs_full_buffer = self.schedule.steps.iter().any(|step| {
                     matches!(step, Step::Reset(Reset { state: QueueState::Stuck | QueueState::Full, .. }))
                 });
-                let buffered = if needs_full_buffer { SMALL_BUFFER } else { 1_024 };
+                let buffered =
+                    if needs_full_buffer { SMALL_BUFFER } else { self.schedule.buffered.unwrap_or(1_024) };
                 Some(Tuning { buffered, span: None, handover_timeout: HANDOVER_TIMEOUT, concurrency: 4 })
             }
             Profile::Members { is_graceful } => Some(Tuning {

@@ -70,7 +70,7 @@ pub(crate) struct ConsumeArgs {
 
     /// Whether each message is acked once it is written, 32 messages are acked together, or none is. Messages that are
     /// not acked are delivered again, and moved to the topic %DLQ%GROUP after 16 deliveries. In pull and group mode
-    /// the offsets of acked messages are committed every 5 seconds and at the end. In pull mode, `none` leaves the position of
+    /// the offsets of acked messages are committed every second and at the end. In pull mode, `none` leaves the position of
     /// the group as it is. Group mode does not allow `none`
     #[arg(long, value_enum, default_value_t = AckArg::Each)]
     pub(crate) ack: AckArg,

@@ -1,0 +1,76 @@
+//! How the queues of a consumer divide its buffer.
+//!
+//! Each queue can always fill an equal part, so one that is stuck holds up no other. While the buffer is less than half full, the queues with
+//! a backlog may borrow more, so a single hot one among many idle ones gets full responses.
+
+use crate::consumer::window::Size;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shares {
+    limits: Size,
+    /// The equal part.
+    pub(super) equal: Size,
+    /// What all queues have buffered.
+    buffered: Size,
+    /// The number of queues with further messages at their broker.
+    backlogs: usize,
+}
+
+/// What one queue takes of the buffer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Usage {
+    pub(super) buffered: Size,
+    pub(super) has_backlog: bool,
+}
+
+impl Shares {
+    pub(super) fn new(limits: Size) -> Self {
+        Self { limits, equal: limits, buffered: Size::default(), backlogs: 0 }
+    }
+
+    pub(super) fn divide_among(&mut self, queues: usize) {
+        let part = |limit: usize| (limit / queues.max(1)).max(1);
+        self.equal = Size { messages: part(self.limits.messages), bytes: part(self.limits.bytes) };
+    }
+
+    /// Records the change of one queue.
+    pub(super) fn record(&mut self, before: Usage, after: Usage) {
+        self.buffered = self.buffered.add(after.buffered).sub(before.buffered);
+        self.backlogs = self.backlogs + usize::from(after.has_backlog) - usize::from(before.has_backlog);
+    }
+
+    /// How much a queue with this `usage` may have buffered now.
+    pub(super) fn of(&self, usage: Usage) -> Size {
+        if !usage.has_backlog {
+            return self.equal;
+        }
+        let others = self.buffered.sub(usage.buffered);
+        // One further part is left for the next queue that gets a backlog, since this one may get stuck.
+        let part = |limit: usize, taken| (limit / 2).saturating_sub(taken) / (self.backlogs + 1);
+        Size {
+            messages: self.equal.messages.max(part(self.limits.messages, others.messages)),
+            bytes: self.equal.bytes.max(part(self.limits.bytes, others.bytes)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queues_that_get_stuck_one_after_the_other_borrow_at_most_half_of_the_buffer() {
+        let mut shares = Shares::new(Size { messages: 2_048, bytes: 16 << 20 });
+        shares.divide_among(256);
+        assert_eq!(shares.of(Usage::default()).messages, 8);
+        let filled = Vec::from_iter((0..256).map(|_| {
+            let empty = Usage { buffered: Size::default(), has_backlog: true };
+            shares.record(Usage::default(), empty);
+            let buffered = shares.of(empty);
+            shares.record(empty, Usage { buffered, ..empty });
+            buffered.messages
+        }));
+        assert_eq!([filled[0], filled[1], filled[255]], [512, 170, 8]);
+        assert!(shares.buffered.messages <= 3_072 && shares.buffered.bytes <= 24 << 20, "{shares:?}");
+    }
+}

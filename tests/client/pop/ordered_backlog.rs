@@ -1,0 +1,102 @@
+//! An ordered consumer that gets many messages of a queue in one response, at the model of the brokers.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use rocketmq_client::{Consumer, HandlerError, ReceivedMessage};
+use tokio::time::sleep;
+
+use crate::support::{
+    group_brokers::VERSION_5_1_3,
+    group_network::{Cluster, GROUP, Host, within},
+    network::{ACK, BATCH_ACK, MS, POP, lock},
+    values::{HOUR, MINUTE, SECOND, count, number},
+};
+
+/// The offset and the attempt of each call.
+type Calls = Arc<Mutex<Vec<(i64, u32)>>>;
+
+/// Runs a handler that takes the time which `work` returns for an offset and an attempt, and fails without one.
+fn consume(host: &Host, work: fn(i64, u32) -> Option<Duration>) -> (Consumer, Calls) {
+    let client = host.client().build().expect("valid settings");
+    let builder = client.consumer(GROUP, "orders").ordered().retry_delays([SECOND]).max_attempts(3);
+    let (consumer, calls) = (builder.build().expect("valid settings"), Calls::default());
+    let shared = Arc::clone(&calls);
+    drop(consumer.spawn(count(4), move |message: ReceivedMessage| {
+        lock(&shared).push((message.queue_offset(), message.attempt()));
+        async move {
+            sleep(work(message.queue_offset(), message.attempt()).ok_or("no stock")?).await;
+            Ok::<_, HandlerError>(())
+        }
+    }));
+    (consumer, calls)
+}
+
+fn offsets(calls: &Calls) -> Vec<i64> {
+    lock(calls).iter().map(|(offset, _)| *offset).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_behind_a_failed_one_wait_for_it_and_lose_no_attempt() {
+    let cluster = Cluster::with(1, 100);
+    let (_consumer, calls) = consume(&cluster.distant_host(), |offset, attempt| match (offset, attempt) {
+        (10, 1) | (50, _) => None,
+        _ => Some(MS),
+    });
+    assert!(within(10 * SECOND, || cluster.committed(0) == 100).await);
+    let mut expected = Vec::from_iter((0..100).map(|offset| (offset, 1)).chain([(10, 2), (50, 2), (50, 3)]));
+    expected.sort_unstable();
+    assert_eq!(*lock(&calls), expected);
+    assert_eq!(cluster.brokers().dead_letters.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_consumer_continues_in_order_at_once_after_a_shutdown_and_later_after_a_crash() {
+    for (is_crash, limit) in [(false, 5 * SECOND), (true, 2 * MINUTE)] {
+        let cluster = Cluster::with(1, 100);
+        let host = cluster.distant_host();
+        let (first, before) = consume(&host, |offset, _| Some(if offset == 10 { HOUR } else { MS }));
+        sleep(SECOND).await;
+        if is_crash {
+            host.crash();
+        } else {
+            first.shutdown(SECOND).await;
+        }
+        let (_second, after) = consume(&cluster.distant_host(), |_, _| Some(MS));
+        assert!(within(limit, || cluster.committed(0) == 100).await, "{is_crash}");
+        assert_eq!((offsets(&before), offsets(&after)), ((0..=10).collect(), (10..100).collect()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_expire_behind_a_slow_one_come_again_in_order() {
+    let cluster = Cluster::with(1, 100);
+    let (_consumer, calls) =
+        consume(&cluster.distant_host(), |offset, _| Some(if offset == 10 { 2 * MINUTE } else { MS }));
+    assert!(within(2 * MINUTE + 5 * SECOND, || cluster.committed(0) == 100).await);
+    assert_eq!(offsets(&calls), Vec::from_iter(0..100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_handlers_get_one_message_at_a_time() {
+    let cluster = Cluster::with(1, 10);
+    let host = cluster.distant_host();
+    let _consumer = consume(&host, |_, _| Some(5 * SECOND));
+    assert!(within(MINUTE, || cluster.committed(0) == 10).await);
+    assert!(host.seen(POP).iter().all(|pop| number(pop, "maxMsgNums") == 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn acks_share_requests_unless_the_broker_would_ignore_them() {
+    for (version, expected) in [(None, 4..30), (Some(VERSION_5_1_3), 100..101)] {
+        let cluster = Cluster::with(1, 100);
+        cluster.brokers().version = version;
+        let host = cluster.distant_host();
+        let _consumer = consume(&host, |_, _| Some(MS));
+        assert!(within(5 * SECOND, || cluster.committed(0) == 100).await);
+        let requests = host.seen(ACK).len() + host.seen(BATCH_ACK).len();
+        assert!(expected.contains(&requests), "{version:?}: {requests}");
+    }
+}

@@ -1,0 +1,183 @@
+//! The shapes of the benchmark's grid, in paused time. Code takes no time here, so the bounds are counts and round trips.
+//!
+//! They are the musts of the grid, beside what Java's push consumer does by its design: it has one pull of 32 messages in flight for each
+//! queue, and commits each queue every 5 s.
+
+mod cell;
+
+use rocketmq_transport::test_support::LogSink;
+use tokio::time::{Instant, sleep};
+
+use self::cell::{Cell, Kind, RATE, Running};
+use crate::support::{
+    group_brokers::{CONNECTIONS, body_of},
+    group_network::{Cluster, logged, member, started, within},
+    network::{COMMIT, HEARTBEAT, MEMBERS, MS},
+    values::{GRID_QUEUES, MINUTE, SECOND, SMALLEST_BUFFER, queue},
+};
+
+async fn check_grid(kind: Kind, is_ordered: bool) {
+    for queues in GRID_QUEUES {
+        let cell = Cell { is_ordered, ..Cell::new(kind, queues) };
+        let running = cell.start().await;
+        running.settle().await;
+        let steady = running.steady().await;
+        // A message takes half a round trip to Java's listener.
+        let most = cell.round_trip.mul_f64(if kind == Kind::Pop { 2.5 } else { 1.5 }) / 2;
+        assert!(steady.p90 <= most, "{cell:?}: {steady:?}");
+        if kind != Kind::Pop {
+            let of_java = 1.0 + f64::from(queues) / 5.0 / f64::from(RATE);
+            assert!(steady.requests <= 1.5 * of_java && steady.trail <= SECOND, "{cell:?}: {steady:?}");
+        }
+        // An ordered POP has to wait for its acks, which take a second round trip.
+        let least = if kind == Kind::Pop && is_ordered { 0.45 } else { 0.9 };
+        for busy in [1, 4] {
+            let rate = running.backlog(busy, 640).await;
+            assert!(rate >= least, "{cell:?}: {rate} of Java's rate in {busy} queues");
+        }
+        running.end().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_keeps_up_in_each_shape() {
+    check_grid(Kind::Group, false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordered_member_keeps_up_in_each_shape() {
+    check_grid(Kind::Group, true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pull_consumer_keeps_up_in_each_shape() {
+    check_grid(Kind::Pull, false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordered_pull_consumer_keeps_up_in_each_shape() {
+    check_grid(Kind::Pull, true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pop_consumer_keeps_up_in_each_shape() {
+    check_grid(Kind::Pop, false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ordered_pop_consumer_keeps_up_in_each_shape() {
+    check_grid(Kind::Pop, true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn quiet_queues_do_not_take_turns_in_a_buffer_with_less_room_than_queues() {
+    let mut delays = Vec::new();
+    for (kind, buffered) in [(Kind::Pop, None), (Kind::Group, Some(SMALLEST_BUFFER)), (Kind::Pull, Some(1))] {
+        let running = Cell { is_ordered: kind == Kind::Pop, buffered, ..Cell::new(kind, 64) }.start().await;
+        delays.push(running.steady().await.p90);
+        running.end().await;
+    }
+    assert!(delays.iter().all(|p90| *p90 <= 10 * MS), "{delays:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_buffer_is_exceeded_by_at_most_one_message_of_each_quiet_queue() {
+    for (stored, most) in [(10, SMALLEST_BUFFER), (0, SMALLEST_BUFFER + 64)] {
+        let cluster = Cluster::with(64, stored);
+        let _member = started(cluster.member().max_buffered(SMALLEST_BUFFER)).await;
+        sleep(5 * SECOND).await;
+        (0..64).for_each(|id| cluster.fill(&queue(id), 10));
+        sleep(20 * SECOND).await;
+        let served = cluster.brokers().served;
+        assert!((SMALLEST_BUFFER..=most).contains(&served), "{served} with {stored} stored");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distant_hot_queue_of_an_ordered_consumer_gets_the_room_of_the_idle_ones() {
+    let mut rates = Vec::new();
+    for (kind, queues) in [(Kind::Group, 256), (Kind::Pop, 4)] {
+        let running =
+            Cell { is_ordered: true, round_trip: 100 * MS, handler_time: 4 * MS, ..Cell::new(kind, queues) }
+                .start()
+                .await;
+        rates.push(running.backlog(1, 640).await);
+        running.end().await;
+    }
+    // POP cannot fetch while its handlers run: 32 messages take their 128 ms and two round trips.
+    assert!(rates[0] >= 0.9 && rates[1] >= 0.35, "{rates:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_offsets_of_hundreds_of_distant_queues_are_committed_within_seconds() {
+    let running = Cell { brokers: &["a"], round_trip: 50 * MS, ..Cell::new(Kind::Group, 256) }.start().await;
+    running.settle().await;
+    (0..256).for_each(|queue| running.store(queue, 1));
+    sleep(4 * SECOND).await;
+    assert_eq!(running.lag(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unchanged_offsets_are_committed_rarely_and_after_a_new_connection() {
+    let running = Cell { brokers: &["a"], ..Cell::new(Kind::Group, 8) }.start().await;
+    (0..8).for_each(|queue| running.store(queue, 1));
+    running.settle().await;
+    running.host.path().seen.clear();
+    sleep(MINUTE).await;
+    // Java makes 108 commits and 147 requests.
+    let (commits, requests) = (running.host.seen(COMMIT).len(), running.host.path().seen.len());
+    assert!(commits <= 36 && requests <= 147, "{commits} of {requests}");
+    running.cluster.brokers().queues.values_mut().for_each(|queue| queue.committed = None);
+    running.host.cut();
+    assert!(within(3 * SECOND, || running.lag() == 0).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_broadcasting_member_reads_no_list_of_members() {
+    let (cluster, folder) = (Cluster::with(4, 0), tempfile::tempdir().unwrap());
+    cluster.brokers().other_members.extend((0..500).map(|number| format!("10.0.0.1@{number}")));
+    let host = cluster.host();
+    let _member = started(host.member().broadcast(folder.path().join("offsets.json"))).await;
+    sleep(5 * SECOND).await;
+    host.path().seen.clear();
+    sleep(MINUTE).await;
+    assert_eq!([MEMBERS, CONNECTIONS, HEARTBEAT].map(|code| host.seen(code).len()), [0, 0, 2]);
+}
+
+/// Stores large messages in half of the queues at once, and then a message now and then in each of the others.
+async fn store_backlog_beside_quiet_queues(running: &Running) {
+    (0..8).for_each(|queue| running.store(queue, 400));
+    running.cluster.brokers().log.iter_mut().for_each(|record| record.body = body_of(4_096));
+    for number in 0..100 {
+        sleep(7 * MS).await;
+        running.store(8 + number % 8, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_queue_pauses_for_long_when_the_proxy_drops_responses() {
+    let log = LogSink::install();
+    let running = Cell { brokers: &["a"], is_proxied: true, ..Cell::new(Kind::Group, 16) }.start().await;
+    let began = Instant::now();
+    store_backlog_beside_quiet_queues(&running).await;
+    running.drained().await;
+    let pause = running.longest_pause();
+    assert!(pause <= 2 * SECOND, "{pause:?} in {:?}", began.elapsed());
+    assert!(logged(&log, "write.buffer.high.water.mark"));
+}
+
+/// Each proxy names itself in its routes, so a member would leave its group at the other one.
+#[tokio::test(start_paused = true)]
+async fn a_member_stays_with_its_proxy_when_others_join() {
+    let cluster = Cluster::with(8, 0);
+    let host = cluster.host();
+    host.path().is_proxied = true;
+    let mut members = vec![started(member(&host.client().namesrv("one:1;two:1").build().unwrap())).await];
+    for _ in 0..5 {
+        sleep(5 * SECOND).await;
+        members.push(started(cluster.member()).await);
+    }
+    sleep(MINUTE).await;
+    let asked = host.path().name_servers.clone();
+    assert!(asked.len() > 2 && asked.iter().all(|proxy| *proxy == asked[0]), "{asked:?}");
+}

@@ -1,0 +1,115 @@
+//! Ordered POP: a queue delivers nothing while a message of its last response is neither acked nor visible again. The committed offset is
+//! that of the first message without an ack.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use rocketmq_client::MessageQueue;
+use rocketmq_transport::{Command, Response};
+use tokio::{sync::Notify, time::Instant};
+
+use super::{Brokers, header, queue_of, size, status, text};
+use crate::support::values::number;
+
+#[derive(Debug, Default)]
+pub(super) struct OrderedDelivery {
+    attempt_id: String,
+    pop_time: i64,
+    /// How many responses in a row before this one have had each of its offsets.
+    counts: BTreeMap<usize, usize>,
+    /// When each message without an ack is visible again.
+    unacked: BTreeMap<usize, Instant>,
+}
+
+impl OrderedDelivery {
+    fn blocks_until(&self, pop: &Command) -> Option<Instant> {
+        let last = self.unacked.values().max().copied();
+        last.filter(|until| *until > Instant::now() && self.attempt_id != text(pop, "attemptId"))
+    }
+}
+
+impl Brokers {
+    /// Until when an ordered POP is held at most, and what ends that earlier.
+    pub(super) fn hold_in_order(
+        &self,
+        broker: &str,
+        pop: &Command,
+        deadline: Instant,
+    ) -> Option<(Instant, Arc<Notify>)> {
+        let queue = self.queues.get(&queue_of(broker, pop)).filter(|_| Instant::now() < deadline)?;
+        let until = match queue.delivery.blocks_until(pop) {
+            Some(until) => until.min(deadline),
+            None if queue.committed == Some(queue.records.len()) => deadline,
+            None => return None,
+        };
+        Some((until, queue.arrived.clone()))
+    }
+
+    pub(super) fn pop_in_order(&mut self, broker: &str, request: &Command) -> Response {
+        let name = queue_of(broker, request);
+        let start = self.pop_offset(&name, number(request, "initMode") == 0);
+        let (pop_time, invisible_ms) = (self.now_ms(broker), number(request, "invisibleTime"));
+        let queue = self.queue(&name);
+        queue.committed = Some(start);
+        let offsets = start..queue.records.len().min(start + size(request, "maxMsgNums"));
+        if offsets.is_empty() || queue.delivery.blocks_until(request).is_some() {
+            return status(210, "no new message");
+        }
+        let count = |offset| (offset, queue.delivery.counts.get(&offset).map_or(0, |count| count + 1));
+        queue.delivery = OrderedDelivery {
+            attempt_id: text(request, "attemptId"),
+            pop_time,
+            counts: offsets.clone().map(count).collect(),
+            unacked: offsets.clone().map(|offset| (offset, visible_at(request))).collect(),
+        };
+        let id = name.id();
+        let counts = queue.delivery.counts.iter().map(|(offset, count)| format!("0 qo{id}%{offset} {count}"));
+        let fields = [
+            ("popTime", pop_time.to_string()),
+            ("invisibleTime", invisible_ms.to_string()),
+            ("reviveQid", REVIVE_QUEUE.to_string()),
+            ("restNum", (queue.records.len() - offsets.end).to_string()),
+            ("orderCountInfo", Vec::from_iter(counts).join(";")),
+        ];
+        let records = offsets.map(|offset| {
+            let handle = format!("{start} {pop_time} {invisible_ms} {REVIVE_QUEUE} 0 {broker} {id} {offset}");
+            self.encode(&name, offset, format!("POP_CK\u{1}{handle}\u{2}"))
+        });
+        Response {
+            header: Box::new(header(fields)),
+            body: Vec::from_iter(records).concat().into(),
+            ..status(0, "")
+        }
+    }
+
+    pub(super) fn ack_in_order(&mut self, name: &MessageQueue, offset: usize, pop_time: i64) {
+        let queue = self.queue(name);
+        let delivery = &mut queue.delivery;
+        if delivery.pop_time == pop_time && delivery.unacked.remove(&offset).is_some() {
+            let end = delivery.counts.keys().last().map(|last| last + 1);
+            queue.committed = delivery.unacked.keys().next().copied().or(end);
+            queue.arrived.notify_waiters();
+        }
+    }
+
+    /// The message keeps the time of its delivery.
+    pub(super) fn change_in_order(&mut self, broker: &str, request: &Command, pop_time: i64) -> Response {
+        let queue = self.queue(&queue_of(broker, request));
+        if queue.delivery.pop_time == pop_time {
+            queue.delivery.unacked.entry(size(request, "offset")).and_modify(|at| *at = visible_at(request));
+            queue.arrived.notify_waiters();
+        }
+        let fields = [
+            ("popTime", pop_time),
+            ("invisibleTime", number(request, "invisibleTime")),
+            ("reviveQid", REVIVE_QUEUE),
+        ];
+        Response { header: Box::new(header(fields)), ..status(0, "") }
+    }
+}
+
+fn visible_at(request: &Command) -> Instant {
+    Instant::now() + Duration::from_millis(number(request, "invisibleTime").cast_unsigned())
+}
+
+/// What marks the receipt handle of an ordered message.
+pub(super) const REVIVE_QUEUE: i64 = 999;
