@@ -81,7 +81,22 @@ impl Relay {
     /// The [counted](Self::count_requests) requests since the last call, by their code.
     #[must_use]
     pub fn take_request_counts(&self) -> BTreeMap<i32, u64> {
-        self.shared.request_counts().as_mut().map(mem::take).unwrap_or_default()
+        self.take_counts(|(_, code)| code)
+    }
+
+    /// The same by the consumer group that their connection has named last. The name is empty if it has named none.
+    #[must_use]
+    pub fn take_request_counts_by_group(&self) -> BTreeMap<String, u64> {
+        self.take_counts(|(group, _)| group)
+    }
+
+    fn take_counts<K: Ord>(&self, key: impl Fn((String, i32)) -> K) -> BTreeMap<K, u64> {
+        let counts = self.shared.request_counts().as_mut().map(mem::take).unwrap_or_default();
+        let mut sums = BTreeMap::new();
+        for (of, count) in counts {
+            *sums.entry(key(of)).or_default() += count;
+        }
+        sums
     }
 
     /// Discards everything in `direction` after `bytes` more.
@@ -110,12 +125,14 @@ struct RelayShared {
     delay_ns: AtomicU64,
     /// The bytes that still pass in each [`Direction`].
     bytes_left: [AtomicUsize; 2],
-    /// By request code. `None` unless requests are counted.
-    request_counts: Mutex<Option<BTreeMap<i32, u64>>>,
+    /// `None` unless requests are counted.
+    request_counts: Mutex<Option<RequestCounts>>,
     /// `None` once the relay is closed.
     connections: Mutex<Option<Vec<Weak<Sockets>>>>,
 }
 
+/// By consumer group and request code.
+type RequestCounts = BTreeMap<(String, i32), u64>;
 /// The sockets that each [`Direction`] reads from: the client's, and the broker's.
 type Sockets = [TcpStream; 2];
 /// The bytes of one read, and when they are due.
@@ -148,11 +165,11 @@ impl RelayShared {
             scope.spawn(move || write_when_due(&chunks, to).unwrap_or_else(|_| close(sockets)));
             let mut buffer = vec![0; READ_BYTES];
             let is_counted = matches!(direction, Direction::Requests) && self.request_counts().is_some();
-            let mut uncounted = BytesMut::new();
+            let (mut uncounted, mut group) = (BytesMut::new(), String::new());
             while let Ok(read @ 1..) = from.read(&mut buffer) {
                 if is_counted {
                     uncounted.extend_from_slice(&buffer[..read]);
-                    self.count_frames(&mut uncounted);
+                    self.count_frames(&mut uncounted, &mut group);
                 }
                 let due = Instant::now() + Duration::from_nanos(self.delay_ns.load(Relaxed));
                 let allowed =
@@ -165,15 +182,19 @@ impl RelayShared {
     }
 
     /// Removes the complete frames from `bytes`, and counts the requests among them.
-    fn count_frames(&self, bytes: &mut BytesMut) {
+    fn count_frames(&self, bytes: &mut BytesMut, group: &mut String) {
         while let Ok(Some(command)) = decode_frame(bytes, &FrameLimits::default()) {
             if !command.is_response() {
-                *self.request_counts().get_or_insert_default().entry(command.code().0).or_default() += 1;
+                if let Some(named) = command.field("consumerGroup") {
+                    *group = named.into_owned();
+                }
+                let key = (group.clone(), command.code().0);
+                *self.request_counts().get_or_insert_default().entry(key).or_default() += 1;
             }
         }
     }
 
-    fn request_counts(&self) -> MutexGuard<'_, Option<BTreeMap<i32, u64>>> {
+    fn request_counts(&self) -> MutexGuard<'_, Option<RequestCounts>> {
         self.request_counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

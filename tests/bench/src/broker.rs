@@ -31,7 +31,7 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts the servers with an empty [`TOPIC`]. The broker has all tiers of the JIT compiler, so it needs a warm-up.
     pub(crate) fn start(backend: Backend) -> Result<Self> {
-        Self::start_with(backend, &[&jvm::OPTIONS[..], &["-XX:TieredStopAtLevel=4"]].concat())
+        Self::start_with(backend, &jvm::BROKER_OPTIONS)
     }
 
     /// Starts the servers with the Java options of the tests, followed by `options` for the broker.

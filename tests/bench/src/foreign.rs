@@ -74,6 +74,11 @@ pub(crate) fn members() -> Result<ClientProgram> {
     java("BenchMembers")
 }
 
+/// Java's consumer in the grid.
+pub(crate) fn grid_row() -> Result<ClientProgram> {
+    java("BenchGridRow")
+}
+
 /// Apache's `mqadmin`, without its shell script.
 pub(crate) fn mqadmin() -> Result<ClientProgram> {
     let home = output().join("mqadmin");

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use self::{
     moves::{Group, Move},
     process::MemberProcess,
-    topics::{KEYED, LIVE, STORED},
+    topics::{BACKLOG, KEYED, LIVE, STORED},
 };
 use crate::{
     Measurement, Result, broker::Broker, foreign, jvm, loads::CONSUMER_LOAD, musts::Check,
@@ -26,8 +26,7 @@ type Pairs<T> = Vec<[T; 2]>;
 
 #[derive(Default)]
 struct Figures {
-    /// For each of [`BACKLOG_QUEUES`].
-    backlogs: [Pairs<Measurement>; 2],
+    backlog: Pairs<Measurement>,
     /// For each of [`ORDERED_CONCURRENCY`].
     ordered: [Pairs<Measurement>; 2],
     /// A join and a leave.
@@ -44,14 +43,12 @@ pub(crate) fn measure(
     cluster.create_topic(LIVE, QUEUES)?;
     cluster.create_topic(KEYED, QUEUES)?;
     runtime.block_on(topics::store_keyed(producer))?;
-    for queues in BACKLOG_QUEUES {
-        broker.fill(&topics::backlog(queues), queues, STORED)?;
-    }
+    broker.fill(BACKLOG, BACKLOG_QUEUES, STORED)?;
     let start = |program| MemberProcess::start(program, cluster.namesrv());
     let mut clients = [start(ClientProgram::members())?, start(foreign::members()?)?];
     let mut figures = Figures::default();
     let rounds = max_rounds.min(3);
-    figures.measure_backlogs(&mut clients, max_rounds.min(BACKLOG_ROUNDS), warm_up_limit)?;
+    figures.measure_backlog(&mut clients, max_rounds.min(BACKLOG_ROUNDS), warm_up_limit)?;
     figures.measure_order(&mut clients, rounds)?;
     let mut senders = JoinSet::new();
     for queue in 0..QUEUES {
@@ -65,20 +62,18 @@ pub(crate) fn measure(
 }
 
 impl Figures {
-    fn measure_backlogs(
+    fn measure_backlog(
         &mut self,
         [ours, java]: &mut [MemberProcess; 2],
         rounds: usize,
         warm_up_limit: Duration,
     ) -> Result<()> {
-        let drain = |client: &mut MemberProcess, place: usize| {
-            client.measure("concurrent", &topics::backlog(BACKLOG_QUEUES[place]), CONCURRENCY, STORED)
-        };
-        drain(ours, 0)?;
-        eprintln!("  backlogs in {BACKLOG_QUEUES:?} queues");
-        jvm::warm_up("java", 2 * warm_up_limit, jvm::SETTLED_RUNS, || drain(java, 1))?;
-        for place in (0..rounds).flat_map(|_| 0..BACKLOG_QUEUES.len()) {
-            self.backlogs[place].push([drain(ours, place)?, drain(java, place)?]);
+        let drain = |client: &mut MemberProcess| client.measure("concurrent", BACKLOG, CONCURRENCY, STORED);
+        drain(ours)?;
+        eprintln!("  a backlog in {BACKLOG_QUEUES} queues");
+        jvm::warm_up("java", 2 * warm_up_limit, jvm::SETTLED_RUNS, || drain(java))?;
+        for _ in 0..rounds {
+            self.backlog.push([drain(ours)?, drain(java)?]);
         }
         Ok(())
     }
@@ -107,7 +102,8 @@ impl Figures {
 }
 
 const QUEUES: u32 = 4;
-const BACKLOG_QUEUES: [u32; 2] = [100, 1_000];
+/// The grid has fewer queues.
+const BACKLOG_QUEUES: u32 = 1_000;
 const BACKLOG_ROUNDS: usize = 5;
 const CONCURRENCY: usize = CONSUMER_LOAD.in_flight;
 const ORDERED_CONCURRENCY: [usize; 2] = [CONCURRENCY, 256];

@@ -122,6 +122,8 @@ pub(crate) fn warm_up(
 /// Options with which a JVM is warm sooner. On two cores it would have one optimizing compiler thread, which gets little time
 /// beside those of the client and the broker. The threads must last, since their processor time is read.
 pub(crate) const OPTIONS: [&str; 2] = ["-XX:CICompilerCount=6", "-XX:-UseDynamicNumberOfCompilerThreads"];
+/// The same with all tiers of the compiler, of which the brokers of the tests have only the first.
+pub(crate) const BROKER_OPTIONS: [&str; 3] = [OPTIONS[0], OPTIONS[1], "-XX:TieredStopAtLevel=4"];
 /// The compiler's part of the processor time in a run of a warm JVM, at most. It is above half while the hot code is compiled.
 const SETTLED_PERCENT: f64 = 10.0;
 pub(crate) const SETTLED_RUNS: usize = 3;

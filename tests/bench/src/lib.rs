@@ -10,6 +10,7 @@ mod codec;
 mod comparison;
 mod counting;
 mod foreign;
+mod grid;
 mod groups;
 mod jvm;
 mod loads;
@@ -52,6 +53,8 @@ enum Command {
     },
     /// Runs members of consumer groups, as the commands on standard input say.
     Members { namesrv: String },
+    /// Runs the consumers of a row of the grid, as the commands on standard input say.
+    GridRow,
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
     ///
     /// The pages are saved under target/bench. Only a full run of all sections also replaces those in docs/performance.
@@ -80,6 +83,7 @@ pub fn main(probe: Option<CounterProbe>) -> ExitCode {
         Command::Serve { backend } => server::serve(backend),
         Command::Client { kind, options } => clients::run(kind, &options, probe),
         Command::Members { namesrv } => groups::members::serve(namesrv),
+        Command::GridRow => grid::consumer::serve(),
         Command::Run(options) => suite::run(options),
         Command::Pair { first, second, load, rounds } => suite::run_pair([&first, &second], load, rounds),
         Command::Codec => codec::compare().map(|operations| println!("{}", report::codec(&operations))),

@@ -57,12 +57,16 @@ pub(crate) fn to_queue(topic: &str, queue: u32) -> SendOptions {
 /// Sends messages whose bodies begin with the present time. Ends if there is no time.
 pub(crate) async fn send_timed(producer: Producer, topic: String) -> Result<(), SystemTimeError> {
     loop {
-        let body = format!("{:.<1$}", now_us()?, CONSUMER_LOAD.body);
-        if let Err(error) = producer.send(Message::new(&*topic, body)).await {
+        if let Err(error) = producer.send(Message::new(&*topic, timed_body()?)).await {
             eprintln!("bench: a message for the consumers was not sent: {error}");
         }
         sleep(Duration::from_secs(1) / RATE as u32).await;
     }
+}
+
+/// A body that begins with the present time.
+pub(crate) fn timed_body() -> Result<String, SystemTimeError> {
+    Ok(format!("{:.<1$}", now_us()?, CONSUMER_LOAD.body))
 }
 
 /// When a message was sent, in microseconds since the Unix epoch. `None` if its body does not begin with the time.

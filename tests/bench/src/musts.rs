@@ -1,10 +1,10 @@
-//! The musts: the few figures that fail a run when they are beyond their limits.
+//! The musts: the figures that fail a run when they are beyond their limits.
 //!
 //! They are counts, memory, and the ratios in the project's README. A ratio of times moves by a fifth between
 //! runs of the same code, so its limit is a third worse than the README's figure.
 //!
-//! A [`Must`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups and the
-//! idle member have no comparisons, so they make their own checks.
+//! A [`Must`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups, the grid
+//! and the idle member have no comparisons, so they make their own checks.
 
 use std::fmt;
 
@@ -57,14 +57,19 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
             consumer(Scenario::Backlog, PULL, PEAK_MEMORY, Limit::third_above(17.0)),
             consumer(Scenario::Pop, POP, PEAK_MEMORY, Limit::third_above(15.0)),
         ],
-        Section::Tls | Section::Admin | Section::Groups | Section::Consumers | Section::Idle => Vec::new(),
+        Section::Tls
+        | Section::Admin
+        | Section::Groups
+        | Section::Consumers
+        | Section::Grid
+        | Section::Idle => Vec::new(),
     }
 }
 
 /// The peak memory in MiB of a member with 1,000 queues.
 pub(crate) const MEMBER_MEMORY: Limit = AtMost(60.0);
 /// The requests of an idle member, divided by those of Java's.
-pub(crate) const IDLE_REQUESTS: Limit = AtMost(1.6);
+pub(crate) const IDLE_REQUESTS: Limit = AtMost(1.0);
 
 /// Leaves only the comparisons and clients that `musts` need.
 pub(crate) fn retain_needed(musts: &[Must], comparisons: &mut Vec<Comparison>) {
@@ -138,7 +143,7 @@ impl Limit {
         AtMost(in_readme * 4.0 / 3.0)
     }
 
-    fn allows(self, value: f64) -> bool {
+    pub(crate) fn allows(self, value: f64) -> bool {
         match self {
             AtLeast(limit) => value >= limit,
             AtMost(limit) => value <= limit,

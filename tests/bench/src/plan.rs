@@ -25,7 +25,7 @@ pub(crate) fn of(section: Section, foreign: &Foreign) -> Vec<Comparison> {
         Section::Producers => producers(foreign),
         Section::Consumers => consumers(foreign),
         Section::Network => network::plan(foreign),
-        Section::Admin | Section::Groups | Section::Idle => Vec::new(),
+        Section::Admin | Section::Groups | Section::Grid | Section::Idle => Vec::new(),
     }
 }
 

@@ -84,6 +84,10 @@ impl ClientProgram {
         Self::new("ours", own_path(), &["members"])
     }
 
+    pub(crate) fn grid_row() -> Self {
+        Self::new("ours", own_path(), &["grid-row"])
+    }
+
     /// The same program, started by another with these arguments.
     pub(crate) fn started_by(&self, program: &str, mut arguments: Vec<String>) -> Self {
         arguments.push(self.path.display().to_string());

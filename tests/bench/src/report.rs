@@ -21,12 +21,13 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
         Section::Tls => "TLS".to_owned(),
         Section::Network => "Across a network".to_owned(),
         Section::Admin => "Commands for operators".to_owned(),
+        Section::Grid => "Shapes of load".to_owned(),
         Section::Idle => "An idle member".to_owned(),
         section => format!("{section:?}"),
     };
     let jit = match section {
         Section::Transport | Section::Tls | Section::Offsets => "",
-        Section::Groups | Section::Producers | Section::Consumers | Section::Network => {
+        Section::Groups | Section::Producers | Section::Consumers | Section::Network | Section::Grid => {
             "Apache's broker ran with all tiers of the JIT compiler, after a warm-up.\n"
         }
         Section::Admin => "Apache's broker ran with all tiers of the JIT compiler.\n",

@@ -13,7 +13,7 @@ use crate::{
     Load, Result, admin, codec,
     comparison::{ComparedClient, Comparison, Part, Rounds},
     foreign::{self, Foreign},
-    groups,
+    grid, groups,
     jvm::Jvms,
     messages, metric,
     musts::{self, Check, Must},
@@ -35,6 +35,7 @@ pub(crate) enum Section {
     Producers,
     Consumers,
     Network,
+    Grid,
     Idle,
 }
 
@@ -44,13 +45,13 @@ impl Section {
     }
 
     fn has_musts(self) -> bool {
-        matches!(self, Self::Groups | Self::Idle) || !musts::of(self).is_empty()
+        matches!(self, Self::Groups | Self::Grid | Self::Idle) || !musts::of(self).is_empty()
     }
 }
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
-    /// The sections. All by default. Those of producers, consumers, network, groups, idle and admin need a JDK, Maven and a few minutes.
+    /// The sections. All by default. Those of producers, consumers, network, groups, grid, idle and admin need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
     /// Measures only the musts, unless other sections, parts or clients are named. Leaves out Go and the published crates.
     #[arg(long)]
@@ -58,10 +59,10 @@ pub(crate) struct RunOptions {
     /// Leaves out the published crates, which take long to build. The run still counts as full.
     #[arg(long)]
     no_published: bool,
-    /// Runs only the comparisons with these names, as the progress shows them, such as backlog,old. Groups, idle and admin have none.
+    /// Runs only the comparisons with these names, as the progress shows them, such as backlog,old. Groups, grid, idle and admin have none.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     parts: Vec<String>,
-    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups, idle and admin.
+    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups, grid, idle and admin.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     clients: Vec<String>,
     /// The most rounds of each comparison.
@@ -199,7 +200,7 @@ pub(crate) fn run(options: RunOptions) -> Result<()> {
     suite.finish()
 }
 
-/// Copies all pages and the plot, or nothing if one is missing or lacks a client that could not be built.
+/// Copies all pages and pictures, or nothing if one is missing or lacks a client that could not be built.
 fn publish(from: &Path, to: &Path, failed_builds: &[&str]) -> Result<()> {
     if let Some(client) = failed_builds.first() {
         return Err(format!("the documentation is unchanged, because {client} could not be built").into());
@@ -211,7 +212,10 @@ fn publish(from: &Path, to: &Path, failed_builds: &[&str]) -> Result<()> {
 }
 
 fn published_files() -> impl Iterator<Item = String> {
-    Section::value_variants().iter().map(|section| section.file()).chain([PLOT.to_owned()])
+    Section::value_variants()
+        .iter()
+        .map(|section| section.file())
+        .chain([PLOT, GRID_PICTURE].map(str::to_owned))
 }
 
 /// Measures two clients, which may be the same.
@@ -279,6 +283,11 @@ impl Suite {
             Section::Consumers => (report::consumers(&rounds), checks),
             Section::Network => (network::text(&rounds), checks),
             Section::Admin => (admin::measure(self.servers.get(Backend::Apache)?.broker()?)?, checks),
+            Section::Grid => {
+                self.servers.stop();
+                let picture = self.folder().join(GRID_PICTURE);
+                grid::measure(self.options.max_rounds(1), self.options.warm_up_limit(), &picture)?
+            }
             Section::Idle => {
                 self.servers.stop();
                 groups::idle::measure()?
@@ -328,6 +337,7 @@ impl Suite {
 }
 
 const PLOT: &str = "throughput.svg";
+const GRID_PICTURE: &str = "grid.svg";
 
 #[cfg(test)]
 mod tests {

@@ -111,6 +111,8 @@ pub struct Measurement {
     pub p50_ns: u64,
     /// 99th percentile of that time.
     pub p99_ns: u64,
+    /// 90th percentile of the time from a send to its handler, in the grid.
+    pub p90_ns: Option<u64>,
     /// Threads of the process at the end.
     pub threads: u64,
     /// Peak of the process's resident memory.

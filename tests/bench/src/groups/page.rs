@@ -1,6 +1,6 @@
 //! The figures of groups, in Markdown, and their must.
 
-use super::{BACKLOG_QUEUES, Figures, ORDERED_CONCURRENCY, Pairs, moves::Move};
+use super::{BACKLOG_QUEUES, Figures, ORDERED_CONCURRENCY, moves::Move};
 use crate::{
     metric::{CPU, JIT, PEAK_MEMORY, RATE},
     musts::{Check, MEMBER_MEMORY},
@@ -14,7 +14,7 @@ pub(super) fn text(figures: &Figures) -> String {
         ordered.push(row(format!("messages/s, up to {concurrency} handlers"), pairs, RATE.of));
     }
     let sections =
-        [("Backlog", backlogs(figures)), ("Order by key", ordered), ("Moved queues", moves(figures))];
+        [("Backlog", backlog(figures)), ("Order by key", ordered), ("Moved queues", moves(figures))];
     let headings = ["figure", "`GroupConsumer`", "Java", "÷ Java"].map(str::to_owned);
     let tables = sections
         .map(|(title, rows)| format!("## {title}\n\n{}\n", report::table(&headings, rows.into_iter())));
@@ -22,34 +22,20 @@ pub(super) fn text(figures: &Figures) -> String {
 }
 
 pub(super) fn check_memory(figures: &Figures) -> Check {
-    let [_, queues] = BACKLOG_QUEUES;
-    let [_, rounds] = &figures.backlogs;
-    let memory = Quartiles::of(rounds.iter().filter_map(|[ours, _]| (PEAK_MEMORY.of)(ours)));
-    Check::new(format!("{queues} queues: peak memory MiB of a member"), MEMBER_MEMORY, memory)
+    let memory = Quartiles::of(figures.backlog.iter().filter_map(|[ours, _]| (PEAK_MEMORY.of)(ours)));
+    Check::new(format!("{BACKLOG_QUEUES} queues: peak memory MiB of a member"), MEMBER_MEMORY, memory)
 }
 
-fn backlogs(figures: &Figures) -> Vec<Vec<String>> {
-    let mut rows = Vec::new();
-    for (name, metric) in [("messages/s", RATE), ("CPU us/message", CPU), (JIT.heading, JIT)] {
-        for (pairs, queues) in figures.backlogs.iter().zip(BACKLOG_QUEUES) {
-            rows.push(row(format!("{name}, {queues} queues"), pairs, metric.of));
-        }
-    }
-    let ([some, many], [_, at_many]) = (BACKLOG_QUEUES, &figures.backlogs);
-    rows.extend([
-        row(format!("CPU per message, {many} queues ÷ {some} queues"), &growth(figures), |growth| *growth),
-        row(format!("peak memory MiB, up to {many} queues"), at_many, PEAK_MEMORY.of),
-    ]);
-    rows
-}
-
-/// The CPU time of each client with the most queues, divided by that with fewer.
-fn growth(figures: &Figures) -> Pairs<Option<f64>> {
-    let [at_some, at_many] = &figures.backlogs;
-    let rounds = at_many.iter().zip(at_some);
-    rounds
-        .map(|(many, some)| [0, 1].map(|client| Some((CPU.of)(&many[client])? / (CPU.of)(&some[client])?)))
-        .collect()
+fn backlog(figures: &Figures) -> Vec<Vec<String>> {
+    let metrics = [
+        ("messages/s", RATE),
+        ("CPU us/message", CPU),
+        (JIT.heading, JIT),
+        (PEAK_MEMORY.heading, PEAK_MEMORY),
+    ];
+    metrics
+        .map(|(name, metric)| row(format!("{name}, {BACKLOG_QUEUES} queues"), &figures.backlog, metric.of))
+        .into()
 }
 
 /// The milliseconds of one of [`CHANGES`].

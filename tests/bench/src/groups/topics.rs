@@ -13,17 +13,13 @@ use crate::{
     messages::{BATCH, body, to_queue},
 };
 
-/// The messages in each topic with a backlog.
+pub(super) const BACKLOG: &str = "BenchBacklog";
+/// The messages in that topic.
 pub(super) const STORED: u32 = 320_000;
 /// The topic with sharding keys.
 pub(super) const KEYED: &str = "BenchKeyed";
 /// The topic with steady traffic.
 pub(super) const LIVE: &str = "BenchLive";
-
-/// The name of the topic with a backlog in that many queues.
-pub(super) fn backlog(queues: u32) -> String {
-    format!("BenchBacklog{queues}")
-}
 
 /// Fills [`KEYED`] with messages whose keys follow each other at random.
 pub(super) async fn store_keyed(producer: &Producer) -> Result<()> {

@@ -1,0 +1,195 @@
+//! The measurements of the grid as tables, and their musts.
+
+use std::collections::BTreeMap;
+
+use super::{
+    QUEUES,
+    row::{Kind, Row},
+    servers::{Shape, Topic},
+};
+use crate::{
+    Measurement,
+    metric::{CPU, Metric, RATE},
+    musts::{
+        Check,
+        Limit::{self, AtLeast, AtMost},
+    },
+    quartiles::Quartiles,
+    report,
+};
+
+#[derive(Default)]
+pub(super) struct Figures {
+    /// The rounds of each cell with stored messages.
+    pub(super) rates: BTreeMap<(Row, Topic), Vec<Measurement>>,
+    /// By the number of queues.
+    pub(super) steady: BTreeMap<(Row, u32), Steady>,
+    /// Each round has our result, followed by Java's.
+    pub(super) variants: Vec<(&'static str, Vec<[Measurement; 2]>)>,
+}
+
+pub(super) struct Steady {
+    pub(super) measured: Measurement,
+    pub(super) requests: u64,
+    /// The mean seconds until the broker's offset passes a message.
+    pub(super) trail: f64,
+}
+
+/// One figure of all rows.
+pub(super) struct Table {
+    pub(super) title: &'static str,
+    pub(super) columns: Vec<Topic>,
+    pub(super) rows: Vec<TableRow>,
+    pub(super) goal: Limit,
+}
+
+pub(super) struct TableRow {
+    pub(super) row: Row,
+    pub(super) must: Option<Limit>,
+    /// Java's rows have its own figures, and ours those that are judged.
+    pub(super) values: Vec<Option<Quartiles>>,
+}
+
+impl Figures {
+    pub(super) fn tables(&self) -> [Table; 5] {
+        let steady = || QUEUES.into_iter().map(|queues| Topic::new(Shape::Steady, queues));
+        let of_steady = |of: fn(&Steady) -> Option<f64>| {
+            move |row, topic: Topic| Vec::from_iter(self.steady.get(&(row, topic.queues)).and_then(of))
+        };
+        let unless_pop = |limit| move |row: Row| (row.kind != Kind::Pop).then_some(limit);
+        let rate = Table::new("Messages a second ÷ Java", Topic::with_rates(), AtLeast(1.5))
+            .with_rows(beside_java(|row, topic| self.rounds(row, topic, RATE)), |row| {
+                Some(if row.kind == Kind::Pop && row.is_ordered { AtLeast(0.5) } else { LEAST_RATE })
+            });
+        let delay = Table::new("p90 ms to the handler ÷ Java", steady(), AtMost(1.0))
+            .with_rows(beside_java(of_steady(|it| Some(it.measured.p90_ns? as f64 / 1e6))), |row| {
+                Some(AtMost(if row.kind == Kind::Pop { 2.5 } else { 1.5 }))
+            });
+        let cpu = Table::new("CPU us for a message ÷ Java", Topic::with_rates().chain(steady()), AtMost(0.4))
+            .with_rows(beside_java(|row, topic| self.rounds(row, topic, CPU)), unless_pop(MOST_CPU));
+        let requests = Table::new("Requests for a message ÷ Java", steady(), AtMost(1.0)).with_rows(
+            beside_java(of_steady(|it| Some(it.requests as f64 / it.measured.requests as f64))),
+            unless_pop(AtMost(1.5)),
+        );
+        let trail = Table::new("Seconds that the offset trails", steady(), AtMost(0.2))
+            .with_rows(of_steady(|it| Some(it.trail)), |_| Some(AtMost(1.0)));
+        [rate, delay, cpu, requests, trail]
+    }
+
+    fn rounds(&self, row: Row, topic: Topic, metric: Metric) -> Vec<f64> {
+        if topic.shape == Shape::Steady {
+            return Vec::from_iter(
+                self.steady.get(&(row, topic.queues)).and_then(|it| (metric.of)(&it.measured)),
+            );
+        }
+        self.rates.get(&(row, topic)).into_iter().flatten().filter_map(metric.of).collect()
+    }
+
+    pub(super) fn text(&self) -> String {
+        let variants = self.variants.iter().map(|(name, rounds)| {
+            let of_java = Quartiles::of(rounds.iter().filter_map(|[_, java]| (RATE.of)(java)));
+            let values = [of_java, ratio(rounds, RATE), ratio(rounds, CPU)].map(report::shown);
+            [(*name).to_owned()].into_iter().chain(values).collect()
+        });
+        let headings =
+            ["group, backlog 4", "Java's messages a second", "rate ÷ Java", "CPU ÷ Java"].map(str::to_owned);
+        let (tables, variants) =
+            (self.tables().map(|table| table.text()).concat(), report::table(&headings, variants));
+        format!("{INTRODUCTION}\n\n{tables}## Variants\n\n{variants}\n{}", include_str!("method.md"))
+    }
+
+    pub(super) fn checks(&self) -> Vec<Check> {
+        let mut checks = Vec::new();
+        for Table { title, columns, rows, .. } in self.tables() {
+            for TableRow { row, must, values } in rows {
+                let Some(must) = must else { continue };
+                let cells = columns.iter().zip(values);
+                checks.extend(
+                    cells.map(|(topic, value)| Check::new(format!("{title}: {row}, {topic}"), must, value)),
+                );
+            }
+        }
+        for (name, rounds) in &self.variants {
+            checks.push(Check::new(format!("Rate ÷ Java: {name}"), LEAST_RATE, ratio(rounds, RATE)));
+            checks.push(Check::new(format!("CPU ÷ Java: {name}"), MOST_CPU, ratio(rounds, CPU)));
+        }
+        checks
+    }
+}
+
+impl Table {
+    fn new(title: &'static str, columns: impl Iterator<Item = Topic>, goal: Limit) -> Self {
+        Self { title, columns: columns.collect(), rows: Vec::new(), goal }
+    }
+
+    fn with_rows(self, rounds: impl Fn(Row, Topic) -> Vec<f64>, must: impl Fn(Row) -> Option<Limit>) -> Self {
+        let rows = Row::all().map(|row| TableRow {
+            row,
+            must: if row.kind == Kind::Java { None } else { must(row) },
+            values: self.columns.iter().map(|topic| Quartiles::of(rounds(row, *topic))).collect(),
+        });
+        Self { rows: rows.collect(), ..self }
+    }
+
+    fn text(&self) -> String {
+        let headings = ["consumer", "must be"]
+            .map(str::to_owned)
+            .into_iter()
+            .chain(self.columns.iter().map(Topic::to_string));
+        let rows = self.rows.iter().map(|TableRow { row, must, values }| {
+            let cell = |value: &Option<Quartiles>| match (must, value) {
+                (Some(must), Some(it)) if !must.allows(it.median) => format!("**{}**", report::shown(*value)),
+                _ => report::shown(*value),
+            };
+            let must = must.map(|must| must.to_string()).unwrap_or_default();
+            [row.to_string(), must].into_iter().chain(values.iter().map(cell)).collect()
+        });
+        format!(
+            "## {}\n\nThe goal is {}.\n\n{}\n",
+            self.title,
+            self.goal,
+            report::table(&Vec::from_iter(headings), rows)
+        )
+    }
+}
+
+/// Divides each round of our rows by that of Java's listener with the same order.
+fn beside_java(rounds: impl Fn(Row, Topic) -> Vec<f64>) -> impl Fn(Row, Topic) -> Vec<f64> {
+    move |row, topic| {
+        let of_java = rounds(row.of_java(), topic);
+        if row.kind == Kind::Java {
+            return of_java;
+        }
+        rounds(row, topic).iter().zip(of_java).map(|(ours, java)| ours / java).collect()
+    }
+}
+
+fn ratio(rounds: &[[Measurement; 2]], metric: Metric) -> Option<Quartiles> {
+    Quartiles::of(rounds.iter().filter_map(|[ours, java]| Some((metric.of)(ours)? / (metric.of)(java)?)))
+}
+
+const LEAST_RATE: Limit = AtLeast(0.9);
+const MOST_CPU: Limit = AtMost(1.0);
+const INTRODUCTION: &str = "![All cells of the grid](grid.svg)
+
+A column names the shape of the load and the number of queues. Java's rows have its own figures, by which ours are divided. Bold figures miss their must.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cell_is_judged_beside_the_listener_of_its_order() {
+        let (mut figures, topic) = (Figures::default(), Topic::new(Shape::Hot, 64));
+        for row in Row::all() {
+            let requests = if row.kind == Kind::Java && row.is_ordered { 100 } else { 60 };
+            figures
+                .rates
+                .insert((row, topic), vec![Measurement { requests, wall_ns: 1, ..Measurement::default() }]);
+        }
+        let failures = Vec::from_iter(figures.checks().iter().filter_map(Check::failure));
+        let missed = Vec::from_iter(failures.iter().filter(|it| it.ends_with("but is 0.60")));
+        assert!(missed.len() == 2 && missed[0].contains("group, ordered, hot 64"), "{missed:?}");
+        assert_eq!(figures.text().matches("**0.60**").count(), 2);
+    }
+}

@@ -1,0 +1,113 @@
+//! A row of the grid, and the process that runs its consumers. It serves all cells, so that Java is warmed up only once.
+//!
+//! The process reads one command per line until its input ends, and responds to each with a [`Measurement`] of the time since the last one.
+//!
+//! | command | effect |
+//! |---|---|
+//! | `join KIND IS_ORDERED HANDLER NAMESRV GROUP TOPIC` | starts a consumer; the handler is `plain`, `batches` or `failing` |
+//! | `lap MESSAGES MILLISECONDS` | waits until the consumer has handled that many messages in all, or for that time |
+//! | `leave` | shuts the consumer down |
+
+use std::{fmt, net::SocketAddr, time::Duration};
+
+use super::servers::Topic;
+use crate::{Measurement, Result, foreign, process::ClientProcess, program::ClientProgram};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Java,
+    Group,
+    Pull,
+    Pop,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Row {
+    pub(super) is_ordered: bool,
+    pub(super) kind: Kind,
+}
+
+impl Row {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        let kinds = [Kind::Java, Kind::Group, Kind::Pull, Kind::Pop];
+        [false, true].into_iter().flat_map(move |is_ordered| kinds.map(|kind| Self { is_ordered, kind }))
+    }
+
+    /// Java's listener of the same order.
+    pub(super) const fn of_java(self) -> Self {
+        Self { kind: Kind::Java, ..self }
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match self.kind {
+            Kind::Java => "Java",
+            Kind::Group => "group",
+            Kind::Pull => "pull",
+            Kind::Pop => "POP",
+        };
+        write!(f, "{name}{}", if self.is_ordered { ", ordered" } else { "" })
+    }
+}
+
+/// The process ends when this value is dropped.
+pub(super) struct RowProcess {
+    pub(super) row: Row,
+    process: ClientProcess,
+    groups: usize,
+}
+
+impl RowProcess {
+    pub(super) fn start(row: Row) -> Result<Self> {
+        let program = if row.kind == Kind::Java { foreign::grid_row()? } else { ClientProgram::grid_row() };
+        Ok(Self { row, process: ClientProcess::start(&mut program.command())?, groups: 0 })
+    }
+
+    /// The group of the last consumer.
+    pub(super) fn group(&self) -> String {
+        format!("{:?}-{}-{}", self.row.kind, self.row.is_ordered, self.groups)
+    }
+
+    /// Starts the only consumer of a new group.
+    pub(super) fn join(&mut self, handler: &str, namesrv: SocketAddr, topic: Topic) -> Result<()> {
+        self.groups += 1;
+        let (Row { kind, is_ordered }, group, topic) = (self.row, self.group(), topic.name());
+        self.call(&format!("join {kind:?} {is_ordered} {handler} {namesrv} {group} {topic}")).map(drop)
+    }
+
+    pub(super) fn lap(&mut self, messages: u32, limit: Duration) -> Result<Measurement> {
+        self.call(&format!("lap {messages} {}", limit.as_millis()))
+    }
+
+    /// Also suspends the process.
+    pub(super) fn leave(&mut self) -> Result<()> {
+        self.process.measure("leave").map(drop)
+    }
+
+    /// Measures a new consumer for up to `time`, after its start and before any of its busy queues is likely to be empty.
+    pub(super) fn drain(
+        &mut self,
+        handler: &str,
+        namesrv: SocketAddr,
+        topic: Topic,
+        time: Duration,
+    ) -> Result<Measurement> {
+        self.join(handler, namesrv, topic)?;
+        self.lap(1, START_LIMIT)?;
+        self.lap(topic.readable() / 4, LEAD_TIME)?;
+        let measured = self.lap(topic.readable() / 5 * 4, time)?;
+        self.leave()?;
+        Ok(measured)
+    }
+
+    fn call(&mut self, command: &str) -> Result<Measurement> {
+        let line =
+            self.process.call(command).map_err(|error| format!("`{command}` of {}: {error}", self.row))?;
+        Ok(serde_json::from_str(&line)?)
+    }
+}
+
+const START_LIMIT: Duration = Duration::from_secs(60);
+/// From the first message to the measurement.
+const LEAD_TIME: Duration = Duration::from_millis(700);
