@@ -49,7 +49,7 @@ impl<'a> OrderedQueue<'a> {
     /// For how many messages the next request should reserve room.
     pub(super) fn demand(&self) -> usize {
         match self.poller.settings.common.prefetch {
-            Prefetch::Fixed => self.receiver_messages().max(self.pace),
+            Prefetch::Fixed => self.receiver_messages().max(self.paced_messages()),
             Prefetch::Adaptive => self.receiver_messages(),
         }
     }
@@ -58,8 +58,13 @@ impl<'a> OrderedQueue<'a> {
     pub(super) fn prefetch(&self) -> usize {
         match self.poller.settings.common.prefetch {
             Prefetch::Fixed => 0,
-            Prefetch::Adaptive => self.pace,
+            Prefetch::Adaptive => self.paced_messages(),
         }
+    }
+
+    /// The pace in whole batches, since the rest would make a short one.
+    fn paced_messages(&self) -> usize {
+        self.pace - self.pace % self.receiver_messages().min(self.pace)
     }
 
     fn receiver_messages(&self) -> usize {
