@@ -88,8 +88,7 @@ impl ClientCore {
     pub(crate) fn new(settings: ClientSettings) -> Result<Self, BuildError> {
         let (name_servers, config) = (settings.checked_name_servers()?, settings.transport.clone());
         let (addresses, namespace) = (settings.checked_addresses()?, settings.checked_namespace()?);
-        let identity = settings.checked_identity()?;
-        let reads = ReadLimits::new(settings.max_reads_per_broker);
+        let (identity, max_reads) = (settings.checked_identity()?, settings.max_reads_per_broker);
         let (trace_topic, propagation) = (settings.checked_trace_topic()?, settings.propagation);
         let requests = BrokerRequests { namespace: namespace.clone(), ..BrokerRequests::default() };
         let BrokerRequests {
@@ -121,7 +120,7 @@ impl ClientCore {
             brokers,
             routes,
             log,
-            reads,
+            reads: ReadLimits::new(max_reads),
             windows: BrokerWindows::default(),
             trace,
             propagation,
