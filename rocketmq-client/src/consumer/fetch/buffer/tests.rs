@@ -30,7 +30,7 @@ impl OneQueue {
         });
         let id = buffer.assign(name(), 0, QueueSignals::default(), Instant::now());
         let mut queue = Self { buffer, id };
-        let start = Start { offset, is_stored, is_provisional: false, contested_until: None };
+        let start = Start { offset, is_stored, is_provisional: false };
         queue.update(|state| state.start(state.epoch(), start, Instant::now()));
         queue
     }
@@ -129,11 +129,7 @@ fn nothing_from_before_a_seek_moves_the_offset() {
     queue.add(11..12, |_| None);
     queue.finish(old_ticket);
     queue.update(|state| {
-        state.start(
-            old,
-            Start { offset: 50, is_stored: true, is_provisional: false, contested_until: None },
-            Instant::now(),
-        );
+        state.start(old, Start { offset: 50, is_stored: true, is_provisional: false }, Instant::now());
         state.add(old, pulled([50], 51, |_| None), Instant::now());
         assert!(!state.begin_at(old, 50));
     });
@@ -189,7 +185,7 @@ fn an_offset_is_committed_until_it_is_confirmed_and_again_after_a_doubt_or_a_res
         queue.update(|state| state.stored.confirm(10));
         assert_eq!(queue.state().is_committed(), Some(true));
     }
-    assert!(queue.state().stored.is_repeated());
+    assert!(queue.update(|state| state.stored.repeat()));
 }
 
 #[test]
@@ -199,17 +195,17 @@ fn after_a_reset_during_a_commit_the_broker_may_have_either_offset() {
         state.stored.send(12);
         assert!(state.reset(state.epoch(), 50, Instant::now()));
         state.stored.confirm(12);
-        assert!(state.stored.is_own(12) && state.stored.is_own(50) && !state.stored.has(12));
+        assert!(state.stored.is_expected(12) && state.stored.is_expected(50) && !state.stored.has(12));
         state.stored.send(50);
         state.stored.confirm(50);
-        assert!(!state.stored.is_own(12) && state.stored.has(50));
+        assert!(!state.stored.is_expected(12) && state.stored.has(50));
     });
 }
 
 #[test]
 fn an_offset_that_was_only_read_is_not_repeated_unless_it_is_zero() {
-    assert!(!OneQueue::new(10, true).state().stored.is_repeated());
-    assert!(OneQueue::new(0, true).state().stored.is_repeated());
+    assert!(!OneQueue::new(10, true).update(|state| state.stored.repeat()));
+    assert!(OneQueue::new(0, true).update(|state| state.stored.repeat()));
 }
 
 #[test]

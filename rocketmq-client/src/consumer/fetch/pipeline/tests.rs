@@ -14,7 +14,7 @@ use crate::{
         fetch::{
             buffer::QueueState,
             fetcher::{Fetcher, Queue, QueueSource},
-            settings::{FetchSettings, QueueAccess, Rules},
+            settings::{FetchSettings, Rules},
         },
         long_poll::options_with,
         settings::ConsumerSettings,
@@ -107,7 +107,7 @@ fn queue_at(broker: &Broker) -> Queue {
     let mut topic = ConsumerSettings::new(&client, "audit".into(), "orders".into(), 1_024);
     topic.limits.bytes = MAX_BYTES;
     let rules = Rules {
-        access: QueueAccess::Shared,
+        is_exclusive: false,
         has_retry_topic: false,
         has_dead_letters: false,
         drop_is_failure: false,
