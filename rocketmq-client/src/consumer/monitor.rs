@@ -89,7 +89,7 @@ struct SourceState {
     broker: Arc<str>,
     /// Set once the start of the consumer need not wait for this source: its position is fixed, or its topic is optional.
     is_positioned: bool,
-    /// Whether nothing is expected of the source: it is paused, or its broker has left.
+    /// Whether nothing is expected of the source: it is paused or asks no more, or its broker has left.
     is_idle: bool,
     responded: Option<Instant>,
     error: Option<ReceiveError>,
@@ -419,8 +419,13 @@ impl SourceMonitor {
         if is_expected || absence < MAX_ABSENCE {
             self.failed(ReceiveError::NoMaster { broker: Arc::clone(&self.broker) });
         } else {
-            self.update(|source| !std::mem::replace(&mut source.is_idle, true));
+            self.rest();
         }
+    }
+
+    /// Expects nothing of the source until its next response or failure.
+    pub(super) fn rest(&self) {
+        self.update(|source| !std::mem::replace(&mut source.is_idle, true));
     }
 
     /// Waits for `resumed`. Meanwhile nothing is expected of the source.
@@ -431,7 +436,7 @@ impl SourceMonitor {
             output = &mut resumed => return output,
             () = std::future::ready(()) => {}
         }
-        self.update(|source| !std::mem::replace(&mut source.is_idle, true));
+        self.rest();
         let output = resumed.await;
         self.update(|source| std::mem::take(&mut source.is_idle));
         output

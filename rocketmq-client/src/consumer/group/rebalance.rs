@@ -253,7 +253,12 @@ impl Rebalancer {
             None => return,
             Some(Listing::Members(_) | Listing::Incomplete) => {
                 monitor.positioned();
-                return monitor.responded();
+                monitor.responded();
+                if self.member.is_broadcast() {
+                    // It reads no further lists, which must not make the broker look silent.
+                    monitor.rest();
+                }
+                return;
             }
             Some(Listing::NoSuchGroup) => ReceiveError::NoSuchGroup {
                 broker: Arc::clone(&monitor.broker),
