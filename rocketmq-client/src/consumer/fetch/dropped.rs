@@ -16,8 +16,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::request::{PullResult, PullTarget};
-use crate::{protocol::consume::pull::PullStatus, runtime::sync::Mutex};
+use crate::{
+    protocol::consume::pull::{PullResult, PullStatus},
+    runtime::sync::Mutex,
+};
 
 /// What the pulls of one consumer have seen of the proxy.
 #[derive(Debug, Default)]
@@ -43,12 +45,12 @@ impl DroppedResponses {
     }
 }
 
-/// Calls `send` at growing intervals until one of its pulls has ended. They must not be held.
+/// Calls `send` at growing intervals until one of its pulls has ended. They must not be held. Calls `on_drop` if a repeat is answered first.
 pub(super) async fn repeat<F: Future<Output = PullResult>>(
-    target: &PullTarget<'_>,
+    dropped: &DroppedResponses,
     send: impl Fn() -> F,
+    on_drop: impl FnOnce(),
 ) -> PullResult {
-    let dropped = &target.queue.fetcher.dropped;
     let mut patience = MIN_PATIENCE.max(2 * *dropped.round_trip.lock());
     let mut pulls = FuturesUnordered::new();
     loop {
@@ -58,7 +60,9 @@ pub(super) async fn repeat<F: Future<Output = PullResult>>(
             let response = result?;
             *dropped.round_trip.lock() = sent.elapsed();
             if is_repeat {
-                report_drop(target);
+                *dropped.last_drop.lock() = Some(Instant::now());
+                dropped.signs.send_replace(());
+                on_drop();
             }
             return Ok(response);
         }
@@ -66,29 +70,21 @@ pub(super) async fn repeat<F: Future<Output = PullResult>>(
     }
 }
 
-/// Runs beside a held pull, and ends with what its response should have had.
-pub(super) async fn check_held(target: &PullTarget<'_>, offset: i64, messages: usize) -> PullResult {
-    let mut signs = target.queue.fetcher.dropped.signs.subscribe();
+/// Runs beside a held pull, and ends with what its response should have had. `send` makes the same pull without being held.
+pub(super) async fn check_held<F: Future<Output = PullResult>>(
+    dropped: &DroppedResponses,
+    send: impl Fn() -> F,
+) -> PullResult {
+    let mut signs = dropped.signs.subscribe();
     loop {
-        signs.changed().await.expect("the fetcher has the sender");
+        signs.changed().await.expect("the sender is borrowed");
         sleep(spread(CHECK_DELAY)).await;
         signs.mark_unchanged();
-        match target.pull_stored(offset, messages).await? {
+        match send().await? {
             // The broker has had no reason to end the held pull.
             (PullStatus::NotFound, _) => {}
             response => return Ok(response),
         }
-    }
-}
-
-fn report_drop(PullTarget { queue, peer, .. }: &PullTarget<'_>) {
-    let (fetcher, now) = (&queue.fetcher, Instant::now());
-    *fetcher.dropped.last_drop.lock() = Some(now);
-    fetcher.dropped.signs.send_replace(());
-    // The response may have named a reset.
-    queue.update(|state| state.stored.watch(now));
-    if fetcher.client.log.is_due(&format!("dropped {peer}")) {
-        tracing::warn!(group = %fetcher.group, %peer, remedy = REMEDY, "the proxy seems to drop responses: pulls are repeated");
     }
 }
 
@@ -97,7 +93,7 @@ fn spread(time: Duration) -> Duration {
     time.mul_f64(1.0 + fastrand::f64())
 }
 
-const REMEDY: &str = "start the proxy with -Dcom.rocketmq.remoting.write.buffer.high.water.mark=67108864 and \
+pub(super) const REMEDY: &str = "start the proxy with -Dcom.rocketmq.remoting.write.buffer.high.water.mark=67108864 and \
                       -Dcom.rocketmq.remoting.write.buffer.low.water.mark=33554432";
 /// The proxy's default.
 const HIGH_WATER_MARK: usize = 64 << 10;

@@ -13,12 +13,12 @@ use super::{
     buffer::{Buffer, Content, Pulled},
     forecast::{Asked, Forecast, Stride},
     read::read,
-    request::{PullResult, PullTarget},
+    request::PullTarget,
 };
 use crate::{
     consumer::window::{Buffered, Credit, Size},
     error::operation::OperationError,
-    protocol::consume::pull::{PullResponse, PullStatus},
+    protocol::consume::pull::{PullResponse, PullResult, PullStatus},
 };
 
 /// The pulls for the backlog of a queue. Its drop abandons them; a reset that is told to one is still followed.

@@ -19,7 +19,7 @@ use super::{
     loss::LossWatch,
     pipeline::{InOrder, Pipeline},
     read::read,
-    request::{PullResult, PullTarget},
+    request::PullTarget,
 };
 use crate::{
     consumer::{
@@ -33,7 +33,7 @@ use crate::{
     error::operation::OperationError,
     offsets::OffsetError,
     protocol::{
-        consume::pull::{PullResponse, PullStatus},
+        consume::pull::{PullResponse, PullResult, PullStatus},
         route::BrokerData,
     },
     runtime::{
@@ -219,7 +219,7 @@ impl<'a> Puller<'a> {
         let options = options_with(self.monitor.poll_time(queue.topic().settings.poll_time));
         let target = PullTarget { queue, epoch, id, peer, is_proxy: queue.is_proxied(), options };
         let in_flight = InFlight::new(queue);
-        // Only the response to a pull that is not held can be missed in time, if a proxy drops it.
+        // A proxy may drop the response. That shows soon only if the broker had to respond at once.
         let may_be_held = !(credit.is_trial || (target.is_proxy && backlog.is_some()));
         if let Some(backlog) = backlog.filter(|_| self.may_pipeline(&target)) {
             return boxed(self.pull_backlog(&target, backlog, credit)).await;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Peer, RequestDeadline};
+use tokio::time::Instant;
 
 use super::{
     buffer::{Epoch, QueueState},
@@ -17,16 +18,13 @@ use crate::{
         filter::MessageFilter,
         long_poll::{millis, options_with},
     },
-    error::operation::OperationError,
     protocol::{
-        consume::pull::{PullRequest, PullResponse, PullStatus},
+        consume::pull::{PullRequest, PullResult, PullStatus},
         operation::{Operation, exchange},
         route::BrokerData,
     },
     runtime::futures::{BoxFuture, boxed},
 };
-
-pub(super) type PullResult = Result<(PullStatus, PullResponse), OperationError>;
 
 /// A queue at one server.
 pub(super) struct PullTarget<'a> {
@@ -65,11 +63,13 @@ impl<'a> PullTarget<'a> {
         let mut request = self.request_for(offset, messages);
         request.sys_flag |= PullRequest::SUSPEND;
         request.suspend_ms = millis(self.options.suspend);
+        let check =
+            || dropped::check_held(&self.queue.fetcher.dropped, || self.pull_stored(offset, messages));
         tokio::select! {
             biased;
             result = self.send_once(request, self.options) => result,
             // Boxed, so that the future of a pull at a broker stays small.
-            result = async { boxed(dropped::check_held(self, offset, messages)).await }, if self.is_proxy => result,
+            result = async { boxed(check()).await }, if self.is_proxy => result,
         }
     }
 
@@ -91,9 +91,19 @@ impl<'a> PullTarget<'a> {
     /// Sends a pull that is not held.
     async fn send(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
         if self.is_proxy {
-            return boxed(dropped::repeat(self, || self.send_once(request.clone(), options))).await;
+            let send = || self.send_once(request.clone(), options);
+            return boxed(dropped::repeat(&self.queue.fetcher.dropped, send, || self.report_drop())).await;
         }
         self.send_once(request, options).await
+    }
+
+    fn report_drop(&self) {
+        let (fetcher, peer) = (&self.queue.fetcher, &self.peer);
+        // The response may have named a reset.
+        self.queue.update(|state| state.stored.watch(Instant::now()));
+        if fetcher.client.log.is_due(&format!("dropped {peer}")) {
+            tracing::warn!(group = %fetcher.group, %peer, remedy = dropped::REMEDY, "the proxy seems to drop responses: pulls are repeated");
+        }
     }
 
     async fn send_once(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {

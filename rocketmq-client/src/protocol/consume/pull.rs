@@ -13,6 +13,8 @@ use crate::{
     },
 };
 
+pub(crate) type PullResult = Result<(PullStatus, PullResponse), OperationError>;
+
 /// The header of a pull (`PullMessageRequestHeader`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PullRequest<'a> {
@@ -80,7 +82,7 @@ impl PullRequest<'static> {
 
 impl PullRequest<'_> {
     /// Reads the response to a pull.
-    pub(crate) fn outcome(response: &Command) -> Result<(PullStatus, PullResponse), OperationError> {
+    pub(crate) fn outcome(response: &Command) -> PullResult {
         operation::read::<Self>(response)?
             .map_err(|error| OperationError::Unreadable { content: "response", reason: Arc::new(error) })
     }
