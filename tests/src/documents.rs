@@ -43,6 +43,7 @@ documents! {
     Performance = "docs/performance.md",
     ConsumerFigures = "docs/performance/consumers.md",
     AdminFigures = "docs/performance/admin.md",
+    GridFigures = "docs/performance/grid.md",
     GroupFigures = "docs/performance/groups.md",
     IdleFigures = "docs/performance/idle.md",
     NetworkFigures = "docs/performance/network.md",
@@ -61,6 +62,7 @@ documents! {
     ClientReadme = "rocketmq-client/README.md",
     TransportReadme = "rocketmq-transport/README.md",
     Benchmark = "tests/bench/README.md",
+    GridMethod = "tests/bench/src/grid/method.md",
     GroupMethod = "tests/bench/src/groups/method.md",
     Golden = "tests/golden/README.md",
 }

@@ -409,7 +409,6 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
     }
 }
 
-/// A pull consumer is drained as long as it has a handle, a task, or a message in the application.
 /// A closed consumer does not repeat a failed message, which may fail for ever. So those that have overtaken it come again.
 fn warn_of_repeats(fetcher: &Arc<Fetcher>) {
     for queue in fetcher.queues(|queue| queue.leftovers().repeated > 0) {
@@ -419,6 +418,7 @@ fn warn_of_repeats(fetcher: &Arc<Fetcher>) {
     }
 }
 
+/// A pull consumer is drained as long as it has a handle, a task, or a message in the application.
 impl DrainedConsumer for Fetcher {
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
         boxed(Arc::clone(&self).drain_with(bound, move || shut_down(self, bound)))

@@ -132,7 +132,7 @@ fn requesters(queues: usize, limit: usize) -> usize {
     if queues <= MAX_BATCH {
         return queues;
     }
-    // The default share is now less than a response. So the held pulls leave half of the room to the queues with a backlog.
+    // With so many queues, the default share is less than a response. So the held pulls leave half of the room to the queues with a backlog.
     queues.max((2 * queues).min(limit))
 }
 
