@@ -12,6 +12,7 @@ use crate::{
         failure::RetireReason,
         pending::{Change, Completions, Removal, Unmatched},
         request::{Cancellation, Effect, RequestRecord},
+        sync::atomic::Ordering::Relaxed,
     },
     error::late::LateAnswer,
 };
@@ -158,9 +159,37 @@ impl ConnectionShared {
     }
 
     fn unsolicited_response(&self, opaque: i32, ever_used: bool) {
+        if self.has_ended.load(Relaxed) {
+            // A runtime that ends can drop the driver while another thread still polls the reader. The request may have been pending until then.
+            return;
+        }
         self.keeper.metrics.unsolicited();
         if self.keeper.unsolicited.record(self.owner(), opaque, ever_used) {
             self.keeper.notify();
         }
+    }
+}
+
+#[cfg(all(test, feature = "test-support"))]
+mod tests {
+    use super::*;
+    use crate::{
+        config::TransportConfig,
+        connection::keeper_signal::KeeperSignal,
+        core::{failure::CloseCause, pending::PendingRequestTable},
+        observe::Metrics,
+        test_support::LogSink,
+    };
+
+    #[test]
+    fn a_response_that_is_read_after_its_connection_was_aborted_gets_no_warning() {
+        let (log, now) = (LogSink::install(), Instant::now());
+        let keeper = Arc::new(KeeperSignal::new("broker:1".parse().unwrap(), Metrics::new()));
+        let (config, pending) = (Arc::new(TransportConfig::default()), Arc::new(PendingRequestTable::new()));
+        let shared = ConnectionShared::new(config, pending, keeper, Arc::default(), now);
+        shared.report(1, Unmatched::Unsolicited { ever_used: true });
+        shared.close(&CloseCause::Aborted, now);
+        shared.report(2, Unmatched::Unsolicited { ever_used: true });
+        assert_eq!(log.with_message("unsolicited response").len(), 1);
     }
 }

@@ -16,6 +16,7 @@ use crate::{
         generation::PendingRequestOwner,
         pending::{Expiry, GenerationLanes, GenerationTable, PendingRequestTable, Refused, TimerChange},
         request::RequestRecord,
+        sync::atomic::{AtomicBool, Ordering::Relaxed},
     },
     io::pool::BufferPool,
 };
@@ -34,6 +35,8 @@ pub(crate) struct ConnectionShared {
     pub(super) pending: Arc<PendingRequestTable>,
     /// Notified when a late response arrives, and when tombstones are evicted.
     pub(super) late: Arc<Notify>,
+    /// Set before the table is drained. The lock of the table publishes it, hence `Relaxed`.
+    pub(super) has_ended: AtomicBool,
 }
 
 impl ConnectionShared {
@@ -56,6 +59,7 @@ impl ConnectionShared {
             keeper,
             pending,
             late: Arc::default(),
+            has_ended: AtomicBool::new(false),
         }
     }
 
@@ -125,6 +129,7 @@ impl ConnectionShared {
 
     /// Ends all pending requests, after the writer has stopped and the reader has read what the socket held.
     pub(crate) fn close(&self, cause: &CloseCause, now: Instant) {
+        self.has_ended.store(true, Relaxed);
         self.close_table(cause);
         self.lanes.close();
         for record in self.table.drain() {
