@@ -11,11 +11,12 @@ use std::{
 };
 
 use rocketmq_client::{
-    BrokerSelection, Client, ClientBuilder, Message, MessageQueue, QueuePosition, SendError, SendOptions,
+    Attempt, BrokerSelection, Client, ClientBuilder, Message, MessageQueue, QueuePosition, SendError,
+    SendOptions,
 };
 use rocketmq_tests::apache::{BrokerSpec, Cluster, ClusterSpec};
 use rocketmq_transport::{
-    Certainty, TlsConfig, TransportConfig,
+    Certainty, Stage, TlsConfig, TransportConfig,
     test_support::{Authority, Issued},
 };
 use tokio::time::{sleep, timeout};
@@ -177,7 +178,10 @@ async fn assert_fails_at_once(client: &Client, broker: &str, reason: &str) {
     let error = send(client, broker).await.expect_err(reason);
     assert!(error.to_string().contains(reason), "{reason}: {error}");
     assert!(began.elapsed() < BUDGET / 4, "{reason}: {error}");
-    if reason.contains("certificate") {
+    // A starved broker may refuse the client's certificate only after the dial, when the request has left.
+    let is_refused_late =
+        |attempt: &Attempt| reason.contains("of this client") && attempt.stage() == Stage::AwaitingResponse;
+    if reason.contains("certificate") && !error.attempts().iter().any(is_refused_late) {
         assert_eq!(error.certainty(), Certainty::NotSent, "{error}");
     }
 }

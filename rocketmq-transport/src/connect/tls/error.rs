@@ -102,6 +102,13 @@ pub(super) fn failed_handshake(error: &io::Error, remote: Option<SocketAddr>) ->
     TlsError::new(kind, remote, error)
 }
 
+/// The error of a read, with the usual text if a slow server has refused the client's certificate after the dial.
+#[cold]
+pub(super) fn name_late_refusal(error: io::Error) -> io::Error {
+    let failure = failed_handshake(&error, None);
+    if failure.kind() == TlsErrorKind::ClientCertificate { failure.into() } else { error }
+}
+
 fn kind_of(error: &Error) -> TlsErrorKind {
     use AlertDescription as Alert;
     match error {

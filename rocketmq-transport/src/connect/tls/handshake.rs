@@ -11,7 +11,7 @@ use std::{
 use rustls::{ClientConnection, ProtocolVersion, pki_types::ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -42,12 +42,15 @@ where
 {
     let requests = tls.client_certificate.requests();
     let connector = TlsConnector::from(tls.config.clone());
+    let began = Instant::now();
     let mut stream = connector.connect(name, io).await?;
+    // The result of the check takes a round trip, as the handshake has.
+    let limit = began.elapsed() + MAX_CHECK;
     let (_, connection) = stream.get_ref();
     // With TLS 1.3 the server checks the certificate of the client after the handshake has ended here.
     if connection.protocol_version() == Some(ProtocolVersion::TLSv1_3)
         && tls.client_certificate.requests() > requests
-        && let Ok(refused) = timeout(MAX_CHECK, poll_fn(|cx| poll_accepted(&mut stream, cx))).await
+        && let Ok(refused) = timeout(limit, poll_fn(|cx| poll_accepted(&mut stream, cx))).await
     {
         refused?;
     }
@@ -83,5 +86,5 @@ fn receive(connection: &mut ClientConnection, mut bytes: &[u8]) -> io::Result<()
     Ok(())
 }
 
-/// The limit for the check of the client's certificate. Servers without session tickets do not report its result.
+/// The server's time for the check of the client's certificate. Servers without session tickets do not report its result.
 const MAX_CHECK: Duration = Duration::from_millis(200);

@@ -9,6 +9,8 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::client::TlsStream;
 
+use super::error::name_late_refusal;
+
 /// An encrypted stream that may end without the closing message of TLS, as it does when a broker is killed. Frames have their length, so an end
 /// that somebody else has made cannot be mistaken for that of a frame.
 pub(super) struct EncryptedStream<IO>(pub(super) TlsStream<IO>);
@@ -21,6 +23,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for EncryptedStream<IO> {
     ) -> Poll<io::Result<()>> {
         match Pin::new(&mut self.0).poll_read(cx, buffer) {
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
+            Poll::Ready(Err(error)) => Poll::Ready(Err(name_late_refusal(error))),
             polled => polled,
         }
     }

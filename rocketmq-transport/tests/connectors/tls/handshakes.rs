@@ -67,6 +67,7 @@ async fn the_expected_name_can_be_set_and_every_certificate_be_accepted() {
 
 #[tokio::test]
 async fn a_missing_or_refused_client_certificate_fails_before_the_first_request() {
+    steady_clock();
     let (authority, other) = (Authority::new(), Authority::new());
     let server = Server::with(&authority.issue(&["localhost"]), Some(&authority)).await;
     let name = server.peer();

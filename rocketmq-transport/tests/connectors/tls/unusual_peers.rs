@@ -1,9 +1,10 @@
 //! Certificates of X.509 version 1, and servers that do something else than send a session ticket after the handshake.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::poll_fn, pin::Pin, sync::Arc, task::Poll, time::Duration};
 
 use rocketmq_transport::{
-    ErrorChain, TcpConnector, TlsConfig, TlsConfigError, TlsConnector, TlsErrorKind, TransportError,
+    Certainty, ErrorChain, TcpConnector, TlsConfig, TlsConfigError, TlsConnector, TlsErrorKind,
+    TransportError,
     test_support::{Authority, Issued, Network, ScriptedPeer, tls_client_config},
 };
 use rustls::{
@@ -13,7 +14,7 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
     version::TLS13,
 };
-use tokio::io::AsyncWriteExt as _;
+use tokio::{io::AsyncWriteExt as _, time::sleep};
 use tokio_rustls::TlsAcceptor;
 
 use super::{PATIENCE, call, transport, trusting};
@@ -82,6 +83,36 @@ async fn a_close_notify_ends_the_handshake_at_once_whatever_follows_it() {
         assert_eq!(error.kind().tls_error().unwrap().kind(), TlsErrorKind::Closed);
         assert_eq!(error.elapsed(), Duration::ZERO);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distant_server_refuses_the_clients_certificate_before_the_first_request() {
+    let error = refused_after(Duration::from_millis(300), Duration::from_millis(350)).await;
+    assert_eq!(error.certainty(), Certainty::NotSent, "{error}");
+    assert_eq!(error.kind().tls_error().unwrap().kind(), TlsErrorKind::ClientCertificate);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_of_the_clients_certificate_that_comes_after_the_dial_is_named() {
+    let error = refused_after(Duration::ZERO, Duration::from_secs(1)).await;
+    let text = ErrorChain::new(&error).to_string();
+    assert!(text.contains(&TlsErrorKind::ClientCertificate.to_string()), "{text}");
+}
+
+/// A call without a certificate. The server takes `hello` for its first response, and `check` for its refusal.
+async fn refused_after(hello: Duration, check: Duration) -> TransportError {
+    let (authority, mut network) = (Authority::new(), Network::new(64 << 10));
+    let transport = transport(&TlsConnector::new(trusting(&authority), network.connector()).expect("valid"));
+    let refuse = async {
+        let server = server(&authority.issue(&["localhost"]), &TLS13, Some(&authority));
+        let mut accepting = server.accept(network.accept().await.into_stream()).into_fallible();
+        sleep(hello).await;
+        assert!(poll_fn(|cx| Poll::Ready(Pin::new(&mut accepting).poll(cx).is_pending())).await);
+        sleep(check).await;
+        accepting.await.err()
+    };
+    let peer = PEER.parse().expect("an address");
+    tokio::join!(call(&transport, &peer, PATIENCE), refuse).0.expect_err("no certificate")
 }
 
 /// A server without session tickets, which does not check its own files. With `clients`, it requires their certificates.
