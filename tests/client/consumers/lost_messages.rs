@@ -114,6 +114,29 @@ async fn a_topic_that_is_created_again_during_one_pull_is_noticed_with_any_right
     }
 }
 
+/// The last queue gets its first message in the new topic, so its search finds that topic old enough.
+#[tokio::test(start_paused = true)]
+async fn each_queue_notices_a_new_topic_whatever_the_others_have_found() {
+    for delay in 0..10 {
+        let cluster = cluster(4, 0);
+        let processed = Processed::by(&cluster.host(), true, Duration::ZERO).await;
+        for _ in 0..3 {
+            (0..3).for_each(|id| cluster.fill(&queue(id), 1));
+            sleep(7 * SECOND).await;
+        }
+        assert_eq!(processed.take().len(), 9);
+        (0..3).for_each(|id| cluster.brokers().queue(&queue(id)).records.clear());
+        for _ in 0..3 {
+            cluster.fill(&queue(3), 1);
+            sleep(delay * SECOND / 2).await;
+        }
+        (0..3).for_each(|id| cluster.fill(&queue(id), 5));
+        sleep(30 * SECOND).await;
+        let firsts = processed.offsets().into_iter().filter(|offset| *offset == 0).count();
+        assert_eq!(firsts, 4, "after {delay}: {:?}", processed.offsets());
+    }
+}
+
 /// A queue with 200 messages, of which the group has had 205. An election has cost the last five, and `added` ones have followed.
 ///
 /// The elected replica has been running since before the first message.

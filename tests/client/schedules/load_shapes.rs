@@ -10,11 +10,16 @@ use tokio::time::{Instant, sleep};
 
 use self::cell::{Cell, Kind, RATE, Running};
 use crate::support::{
-    group_brokers::{CONNECTIONS, body_of},
+    group_brokers::{CONNECTIONS, OFFSET_AT_TIME, body_of},
     group_network::{Cluster, logged, member, started, within},
     network::{COMMIT, HEARTBEAT, MEMBERS, MS},
     values::{GRID_QUEUES, MINUTE, SECOND, SMALLEST_BUFFER, queue},
 };
+
+/// For each message of steady traffic.
+fn requests_of_java(queues: u32) -> f64 {
+    1.0 + f64::from(queues) / 5.0 / f64::from(RATE)
+}
 
 async fn check_grid(kind: Kind, is_ordered: bool) {
     for queues in GRID_QUEUES {
@@ -26,7 +31,7 @@ async fn check_grid(kind: Kind, is_ordered: bool) {
         let most = cell.round_trip.mul_f64(if kind == Kind::Pop { 2.5 } else { 1.5 }) / 2;
         assert!(steady.p90 <= most, "{cell:?}: {steady:?}");
         if kind != Kind::Pop {
-            let of_java = 1.0 + f64::from(queues) / 5.0 / f64::from(RATE);
+            let of_java = requests_of_java(queues);
             assert!(steady.requests <= 1.5 * of_java && steady.trail <= SECOND, "{cell:?}: {steady:?}");
         }
         // An ordered POP has to wait for its acks, which take a second round trip.
@@ -67,6 +72,21 @@ async fn a_pop_consumer_keeps_up_in_each_shape() {
 #[tokio::test(start_paused = true)]
 async fn an_ordered_pop_consumer_keeps_up_in_each_shape() {
     check_grid(Kind::Pop, true).await;
+}
+
+/// Only queues that have had a message check whether their topic was created again, so the first seconds do not show that cost.
+#[tokio::test(start_paused = true)]
+async fn lasting_traffic_in_a_new_topic_needs_few_requests_beside_pulls_and_commits() {
+    let running = Cell::new(Kind::Group, 64).start().await;
+    running.settle().await;
+    running.steady().await;
+    running.steady().await;
+    running.host.path().seen.clear();
+    let (steady, searches) = (running.steady().await, running.host.seen(OFFSET_AT_TIME).len());
+    assert!(
+        searches <= 12 && steady.requests <= 1.5 * requests_of_java(64),
+        "{searches} searches: {steady:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

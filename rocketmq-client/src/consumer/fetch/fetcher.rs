@@ -17,6 +17,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{
     buffer::{BrokerSignals, Buffer, Phase, QueueId, QueueSignals, QueueState},
     dropped::DroppedResponses,
+    loss::TopicAges,
     settings::FetchSettings,
     statistics::TopicStatistics,
 };
@@ -84,6 +85,7 @@ pub(crate) struct Topic {
     pub(crate) start: GroupStart,
     pub(crate) context: HandlerContext,
     pub(crate) statistics: TopicStatistics,
+    pub(super) ages: TopicAges,
 }
 
 /// Where the queues of a consumer come from, and where their offsets are kept.
@@ -134,6 +136,7 @@ impl Fetcher {
                 start: GroupStart::new(Arc::clone(&store), monitor.clone(), rule),
                 context: HandlerContext::new(&client, &topic),
                 statistics: TopicStatistics::new(),
+                ages: TopicAges::default(),
                 settings: topic,
                 monitor,
             }

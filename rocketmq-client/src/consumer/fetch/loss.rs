@@ -10,24 +10,29 @@
 //! | Another message has the offset of the last one that was pulled. | Before a pull that follows a failure, a change of the server, or a gap: [`LossWatch::before_pull`]. | at the first new message |
 //! | The queue has no message as old as one that was pulled. | Every few seconds after new messages, if the queue begins at 0: [`LossWatch::run`]. | at the first new message |
 //!
-//! The last row is for a topic that is created again and outgrows the offset during one pull. No request fails then.
+//! The last row is for a topic that is created again and outgrows the offset during one pull. No request fails then. The queues at one
+//! broker [share](topic_age) that check.
 //!
 //! *The first new message* is the first one that was stored after the message that is gone. If the consumer has pulled none, as at its start,
 //! [`first_after_outage`] decides. Both searches use only pulls, so they need no further right.
 
 mod pop;
 mod search;
+mod topic_age;
 
 use std::{
     sync::atomic::Ordering::Relaxed,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::pop::commit_within_queues;
-use self::search::{Master, Origin, TIMEOUT, first_after_outage, first_new};
+pub(crate) use self::{pop::commit_within_queues, topic_age::TopicAges};
+use self::{
+    search::{Master, Origin, TIMEOUT, first_after_outage, first_new},
+    topic_age::TopicAge,
+};
 use super::{
     buffer::{Content, Epoch, QueueState, StoredMessage},
     fetcher::Queue,
@@ -59,6 +64,8 @@ pub(super) struct LossWatch<'a> {
 #[derive(Clone, Debug, Default)]
 struct KnownMessages {
     seek: Option<Epoch>,
+    /// When the first message that was pulled had been stored. The checks have shown that `checked` is in the same topic.
+    first_stored_at: Option<SystemTime>,
     /// The last message that was pulled.
     last: Option<StoredMessage>,
     /// The message up to which no loss is possible. If the queue still has it, the queue has lost none up to `last` either.
@@ -94,6 +101,7 @@ impl<'a> LossWatch<'a> {
         let mut known = self.known.lock();
         known.contact = Some((server.clone(), Instant::now()));
         if let Some((first, last)) = bounds {
+            known.first_stored_at.get_or_insert(first.stored_at);
             let is_new_queue_possible = response.min_offset == 0 && known.last.is_some();
             known.checked = if is_new_queue_possible || known.needs_read {
                 // These messages may be those of a new topic, which only the next check can tell.
@@ -246,6 +254,7 @@ impl LossWatch<'_> {
         if known.seek == seek && known.last.is_none() {
             known.last = found.map(|found| StoredMessage { offset, stored_at: found.stored_at });
             known.checked = known.last;
+            known.first_stored_at = found.map(|found| found.stored_at);
         }
         Some(())
     }
@@ -255,7 +264,7 @@ impl LossWatch<'_> {
         let checked = before.checked?;
         let master = PullTarget::master(self.queue)?;
         let may_search = !before.needs_read && Instant::now() >= searches.next;
-        let searched = if may_search { has_older_message(&master, checked).await } else { Ok(false) };
+        let searched = if may_search { is_same_topic(&master, checked, &before).await } else { Ok(false) };
         match &searched {
             // A busy or unreachable broker may answer in the next round.
             Err(error) if !is_unserved(error) => return None,
@@ -285,6 +294,28 @@ impl LossWatch<'_> {
         }
         Some(())
     }
+}
+
+/// Whether the `known` messages, from `checked` on, are certainly of one topic. Asks the master, unless another queue just has.
+async fn is_same_topic(
+    master: &PullTarget<'_>,
+    checked: StoredMessage,
+    known: &KnownMessages,
+) -> Result<bool, OperationError> {
+    let queue = master.queue;
+    let mut shared = queue.topic().ages.lock(queue.name.shared_broker(), TIMEOUT).await;
+    if let Some(Some(age)) = shared.as_deref()
+        && let Some((_, received_at)) = known.contact
+        && age.covers(checked.stored_at, received_at)
+    {
+        return Ok(true);
+    }
+    let asked_at = Instant::now();
+    let is_same = has_older_message(master, checked).await?;
+    if is_same && let Some(shared) = &mut shared {
+        **shared = known.first_stored_at.map(|since| TopicAge { since, asked_at });
+    }
+    Ok(is_same)
 }
 
 /// Whether the master has a message from before `known` was pulled, in a queue that begins at 0. If so, the topic was not created again.
