@@ -43,7 +43,7 @@ pub(crate) fn measure(
         grid.measure_steady(queues)?;
     }
     // POP is the last, because its acks leave work at the brokers.
-    grid.warm_up(Kind::Pop, warm_up_limit / 2)?;
+    grid.warm_up(Kind::Pop, warm_up_limit)?;
     grid.measure_rates(|kind| kind == Kind::Pop)?;
     grid.progress("done");
     picture::draw(&grid.figures.tables(), picture)?;
@@ -65,11 +65,11 @@ impl Grid {
         self.progress("warm-up");
         let (namesrv, topic) = (self.servers.namesrv(), Topic::new(Shape::Backlog, QUEUES[1]));
         for process in self.processes.iter_mut().filter(|process| process.row.kind == kind) {
-            let mut run = || process.drain(PLAIN, namesrv, topic, limit / 4);
+            let mut run = || process.drain(PLAIN, namesrv, topic);
             if kind == Kind::Java {
                 jvm::warm_up("java", limit, 1, run)?;
             } else {
-                (0..3).try_for_each(|_| run().map(drop))?;
+                (0..2).try_for_each(|_| run().map(drop))?;
             }
         }
         Ok(())
@@ -80,7 +80,7 @@ impl Grid {
             self.progress(&topic.to_string());
             for _ in 0..self.rounds {
                 for process in self.processes.iter_mut().filter(|process| is_chosen(process.row.kind)) {
-                    let measured = process.drain(PLAIN, self.servers.namesrv(), topic, RUN_TIME)?;
+                    let measured = process.drain(PLAIN, self.servers.namesrv(), topic)?;
                     self.figures.rates.entry((process.row, topic)).or_default().push(measured);
                 }
             }
@@ -121,7 +121,7 @@ impl Grid {
     fn measure_pair(&mut self, handler: &str, namesrv: SocketAddr, topic: Topic) -> Result<[Measurement; 2]> {
         let [ours, java] = [Kind::Group, Kind::Java].map(|kind| {
             let process = self.processes.iter_mut().find(|it| it.row == Row { kind, is_ordered: false });
-            process.ok_or("no such row")?.drain(handler, namesrv, topic, RUN_TIME)
+            process.ok_or("no such row")?.drain(handler, namesrv, topic)
         });
         Ok([ours?, java?])
     }
@@ -163,7 +163,6 @@ impl Grid {
 
 /// The handler that only yields.
 const PLAIN: &str = "plain";
-const RUN_TIME: Duration = Duration::from_secs(1);
 /// Longer than the 35 s for which our consumers watch the stored offset of a new queue.
 const SETTLE_TIME: Duration = Duration::from_secs(42);
 /// A multiple of the 5 s at which Java commits, and about the time for which a broker holds a pull.

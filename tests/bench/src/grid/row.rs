@@ -85,18 +85,18 @@ impl RowProcess {
         self.process.measure("leave").map(drop)
     }
 
-    /// Measures a new consumer for up to `time`, after its start and before any of its busy queues is likely to be empty.
-    pub(super) fn drain(
-        &mut self,
-        handler: &str,
-        namesrv: SocketAddr,
-        topic: Topic,
-        time: Duration,
-    ) -> Result<Measurement> {
+    /// Measures a new consumer in a backlog, after its start.
+    pub(super) fn drain(&mut self, handler: &str, namesrv: SocketAddr, topic: Topic) -> Result<Measurement> {
         self.join(handler, namesrv, topic)?;
-        self.lap(1, START_LIMIT)?;
-        self.lap(topic.readable() / 4, LEAD_TIME)?;
-        let measured = self.lap(topic.readable() / 5 * 4, time)?;
+        // Java's orderly consumer starts its queues one after the other, and pulls none of them a second time before the last has started.
+        self.lap(2 * RESPONSE * topic.busy_queues(), LIMIT)?;
+        let measured = if topic.busy_queues() * JAVAS_BUFFER < topic.readable() / 10 {
+            self.lap(topic.readable() / 4, LEAD_TIME)?;
+            self.lap(topic.readable() / 5 * 4, RUN_TIME)?
+        } else {
+            // Java buffers much of this backlog, so in a part of the run it fetches far more or fewer messages than it handles.
+            self.lap(topic.readable(), LIMIT)?
+        };
         self.leave()?;
         Ok(measured)
     }
@@ -108,6 +108,11 @@ impl RowProcess {
     }
 }
 
-const START_LIMIT: Duration = Duration::from_secs(60);
-/// From the first message to the measurement.
+/// The messages of a full response.
+const RESPONSE: u32 = 32;
+/// The messages that Java's consumer buffers for each queue.
+const JAVAS_BUFFER: u32 = 1_000;
+const LIMIT: Duration = Duration::from_secs(60);
+/// From the start of all queues to the measurement.
 const LEAD_TIME: Duration = Duration::from_millis(700);
+const RUN_TIME: Duration = Duration::from_secs(1);

@@ -67,9 +67,14 @@ impl Topic {
         if self.is_half_read { stored / 2 } else { stored }
     }
 
+    /// The number of queues that have messages.
+    pub(super) fn busy_queues(self) -> u32 {
+        if self.shape == Shape::Hot { 1 } else { self.queues }
+    }
+
     /// The brokers have the queues in turn.
     fn to_queue(self, number: u32) -> SendOptions {
-        let number = if self.shape == Shape::Hot { 0 } else { number % self.queues };
+        let number = number % self.busy_queues();
         let mut options = SendOptions::default();
         options.queue = Some(MessageQueue::new(self.name(), BROKERS[number as usize % 2], number / 2));
         options
