@@ -18,6 +18,7 @@ mod filter;
 mod group;
 mod handler;
 mod held;
+mod load;
 mod long_poll;
 mod lost_acks;
 mod message_stream;
@@ -39,7 +40,10 @@ mod unreadable;
 mod waiting_batches;
 mod window;
 
-pub use crate::protocol::consume::pop::StartPosition;
+pub use crate::{
+    observe::load::{Bottleneck, ConsumerLoad, MessagePosition},
+    protocol::consume::pop::StartPosition,
+};
 
 pub use self::{
     api::{MessageConsumer, MessageDelivery},

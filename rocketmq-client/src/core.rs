@@ -206,7 +206,8 @@ impl ClientCore {
                 ShutdownReport { transport: self.transport.close(Duration::ZERO).await, ..report }
             };
             let report = self.shutdown.run(deadline, shut_down, cut_short).await;
-            ShutdownReport { unconfirmed_commits: self.transaction_checkers.unconfirmed_commits(), ..report }
+            let unconfirmed_commits = self.transaction_checkers.unconfirmed_commits();
+            ShutdownReport { unconfirmed_commits, ..report }.logged("client", None)
         })
     }
 

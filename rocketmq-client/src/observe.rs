@@ -1,6 +1,8 @@
-//! What operators see of the operations of producers and consumers: spans, and metrics.
+//! What operators see of the operations of producers and consumers: spans, metrics, the log, and the load of a consumer.
 
 mod consumer_observer;
+pub(crate) mod load;
+pub(crate) mod load_report;
 pub(crate) mod log;
 #[cfg(feature = "metrics")]
 mod metrics;
@@ -14,9 +16,9 @@ mod propagation;
 pub(crate) mod span;
 
 #[cfg(feature = "metrics")]
-pub(crate) use self::metrics::{GroupMetrics, ProducerMetrics};
+pub(crate) use self::metrics::{GaugeShare, GroupMetrics, ProducerMetrics, count_bottleneck};
 #[cfg(not(feature = "metrics"))]
-pub(crate) use self::no_metrics::{GroupMetrics, ProducerMetrics};
+pub(crate) use self::no_metrics::{GaugeShare, GroupMetrics, ProducerMetrics, count_bottleneck};
 #[cfg(not(feature = "opentelemetry"))]
 pub(crate) use self::no_propagation::{Propagation, SenderContext};
 #[cfg(feature = "opentelemetry")]

@@ -309,7 +309,12 @@ impl Offsets {
             Logging::Never => false,
         };
         let results = OffsetResults::new(self.limits.timeout, outcomes, value);
-        results.log(name, is_logged);
+        // After a reset, a broker ignores the commits of a consumer until that consumer has followed. The move gets a line of its own.
+        let mut errors = results.iter().filter_map(|(_, result)| result.err());
+        if self.group.is_none() || !errors.all(OffsetError::is_ignored_commit) {
+            results.log(name, is_logged);
+        }
+        drop(errors);
         results
     }
 }

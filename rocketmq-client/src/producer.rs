@@ -386,7 +386,7 @@ impl Producer {
         } else {
             let report = client.shut_down_member(member, shutdown, bound).await;
             let unconfirmed_commits = self.0.transactions.unconfirmed().map_or(0, |commits| commits.count);
-            ShutdownReport { unconfirmed_commits, ..report }
+            ShutdownReport { unconfirmed_commits, ..report }.logged("producer", Some(member.group()))
         }
     }
 

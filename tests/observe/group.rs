@@ -46,6 +46,8 @@ async fn the_metrics_of_members_follow_rebalances_and_show_the_lag_of_a_paused_o
         producer.send(Message::new("orders", "body")).await.expect("the broker is there");
     }
     reaches("lag", 7.0).await;
+    let limited_by = |cause| recorder.value("rocketmq.consumer.bottleneck", &[("cause", cause)]);
+    assert_eq!([limited_by("pause"), limited_by("unknown")], [1.0, 0.0]);
 
     let second = member().await;
     reaches("rebalances", 3.0).await;
@@ -57,6 +59,8 @@ async fn the_metrics_of_members_follow_rebalances_and_show_the_lag_of_a_paused_o
     second.shutdown(PATIENCE).await;
     reaches("assigned_queues", 0.0).await;
     reaches("lag", 0.0).await;
+    assert_eq!(limited_by("pause"), 0.0);
+    assert_documented(&recorder, "\n## The metric of a bottleneck", "rocketmq.consumer.");
     assert_documented(&recorder, "\n## Metrics of consumer groups", "rocketmq.group.");
 }
 

@@ -1,4 +1,4 @@
-//! The number of handlers that the application has set while a consumer runs.
+//! How many handlers a consumer may run: as many as each run was started with, or as the application has set since.
 
 use std::{
     future::poll_fn,
@@ -10,11 +10,31 @@ use std::{
 
 use tokio::sync::Notify;
 
+use crate::runtime::sync::Mutex;
+
 #[derive(Debug, Default)]
 pub(crate) struct Concurrency {
     /// Zero until it is set.
     limit: AtomicUsize,
     changed: Notify,
+    /// The number with which each current run was started.
+    runs: Mutex<Vec<NonZeroUsize>>,
+}
+
+/// Counts a run until it is dropped.
+pub(super) struct RunLimit<'a> {
+    concurrency: &'a Concurrency,
+    /// The number that the run was started with.
+    pub(super) initial: NonZeroUsize,
+}
+
+impl Drop for RunLimit<'_> {
+    fn drop(&mut self) {
+        let mut runs = self.concurrency.runs.lock();
+        if let Some(index) = runs.iter().position(|initial| *initial == self.initial) {
+            runs.swap_remove(index);
+        }
+    }
 }
 
 impl Concurrency {
@@ -27,6 +47,17 @@ impl Concurrency {
         if self.limit.swap(limit.get(), SeqCst) != limit.get() {
             self.changed.notify_waiters();
         }
+    }
+
+    pub(super) fn add_run(&self, initial: NonZeroUsize) -> RunLimit<'_> {
+        self.runs.lock().push(initial);
+        RunLimit { concurrency: self, initial }
+    }
+
+    /// How many handlers may run in all.
+    pub(super) fn of_all_runs(&self) -> usize {
+        let limit = self.get();
+        self.runs.lock().iter().map(|initial| limit.unwrap_or(*initial).get()).fold(0, usize::saturating_add)
     }
 
     /// Waits for `future` as long as the limit is the one that the caller has `seen`. Returns `None` after a change.

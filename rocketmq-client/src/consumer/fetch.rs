@@ -10,8 +10,9 @@
 //! | one task for each queue, which pulls | `puller.rs`, with `demand.rs`, `request.rs`, `dropped.rs`, `pipeline.rs`, `forecast.rs`, `read.rs` and `filter_check.rs` | the task that has assigned the queue |
 //! | one task for each broker, which commits | `commit.rs` | the same task |
 //! | the evidence that an operator has reset the offsets, and what follows | `resets.rs` | runs in those tasks |
-//! | the evidence that a broker has lost messages, and what follows | `loss.rs` | runs in the task of the queue |
+//! | the evidence that a broker has lost messages, and what follows | `loss.rs`, `topic_age.rs` | runs in the task of the queue |
 //! | a function of the application for which a queue waits | `hook.rs` | the settings |
+//! | what limits the consumer | `load.rs` | runs beside the main task |
 //! | handing messages out | `receive.rs` | runs in the application's call of `receive` or `run` |
 //! | one message in progress | `delivery.rs` | the application, or the task of a handler |
 //!
@@ -36,6 +37,7 @@ pub(super) mod fetcher;
 mod filter_check;
 mod forecast;
 pub(super) mod hook;
+pub(super) mod load;
 pub(super) mod loss;
 mod pipeline;
 pub(super) mod puller;
@@ -45,3 +47,4 @@ mod request;
 pub(super) mod resets;
 pub(super) mod settings;
 mod statistics;
+mod topic_age;

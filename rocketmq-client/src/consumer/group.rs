@@ -449,7 +449,12 @@ fn shut_down(member: Arc<Member>, bound: Duration) -> impl Future<Output = Group
             timeout(bound, async { tokio::join!(member.running.wait(), member.fetcher.handlers.wait()) })
                 .await,
         );
-        member.report()
+        let report = member.report();
+        let GroupShutdownReport { processed, committed, uncommitted, unfinished, repeated, left, .. } =
+            report;
+        let ConsumerReport { acked, failed, stopped, .. } = processed;
+        tracing::info!(group = %member.group, acked, failed, stopped, committed, uncommitted, unfinished, repeated, left, "a consumer has shut down");
+        report
     }
 }
 

@@ -22,7 +22,10 @@ use super::{
 use crate::{
     cluster::routes::{RouteError, RouteErrorKind},
     error::operation::OperationError,
-    observe::log::FailureLogger,
+    observe::{
+        load::{Bottleneck, SharedLoad},
+        log::FailureLogger,
+    },
     protocol::{code, route::TopicRoute},
     runtime::sync::Mutex,
 };
@@ -43,6 +46,7 @@ pub(crate) struct Monitor {
 pub(crate) struct ConsumerMonitor {
     state: watch::Sender<MonitorState>,
     progress: Arc<Mutex<ConsumerState>>,
+    load: SharedLoad,
 }
 
 #[derive(Debug)]
@@ -136,6 +140,7 @@ impl Monitor {
         ConsumerMonitor {
             state: watch::Sender::default(),
             progress: Arc::new(Mutex::new(ConsumerState::NotStarted)),
+            load: SharedLoad::default(),
         }
     }
 
@@ -250,6 +255,26 @@ impl Monitor {
             has_route: state.topics.iter().all(|topic| topic.has_route),
             route_error: state.topics.iter().find_map(|topic| topic.route_error.clone()),
             brokers: brokers.into_values().collect(),
+            load: self.consumer.load.lock().clone(),
+        }
+    }
+
+    pub(super) const fn load(&self) -> &SharedLoad {
+        &self.consumer.load
+    }
+
+    /// What keeps a queue from being read at the moment: a hook, or a server.
+    pub(super) fn hindrance(&self) -> Option<Bottleneck> {
+        let state = self.consumer.state.borrow();
+        let errors = || state.active().filter_map(|source| source.error.as_ref());
+        let is_unreadable =
+            |topic: &TopicState| !topic.has_route || unreadable(&topic.listed).next().is_some();
+        if errors().any(|error| matches!(error, ReceiveError::Hook { .. })) {
+            Some(Bottleneck::Hook)
+        } else if errors().next().is_some() || state.required().any(is_unreadable) {
+            Some(Bottleneck::Broker)
+        } else {
+            None
         }
     }
 

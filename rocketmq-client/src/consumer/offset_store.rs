@@ -5,13 +5,12 @@ mod replicas;
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_transport::{Certainty, Code, Excerpt, Peer};
+use rocketmq_transport::{Certainty, Excerpt, Peer};
 
 pub(super) use self::file::OffsetFile;
 use self::replicas::{ReplicaCopies, create_group, is_unknown_group};
 use crate::{
     core::ClientCore,
-    error::operation::OperationError,
     message::queue::MessageQueue,
     offsets::{OffsetError, OffsetResults, Offsets},
     protocol::offsets::committed_offset::Uncommitted,
@@ -43,7 +42,7 @@ impl Written {
     pub(super) fn of(result: Result<&(), &OffsetError>) -> Self {
         match result {
             Ok(()) => Self::Stored,
-            Err(OffsetError::Operation(OperationError::Answer { code: Code::SUCCESS, .. })) => Self::Ignored,
+            Err(error) if error.is_ignored_commit() => Self::Ignored,
             Err(error) => Self::Failed(error.certainty()),
         }
     }

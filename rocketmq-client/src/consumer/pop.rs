@@ -11,6 +11,7 @@
 //! | one task that follows the route, and returns surplus messages | `receive_all.rs` | `PopShared` |
 //! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `polling.rs`, `ordered.rs` | the task that follows the route |
 //! | `Poller`: makes one request | `poll.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs` | a clone in each task |
+//! | what limits the consumer | `load.rs`, `progress.rs` | the task that follows the route |
 //! | the buffer | `buffer.rs` | the pollers, under the lock of their window |
 //! | the receipt handles and invisible times of a response | `lease.rs`, `batch_message.rs` | the messages of that response |
 //! | `Handlers`: keeps the messages of `run` invisible, and settles them | `handler.rs` | `PopShared`, and the task of each handler |
@@ -35,9 +36,11 @@ mod dead_letters;
 mod delivery;
 mod handler;
 mod lease;
+mod load;
 mod ordered;
 mod poll;
 mod polling;
+mod progress;
 mod proxy;
 mod pulled;
 mod receive;
@@ -72,19 +75,20 @@ use self::{
     dead_letters::AttemptLimit,
     handler::Handlers,
     poll::{PollSettings, Poller},
+    progress::AllProgress,
     receive::PopShared,
     settle::{Settler, SettlerState},
     start::BrokerStarts,
 };
 pub use self::{builder::ConsumerBuilder, delivery::Delivery};
 use super::{
-    concurrency::Concurrency,
     error::ReceiveError,
     handler::{
         context::HandlerContext,
         report::{ConsumerReport, ConsumerShutdownReport, Counters},
         supervisor::Supervisor,
     },
+    load::Outcomes,
     lost_acks::LostAcksWarning,
     message_stream::MessageStream,
     monitor::Monitor,
@@ -170,8 +174,10 @@ impl ConsumerBuilder {
                 batch_size: BatchSize::new(client.config.max_frame_bytes),
                 prefetched: Notify::new(),
                 paused: Notify::new(),
+                progress: AllProgress::default(),
             }),
         };
+        subscription.report_load(poller.monitor.load());
         let shared = Arc::new(PopShared {
             starts: Arc::new(self.starts(&poller)),
             handlers: Arc::new(Handlers::new(poller.clone(), context, self.on_expired, self.order)),
@@ -181,7 +187,7 @@ impl ConsumerBuilder {
             polling: RestartableTask::default(),
             held: Arc::default(),
             filling: WaitingBatches::default(),
-            concurrency: Concurrency::default(),
+            concurrency: Arc::default(),
             order: self.order,
             stop: CancellationToken::new(),
         });
@@ -226,6 +232,7 @@ impl ConsumerBuilder {
             state: SettlerState {
                 attempts: AttemptLimit::new(self.retry.clone()),
                 counters: Counters::default(),
+                outcomes: Outcomes::default(),
                 background_acks: BackgroundAcks::default(),
                 finished: AtomicUsize::new(0),
                 has_abandoned_polls: AtomicBool::new(false),
@@ -520,7 +527,11 @@ impl PopShared {
             self.close();
             handlers.stop().await;
         }
-        poller.settler.state.counters.report()
+        let report = poller.settler.state.counters.report();
+        let ConsumerShutdownReport { processed, returned, unreturned, unconfirmed_acks, .. } = report;
+        let ConsumerReport { acked, failed, stopped, unconfirmed } = processed;
+        tracing::info!(group = %poller.settler.group, acked, failed, stopped, unconfirmed, unconfirmed_acks, returned, unreturned, "a consumer has shut down");
+        report
     }
 }
 

@@ -19,7 +19,7 @@ pub use self::{
 use super::{
     error::ReceiveError,
     fetch::{
-        buffer::{Move, Phase, QueueState},
+        buffer::{CommitCounts, Move, Phase, QueueState},
         commit,
         delivery::Fetched,
         fetcher::{Fetcher, QueueSource, stop_time},
@@ -121,6 +121,7 @@ impl PullConsumerBuilder {
         let subscription = client.subscribe(settings.subscription(Sharing::None))?;
         let fetcher =
             Fetcher::new(client, vec![settings], fetch, QueueSource { queues: queues.clone(), file: None });
+        subscription.report_load(fetcher.monitor().load());
         fetcher.client.consumers.add(&fetcher);
         let shared = Arc::new(PullShared { fetcher, subscription, queues });
         Ok(PullConsumer(Arc::new(PullConsumerState { shared })))
@@ -394,14 +395,18 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
             .read(|buffer| (buffer.commit_counts(), buffer.queues().map(QueueState::unacked).sum()));
         let counted = fetcher.counters.report();
         let (skipped, truncated) = fetcher.skipped_and_truncated();
+        let repeated = fetcher.window.read(|buffer| buffer.leftovers().repeated);
+        let ConsumerReport { acked, failed, stopped, .. } = counted.processed;
+        let CommitCounts { committed, uncommitted, unpositioned } = commits;
+        tracing::info!(group = %fetcher.group, acked, failed, stopped, committed, uncommitted, unacked, repeated, "a consumer has shut down");
         PullShutdownReport {
             processed: counted.processed,
             dead_letters: counted.dead_letters,
-            committed: commits.committed,
-            uncommitted: commits.uncommitted,
-            unpositioned: commits.unpositioned,
+            committed,
+            uncommitted,
+            unpositioned,
             unacked,
-            repeated: fetcher.window.read(|buffer| buffer.leftovers().repeated),
+            repeated,
             unreadable: counted.unreadable,
             skipped,
             truncated,

@@ -28,6 +28,7 @@ use tokio::{
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
+    concurrency::RunLimit,
     error::ReceiveError,
     handler::{
         call::Call,
@@ -122,14 +123,15 @@ where
 /// The handlers of one run, each in a task. Dropping this value stops the handlers.
 struct Run<'a, S> {
     source: &'a S,
-    concurrency: NonZeroUsize,
+    limit: RunLimit<'a>,
     counters: Counters,
     tasks: JoinSet<()>,
 }
 
 impl<'a, S: DeliverySource> Run<'a, S> {
     fn new(source: &'a S, concurrency: NonZeroUsize) -> Self {
-        Self { source, concurrency, counters: source.supervisor().counters().of_run(), tasks: JoinSet::new() }
+        let limit = source.concurrency().add_run(concurrency);
+        Self { source, limit, counters: source.supervisor().counters().of_run(), tasks: JoinSet::new() }
     }
 
     /// Waits until a further handler may run, and then for `next`, which has to be cancel safe: both waits begin anew if the application
@@ -140,7 +142,7 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         loop {
             let limit = setting.get();
             while self.tasks.try_join_next().is_some() {}
-            if self.tasks.len() >= limit.unwrap_or(self.concurrency).get() {
+            if self.tasks.len() >= limit.unwrap_or(self.limit.initial).get() {
                 setting.while_at(limit, pin!(self.tasks.join_next())).await;
             } else if let Some(output) = setting.while_at(limit, pin!(next())).await {
                 return output;

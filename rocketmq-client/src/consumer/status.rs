@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use super::error::ReceiveError;
-use crate::cluster::routes::RouteError;
+use crate::{cluster::routes::RouteError, observe::load::ConsumerLoad};
 
 /// The state of a consumer, and what it knows about its name servers and brokers. It tells a topic without messages from one that cannot be read.
 ///
-/// The status follows the requests for messages. So it is empty before the first one, and does not change while the buffer is full. A silent
+/// The state of the peers follows the requests for messages. So it is empty before the first one, and does not change while the buffer is full. A silent
 /// broker is noticed 10 s after the poll time, and silent name servers within 45 s.
 ///
 /// # Examples
@@ -33,6 +33,8 @@ pub struct ConsumerStatus {
     /// The brokers, ordered by name. Those with only paused queues are left out. So is one that the route has lacked for a minute, unless
     /// [`PullConsumerBuilder::queues`](crate::PullConsumerBuilder::queues) names it.
     pub brokers: Vec<BrokerStatus>,
+    /// What has limited the consumer lately.
+    pub load: ConsumerLoad,
 }
 
 /// How far a consumer is in its life. It never goes back.

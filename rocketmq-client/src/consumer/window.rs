@@ -291,6 +291,11 @@ impl<B: Buffered> Window<B> {
         self.state().rate.map(|rate| rate.per_second)
     }
 
+    /// Whether the rate limit allows no message now.
+    pub(super) fn is_throttled(&self) -> bool {
+        self.state().rate.is_some_and(|rate| Instant::now() < rate.due)
+    }
+
     /// Sets the rate limit, and how many messages may wait for it.
     pub(super) fn set_max_rate(&self, per_second: Option<NonZeroU32>, max_waiting: usize) {
         let mut state = self.state();

@@ -11,7 +11,7 @@ use super::registration::{OtherMembers, group_members::GroupMembers, subscriptio
 use crate::{
     message::namespace::Namespace,
     protocol::{
-        code, consume::consumer_list::ConsumerGroup, offsets::reset_offset::ResetOffsets,
+        code, consume::consumer_list::ConsumerGroup, json::JsonBody, offsets::reset_offset::ResetOffsets,
         operation::DecodeHeader,
     },
     runtime::futures::boxed,
@@ -36,6 +36,16 @@ impl BrokerRequests {
             self.other_members.notify(broker.clone(), group);
         }
     }
+
+    fn running_info(&self, request: &Command) -> Response {
+        let named = ConsumerGroup::decode(request).ok();
+        match named.and_then(|named| self.subscriptions.running_info(&named.group, &self.namespace)) {
+            Some(info) => {
+                Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body: info.to_json() }
+            }
+            None => Response::not_supported(request.code()),
+        }
+    }
 }
 
 impl PeerRequestHandler for BrokerRequests {
@@ -58,6 +68,7 @@ impl PeerRequestHandler for BrokerRequests {
                         tracing::warn!(peer = %broker, "a reset of offsets cannot be read and is not followed")
                     }
                 },
+                code::GET_CONSUMER_RUNNING_INFO => return Some(self.running_info(&request)),
                 unsupported => return Some(Response::not_supported(unsupported)),
             }
             Some(Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body: Bytes::new() })

@@ -39,6 +39,22 @@ pub struct ShutdownReport {
 }
 
 impl ShutdownReport {
+    /// Logs the result of the shutdown of a client, or of the producer of `group`.
+    pub(crate) fn logged(self, of: &'static str, group: Option<&str>) -> Self {
+        let Self { finished, unfinished, unreturned, unregistered, unconfirmed_commits, .. } = self;
+        tracing::info!(
+            of,
+            group,
+            finished,
+            unfinished,
+            unreturned,
+            unregistered,
+            unconfirmed_commits,
+            "a shutdown has ended"
+        );
+        self
+    }
+
     /// Adds the reports of consumers.
     pub(super) async fn with(mut self, consumers: JoinSet<Self>) -> Self {
         for consumer in consumers.join_all().await {

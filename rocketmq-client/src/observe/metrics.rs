@@ -196,6 +196,15 @@ impl GroupMetrics {
     }
 }
 
+/// Counts one consumer of `group` as limited by `cause`, until the result is dropped.
+pub(crate) fn count_bottleneck(group: &str, cause: &'static str) -> GaugeShare {
+    describe_gauge!(BOTTLENECK, Unit::Count, "Consumers by what has limited them lately");
+    let gauge = gauge!(BOTTLENECK, GROUP => group.to_owned(), "cause" => cause);
+    let mut share = GaugeShare { gauge, value: 0.0 };
+    share.set(1);
+    share
+}
+
 /// A summand of a gauge, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct GaugeShare {
@@ -276,6 +285,7 @@ const CONSUMED: &str = "messaging.client.consumed.messages";
 const REBALANCES: &str = "rocketmq.group.rebalances";
 const ASSIGNED_QUEUES: &str = "rocketmq.group.assigned_queues";
 const LAG: &str = "rocketmq.group.lag";
+const BOTTLENECK: &str = "rocketmq.consumer.bottleneck";
 const TOPIC: &str = "messaging.destination.name";
 const GROUP: &str = "messaging.consumer.group.name";
 const ERROR: &str = "error.type";

@@ -64,6 +64,10 @@ impl GroupMetrics {
     }
 }
 
+pub(crate) const fn count_bottleneck(_: &str, _: &'static str) -> GaugeShare {
+    GaugeShare
+}
+
 impl GaugeShare {
     pub(crate) const fn set(&mut self, _: u64) {}
 }

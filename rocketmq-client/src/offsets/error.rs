@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use rocketmq_transport::{Certainty, Stage, TransportErrorKind};
+use rocketmq_transport::{Certainty, Code, Stage, TransportErrorKind};
 
 use crate::{
     cluster::{
@@ -45,6 +45,11 @@ pub enum OffsetError {
 }
 
 impl OffsetError {
+    /// Whether the broker has ignored a commit, because it has a reset for the queue that no pull has been told of.
+    pub(crate) const fn is_ignored_commit(&self) -> bool {
+        matches!(self, Self::Operation(OperationError::Answer { code: Code::SUCCESS, .. }))
+    }
+
     /// Whether the broker may have stored the offset of a failed commit all the same.
     #[must_use]
     pub fn certainty(&self) -> Certainty {

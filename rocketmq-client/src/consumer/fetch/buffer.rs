@@ -397,6 +397,11 @@ impl Buffer {
         }
     }
 
+    /// Whether the application has paused all queues, and resumed none since.
+    pub(crate) fn is_all_paused(&self) -> bool {
+        self.paused.0 && self.paused.1.is_empty()
+    }
+
     pub(crate) fn set_all_paused(&mut self, is_paused: bool) {
         self.paused = (is_paused, BTreeSet::new());
         self.update_all(|queue| queue.set_paused(is_paused));

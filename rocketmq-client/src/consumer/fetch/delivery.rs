@@ -93,6 +93,7 @@ impl Fetched {
 
     /// Marks the message as processed. Returns whether the consumer still had the queue. Only the first call has an effect.
     pub(crate) fn ack(&self) -> bool {
+        self.fetcher.outcomes.add_success();
         if let Some(began) = self.began {
             self.topic_of_queue().statistics.processed(Ok(()), began.elapsed());
         }
@@ -186,6 +187,7 @@ impl Fetched {
 
     /// Counts a failure. Returns whether the message still needs an outcome. An operator's message needs none: the operator gets the result.
     fn record_failure(&mut self, reason: &str) -> bool {
+        self.fetcher.outcomes.add_failure(&self.message);
         if self.holder == Holder::Application {
             self.holder = Holder::Retry;
         }

@@ -17,9 +17,9 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{
     buffer::{BrokerSignals, Buffer, Phase, QueueId, QueueSignals, QueueState},
     dropped::DroppedResponses,
-    loss::TopicAges,
     settings::FetchSettings,
     statistics::TopicStatistics,
+    topic_age::TopicAges,
 };
 use crate::{
     consumer::{
@@ -27,6 +27,7 @@ use crate::{
         filter::MessageFilter,
         handler::{context::HandlerContext, report::Counters},
         held::HeldMessages,
+        load::Outcomes,
         lost_acks::LostAcksWarning,
         monitor::Monitor,
         offset_store::{OffsetFile, OffsetStore},
@@ -71,6 +72,7 @@ pub(crate) struct Fetcher {
     pub(super) filling: WaitingBatches,
     pub(super) concurrency: Concurrency,
     pub(crate) counters: Counters,
+    pub(super) outcomes: Outcomes,
     // Counters of the report, which synchronise nothing.
     pub(crate) skipped: AtomicU64,
     pub(crate) truncated: AtomicU64,
@@ -106,6 +108,20 @@ pub(crate) struct Queue {
     pub(crate) signals: Arc<QueueSignals>,
 }
 
+impl Topic {
+    fn new(client: &ClientCore, start: GroupStart, settings: ConsumerSettings, monitor: Monitor) -> Self {
+        Self {
+            name: Arc::clone(&settings.topic),
+            context: HandlerContext::new(client, &settings),
+            statistics: TopicStatistics::new(),
+            ages: TopicAges::default(),
+            settings,
+            monitor,
+            start,
+        }
+    }
+}
+
 impl Fetcher {
     pub(crate) fn new(
         client: Arc<ClientCore>,
@@ -131,15 +147,7 @@ impl Fetcher {
                 queues: queues.clone(),
                 is_stored: settings.commits_by_itself(),
             };
-            Topic {
-                name: Arc::clone(&topic.topic),
-                start: GroupStart::new(Arc::clone(&store), monitor.clone(), rule),
-                context: HandlerContext::new(&client, &topic),
-                statistics: TopicStatistics::new(),
-                ages: TopicAges::default(),
-                settings: topic,
-                monitor,
-            }
+            Topic::new(&client, GroupStart::new(Arc::clone(&store), monitor.clone(), rule), topic, monitor)
         };
         let fetcher = Arc::new(Self {
             topics: topics.into_iter().map(topic).collect(),
@@ -155,6 +163,7 @@ impl Fetcher {
             filling: WaitingBatches::default(),
             concurrency: Concurrency::default(),
             counters: Counters::default(),
+            outcomes: Outcomes::default(),
             skipped: AtomicU64::new(0),
             truncated: AtomicU64::new(0),
             brokers: Mutex::default(),

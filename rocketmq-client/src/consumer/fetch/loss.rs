@@ -11,14 +11,13 @@
 //! | The queue has no message as old as one that was pulled. | Every few seconds after new messages, if the queue begins at 0: [`LossWatch::run`]. | at the first new message |
 //!
 //! The last row is for a topic that is created again and outgrows the offset during one pull. No request fails then. The queues at one
-//! broker [share](topic_age) that check.
+//! broker [share](super::topic_age) that check.
 //!
 //! *The first new message* is the first one that was stored after the message that is gone. If the consumer has pulled none, as at its start,
 //! [`first_after_outage`] decides. Both searches use only pulls, so they need no further right.
 
 mod pop;
 mod search;
-mod topic_age;
 
 use std::{
     sync::atomic::Ordering::Relaxed,
@@ -28,15 +27,13 @@ use std::{
 use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::{pop::commit_within_queues, topic_age::TopicAges};
-use self::{
-    search::{Master, Origin, TIMEOUT, first_after_outage, first_new},
-    topic_age::TopicAge,
-};
+pub(crate) use self::pop::commit_within_queues;
+use self::search::{Master, Origin, TIMEOUT, first_after_outage, first_new};
 use super::{
     buffer::{Content, Epoch, QueueState, StoredMessage},
     fetcher::Queue,
     request::PullTarget,
+    topic_age::TopicAge,
 };
 use crate::{
     cluster::{

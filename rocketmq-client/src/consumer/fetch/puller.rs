@@ -26,7 +26,7 @@ use crate::{
         error::ReceiveError,
         long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, options_with, report_failure},
         monitor::{MAX_ABSENCE, SourceMonitor},
-        position::QueuePosition,
+        position::{QueuePosition, log_move},
         start::StartTime,
         window::{Credit, Expected, ResponseHistory},
     },
@@ -86,6 +86,8 @@ struct Puller<'a> {
     last_in_route: Instant,
     /// The earliest time for the next request.
     next_request: Instant,
+    /// The offset that the broker had when `choose_start` has named a position, until the offset of that position is known.
+    overruled: Option<i64>,
 }
 
 /// Records that a pull is in flight, until it is dropped.
@@ -121,6 +123,7 @@ impl<'a> Puller<'a> {
             end: None,
             last_in_route: now,
             next_request: now,
+            overruled: None,
         }
     }
 
@@ -162,8 +165,11 @@ impl<'a> Puller<'a> {
         Ok(())
     }
 
-    async fn start(&self, epoch: Epoch) -> Result<(), OffsetError> {
+    async fn start(&mut self, epoch: Epoch) -> Result<(), OffsetError> {
         if let Some(position) = self.chosen_start().await {
+            // It is only read for the log, so a failure holds up no queue.
+            let stored = self.queue.fetcher.store.read_briefly(vec![self.queue.name.clone()]).await.pop();
+            self.overruled = stored.and_then(Result::ok).flatten();
             self.queue.update(|state| (state.epoch() == epoch).then(|| state.choose(position)));
             return Ok(());
         }
@@ -207,6 +213,10 @@ impl<'a> Puller<'a> {
 
     async fn pull(&mut self, epoch: Epoch, offset: i64) {
         let queue = self.queue;
+        if let Some(stored) = self.overruled.take().filter(|stored| *stored != offset) {
+            // An operator who has reset the group would otherwise never learn why that had no effect.
+            log_move(&queue.name, Some(stored), offset, "chosen");
+        }
         if self.filter == FilterState::Unchecked {
             return boxed(self.check_filter()).await;
         }

@@ -23,7 +23,7 @@ use crate::{
     consumer::{
         fetch::{
             buffer::Phase,
-            fetcher::{Fetcher, Queue, QueueSource, Topic},
+            fetcher::{Fetcher, QueueSource, Topic},
         },
         handler::report::ConsumerReport,
         long_poll::{MIN_PAUSE, millis},
@@ -170,9 +170,12 @@ impl Member {
         self.fetcher.topics.iter().filter(|topic| !topic.settings.is_optional)
     }
 
-    /// The member's queues of the topic with this index.
-    pub(super) fn queues_of(&self, topic: usize) -> Vec<Queue> {
-        self.fetcher.queues(|queue| queue.id.topic == topic)
+    /// The queues of the share that the member has not taken yet.
+    pub(super) fn awaited_queues(&self) -> Vec<MessageQueue> {
+        let state = self.state();
+        self.fetcher
+            .window
+            .read(|buffer| state.share.iter().filter(|queue| buffer.find(queue).is_none()).cloned().collect())
     }
 
     /// The member as brokers know it.

@@ -41,13 +41,13 @@ pub(super) async fn run(member: Arc<Member>) {
     let mut watchers = JoinSet::new();
     for topic in 0..member.fetcher.topics.len() {
         watchers.spawn(boxed(request_mode::watch(Arc::clone(&member), topic)));
-        watchers.spawn(boxed(sampling::run(Arc::clone(&member), topic)));
         watchers.spawn(boxed(store_start(Arc::clone(&member), topic)));
         let events = events.clone();
         watchers.spawn(boxed(routes::follow(Arc::clone(&member), topic, move |route| {
             drop(events.send(Event::Route(topic, route)))
         })));
     }
+    watchers.spawn(boxed(sampling::run(Arc::clone(&member))));
     watchers.spawn(boxed(Arc::clone(&member).stop_handlers_in_time()));
     let mut rebalancer = Rebalancer::new(Arc::clone(&member), events);
     rebalancer.adopt();
@@ -382,7 +382,8 @@ fn log_division(member: &Member, topic: &Topic, members: usize, queues: usize, o
     let (group, name) = (&*member.group, &*topic.name);
     // The retry topic usually has one queue, so it is normal to get none of it.
     let is_spare = own == 0 && members > queues && queues > 0 && !topic.settings.is_optional;
-    if is_spare {
+    // A deployment divides the queues again for each member that joins or leaves.
+    if is_spare && member.client.log.is_first_of("spare member", &format!("{group} {name}")) {
         tracing::warn!(
             group,
             topic = name,

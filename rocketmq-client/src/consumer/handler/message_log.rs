@@ -7,7 +7,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::error::HandlerError;
 use crate::{
-    message::received::{CorruptMessage, ReceivedMessage},
+    message::{
+        queue::MessageQueue,
+        received::{CorruptMessage, ReceivedMessage},
+    },
     runtime::tasks::BackgroundTasks,
 };
 
@@ -24,6 +27,8 @@ pub(crate) struct MessageLog {
 struct Warning {
     id: Option<String>,
     attempt: Option<u32>,
+    /// The queue and the offset.
+    position: Option<(MessageQueue, i64)>,
     /// The text of the error with its causes.
     error: String,
     /// The first cause alone. Only the line about an unreadable message has this field.
@@ -33,7 +38,8 @@ struct Warning {
 impl Warning {
     fn new(message: Option<&ReceivedMessage>, error: String) -> Self {
         let id = message.map(|message| Excerpt::name(message.message_id()).to_string());
-        Self { id, attempt: message.map(ReceivedMessage::attempt), error, cause: None }
+        let position = message.map(|message| (message.queue().clone(), message.queue_offset()));
+        Self { id, attempt: message.map(ReceivedMessage::attempt), position, error, cause: None }
     }
 }
 
@@ -67,9 +73,12 @@ impl MessageLog {
 
     /// If `folded` is set, the line stands for that number of messages, and `warning` is a sample.
     fn write(&self, text: &str, warning: &Warning, folded: Option<u64>) {
-        let Warning { id, attempt, error, cause } = warning;
+        let Warning { id, attempt, position, error, cause } = warning;
+        let queue = position.as_ref().map(|(queue, _)| tracing::field::display(queue));
+        let offset = position.as_ref().map(|(_, offset)| offset);
         tracing::warn!(
-            group = &*self.group, topic = &*self.topic, message_id = id.as_deref(), attempt, %error, cause = cause.as_deref(), folded,
+            group = &*self.group, topic = &*self.topic, queue, offset, message_id = id.as_deref(), attempt, %error,
+            cause = cause.as_deref(), folded,
             "{text}"
         );
     }

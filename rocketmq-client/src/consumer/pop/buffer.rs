@@ -117,6 +117,10 @@ impl LeaseBuffer {
         self.take_all()
     }
 
+    pub(super) const fn is_paused(&self) -> bool {
+        self.pause.is_some()
+    }
+
     pub(super) const fn resume(&mut self) {
         self.pause = None;
     }

@@ -105,6 +105,7 @@ impl Delivery {
     /// If the future is dropped, the ack is not sent if it still waits for its request. Otherwise the broker may have accepted it. It can be
     /// repeated.
     pub async fn ack(&self) -> Result<(), SettleError> {
+        self.settler.state.outcomes.add_success();
         self.send_outcome(ConsumerOperation::Ack, Outcome::Ack).await
     }
 
@@ -125,6 +126,7 @@ impl Delivery {
     /// Acks the message in the background, for the handler that has processed it, or for the application.
     pub(super) fn ack_for(self, handler: Option<InProgress>) {
         self.disarm();
+        self.settler.state.outcomes.add_success();
         let acks = Arc::clone(&self.settler.acks);
         let record = self.lease.record.clone();
         let deadline = RequestDeadline::after(self.settler.timeout);
@@ -199,6 +201,7 @@ impl Delivery {
 
     /// Marks the message as failed: the broker delivers it again after a delay, or it becomes a dead letter.
     pub(super) async fn fail(&self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
+        self.settler.state.outcomes.add_failure(&self.message);
         let destination = self.settler.state.attempts.destination(&self.message, action);
         let outcome = Outcome::failed(&self.message, destination, reason);
         self.send_outcome(ConsumerOperation::RetryAfter, outcome).await
@@ -309,6 +312,7 @@ impl Drop for Delivery {
     fn drop(&mut self) {
         self.settler.state.count_finished();
         if *self.fails_on_drop.get_mut() {
+            self.settler.state.outcomes.add_failure(&self.message);
             self.settler.state.attempts.remember_failure(&self.message);
         }
     }

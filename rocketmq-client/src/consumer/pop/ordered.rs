@@ -12,12 +12,17 @@ use super::{
     buffer::Leased,
     lease::{LeasedRecord, Outcome},
     poll::Poller,
+    progress::SourceProgress,
 };
-use crate::consumer::{long_poll::MAX_BATCH, window::Prefetch};
+use crate::{
+    consumer::{long_poll::MAX_BATCH, window::Prefetch},
+    runtime::sync::Mutex,
+};
 
 /// The last response for an ordered queue. Its drop returns the messages that still wait.
 pub(super) struct OrderedQueue<'a> {
     poller: &'a Poller,
+    progress: &'a Mutex<SourceProgress>,
     /// The records that the broker waits for.
     unsettled: Vec<LeasedRecord>,
     /// Those of them that are in the buffer, or with a receiver.
@@ -30,9 +35,10 @@ pub(super) struct OrderedQueue<'a> {
 }
 
 impl<'a> OrderedQueue<'a> {
-    pub(super) fn new(poller: &'a Poller) -> Self {
+    pub(super) fn new(poller: &'a Poller, progress: &'a Mutex<SourceProgress>) -> Self {
         Self {
             poller,
+            progress,
             unsettled: Vec::new(),
             offered: Vec::new(),
             waiting: VecDeque::new(),
@@ -93,6 +99,7 @@ impl<'a> OrderedQueue<'a> {
             }
             messages.extend(self.waiting.pop_front());
         }
+        self.show_progress(messages.first().map(|first| first.message.header.queue_offset()));
         if wanted > 1 {
             messages[0].following = messages.split_off(1);
         }
@@ -111,9 +118,16 @@ impl<'a> OrderedQueue<'a> {
             if timeout(RESET_CHECK, record.ended()).await.is_ok() {
                 self.unsettled.pop();
             } else if self.unsettled.iter().all(is_with_broker) {
-                break;
+                return;
             }
         }
+        self.show_progress(None);
+    }
+
+    fn show_progress(&self, first_unfinished: Option<i64>) {
+        let mut progress = self.progress.lock();
+        progress.first_unfinished = first_unfinished;
+        progress.waiting = self.waiting.len();
     }
 
     async fn offer_in_turn(&mut self) {

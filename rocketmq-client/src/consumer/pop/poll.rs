@@ -16,6 +16,7 @@ use super::{
     buffer::{LeaseBuffer, Leased},
     delivery::Delivery,
     lease::{Lease, Outcome, ResponseLease},
+    progress::AllProgress,
     proxy::pop_error,
     settle::Settler,
     source::Source,
@@ -70,6 +71,7 @@ pub(super) struct PollSettings {
     pub(super) prefetched: Notify,
     /// Notified when the application pauses the consumer.
     pub(super) paused: Notify,
+    pub(super) progress: AllProgress,
 }
 
 /// One request for messages.

@@ -12,6 +12,7 @@ use super::{
     buffer::{LeaseBuffer, Leased},
     ordered::OrderedQueue,
     poll::{Poll, Poller, Popped},
+    progress::SourceProgress,
     source::Source,
     start::BrokerStarts,
 };
@@ -25,7 +26,7 @@ use crate::{
     },
     error::operation::OperationError,
     protocol::status::StatusClass,
-    runtime::futures::boxed,
+    runtime::{futures::boxed, sync::Mutex},
 };
 
 /// What the responses of a source say about its backlog.
@@ -35,6 +36,8 @@ struct BacklogEstimate {
     responses: ResponseHistory,
     /// The number of messages that the broker had left after the last response.
     rest: usize,
+    /// Shows that number to the sampler of the load.
+    progress: Arc<Mutex<SourceProgress>>,
 }
 
 impl Poller {
@@ -46,8 +49,9 @@ impl Poller {
         let mut pauses = POLL_PAUSES;
         let mut last_in_route = Instant::now();
         let mut attempt_id = source.new_attempt_id();
-        let mut ordered = source.is_ordered().then(|| OrderedQueue::new(&self));
-        let mut backlog = BacklogEstimate::default();
+        let progress = self.settings.progress.add(&source);
+        let mut ordered = source.is_ordered().then(|| OrderedQueue::new(&self, &progress));
+        let mut backlog = BacklogEstimate { progress: Arc::clone(&progress), ..BacklogEstimate::default() };
         while let Some(credit) =
             self.closing.run_until_cancelled(self.reserve(&backlog, ordered.as_mut())).await
         {
@@ -227,6 +231,7 @@ impl Poller {
     fn learn(&self, backlog: &mut BacklogEstimate, flight: Flight, popped: &Popped) -> Instant {
         let now = Instant::now();
         backlog.rest = popped.rest;
+        backlog.progress.lock().rest = Some((now, popped.rest));
         backlog.responses.record(popped.bytes, &self.window);
         if popped.bytes > 0 {
             backlog.depth.end(flight, self.window.read(Buffered::size).messages, MAX_BATCH, now);

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join;
 use tokio::{sync::futures::Notified, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -14,6 +15,7 @@ use super::{
     buffer::Leased,
     delivery::Delivery,
     handler::Handlers,
+    load,
     poll::Poller,
     receive_all::{follow_resets, receive_from_all},
     source::DeliveryOrder,
@@ -23,6 +25,7 @@ use crate::{
     consumer::{
         concurrency::Concurrency,
         error::ReceiveError,
+        handler::supervisor::Supervisor,
         held::HeldMessages,
         receive::{Batch, DeliverySource, Receiver},
         waiting_batches::WaitingBatches,
@@ -31,7 +34,7 @@ use crate::{
     core::{ClientCore, registration::subscriptions::Subscription},
     observe::ConsumerObserver,
     offsets::Offsets,
-    runtime::tasks::RestartableTask,
+    runtime::{futures::boxed, tasks::RestartableTask},
 };
 
 /// What the handles of a consumer share.
@@ -44,7 +47,7 @@ pub(super) struct PopShared {
     pub(super) handlers: Arc<Handlers>,
     pub(super) held: Arc<HeldMessages>,
     pub(super) filling: WaitingBatches,
-    pub(super) concurrency: Concurrency,
+    pub(super) concurrency: Arc<Concurrency>,
     pub(super) order: DeliveryOrder,
     /// Ends the requests in flight.
     pub(super) stop: CancellationToken,
@@ -77,12 +80,15 @@ impl PopShared {
         client.tasks.ensure_running(&self.polling, || {
             starts.group.begin();
             let resets = follow_resets(Arc::clone(&self.subscription), Offsets::new(Arc::clone(client)));
+            let handlers = self.handlers.handlers().clone();
+            let offsets = Offsets::unlogged(Arc::clone(client));
+            let sampling = boxed(load::run(poller.clone(), handlers, Arc::clone(&self.concurrency), offsets));
             poller.running.track_future(receive_from_all(
                 poller.clone(),
                 Arc::clone(starts),
                 self.order,
                 self.stop.clone(),
-                resets,
+                join(resets, sampling),
             ))
         });
     }

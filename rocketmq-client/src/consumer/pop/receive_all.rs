@@ -17,13 +17,13 @@ use crate::{
     runtime::futures::boxed,
 };
 
-/// Receives messages from all brokers of the topic until `stop`, and follows `resets` meanwhile.
+/// Receives messages from all brokers of the topic until `stop`, and runs `beside` until the consumer closes.
 pub(super) async fn receive_from_all(
     poller: Poller,
     starts: Arc<BrokerStarts>,
     order: DeliveryOrder,
     stop: CancellationToken,
-    resets: impl Future,
+    beside: impl Future,
 ) {
     // The shutdown of the client waits until the messages are returned.
     let _finishing = poller.tasks.finishing_token();
@@ -33,7 +33,7 @@ pub(super) async fn receive_from_all(
             .closing
             .run_until_cancelled(join3(
                 add_sources(&poller, &starts, order, &mut sources),
-                resets,
+                beside,
                 poller.release_surplus(),
             ))
             .await;

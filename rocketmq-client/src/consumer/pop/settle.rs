@@ -29,6 +29,7 @@ use crate::{
     consumer::{
         error::SettleError,
         handler::{message_log::MessageLog, report::Counters},
+        load::Outcomes,
         lost_acks::LostAcksWarning,
         retry::{Destination, RetrySender},
     },
@@ -68,6 +69,7 @@ pub(super) struct Settler {
 pub(super) struct SettlerState {
     pub(super) attempts: AttemptLimit,
     pub(super) counters: Counters,
+    pub(super) outcomes: Outcomes,
     pub(super) background_acks: BackgroundAcks,
     /// How many deliveries have ended, up to [`MAX_COUNTED`]. `Relaxed`, because it guards no memory.
     pub(super) finished: AtomicUsize,

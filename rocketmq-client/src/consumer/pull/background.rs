@@ -17,7 +17,7 @@ use crate::{
         fetch::{
             commit,
             fetcher::{Fetcher, Queue},
-            puller, resets,
+            load, puller, resets,
         },
         long_poll::MAX_BATCH,
         route_watcher::RouteWatcher,
@@ -50,7 +50,12 @@ pub(super) async fn run(shared: Arc<PullShared>) {
     // The shutdown of the client waits until the offsets are committed.
     let _finishing = fetcher.client.tasks.finishing_token();
     let pull = async {
-        tokio::join!(assign_all(&shared, &mut tasks), follow_resets(&shared), warn_of_dropped(fetcher))
+        tokio::join!(
+            assign_all(&shared, &mut tasks),
+            follow_resets(&shared),
+            warn_of_dropped(fetcher),
+            boxed(load::run(fetcher, || false))
+        )
     };
     fetcher.closing.run_until_cancelled(pull).await;
     fetcher.close();

@@ -157,9 +157,7 @@ impl TransactionCheckers {
         else {
             let message_id = Excerpt::name(&header.message_id);
             if with_checker.is_empty() {
-                let message =
-                    "a transaction is undecided, and its producer group has no transaction checker here";
-                tracing::warn!(peer = %broker, %message_id, "{message}");
+                tracing::warn!(peer = %broker, %message_id, "a transaction is undecided, and its producer group has no transaction checker here");
             } else {
                 tracing::debug!(peer = %broker, %message_id, "a check during a shutdown is left to another producer");
             }

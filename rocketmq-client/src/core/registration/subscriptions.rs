@@ -4,9 +4,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    time::SystemTime,
 };
 
 use tokio::sync::{Notify, watch};
@@ -14,11 +15,16 @@ use tokio::sync::{Notify, watch};
 use crate::{
     error::build::BuildError,
     message::{namespace::Namespace, queue::MessageQueue},
+    observe::load::SharedLoad,
     protocol::{
+        admin::running_info::RunningInfo,
         heartbeat::{ConsumerData, SubscriptionData},
         offsets::reset_offset::{OffsetReset, ResetOffsets},
     },
-    runtime::sync::{Mutex, MutexGuard},
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        system::wall_clock,
+    },
 };
 
 /// The messages that a consumer receives. Heartbeats register it with the brokers.
@@ -36,6 +42,8 @@ pub(crate) struct Subscription {
     /// Offsets that an operator has set, and the consumer has not taken yet.
     resets: Mutex<BTreeMap<MessageQueue, OffsetReset>>,
     was_reset: Notify,
+    created: SystemTime,
+    load: OnceLock<SharedLoad>,
 }
 
 /// How the consumers of a group divide the messages of a topic.
@@ -65,7 +73,14 @@ impl Subscription {
             is_closed: AtomicBool::new(false),
             resets: Mutex::default(),
             was_reset: Notify::new(),
+            created: wall_clock(),
+            load: OnceLock::new(),
         }
+    }
+
+    /// Makes `load` a part of the running info of the group.
+    pub(crate) fn report_load(&self, load: &SharedLoad) {
+        self.load.get_or_init(|| Arc::clone(load));
     }
 
     /// Marks the consumer as closed. Brokers know it until it is dropped, because its messages can still be acked.
@@ -136,6 +151,24 @@ impl Subscriptions {
     /// Returns a receiver that is notified when a subscription is added or removed.
     pub(crate) fn changes(&self) -> watch::Receiver<Vec<Arc<Subscription>>> {
         self.0.subscribe()
+    }
+
+    /// What an operator is told of the consumers of `group`, which has its namespace. `None` if there is none.
+    pub(crate) fn running_info(&self, group: &str, namespace: &Namespace) -> Option<RunningInfo> {
+        let registered = self.consumer_data(namespace).into_values().find(|data| data.group_name == group)?;
+        let mut consumers = self.0.borrow().clone();
+        consumers.retain(|it| namespace.qualify(&it.group) == group);
+        let mut info = RunningInfo::new(registered, consumers.first()?.created);
+        let loads = Vec::from_iter(
+            consumers.iter().filter_map(|it| Some((&it.topic, it.load.get()?.lock().clone()))),
+        );
+        for (topic, load) in &loads {
+            info.status_table.insert(namespace.qualify(topic).into_owned(), load.rates());
+        }
+        // To a broker they are one member, so the one that is worst off speaks for all.
+        let loads = loads.iter().map(|(_, load)| load);
+        loads.max_by_key(|load| (load.is_falling_behind, load.bottleneck.is_cause()))?.add_to(&mut info);
+        Some(info)
     }
 
     /// Each group as a heartbeat has it. The last subscription to a topic counts.

@@ -1,6 +1,9 @@
 //! The state of one member of a consumer group. A broker passes the request of an operator on to the member, and its response back.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Fields, Header};
@@ -8,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::protocol::{
     code,
-    heartbeat::SubscriptionData,
+    heartbeat::{ConsumerData, SubscriptionData},
     json::{JsonBody, Parsed, QueueName},
     operation::Operation,
     queue_map::{QueueMap, to_json_with_object_keys},
@@ -52,6 +55,28 @@ pub(crate) struct RunningInfo {
 }
 
 impl RunningInfo {
+    /// What Java's tools need of each member: its registration, and when it has `begun`.
+    pub(crate) fn new(registered: ConsumerData, begun: SystemTime) -> Self {
+        let mut info = Self { subscription_set: registered.subscription_data_set, ..Self::default() };
+        let begun_ms = begun.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        info.set("PROP_CLIENT_VERSION", concat!("rust-", env!("CARGO_PKG_VERSION")));
+        info.set("PROP_CONSUME_TYPE", registered.consume_type);
+        info.set("PROP_CONSUMER_START_TIMESTAMP", begun_ms);
+        info.set("consumeFromWhere", registered.consume_from_where);
+        info.set("consumerGroup", registered.group_name);
+        info.set("messageModel", registered.message_model);
+        info
+    }
+
+    /// The property with this name, if it is a string.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.properties.get(name)?.as_str()
+    }
+
+    pub(crate) fn set(&mut self, name: impl Into<String>, value: impl ToString) {
+        self.properties.insert(name.into(), value.to_string().into());
+    }
+
     /// The queues in the share of the member whose lock it has not got yet. Only members of this crate report them.
     pub(crate) fn awaited_queues(&self) -> impl Iterator<Item = QueueName> {
         self.properties.keys().filter_map(|key| {
@@ -68,7 +93,7 @@ impl RunningInfo {
 
     /// The offset of the last reset that the member has followed in `queue`, and how long ago that was.
     pub(crate) fn followed_reset(&self, queue: &QueueName) -> Option<(i64, Duration)> {
-        let (offset, age_ms) = self.properties.get(&reset_key(queue))?.as_str()?.split_once(',')?;
+        let (offset, age_ms) = self.get(&reset_key(queue))?.split_once(',')?;
         Some((offset.parse().ok()?, Duration::from_millis(age_ms.parse().ok()?)))
     }
 }

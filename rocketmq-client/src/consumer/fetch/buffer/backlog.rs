@@ -206,6 +206,13 @@ impl Backlog {
         all.filter(|entry| entry.offset < end).count() as u64
     }
 
+    /// The offset of the first waiting entry of the key for which most entries wait.
+    pub(super) fn first_of_busiest_key(&self) -> Option<i64> {
+        let waits =
+            self.keys.values().filter_map(|key| Some((key.waiting.len(), key.waiting.front()?.offset)));
+        waits.max().map(|(_, offset)| offset)
+    }
+
     /// Whether a message of `key` is buffered or in progress.
     pub(super) fn has_key(&self, key: u64) -> bool {
         self.keys.contains_key(&key)

@@ -134,6 +134,8 @@ pub(crate) struct Activity {
     pub(crate) server: Option<Peer>,
     /// The offset that the next message will have, and when the broker said so.
     pub(crate) end: Option<(i64, Instant)>,
+    /// The lag when the end of the queue was last learned, from a pull or otherwise, and that time.
+    lag: Option<(u64, Instant)>,
     /// The length of the longest message in the last response with any. At least 1, and the maximum before the first.
     pub(super) message_bytes: usize,
     /// When a message has begun.
@@ -186,6 +188,7 @@ impl QueueState {
             responded: now,
             server: None,
             end: None,
+            lag: None,
             message_bytes: usize::MAX,
             begun: now,
             buffered_since: now,
@@ -285,7 +288,7 @@ impl QueueState {
     }
 
     /// Whether the broker is known to have messages that this queue will pull.
-    pub(super) fn has_backlog(&self) -> bool {
+    pub(crate) fn has_backlog(&self) -> bool {
         match (self.phase, self.next_offset(), self.activity.end) {
             (Phase::Active, Some(next), Some((end, _))) => next < end,
             _ => false,
@@ -346,6 +349,7 @@ impl QueueState {
         self.begin_at(epoch, next);
         self.deferred.pulled(next);
         (self.activity.responded, self.activity.end) = (now, Some((pulled.end, now)));
+        self.measure_lag(pulled.end, now);
     }
 
     /// Ends the pulls of `epoch` with a `failure`, which comes after the buffered messages.
@@ -583,6 +587,40 @@ impl QueueState {
     /// The number of unfinished messages, and the lowest and the highest of their offsets.
     pub(crate) fn unfinished(&self) -> (u64, Option<(i64, i64)>) {
         (self.unfinished.len(), self.unfinished.first().zip(self.unfinished.last()))
+    }
+}
+
+/// For operators.
+impl QueueState {
+    /// The messages from the first unfinished one on.
+    pub(crate) fn lag(&self) -> Option<u64> {
+        let (measured, at) = self.activity.lag?;
+        match self.activity.end {
+            // The pull in flight would have brought a later message.
+            Some((end, _)) if self.activity.idle_since.is_none() && at <= self.activity.responded => {
+                self.lag_to(end)
+            }
+            // With the present offset and an old end, a queue that falls behind would seem to catch up.
+            _ => Some(measured),
+        }
+    }
+
+    /// Records the lag of a queue that ends at `end` now.
+    pub(crate) fn measure_lag(&mut self, end: i64, now: Instant) {
+        self.activity.lag = self.lag_to(end).map(|lag| (lag, now));
+    }
+
+    fn lag_to(&self, end: i64) -> Option<u64> {
+        Some(end.saturating_sub(self.offset()?).try_into().unwrap_or(0))
+    }
+
+    pub(crate) const fn is_paused(&self) -> bool {
+        self.is_paused
+    }
+
+    /// The offset of the first waiting message of the key for which most messages wait. An ordered queue is one key.
+    pub(crate) fn first_of_busiest_key(&self) -> Option<i64> {
+        self.backlog.first_of_busiest_key()
     }
 }
 

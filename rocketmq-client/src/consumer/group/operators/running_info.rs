@@ -1,7 +1,5 @@
 //! The state of a member, as operators' tools ask for it.
 
-use std::time::UNIX_EPOCH;
-
 use tokio::time::Instant;
 
 use crate::{
@@ -13,7 +11,9 @@ use crate::{
         group::member::Member,
         long_poll::millis,
     },
-    protocol::admin::running_info::{MemberOffsets, QueueProgress, RunningInfo, awaited_key, reset_key},
+    protocol::admin::running_info::{
+        MemberOffsets, QueueProgress, REPORTS_RESETS, RunningInfo, awaited_key, reset_key,
+    },
     runtime::system::unix_time,
 };
 
@@ -32,54 +32,35 @@ fn of_queues<T>(member: &Member, read: impl Fn(&QueueState) -> Option<T>) -> Vec
 pub(super) fn running_info(member: &Member) -> RunningInfo {
     let routes = &member.client.routes;
     let settings = &member.fetcher.settings;
-    let registered = member.consumer_data();
-    let name_servers = routes.name_servers().current().all().iter().map(|peer| format!("{peer};")).collect();
+    let name_servers: String =
+        routes.name_servers().current().all().iter().map(|peer| format!("{peer};")).collect();
     let order = match settings.order {
         Order::None => "none",
         Order::Queue => "queue",
         Order::ShardingKey | Order::Key(_) => "key",
     };
-    let properties = [
-        ("PROP_CLIENT_VERSION", concat!("rust-", env!("CARGO_PKG_VERSION")).to_owned()),
-        ("PROP_CONSUME_TYPE", registered.consume_type),
-        ("PROP_CONSUMEORDERLY", settings.is_ordered().to_string()),
-        (
-            "PROP_CONSUMER_START_TIMESTAMP",
-            millis(member.began().duration_since(UNIX_EPOCH).unwrap_or_default()).to_string(),
-        ),
-        ("PROP_NAMESERVER_ADDR", name_servers),
-        ("consumeFromWhere", registered.consume_from_where),
-        ("consumerGroup", registered.group_name),
-        ("maxReconsumeTimes", (settings.attempt_limit() - 1).to_string()),
-        ("messageModel", registered.message_model),
-        ("orderedBy", order.to_owned()),
-        ("runningHandlers", member.fetcher.handlers.len().to_string()),
-        ("reportsResets", true.to_string()),
-    ];
-    let resets = of_queues(member, |queue| {
-        let reset = queue.last_reset?;
-        Some((
-            reset_key(&member.queue_name(&queue.name)),
-            format!("{},{}", reset.offset, reset.at.elapsed().as_millis()),
-        ))
-    });
-    let mut awaited = member.state().share.clone();
-    member.fetcher.window.read(|buffer| awaited.retain(|queue| buffer.find(queue).is_none()));
-    let awaited = awaited.iter().map(|queue| (awaited_key(&member.queue_name(queue)), true.to_string()));
-    let properties =
-        properties.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(resets).chain(awaited);
+    let mut info = RunningInfo::new(member.consumer_data(), member.began());
+    info.set("PROP_CONSUMEORDERLY", settings.is_ordered());
+    info.set("PROP_NAMESERVER_ADDR", name_servers);
+    info.set("maxReconsumeTimes", settings.attempt_limit() - 1);
+    info.set("orderedBy", order);
+    info.set("runningHandlers", member.fetcher.handlers.len());
+    info.set(REPORTS_RESETS, true);
+    for (queue, reset) in of_queues(member, |queue| Some((member.queue_name(&queue.name), queue.last_reset?)))
+    {
+        info.set(reset_key(&queue), format!("{},{}", reset.offset, reset.at.elapsed().as_millis()));
+    }
+    for queue in member.awaited_queues() {
+        info.set(awaited_key(&member.queue_name(&queue)), true);
+    }
+    member.fetcher.monitor().load().lock().add_to(&mut info);
     let queues = of_queues(member, |queue| Some((member.queue_name(&queue.name), progress(member, queue))));
     let rates = member
         .fetcher
         .topics
         .iter()
         .map(|it| (routes.namespace().qualify(&it.name).into(), it.statistics.rates()));
-    RunningInfo {
-        properties: properties.map(|(name, value)| (name, value.into())).collect(),
-        subscription_set: registered.subscription_data_set,
-        mq_table: queues.into_iter().collect(),
-        status_table: rates.collect(),
-    }
+    RunningInfo { mq_table: queues.into_iter().collect(), status_table: rates.collect(), ..info }
 }
 
 fn progress(member: &Member, queue: &QueueState) -> QueueProgress {

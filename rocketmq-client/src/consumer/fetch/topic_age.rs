@@ -17,7 +17,10 @@ use crate::runtime::sync::Mutex;
 
 /// The last evidence for each broker of one topic.
 #[derive(Debug, Default)]
-pub(crate) struct TopicAges(Mutex<BTreeMap<Arc<str>, Arc<AsyncMutex<Option<TopicAge>>>>>);
+pub(super) struct TopicAges(Mutex<BTreeMap<Arc<str>, SharedAge>>);
+
+/// Locked during a search, so that the other queues wait for its result.
+type SharedAge = Arc<AsyncMutex<Option<TopicAge>>>;
 
 /// The topic that the broker had at `asked_at` has existed since `since`, by the broker's clock.
 #[derive(Clone, Copy, Debug)]

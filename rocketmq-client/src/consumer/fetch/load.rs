@@ -1,0 +1,108 @@
+//! What a consumer that pulls tells the [sampler of its load](load).
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep};
+
+use super::{
+    buffer::{Buffer, Phase, QueueState},
+    fetcher::Fetcher,
+};
+use crate::{
+    consumer::load::{self, Observation, QueueObservation},
+    observe::load::Bottleneck,
+    offsets::Offsets,
+};
+
+/// Keeps the load of the consumer up to date. `awaits_queue` tells whether another member still has a queue of this one. Never ends.
+pub(crate) async fn run(fetcher: &Arc<Fetcher>, awaits_queue: impl Fn() -> bool) {
+    let observe = || {
+        let mut observation = Observation {
+            max_rate: fetcher.window.max_rate(),
+            is_throttled: fetcher.window.is_throttled(),
+            busy_handlers: fetcher.handlers.len(),
+            max_handlers: fetcher.concurrency.of_all_runs(),
+            awaited: awaits_queue().then_some(Bottleneck::HandOver),
+            outcomes: fetcher.outcomes.counts(),
+            ..Observation::default()
+        };
+        fetcher.window.read(|buffer| add_queues(&mut observation, fetcher, buffer));
+        observation
+    };
+    tokio::join!(load::run(fetcher.monitor(), observe), measure_stalled(fetcher));
+}
+
+fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer) {
+    observation.is_paused = buffer.is_all_paused();
+    for queue in buffer.queues() {
+        if let Some(lag) = queue.lag() {
+            observation.lag = Some(lag.saturating_add(observation.lag.unwrap_or(0)));
+        }
+        if queue.phase() != Phase::Active {
+            observation.awaited = Some(Bottleneck::HandOver);
+            continue;
+        }
+        observation.has_ready |= queue.has_ready();
+        // A paused queue may keep a message for as long as the application likes.
+        let first_unfinished = if queue.is_paused() { None } else { queue.first_unfinished() };
+        let first_unfinished = first_unfinished.map(|(offset, ..)| offset);
+        let wait = wait_of(queue, fetcher);
+        if first_unfinished.is_some() || wait.is_some() {
+            let lag = queue.lag().unwrap_or(0);
+            observation.queues.push(QueueObservation {
+                name: queue.name.clone(),
+                lag,
+                first_unfinished,
+                wait,
+            });
+        }
+    }
+}
+
+/// What the next messages of an active queue wait for, unless there is none or they only need a receiver.
+fn wait_of(queue: &QueueState, fetcher: &Fetcher) -> Option<(Bottleneck, Option<i64>)> {
+    if queue.is_paused() {
+        return if queue.lag()? > 0 { Some((Bottleneck::Pause, None)) } else { None };
+    }
+    if queue.has_ready() {
+        return None;
+    }
+    if let Some(offset) = queue.first_of_busiest_key() {
+        let order = if fetcher.settings.has_keys() { Bottleneck::Key } else { Bottleneck::QueueOrder };
+        return Some((order, Some(offset)));
+    }
+    if !queue.has_backlog() {
+        return None;
+    }
+    let is_pulling = queue.activity.idle_since.is_none();
+    Some((if is_pulling { Bottleneck::Broker } else { Bottleneck::Unknown }, None))
+}
+
+/// Each pull tells the end of its queue. But the lag matters most where pulls have stopped, because the queue is paused, full or stuck.
+async fn measure_stalled(fetcher: &Arc<Fetcher>) {
+    // Without the right to ask, the lag of such a queue only stays as it is.
+    let offsets = Offsets::unlogged(Arc::clone(&fetcher.client)).with_replicas();
+    let is_stalled = |queue: &QueueState| {
+        let max_age = match queue.activity.idle_since {
+            Some(_) => INTERVAL / 2,
+            // Brokers end held requests up to 5 s late.
+            None => fetcher.topics[queue.id.topic].settings.poll_time + INTERVAL,
+        };
+        queue.offset().is_some() && queue.activity.responded.elapsed() > max_age
+    };
+    loop {
+        sleep(INTERVAL).await;
+        let stalled = fetcher.queues(is_stalled);
+        if stalled.is_empty() {
+            continue;
+        }
+        let names = Vec::from_iter(stalled.iter().map(|queue| queue.name.clone()));
+        for (queue, (_, end)) in stalled.iter().zip(offsets.latest(names).await) {
+            if let Ok(end) = end {
+                queue.update(|state| state.measure_lag(end, Instant::now()));
+            }
+        }
+    }
+}
+
+const INTERVAL: Duration = Duration::from_secs(10);

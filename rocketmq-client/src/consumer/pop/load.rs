@@ -1,0 +1,97 @@
+//! What a consumer tells the [sampler of its load](load).
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::sleep;
+use tokio_util::task::TaskTracker;
+
+use super::{poll::Poller, progress::SourceProgress, source::Source};
+use crate::{
+    consumer::{
+        concurrency::Concurrency,
+        load::{self, Observation, QueueObservation},
+        window::Buffered,
+    },
+    message::queue::MessageQueue,
+    observe::load::Bottleneck,
+    offsets::Offsets,
+    runtime::sync::Mutex,
+};
+
+/// Keeps the load of the consumer up to date. Never ends.
+pub(super) async fn run(
+    poller: Poller,
+    handlers: TaskTracker,
+    concurrency: Arc<Concurrency>,
+    offsets: Offsets,
+) {
+    let lag = Mutex::new(None);
+    let observe = || {
+        let Poller { window, settler, settings, .. } = &poller;
+        let mut observation = Observation {
+            is_paused: window.read(|buffer| buffer.is_paused()),
+            has_ready: window.read(Buffered::has_ready),
+            max_rate: window.max_rate(),
+            is_throttled: window.is_throttled(),
+            busy_handlers: handlers.len(),
+            max_handlers: concurrency.of_all_runs(),
+            lag: *lag.lock(),
+            outcomes: settler.state.outcomes.counts(),
+            ..Observation::default()
+        };
+        settings
+            .progress
+            .for_each(|source, progress| add_source(&mut observation, &settler.topic, source, progress));
+        observation
+    };
+    let measure = async {
+        loop {
+            sleep(INTERVAL).await;
+            // It takes two requests for each queue, which a healthy consumer is spared.
+            let is_limited = poller.monitor.load().lock().bottleneck != Bottleneck::Nothing;
+            let measured = if is_limited { lag_of_group(&poller, &offsets).await } else { None };
+            *lag.lock() = measured;
+        }
+    };
+    tokio::join!(load::run(&poller.monitor, observe), measure);
+}
+
+fn add_source(observation: &mut Observation, topic: &Arc<str>, source: &Source, progress: SourceProgress) {
+    let SourceProgress { rest, first_unfinished, waiting } = progress;
+    let rest = match rest {
+        // Other members may have taken the rest meanwhile, unless this one blocks the queue.
+        Some((at, rest)) if first_unfinished.is_some() || at.elapsed() < REST_LIFE => rest,
+        _ => 0,
+    };
+    if !source.is_ordered() {
+        if rest > 0 && !observation.has_ready {
+            observation.awaited = Some(Bottleneck::Broker);
+        }
+        return;
+    }
+    let lag = (waiting + rest) as u64;
+    if lag > 0 || first_unfinished.is_some() {
+        // Between two responses the queue waits for the broker. That is a cost of its order, too, which allows only one request.
+        let wait = (lag > 0).then_some((Bottleneck::QueueOrder, first_unfinished));
+        let name =
+            MessageQueue::new(Arc::clone(topic), Arc::clone(&source.broker), source.queue_id.cast_unsigned());
+        observation.queues.push(QueueObservation { name, lag, first_unfinished, wait });
+    }
+}
+
+/// The messages that the offsets of the group have not passed. `None` if a broker does not tell.
+async fn lag_of_group(poller: &Poller, offsets: &Offsets) -> Option<u64> {
+    let queues = offsets.queues(&poller.settler.topic).await.ok()?;
+    let (committed, ends) =
+        tokio::join!(offsets.committed(&poller.settler.group, queues.clone()), offsets.latest(queues));
+    let mut lag = 0_u64;
+    for ((_, committed), (_, end)) in committed.into_iter().zip(ends) {
+        let end = end.ok()?;
+        lag = lag.saturating_add(end.saturating_sub(committed.ok()?.unwrap_or(end)).try_into().unwrap_or(0));
+    }
+    Some(lag)
+}
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// How long the number of messages that a broker had left counts.
+const REST_LIFE: Duration = Duration::from_secs(5);

@@ -1,0 +1,41 @@
+//! How far each source of a consumer is, for the sampler of its load.
+
+use std::sync::{Arc, Weak};
+
+use tokio::time::Instant;
+
+use super::source::Source;
+use crate::runtime::sync::Mutex;
+
+/// The progress of the sources whose tasks run.
+#[derive(Debug, Default)]
+pub(super) struct AllProgress(Mutex<Vec<(Source, Weak<Mutex<SourceProgress>>)>>);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SourceProgress {
+    /// When the last response arrived, and how many messages the broker had left then.
+    pub(super) rest: Option<(Instant, usize)>,
+    /// The offset of the message for which an ordered queue waits.
+    pub(super) first_unfinished: Option<i64>,
+    /// The messages of its response that follow it.
+    pub(super) waiting: usize,
+}
+
+impl AllProgress {
+    /// Adds `source`, until the result is dropped.
+    pub(super) fn add(&self, source: &Source) -> Arc<Mutex<SourceProgress>> {
+        let progress = Arc::default();
+        let mut all = self.0.lock();
+        all.retain(|(_, known)| known.strong_count() > 0);
+        all.push((source.clone(), Arc::downgrade(&progress)));
+        progress
+    }
+
+    pub(super) fn for_each(&self, mut visit: impl FnMut(&Source, SourceProgress)) {
+        for (source, progress) in &*self.0.lock() {
+            if let Some(progress) = progress.upgrade() {
+                visit(source, *progress.lock());
+            }
+        }
+    }
+}

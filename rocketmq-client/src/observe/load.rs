@@ -1,0 +1,283 @@
+//! What limits a consumer, and the figures behind it. `consumer/load/` finds that out, and members report it to operators.
+
+use std::{fmt, num::NonZeroU32, sync::Arc, time::Duration};
+
+use rocketmq_transport::Excerpt;
+
+use crate::{message::queue::MessageQueue, runtime::sync::Mutex};
+
+/// What has limited a consumer lately, and the figures behind it. `Display` gives one line, such as
+/// `16 of 16 handlers busy, 1.3 s each: about 26 are needed`.
+///
+/// A consumer looks at itself about once a second, and this value covers the last 30 s. So a new cause shows after about 15 s. It is only
+/// reported: the consumer decides nothing by it.
+///
+/// # Examples
+///
+/// ```no_run
+/// # fn doc(consumer: rocketmq_client::GroupConsumer) {
+/// let load = consumer.status().load;
+/// if load.is_falling_behind {
+///     println!("{load}. {}", load.bottleneck.remedy());
+/// }
+/// # }
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[doc(alias("lag", "slow consumer"))]
+pub struct ConsumerLoad {
+    /// What messages have waited for during most of the period. A consumer that is catching up has a bottleneck, too.
+    pub bottleneck: Bottleneck,
+    /// Whether the lag has grown for the last minute.
+    pub is_falling_behind: bool,
+    /// The time that the figures cover.
+    pub period: Duration,
+    /// The messages that were acked in the period.
+    pub succeeded: u64,
+    /// The attempts that have failed in the period.
+    pub failed: u64,
+    /// The messages of its queues from the first unfinished one on, up to 15 s ago. A [`Consumer`](crate::Consumer) has the lag of its whole
+    /// group, and asks for it only while it has a bottleneck. `None` if it is not known.
+    pub lag: Option<u64>,
+    /// The change of the lag in the period. `None` unless the lag was known at both ends.
+    pub lag_growth: Option<i64>,
+    /// How many handlers were running, on average.
+    pub busy_handlers: usize,
+    /// How many handlers may run at once. Zero if the application calls `receive`, or the number is not known.
+    pub max_handlers: usize,
+    /// The mean time of a handler for one message. The time of a batch is divided among its messages. `None` if no handler has ended.
+    pub processing_time: Option<Duration>,
+    /// The limit on the messages per second.
+    pub max_rate: Option<NonZeroU32>,
+    /// A message that hangs or keeps failing. If the bottleneck is an order, one of the queue or key in which most messages wait.
+    pub message: Option<MessagePosition>,
+}
+
+/// Where a message is stored. `rmq message get` prints the message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MessagePosition {
+    /// Its queue.
+    pub queue: MessageQueue,
+    /// Its offset in that queue.
+    pub offset: i64,
+}
+
+/// What the messages of a consumer wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Bottleneck {
+    /// The consumer cannot tell: it has run for less than 5 s, no single cause prevails, or it belongs to a client that does not report one.
+    #[default]
+    Unknown,
+    /// The consumer keeps up, or is idle.
+    Nothing,
+    /// All handlers are busy.
+    Handlers,
+    /// `max_rate` allows no more.
+    RateLimit,
+    /// The application has paused the consumer, or queues with messages.
+    Pause,
+    /// Messages wait for earlier ones of their queue, although handlers are free.
+    QueueOrder,
+    /// Messages wait for earlier ones of their key, although handlers are free.
+    Key,
+    /// One message hangs, keeps failing or was dropped: it has been the first unfinished one of its queue for 30 s, and for ten times as long as
+    /// a message usually takes. An unordered [`Consumer`](crate::Consumer) has no offset that it could hold, and never reports this.
+    Message,
+    /// More attempts fail than succeed, for several messages.
+    Failures,
+    /// A queue waits for `choose_start` or `before_release`.
+    Hook,
+    /// A queue is on its way to or from another member.
+    HandOver,
+    /// A broker fails, or it and the link deliver a backlog more slowly than the application could take it.
+    Broker,
+    /// Messages are ready, and the application does not ask for them.
+    Application,
+}
+
+/// The latest load of a consumer. Cheap to clone.
+pub(crate) type SharedLoad = Arc<Mutex<ConsumerLoad>>;
+
+impl Bottleneck {
+    pub(crate) const ALL: [Self; 13] = [
+        Self::Unknown,
+        Self::Nothing,
+        Self::Handlers,
+        Self::RateLimit,
+        Self::Pause,
+        Self::QueueOrder,
+        Self::Key,
+        Self::Message,
+        Self::Failures,
+        Self::Hook,
+        Self::HandOver,
+        Self::Broker,
+        Self::Application,
+    ];
+
+    /// Its stable name in logs, metrics and JSON, such as `rate-limit`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Nothing => "nothing",
+            Self::Handlers => "handlers",
+            Self::RateLimit => "rate-limit",
+            Self::Pause => "pause",
+            Self::QueueOrder => "queue-order",
+            Self::Key => "key",
+            Self::Message => "message",
+            Self::Failures => "failures",
+            Self::Hook => "hook",
+            Self::HandOver => "hand-over",
+            Self::Broker => "broker",
+            Self::Application => "application",
+        }
+    }
+
+    /// What an operator can do about it.
+    #[must_use]
+    pub const fn remedy(self) -> &'static str {
+        match self {
+            Self::Unknown => {
+                "Compare the members with `rmq group describe`, and read their logs and their use of the CPU."
+            }
+            Self::Nothing => "None is needed.",
+            Self::Handlers => "Raise the concurrency, add members, or make the handler faster.",
+            Self::RateLimit => "Raise max_rate, or add members.",
+            Self::Pause => "Find out why the application has paused, and let it resume.",
+            Self::QueueOrder => {
+                "Make the handler faster, use batches or more queues, or order by key. More handlers do not help."
+            }
+            Self::Key => {
+                "Make the handler faster, use batches, or split the key. More handlers or members do not help."
+            }
+            Self::Message => {
+                "Print it with `rmq message get`. Repair the handler, set process_timeout and max_attempts, or pass it with \
+                 `rmq group reset --queue --offset`."
+            }
+            Self::Failures => {
+                "Read the handler's errors in the log, and repair what it depends on. Then look at `rmq dlq list`."
+            }
+            Self::Hook => "Repair choose_start or before_release: the log has the error.",
+            Self::HandOver => {
+                "Wait for the deployment to end. If it lasts, `rmq doctor` names the queues that are locked."
+            }
+            Self::Broker => {
+                "Run `rmq doctor`, and check the load of the brokers and the bandwidth of the link."
+            }
+            Self::Application => {
+                "Call `receive` more often, or use `spawn` with several handlers. Check that no task has ended or blocks."
+            }
+        }
+    }
+
+    /// Whether it names a cause.
+    pub(crate) const fn is_cause(self) -> bool {
+        !matches!(self, Self::Unknown | Self::Nothing)
+    }
+}
+
+impl ConsumerLoad {
+    /// The attempts that have ended in the period.
+    pub(crate) const fn ended(&self) -> u64 {
+        self.succeeded.saturating_add(self.failed)
+    }
+
+    /// `count` for each second of the period.
+    pub(crate) fn per_second(&self, count: u64) -> f64 {
+        count as f64 / self.period.as_secs_f64().max(1.0)
+    }
+
+    /// The messages that have arrived in the period, if they are more than have ended.
+    fn excess_arrivals(&self) -> Option<u64> {
+        let growth = u64::try_from(self.lag_growth?).ok().filter(|growth| *growth > 0)?;
+        Some(self.ended().saturating_add(growth))
+    }
+
+    fn write_handlers(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} handlers busy", self.busy_handlers, self.max_handlers)?;
+        let Some(time) = self.processing_time else {
+            return write!(f, ", and none has ended in {} s", self.period.as_secs());
+        };
+        match time.as_millis() {
+            0 => f.write_str(", under 1 ms each")?,
+            millis @ 1..1_000 => write!(f, ", {millis} ms each")?,
+            _ => write!(f, ", {:.1} s each", time.as_secs_f64())?,
+        }
+        match self.excess_arrivals() {
+            Some(arrived) => {
+                write!(f, ": about {:.0} are needed", (self.per_second(arrived) * time.as_secs_f64()).ceil())
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn write_rate(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "max_rate allows {} messages a second", self.max_rate.map_or(0, NonZeroU32::get))?;
+        match self.excess_arrivals() {
+            Some(arrived) => write!(f, ", and about {:.0} arrive", self.per_second(arrived).ceil()),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for ConsumerLoad {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.bottleneck {
+            Bottleneck::Unknown => f.write_str("the cause is not known"),
+            Bottleneck::Nothing => f.write_str("it keeps up"),
+            Bottleneck::Handlers => self.write_handlers(f),
+            Bottleneck::RateLimit => self.write_rate(f),
+            Bottleneck::Pause => f.write_str("the application has paused it"),
+            Bottleneck::QueueOrder => f.write_str("messages wait for the order of their queue"),
+            Bottleneck::Key => f.write_str("messages wait for the order of their key"),
+            Bottleneck::Message => f.write_str("a message hangs or keeps failing"),
+            Bottleneck::Failures => write!(f, "{} of {} attempts have failed", self.failed, self.ended()),
+            Bottleneck::Hook => f.write_str("a queue waits for a hook of the application"),
+            Bottleneck::HandOver => f.write_str("a queue is being handed over"),
+            Bottleneck::Broker => f.write_str("it waits for a broker or the link"),
+            Bottleneck::Application => {
+                f.write_str("messages are ready, and the application does not receive them")
+            }
+        }?;
+        match &self.message {
+            Some(MessagePosition { queue, offset }) => {
+                write!(f, "; see offset {offset} of {}", Excerpt::text(queue))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_runbook_has_a_row_for_each_bottleneck() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbook.md");
+        let runbook = std::fs::read_to_string(path).unwrap();
+        for bottleneck in Bottleneck::ALL {
+            assert!(runbook.contains(&format!("\n| `{}` |", bottleneck.as_str())), "{bottleneck:?}");
+        }
+    }
+
+    #[test]
+    fn handlers_are_only_said_to_be_needed_while_the_lag_grows() {
+        let busy = ConsumerLoad {
+            bottleneck: Bottleneck::Handlers,
+            period: Duration::from_secs(30),
+            succeeded: 369,
+            busy_handlers: 16,
+            max_handlers: 16,
+            processing_time: Some(Duration::from_millis(1_300)),
+            ..ConsumerLoad::default()
+        };
+        let text = |lag_growth| ConsumerLoad { lag_growth, ..busy.clone() }.to_string();
+        assert_eq!(text(Some(230)), "16 of 16 handlers busy, 1.3 s each: about 26 are needed");
+        assert_eq!([text(Some(-5)), text(None)], ["16 of 16 handlers busy, 1.3 s each"; 2]);
+    }
+}
