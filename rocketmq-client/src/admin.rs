@@ -11,6 +11,7 @@ mod describe_group;
 mod error;
 mod find_messages;
 mod group_description;
+mod group_flow;
 mod group_options;
 mod groups;
 mod handle;
@@ -33,6 +34,7 @@ pub use self::{
     group_description::{
         GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription, MemberReport,
     },
+    group_flow::GroupFlow,
     group_options::{GroupChange, GroupOptions},
     groups::{GroupListing, GroupUpdate},
     handle::Admin,

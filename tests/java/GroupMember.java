@@ -27,6 +27,9 @@ public class GroupMember {
             while (body.equals("stuck")) {
                 LockSupport.park();
             }
+            if (body.equals("slow")) {
+                LockSupport.parkNanos(3_000_000_000L);
+            }
             if (body.equals("later") && message.getReconsumeTimes() == 0) {
                 context.setDelayLevelWhenNextConsume(1);
                 return ConsumeConcurrentlyStatus.RECONSUME_LATER;

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     message::queue::MessageQueue,
+    observe::load::ConsumerLoad,
     protocol::{
         admin::{
             consumer_connections::{ConsumerConnections, GetConsumerConnections, MemberConnection},
@@ -89,18 +90,18 @@ impl Admin {
     }
 
     fn member_report(&self, info: &RunningInfo) -> MemberReport {
-        let property = |name| info.properties.get(name).and_then(|value| value.as_str());
         let mut subscriptions: Vec<_> =
             info.subscription_set.iter().map(|data| self.subscription(data)).collect();
         subscriptions.sort();
         let owned = info.mq_table.0.iter().filter(|(_, progress)| !progress.dropped);
         MemberReport {
             subscriptions,
-            message_model: property("messageModel").map(str::to_ascii_uppercase),
-            consume_type: property("PROP_CONSUME_TYPE").map(Into::into),
-            is_ordered: property("PROP_CONSUMEORDERLY").and_then(|value| value.parse().ok()),
+            message_model: info.get("messageModel").map(str::to_ascii_uppercase),
+            consume_type: info.get("PROP_CONSUME_TYPE").map(Into::into),
+            is_ordered: info.get("PROP_CONSUMEORDERLY").and_then(|value| value.parse().ok()),
             queues: owned.map(|(queue, _)| self.queue(queue)).collect(),
             awaited_queues: info.awaited_queues().map(|queue| self.queue(&queue)).collect(),
+            load: ConsumerLoad::reported_in(info),
         }
     }
 }

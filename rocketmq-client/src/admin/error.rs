@@ -51,6 +51,9 @@ pub enum AdminError {
     /// The consumer group does not exist. The text is its name, or `NAME at broker NAME`.
     #[error("consumer group not found: {0}")]
     GroupNotFound(String),
+    /// A [reset of one queue](crate::ResetPoint::Offset) names no single queue, or an offset that the queue does not have. Nothing was changed.
+    #[error("the reset is not possible: {0}")]
+    InvalidReset(String),
     /// A request to one broker has failed.
     #[error("{}{}", List(slice::from_ref(.0)), hint(.0))]
     Broker(Box<PeerFailure>),
@@ -102,7 +105,7 @@ impl AdminError {
             Self::NameServers(_) => "RMQ-C05",
             Self::NotNameServer { .. } => "RMQ-C08",
             Self::Incomplete { .. } => "RMQ-C19",
-            Self::InvalidGroup | Self::GroupNotFound(_) => "RMQ-C16",
+            Self::InvalidGroup | Self::GroupNotFound(_) | Self::InvalidReset(_) => "RMQ-C16",
             Self::Broker(failure) => failure.code_id(),
         }
     }
@@ -117,6 +120,7 @@ impl AdminError {
             Self::Broker(failure) => failure.stage(),
             Self::InvalidTopic(_)
             | Self::InvalidGroup
+            | Self::InvalidReset(_)
             | Self::GroupNotFound(_)
             | Self::TopicNotFound(_)
             | Self::NameServers(_)
@@ -136,6 +140,7 @@ impl AdminError {
             Self::Broker(failure) => failure.certainty(),
             Self::InvalidTopic(_)
             | Self::InvalidGroup
+            | Self::InvalidReset(_)
             | Self::GroupNotFound(_)
             | Self::TopicNotFound(_)
             | Self::NameServers(_)

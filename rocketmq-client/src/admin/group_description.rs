@@ -1,9 +1,9 @@
 //! The state of a consumer group.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use super::{error::AdminError, group_options::GroupOptions, outcome::BrokerOutcome};
-use crate::message::queue::MessageQueue;
+use crate::{message::queue::MessageQueue, observe::load::ConsumerLoad};
 
 /// The members and the progress of a consumer group: the result of [`Admin::describe_group`](super::Admin::describe_group).
 #[derive(Clone, Debug)]
@@ -20,6 +20,21 @@ impl GroupDescription {
     /// The queues of the brokers that have responded.
     pub fn queues(&self) -> impl Iterator<Item = &GroupQueue> {
         self.brokers.iter().flat_map(|outcome| &outcome.result).flat_map(|broker| &broker.queues)
+    }
+
+    /// Those of them that the members subscribe to, or all if no subscription is known. Brokers keep the offsets of topics that a group has
+    /// given up.
+    pub fn subscribed_queues(&self) -> impl Iterator<Item = &GroupQueue> {
+        let topics = self.subscribed_topics();
+        self.queues().filter(move |it| topics.is_empty() || topics.contains(it.queue.topic()))
+    }
+
+    pub(crate) fn subscribed_topics(&self) -> BTreeSet<&str> {
+        let of_brokers =
+            self.brokers.iter().flat_map(|it| &it.result).flat_map(|broker| &broker.subscriptions);
+        let of_members =
+            self.members.iter().flat_map(|it| &it.report).flat_map(|report| &report.subscriptions);
+        of_brokers.chain(of_members).map(|subscription| subscription.topic.as_str()).collect()
     }
 }
 
@@ -106,6 +121,9 @@ pub struct MemberReport {
     pub queues: Vec<MessageQueue>,
     /// The queues of its share whose lock it has not got yet. Only a [`GroupConsumer`](crate::GroupConsumer) reports them.
     pub awaited_queues: Vec<MessageQueue>,
+    /// What limits it. For the members of other clients, this is derived from their averages of the last minute, which only show failures
+    /// and Java's busy threads. `None` if it reports no figures.
+    pub load: Option<ConsumerLoad>,
 }
 
 /// A topic with its filter.

@@ -3,6 +3,7 @@
 //! A group that rebalances or catches up looks broken for a moment. So a symptom is a finding only if a second look has it too. Members may
 //! restart in between, so a symptom is recognised by its queue or setting, and never by their ids.
 
+mod lag;
 mod problem;
 
 use std::{
@@ -11,11 +12,11 @@ use std::{
 };
 
 use rocketmq_transport::{Code, RequestDeadline, TransportErrorKind};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use self::problem::{
-    DISABLED, DISAGREE, LOCKED, NO_MEMBERS, NOT_SUBSCRIBED, Problem, RESTARTING, RETRY_QUEUES, SHARED,
-    SILENT, STUCK, UNOWNED, UNOWNED_IN_ORDER,
+    DISABLED, DISAGREE, FAILING, LOCKED, NO_MEMBERS, NOT_SUBSCRIBED, Problem, RESTARTING, RETRY_QUEUES,
+    SHARED, SILENT, STUCK, UNOWNED, UNOWNED_IN_ORDER,
 };
 use super::{
     access,
@@ -26,10 +27,12 @@ use super::{
 use crate::{
     address::identity::{hands_over, takes_a_share},
     admin::{
-        Admin, AdminError, GroupAtBroker, GroupDescription, GroupQueue, MemberDescription, MemberReport,
+        Admin, AdminError, GroupAtBroker, GroupDescription, GroupFlow, GroupQueue, MemberDescription,
+        MemberReport,
     },
     error::operation::OperationError,
     message::queue::{MessageQueue, RETRY_PREFIX},
+    observe::load::{Bottleneck, ConsumerLoad},
     protocol::{code, heartbeat::filter_meaning},
 };
 
@@ -62,7 +65,9 @@ async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Findings)
         Ok::<_, AdminError>((group, symptoms))
     };
     let ids = |group: &GroupDescription| Vec::from_iter(group.members.iter().map(|member| member.id.clone()));
-    let (mut group, mut lasting) = look().await?;
+    let (first, mut lasting) = look().await?;
+    let began = Instant::now();
+    let mut group = first.clone();
     let mut has_changed = false;
     // A member that has just started gets the time of another look.
     for is_needed in [true, false] {
@@ -79,9 +84,16 @@ async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Findings)
     let findings = lasting.iter().filter_map(|(symptom, case)| match symptom {
         Symptom::Waiting(queue, _) => look.why_waiting(queue, case, has_changed, &lasting),
         Symptom::Unowned(queue) => Some(look.why_unowned(queue)),
+        Symptom::Behind => None,
         Symptom::Other(problem, _) => Some((*problem, case.clone())),
     });
-    let findings = findings.collect();
+    let mut findings: Findings = findings.collect();
+    // A queue that is stuck or has no owner explains a growing lag already.
+    if lasting.contains_key(&Symptom::Behind) && findings.iter().all(|(problem, _)| problem.step == "members")
+    {
+        let flow = GroupFlow::between(first.queues(), look.queues(), began.elapsed());
+        findings.extend(lag::findings(flow, look.loads()));
+    }
     Ok((group, findings))
 }
 
@@ -197,6 +209,8 @@ enum Symptom {
     Waiting(MessageQueue, i64),
     /// No member reports the queue as its own.
     Unowned(MessageQueue),
+    /// Messages have waited for longer than commits take.
+    Behind,
     /// A problem with its subject.
     Other(Problem, String),
 }
@@ -214,7 +228,7 @@ struct Look<'a> {
 impl Look<'_> {
     fn symptoms(&self) -> Symptoms {
         let mut found: Symptoms = self.disagreements().collect();
-        let subscribed = self.subscribed();
+        let subscribed = self.group.subscribed_topics();
         if let Some(topic) = &self.options.topic
             && !subscribed.is_empty()
             && !subscribed.contains(topic.as_str())
@@ -224,8 +238,18 @@ impl Look<'_> {
         let disabled =
             self.brokers().filter(|(_, broker)| broker.options.is_some_and(|options| !options.is_enabled));
         found.extend(disabled.map(|(name, _)| symptom(DISABLED, name.to_owned())));
+        let failing = self.loads().filter(|(_, load)| load.bottleneck == Bottleneck::Failures);
+        let failing = Vec::from_iter(failing.map(|(id, load)| format!("{id} ({load})")));
+        if !failing.is_empty() {
+            found.insert(Symptom::Other(FAILING, String::new()), listed(failing));
+        }
         if self.is_broadcast() {
             return found;
+        }
+        if !self.group.members.is_empty()
+            && lag::is_behind(self.queues(), self.loads(), self.options.stuck_after)
+        {
+            found.insert(Symptom::Behind, String::new());
         }
         let divided = self.divided_topics();
         for progress in self.queues() {
@@ -271,7 +295,15 @@ impl Look<'_> {
             _ if self.group.members.is_empty() => NO_MEMBERS,
             None if !silent.is_empty() => return Some((SILENT, format!("{case} ({})", listed(silent)))),
             None if lasting.contains_key(&Symptom::Unowned(queue.clone())) => return None,
-            _ => STUCK,
+            _ => {
+                // A consumer that owns no queues serves all of them.
+                let mut loads =
+                    self.loads().filter(|(id, _)| owner.map_or(!takes_a_share(id), |owner| owner == id));
+                if let Some((id, load)) = loads.find(|(_, load)| load.bottleneck.is_cause()) {
+                    return Some((lag::why_stuck(load)?, format!("{case} ({id}: {load})")));
+                }
+                STUCK
+            }
         };
         Some((problem, owner.map_or_else(|| case.to_owned(), |owner| format!("{case} ({owner})"))))
     }
@@ -301,7 +333,9 @@ impl Look<'_> {
         ];
         aspects.into_iter().flat_map(|aspect| {
             let mut members = BTreeMap::<_, Vec<_>>::new();
-            for (value, id) in self.reports().filter_map(|(id, report)| Some((aspect(report)?, id))) {
+            // The others divide no queues, and may read different topics.
+            let dividing = self.reports().filter(|(id, _)| takes_a_share(id));
+            for (value, id) in dividing.filter_map(|(id, report)| Some((aspect(report)?, id))) {
                 members.entry(value).or_default().push(id);
             }
             if members.len() == 1 {
@@ -328,24 +362,17 @@ impl Look<'_> {
         owned.chain(&ours - &claimed).collect()
     }
 
-    /// The queues to check. Offsets of topics that the members have given up stay at the brokers, and are left out.
+    /// The queues to check.
     fn queues(&self) -> impl Iterator<Item = &GroupQueue> {
-        let (subscribed, only) = (self.subscribed(), self.options.topic.as_deref());
-        self.group.queues().filter(move |progress| {
+        let only = self.options.topic.as_deref();
+        self.group.subscribed_queues().filter(move |progress| {
             let topic = progress.queue.topic();
-            (subscribed.is_empty() || subscribed.contains(topic))
-                && (only.is_none_or(|only| only == topic) || topic.starts_with(RETRY_PREFIX))
+            only.is_none_or(|only| only == topic) || topic.starts_with(RETRY_PREFIX)
         })
     }
 
     fn topics(&self) -> BTreeSet<&str> {
         self.queues().map(|progress| progress.queue.topic()).collect()
-    }
-
-    fn subscribed(&self) -> BTreeSet<&str> {
-        let of_brokers = self.brokers().flat_map(|(_, broker)| &broker.subscriptions);
-        let of_members = self.reports().flat_map(|(_, report)| &report.subscriptions);
-        of_brokers.chain(of_members).map(|subscription| subscription.topic.as_str()).collect()
     }
 
     fn is_broadcast(&self) -> bool {
@@ -364,6 +391,10 @@ impl Look<'_> {
             .members
             .iter()
             .filter_map(|member| Some((member.id.as_str(), member.report.as_ref().ok()?)))
+    }
+
+    fn loads(&self) -> impl Iterator<Item = (&str, &ConsumerLoad)> {
+        self.reports().filter_map(|(id, report)| Some((id, report.load.as_ref()?)))
     }
 }
 

@@ -54,7 +54,7 @@ async fn plans_show_what_is_at_stake_and_need_a_yes() {
     }
     let out = run(&broker, "group describe -g g --namespace shop", 0).await.out;
     assert!(
-        out.contains("\nt      broker-0  0      1          3       2 ") && out.ends_with("total lag: 2\n"),
+        out.contains("\nt      broker-0  0      1          3       2 ") && out.contains("\ntotal lag: 2\n"),
         "{out}"
     );
 }

@@ -84,7 +84,7 @@ impl Admin {
     ) -> Result<Vec<BrokerOutcome<CheckedReset>>, AdminError> {
         let reset = &Reset::new(self, group, topic, to)?;
         let deadline = RequestDeadline::after(self.timeout);
-        let targets = self.selected_of_topic(topic, &options.brokers, deadline).await?;
+        let targets = self.reset_targets(topic, to, &options.brokers, deadline).await?;
         let check = |broker| Check { reset, broker, wait: options.wait }.run();
         Ok(self.fan_out(targets, deadline, check).await)
     }
@@ -111,7 +111,7 @@ impl Check<'_> {
                 break;
             }
             if Instant::now() >= next_repeat {
-                if let Err(error) = self.reset.repeat(&self.caller(), &watch.missed()).await {
+                if let Err(error) = self.reset.move_each(&self.caller(), &watch.missed()).await {
                     // The first reset stands, and the result names those who have not followed it.
                     tracing::warn!(%error, "a reset that a member has missed was not repeated");
                 }

@@ -36,6 +36,16 @@ pub enum ResetPoint {
     ///
     /// At brokers before 5.1.1, running members of other clients may begin with the last message or batch before the time.
     Time(SystemTime),
+    /// At an offset of one queue, such as the one after a message that cannot be processed. The other queues keep their offsets.
+    ///
+    /// Exactly one broker of the topic has to be selected. A broker before 5.2 can only tell running members of all its queues, so the
+    /// others go back to their committed offsets, and may repeat the messages since then.
+    Offset {
+        /// The id of the queue at that broker.
+        queue_id: u32,
+        /// The next offset that the group reads, from the first stored message to the end of the queue.
+        offset: i64,
+    },
 }
 
 /// The move of the offset of a consumer group in one queue.
@@ -69,7 +79,7 @@ impl Admin {
     ) -> Result<Vec<BrokerOutcome<Vec<QueueReset>>>, AdminError> {
         let reset = &Reset::new(self, group, topic, to)?;
         let deadline = RequestDeadline::after(self.timeout);
-        let targets = self.selected_of_topic(topic, brokers, deadline).await?;
+        let targets = self.reset_targets(topic, to, brokers, deadline).await?;
         Ok(self.fan_out(targets, deadline, |broker| async move { reset.plan(&broker).await }).await)
     }
 
@@ -82,7 +92,7 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// A name is invalid, the selected brokers do not have the topic, or as for [`route`](Self::route). No broker was asked. The outcome
+    /// A name is invalid, the selected brokers do not have the topic, several are selected for one queue, or as for [`route`](Self::route). No broker was asked. The outcome
     /// of a broker that does not have the group is [`AdminError::GroupNotFound`].
     ///
     /// # Cancel safety
@@ -97,13 +107,14 @@ impl Admin {
     ) -> Result<Vec<BrokerOutcome<Vec<QueueReset>>>, AdminError> {
         let reset = &Reset::new(self, group, topic, to)?;
         let deadline = RequestDeadline::after(self.timeout);
-        let targets = self.selected_of_topic(topic, brokers, deadline).await?;
+        let targets = self.reset_targets(topic, to, brokers, deadline).await?;
         Ok(self.fan_out(targets, deadline, |broker| async move { reset.run(&broker).await }).await)
     }
 
-    pub(super) async fn selected_of_topic(
+    pub(super) async fn reset_targets(
         &self,
         topic: &str,
+        to: ResetPoint,
         brokers: &BrokerSelection,
         deadline: RequestDeadline,
     ) -> Result<Vec<Target>, AdminError> {
@@ -115,6 +126,13 @@ impl Admin {
         });
         if targets.is_empty() {
             return Err(AdminError::TopicNotFound(format!("{topic} at the selected brokers")));
+        }
+        if matches!(to, ResetPoint::Offset { .. }) && targets.len() > 1 {
+            let names = Vec::from_iter(targets.iter().map(|target| Excerpt::name(&target.name).to_string()));
+            return Err(AdminError::InvalidReset(format!(
+                "select the broker of the queue, one of {}",
+                names.join(", ")
+            )));
         }
         Ok(targets)
     }
@@ -135,6 +153,10 @@ impl Reset {
     pub(super) async fn run(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
         let (group, topic) = (&*self.group, &*self.topic);
         let mut queues = self.plan(broker).await?;
+        if matches!(self.to, ResetPoint::Offset { .. }) {
+            self.move_each(broker, &queues).await.map_err(after_a_change)?;
+            return Ok(queues);
+        }
         let members = broker.call(&GetConsumerConnections { group }).await?;
         // Version 4 accepts a reset if there is any member, even one that does not read the topic and so ignores it.
         let is_ignored =
@@ -175,8 +197,8 @@ impl Reset {
         Ok(queues)
     }
 
-    /// Resets `queues` to the same offsets again. No queue skips a message that was stored since the first reset.
-    pub(super) async fn repeat(
+    /// Resets each of `queues` to its planned offset. No queue skips a message that was stored since the plan.
+    pub(super) async fn move_each(
         &self,
         broker: &BrokerCaller,
         queues: &[QueueReset],
@@ -218,11 +240,20 @@ impl Reset {
     }
 
     async fn plan(&self, broker: &BrokerCaller) -> Result<Vec<QueueReset>, AdminError> {
-        let (groups, ranges) =
+        let (groups, mut ranges) =
             tokio::try_join!(broker.call(&GetAllGroups), broker.queue_ranges(&self.topic, broker.queues))?;
         if !groups.contains_key(&self.group) {
             let (group, broker) = (broker.admin.strip(&self.group), Excerpt::name(&broker.name));
             return Err(AdminError::GroupNotFound(format!("{group} at broker {broker}")));
+        }
+        if let ResetPoint::Offset { queue_id, .. } = self.to {
+            ranges.retain(|range| range.queue.id() == queue_id);
+            if ranges.is_empty() {
+                let name = Excerpt::name(&broker.name);
+                return Err(AdminError::InvalidReset(format!(
+                    "the topic has no queue {queue_id} at broker {name}"
+                )));
+            }
         }
         broker.try_all(ranges.into_iter().map(|range| self.plan_queue(broker, range)).collect()).await
     }
@@ -236,6 +267,13 @@ impl Reset {
         let to = match self.to {
             ResetPoint::Earliest => offsets.start,
             ResetPoint::Latest => offsets.end,
+            ResetPoint::Offset { offset, .. } if (offsets.start..=offsets.end).contains(&offset) => offset,
+            ResetPoint::Offset { offset, .. } => {
+                let (first, end) = (offsets.start, offsets.end);
+                return Err(AdminError::InvalidReset(format!(
+                    "{queue} has the offsets {first} to {end}, and not {offset}"
+                )));
+            }
             ResetPoint::Time(_) => {
                 broker.first_from(&self.topic, queue_id, self.timestamp()).await?.max(offsets.start)
             }
@@ -263,7 +301,8 @@ impl Reset {
     fn timestamp(&self) -> i64 {
         match self.to {
             ResetPoint::Earliest => 0,
-            ResetPoint::Latest => RequestReset::LATEST,
+            // A broker that ignores the queue of a request names the committed offset of each, since none is later than this time.
+            ResetPoint::Latest | ResetPoint::Offset { .. } => RequestReset::LATEST,
             ResetPoint::Time(time) => {
                 time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis().try_into().unwrap_or(i64::MAX)
             }

@@ -28,7 +28,9 @@ impl CommandError {
 impl From<AdminError> for CommandError {
     fn from(error: AdminError) -> Self {
         match error {
-            AdminError::InvalidTopic(_) | AdminError::InvalidGroup => Self::usage(error),
+            AdminError::InvalidTopic(_) | AdminError::InvalidGroup | AdminError::InvalidReset(_) => {
+                Self::usage(error)
+            }
             _ => Self::failed(error),
         }
     }

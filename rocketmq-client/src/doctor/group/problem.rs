@@ -1,5 +1,7 @@
 //! The findings about a consumer group, with their remedies.
 
+use crate::observe::load::Bottleneck;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Problem {
     pub(super) step: &'static str,
@@ -56,14 +58,26 @@ pub(super) const STUCK: Problem = Problem {
     name: "stuck-offsets",
     summary: "messages wait, and these offsets do not move",
     remedy: "Look for a handler that hangs, fails again and again, or does not ack. `rmq message get` prints the message at the \
-             offset. With process_timeout and max_attempts it becomes a dead letter. A reset would skip other messages, too.",
+             offset. With process_timeout and max_attempts it becomes a dead letter. `rmq group reset --queue --offset` passes it.",
+};
+pub(super) const GROWING: Problem = Problem {
+    step: "offsets",
+    name: "growing-lag",
+    summary: "the group falls behind",
+    remedy: Bottleneck::Unknown.remedy(),
+};
+pub(super) const FAILING: Problem = Problem {
+    step: "members",
+    name: "failing-members",
+    summary: "most handlers of these members fail",
+    remedy: Bottleneck::Failures.remedy(),
 };
 pub(super) const RESTARTING: Problem = Problem {
     step: "offsets",
     name: "stuck-offsets",
     summary: "members have restarted, left or joined, and these offsets do not move",
     remedy: "The message at the offset may kill its process, for example by its size: `rmq message get` prints it. Read why the \
-             member has ended. A reset would skip other messages, too.",
+             member has ended. `rmq group reset --queue --offset` passes the message.",
 };
 pub(super) const SILENT: Problem = Problem {
     step: "offsets",

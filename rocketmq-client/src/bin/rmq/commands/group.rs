@@ -2,6 +2,7 @@
 
 pub(super) mod args;
 mod describe;
+mod load;
 mod reset;
 
 use std::{

@@ -26,6 +26,15 @@ pub(crate) fn write(bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Escapes invalid UTF-8, control characters but line feeds and tabs, and the characters that reverse the direction of text.
+/// Clears the screen, if the output is one.
+pub(crate) fn clear_terminal() {
+    let mut out = io::stdout().lock();
+    if out.is_terminal() {
+        // The write that follows reports a failure.
+        drop(out.write_all(b"\x1b[2J\x1b[H"));
+    }
+}
+
 fn printable(bytes: &[u8]) -> String {
     let is_safe = |c: char| {
         matches!(c, '\n' | '\t')

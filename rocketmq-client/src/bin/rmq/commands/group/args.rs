@@ -24,19 +24,20 @@ pub(crate) enum GroupCommand {
     ///
     /// Exit code: 0 deleted everywhere, 1 not deleted at some brokers, or no --yes, 2 invalid arguments.
     Delete(ChangeGroupArgs),
-    /// Prints the members of a consumer group, and its offset, lag and owner in each queue
+    /// Prints the members of a consumer group, its offset, lag and owner in each queue, and what limits it
     ///
-    /// LAG TIME is the age of the oldest message that is not committed. The group is neither created nor joined.
+    /// LAG TIME is the age of the oldest message that is not committed. The rates in and out take a second look at the group. The group is
+    /// neither created nor joined.
     ///
     /// Exit code: 0 printed, 1 no such group, or a broker has failed, 2 invalid arguments.
-    Describe(GroupArgs),
+    Describe(DescribeGroupArgs),
     /// Prints the consumer groups, with their brokers and the number of their members
     ///
     /// Members behind a proxy cannot be seen.
     ///
     /// Exit code: 0 printed, 1 a broker has failed, 2 invalid arguments.
     List(ListGroupsArgs),
-    /// Moves the offsets of a consumer group in a topic, with or without running members
+    /// Moves the offsets of a consumer group in a topic or in one queue, with or without running members
     ///
     /// The offsets are calculated again for the change, so `latest` includes messages that arrive after the plan. --timeout
     /// applies to the plan, again to the change, and to each request to the members.
@@ -55,6 +56,21 @@ pub(crate) struct GroupArgs {
 
     #[command(flatten)]
     pub(crate) admin: AdminArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct DescribeGroupArgs {
+    /// Prints the group again after each --interval, until Ctrl-C
+    #[arg(long)]
+    pub(crate) watch: bool,
+
+    /// Time until the next look, from which the rates follow; 0 takes none. A bare number is seconds [default: 5s with --watch, and for
+    /// the text of a group with members and a lag; else 0]
+    #[arg(long, value_name = "TIME", value_parser = seconds_or_zero)]
+    pub(crate) interval: Option<Duration>,
+
+    #[command(flatten)]
+    pub(crate) group: GroupArgs,
 }
 
 #[derive(Debug, Args)]
@@ -135,8 +151,16 @@ pub(crate) struct ResetGroupArgs {
     pub(crate) topic: String,
 
     /// Where the group continues: `earliest`, `latest`, or a time as for `rmq offsets --at`
-    #[arg(long, value_name = "TIME")]
-    pub(crate) to: OffsetPoint,
+    #[arg(long, value_name = "TIME", required_unless_present = "offset", conflicts_with_all = ["queue", "offset"])]
+    pub(crate) to: Option<OffsetPoint>,
+
+    /// Moves only the queue with this number, to --offset. If the topic is at several brokers, --brokers has to name one
+    #[arg(long, value_name = "N", requires = "offset")]
+    pub(crate) queue: Option<u32>,
+
+    /// The next offset that the group reads in --queue. To pass one message, give its offset plus 1
+    #[arg(long, value_name = "N", requires = "queue", value_parser = value_parser!(i64).range(0..))]
+    pub(crate) offset: Option<i64>,
 
     /// How long running members may take to follow; 0 checks none. A bare number is seconds
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = seconds_or_zero)]

@@ -1,14 +1,25 @@
 //! `rmq group describe`.
 
-use std::time::Duration;
+use std::{
+    collections::VecDeque,
+    io::{self, IsTerminal as _},
+    mem,
+    time::Duration,
+};
 
-use jiff::SignedDuration;
 use rocketmq_client::{
-    BrokerOutcome, GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription,
+    Admin, AdminError, BrokerOutcome, GroupAtBroker, GroupDescription, GroupFlow, GroupQueue,
+    GroupSubscription, MemberDescription,
 };
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
-use super::{NO_MEMBERS, args::GroupArgs, settings, warn_of_unseen_members};
+use super::{
+    NO_MEMBERS,
+    args::{DescribeGroupArgs, GroupArgs},
+    load::{self, age},
+    settings, warn_of_unseen_members,
+};
 use crate::{
     connect::admin,
     error::CommandError,
@@ -18,21 +29,109 @@ use crate::{
         stderr, stdout,
         table::{cell, list_cell, optional_cell, table},
     },
+    signals::interrupts,
 };
 
-pub(super) async fn run(args: GroupArgs) -> Result<(), CommandError> {
-    let group = admin(&args.admin.client)?.describe_group(&args.name).await?;
-    stdout::print(&match args.admin.output {
+pub(super) async fn run(args: DescribeGroupArgs) -> Result<(), CommandError> {
+    let DescribeGroupArgs { watch, interval, group: args } = args;
+    let admin = admin(&args.admin.client)?;
+    if watch {
+        let interval = interval.unwrap_or(DEFAULT_INTERVAL);
+        if interval.is_zero() {
+            return Err(CommandError::usage("--watch needs an --interval above 0"));
+        }
+        return interrupts()?
+            .run_until_cancelled(keep_printing(&admin, &args, interval))
+            .await
+            .unwrap_or(Ok(()));
+    }
+    let mut look = Look::take(&admin, &args.name).await?;
+    let is_behind =
+        !look.group.members.is_empty() && look.group.subscribed_queues().any(|it| it.lag() > Some(0));
+    // Programs that read the JSON do not expect a wait.
+    let interval =
+        interval.or((is_behind && args.admin.output == OutputFormat::Text).then_some(DEFAULT_INTERVAL));
+    let mut flow = None;
+    if let Some(interval) = interval.filter(|interval| !interval.is_zero()) {
+        if io::stderr().is_terminal() {
+            stderr::print(&format!("measuring the rates for {}", age(interval)));
+        }
+        sleep(interval).await;
+        let earlier = mem::replace(&mut look, Look::take(&admin, &args.name).await?);
+        flow = Some(look.flow_since(&earlier));
+    }
+    stdout::print(&report(&look.group, flow, &args))?;
+    warn(&look.group);
+    require_all(&look.group.brokers)
+}
+
+/// The group at one time.
+struct Look {
+    group: GroupDescription,
+    at: Instant,
+}
+
+impl Look {
+    async fn take(admin: &Admin, name: &str) -> Result<Self, AdminError> {
+        let at = Instant::now();
+        Ok(Self { group: admin.describe_group(name).await?, at })
+    }
+
+    fn flow_since(&self, earlier: &Self) -> GroupFlow {
+        GroupFlow::between(earlier.group.queues(), self.group.subscribed_queues(), self.at - earlier.at)
+    }
+}
+
+/// Ends only if the first look fails, or the output is closed.
+async fn keep_printing(admin: &Admin, args: &GroupArgs, interval: Duration) -> Result<(), CommandError> {
+    let mut earlier = VecDeque::<Look>::new();
+    loop {
+        match Look::take(admin, &args.name).await {
+            Ok(look) => {
+                let mut text = report(&look.group, earlier.front().map(|first| look.flow_since(first)), args);
+                if args.admin.output == OutputFormat::Text {
+                    stdout::clear_terminal();
+                    text.push(b'\n');
+                }
+                match stdout::write(&text) {
+                    Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+                    written => written.map_err(|error| {
+                        CommandError::failed(format_args!("the output cannot be written: {error}"))
+                    })?,
+                }
+                warn(&look.group);
+                for error in look.group.brokers.iter().filter_map(|outcome| outcome.result.as_ref().err()) {
+                    stderr::print(&format!("warning: {error}"));
+                }
+                earlier.retain(|it| look.at - it.at < RATE_PERIOD);
+                earlier.push_back(look);
+            }
+            Err(error) if earlier.is_empty() => return Err(error.into()),
+            // An outage is when people watch.
+            Err(error) => stderr::print(&format!("warning: {error}")),
+        }
+        sleep(interval).await;
+    }
+}
+
+fn report(group: &GroupDescription, flow: Option<GroupFlow>, args: &GroupArgs) -> Vec<u8> {
+    match args.admin.output {
         OutputFormat::Text => {
-            [brokers_text(&group), members_text(&group), queues_text(&group)].join("\n").into_bytes()
+            let parts =
+                [brokers_text(group), members_text(group), queues_text(group), load::text(group, flow)];
+            Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("\n").into_bytes()
         }
         OutputFormat::Json => json::line(&json!({
             "group": args.name,
             "brokers": Value::from_iter(group.brokers.iter().map(broker_json)),
             "members": Value::from_iter(group.members.iter().map(member_json)),
             "queues": Value::from_iter(group.queues().map(queue_json)),
+            "flow": flow.map(load::flow_json),
         })),
-    })?;
+    }
+}
+
+fn warn(group: &GroupDescription) {
     for member in &group.members {
         if let Err(error) = &member.report {
             stderr::print(&format!(
@@ -42,7 +141,6 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), CommandError> {
         }
     }
     warn_of_unseen_members(&group.brokers);
-    require_all(&group.brokers)
 }
 
 fn brokers_text(group: &GroupDescription) -> String {
@@ -105,15 +203,6 @@ fn queues_text(group: &GroupDescription) -> String {
     format!("{table}total lag: {}{total}\n", if is_partial { "at least " } else { "" })
 }
 
-/// In milliseconds below a second, else such as `2h 5m 3s`.
-fn age(age: Duration) -> String {
-    let rounded = match age.as_secs() {
-        0 => SignedDuration::from_millis(age.subsec_millis().into()),
-        seconds => SignedDuration::from_secs(seconds.cast_signed()),
-    };
-    format!("{rounded:#}")
-}
-
 fn broker_json(outcome: &BrokerOutcome<GroupAtBroker>) -> Value {
     let mut object = match &outcome.result {
         Ok(group) => json!({
@@ -136,6 +225,7 @@ fn member_json(member: &MemberDescription) -> Value {
             "message_model": report.message_model,
             "consume_type": report.consume_type,
             "ordered": report.is_ordered,
+            "load": report.load.as_ref().map(load::member_json),
             "subscriptions": subscriptions_json(&report.subscriptions),
         }),
         Err(error) => json!(Failure::from(error)),
@@ -165,3 +255,7 @@ fn queue_json(it: &GroupQueue) -> Value {
         "owners": it.owners,
     })
 }
+
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
+/// With `--watch`, the rates cover about this time.
+const RATE_PERIOD: Duration = Duration::from_secs(30);

@@ -27,13 +27,22 @@ use crate::{
 };
 
 pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
-    let ResetGroupArgs { topic, to, wait, change: ChangeGroupArgs { brokers, confirm, group } } = args;
+    let ResetGroupArgs {
+        topic,
+        to,
+        queue,
+        offset,
+        wait,
+        change: ChangeGroupArgs { brokers, confirm, group },
+    } = args;
     let (admin, output, group) = (admin(&group.admin.client)?, group.admin.output, group.name);
     let brokers = brokers.selection();
-    let to = match to {
-        OffsetPoint::Earliest => ResetPoint::Earliest,
-        OffsetPoint::Latest => ResetPoint::Latest,
-        OffsetPoint::Time(time) => ResetPoint::Time(time),
+    let to = match (to, queue.zip(offset)) {
+        (Some(OffsetPoint::Earliest), _) => ResetPoint::Earliest,
+        (Some(OffsetPoint::Latest), _) => ResetPoint::Latest,
+        (Some(OffsetPoint::Time(time)), _) => ResetPoint::Time(time),
+        (None, Some((queue_id, offset))) => ResetPoint::Offset { queue_id, offset },
+        (None, None) => unreachable!("clap requires --to, or --queue and --offset"),
     };
     let plan = admin.plan_reset(&group, &topic, to, &brokers).await?;
     require_plan(&plan)?;
