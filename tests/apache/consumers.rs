@@ -1,6 +1,7 @@
 //! What several kinds of consumer do alike.
 
 mod failed_messages;
+mod lag;
 mod lost_messages;
 mod neighbours;
 mod refusing_broker;

@@ -16,6 +16,7 @@
     seen.all = one("#total").textContent;
     seen.lanes = all("#lanes .row").map((row) => row.textContent);
     seen.notes = one("#notes").textContent;
+    seen.warnings = [one("#warnings:not([hidden]) summary").textContent, one("#warnings [open] dd").textContent];
     seen.isSmall = all("*").length < 2000;
     const filters = { broker: "broker-b", stage: "Connect", certainty: "Unknown", topic: "orders", cause: "peer-silent" };
     for (const [id, value] of Object.entries(filters)) seen[id] = choose({ [id]: value });

@@ -30,12 +30,13 @@ async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() 
         "both": "0", "dragged": "10,000", "reset": "100,001",
         "bar": ["AwaitingResponse2,250 ms", "25%", "75%"],
         "markup": [format!("{MARKUP} · a:10911"), true, 0, "Failures · rmq explain"],
+        "warnings": ["2the handler has failed", format!("the handler has failed error={MARKUP}")],
         "isSmall": true, "requests": 0, "drawMs": null,
     });
     assert_eq!(found, expected);
 }
 
-/// A line each millisecond, and one with markup.
+/// A line each millisecond, one with markup, and two warnings.
 fn log() -> String {
     let refused = "send failed: connection refused code_id=\"RMQ-T06\" stage=\"Connect\" certainty=\"NotSent\" \
                    elapsed_ms=1 connect_ms=1 broker=\"broker-b\" topic=\"orders\"";
@@ -45,6 +46,7 @@ fn log() -> String {
     });
     lines
         .chain([LINE.replace("broker-a", MARKUP).replace("orders", MARKUP).replace("expired", MARKUP)])
+        .chain(vec![format!("\nWARN rocketmq_client: the handler has failed error={MARKUP}"); 2])
         .collect()
 }
 

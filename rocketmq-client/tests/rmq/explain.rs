@@ -102,6 +102,10 @@ async fn groups_count_folded_failures_and_every_line_is_accounted_for() {
     let expected = json!({
         "event": "summary", "failures": 42, "groups": 2, "lines": 8, "failure_lines": 3, "warning_lines": 1,
         "other_lines": 1, "unreadable_lines": 3, "first_unreadable": "line 4 of standard input",
+        "warnings": [{
+            "warning": "a queue was removed", "count": 1, "first": null, "last": null, "sample": "a queue was removed",
+            "next": "Add the queue again until its messages are consumed.",
+        }],
     });
     assert_eq!(summary, expected);
 }

@@ -33,6 +33,10 @@ mod text;
 mod time;
 #[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/timeline.rs"]
 mod timeline;
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/warning.rs"]
+mod warning;
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/warning_kinds.rs"]
+mod warning_kinds;
 
 /// Every line and failure is counted. No text of a log becomes a control sequence, markup or shell syntax.
 pub fn check(input: &[u8]) {
@@ -59,7 +63,7 @@ pub fn check(input: &[u8]) {
         let name = if is_quoted { word[1..word.len() - 1].replace('|', "") } else { word.into() };
         assert!(name.chars().all(|c| c.is_ascii_alphanumeric() || "%_-".contains(c)), "{word}");
     }
-    if failures > 0 {
+    if failures > 0 || !it.warnings.is_empty() {
         text::report(&analysis).split('\n').for_each(assert_one_short_line);
         assert_eq!(tags(&analysis), tags(&Analysis::with_timeline()));
     }

@@ -10,6 +10,7 @@
 //! | `diagnosis` | the cause of a failure |
 //! | `source`, `records`; `line`, `error_text`, `fields`, `time` | from bytes to lines and indented objects; from a line to a failure |
 //! | `failure`; `causes`, `codes` | the facts of a failure; the tables behind `docs/errors.md` |
+//! | `warning`, `warning_kinds` | the other warnings of the client, and the next step for each |
 
 mod analysis;
 mod causes;
@@ -26,6 +27,8 @@ mod source;
 mod text;
 mod time;
 mod timeline;
+mod warning;
+mod warning_kinds;
 
 use std::{
     fs::File,

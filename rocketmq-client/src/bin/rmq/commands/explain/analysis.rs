@@ -1,4 +1,4 @@
-//! The failures of a log, grouped by cause, broker and stage.
+//! The failures of a log, grouped by cause, broker and stage, and its other warnings, grouped by kind.
 
 use std::{cmp::Reverse, collections::HashMap};
 
@@ -12,6 +12,7 @@ use super::{
     failure::{Failure, Origin, TIMES},
     line::Line,
     timeline::Timeline,
+    warning::WarningGroup,
 };
 
 #[derive(Debug, Default)]
@@ -35,6 +36,8 @@ pub(super) struct LogSummary {
     pub(super) other_lines: u64,
     pub(super) unreadable_lines: u64,
     pub(super) first_unreadable: Option<String>,
+    /// The largest first.
+    pub(super) warnings: Vec<WarningGroup>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -77,13 +80,19 @@ impl Analysis {
         self.summary.lines += 1;
         match line {
             Line::Other => self.summary.other_lines += 1,
-            Line::Warning => self.summary.warning_lines += 1,
+            Line::Warning(warning) => {
+                self.summary.warning_lines += 1;
+                warning.add_to(&mut self.summary.warnings);
+            }
             Line::Unreadable => {
                 self.summary.unreadable_lines += 1;
                 self.summary.first_unreadable.get_or_insert_with(position);
             }
-            Line::Failure(failure) => {
+            Line::Failure(mut failure) => {
                 self.summary.failure_lines += 1;
+                if let Some(warning) = failure.warning.take() {
+                    warning.add_to(&mut self.summary.warnings);
+                }
                 let index = self.index(&failure);
                 if let Some(timeline) = &mut self.timeline {
                     timeline.add(index, &failure);
@@ -125,7 +134,9 @@ impl Analysis {
 
     pub(super) fn summary(&self) -> LogSummary {
         let failures = self.groups.iter().map(Group::count).sum();
-        LogSummary { failures, groups: self.groups.len(), ..self.summary.clone() }
+        let mut summary = LogSummary { failures, groups: self.groups.len(), ..self.summary.clone() };
+        summary.warnings.sort_by_key(|group| Reverse(group.count));
+        summary
     }
 }
 

@@ -3,7 +3,10 @@
 use jiff::Timestamp;
 use rocketmq_transport::{Certainty, Excerpt, Stage};
 
-use super::codes::{CODES, CodeText};
+use super::{
+    codes::{CODES, CodeText},
+    warning::Warning,
+};
 
 /// The facts of a failure. Its texts are excerpts: bounded, and without control characters.
 #[derive(Clone, Debug)]
@@ -29,6 +32,8 @@ pub(super) struct Failure {
     pub(super) last_heard_ms: Option<u64>,
     pub(super) received_since_written: Option<bool>,
     pub(super) client_stalled_ms: Option<u64>,
+    /// The warning of the client whose error this is.
+    pub(super) warning: Option<Warning>,
 }
 
 /// The kind of line. A log may have both for one failure.
@@ -62,6 +67,7 @@ impl Failure {
             last_heard_ms: None,
             received_since_written: None,
             client_stalled_ms: None,
+            warning: None,
         }
     }
 

@@ -43,6 +43,10 @@ impl<'a> Fields<'a> {
         self.0.iter().find(|(found, _)| *found == name).map(|(_, value)| &**value)
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (*name, &**value))
+    }
+
     /// The failure of a line with the target `rocketmq::request`, whose text before the fields is `message`.
     pub(super) fn failure(&self, message: &str) -> Option<Failure> {
         let numbers = self.0.iter().filter(|(name, _)| TIMES.iter().any(|(_, field)| field == name));

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use jiff::Timestamp;
 use serde_json::{Deserializer, Map, Value};
 
 use super::{
@@ -9,6 +10,7 @@ use super::{
     failure::{Failure, TIMES},
     fields::Fields,
     time,
+    warning::Warning,
 };
 
 /// What a line of a log is.
@@ -18,7 +20,7 @@ pub(super) enum Line {
     /// It looks like a failure but cannot be parsed, or it is too long.
     Unreadable,
     /// A warning of the client that names no failed request.
-    Warning,
+    Warning(Warning),
     Other,
 }
 
@@ -41,8 +43,7 @@ fn parse_nested(line: &str, depth: usize) -> Line {
         && !(error_text::is_possible(prefix) || prefix.contains(REQUEST_TARGET))
         && let Some(object) = object(json, cell.is_some())
     {
-        return of_json(&object, depth)
-            .with(|failure| failure.time = failure.time.or_else(|| time::find(prefix)));
+        return of_json(&object, depth).at(|| time::find(prefix));
     }
     of_text(line)
 }
@@ -89,10 +90,13 @@ fn of_text(line: &str) -> Line {
         let prefix = head.split_once(" failed").map_or(head, |(prefix, _)| prefix);
         return Line::Failure(Box::new(Failure { time: time::find(prefix), ..failure }));
     }
-    if line.contains("rocketmq::request:") || line.contains("\"code_id\":") {
+    if (line.contains("rocketmq::request:") && !line.contains(OFFSETS_FAILED))
+        || line.contains("\"code_id\":")
+    {
         return Line::Unreadable;
     }
-    match error_text::parse(line) {
+    let warning = (is_ours && is_warning(level)).then(|| Warning::of_text(line));
+    let found = match error_text::parse(line) {
         Some((mut failure, prefix)) => {
             if let Some(fields) = Fields::of_text(prefix, '=') {
                 fields.add_names(&mut failure);
@@ -100,9 +104,9 @@ fn of_text(line: &str) -> Line {
             Line::Failure(Box::new(Failure { time: time::find(prefix), ..failure }))
         }
         None if line.contains("RMQ-") => Line::Unreadable,
-        None if is_ours && is_warning(level) => Line::Warning,
         None => Line::Other,
-    }
+    };
+    found.with_warning(warning)
 }
 
 fn refused_notice(line: &str) -> Option<Failure> {
@@ -127,24 +131,30 @@ fn of_json(object: &Map<String, Value>, depth: usize) -> Line {
         REFUSED_NOTICE => fields.refusal(fields.get("remark")?),
         _ => fields.failure(message),
     });
+    let is_request =
+        target == Some(REQUEST_TARGET) && !message.is_some_and(|it| it.starts_with(OFFSETS_FAILED));
     let line = match failure {
         Some(failure) => Line::Failure(Box::new(failure)),
-        None if target == Some(REQUEST_TARGET) || depth == MAX_DEPTH => Line::Unreadable,
-        None => match of_values(event, depth + 1) {
-            // Some error texts are recognised only next to the target.
-            Line::Other if is_ours => {
-                match fields.get("error").map(|error| of_text(&format!("rocketmq: {error}"))) {
-                    Some(line @ Line::Failure(_)) => line,
-                    _ if is_warning(level) => Line::Warning,
-                    _ => Line::Other,
+        None if is_request || depth == MAX_DEPTH => Line::Unreadable,
+        None => {
+            let found = match of_values(event, depth + 1) {
+                // Some error texts are recognised only next to the target.
+                Line::Other if is_ours => {
+                    match fields.get("error").map(|error| of_text(&format!("rocketmq: {error}"))) {
+                        Some(line @ Line::Failure(_)) => line,
+                        _ => Line::Other,
+                    }
                 }
-            }
-            line => line,
-        },
+                line => line,
+            };
+            let is_own_warning = is_ours && is_warning(level);
+            found.with_warning(
+                is_own_warning.then(|| Warning::of_fields(message.unwrap_or_default(), &fields)),
+            )
+        }
     };
-    line.with(|failure| {
+    line.at(|| time::of_json(object)).with(|failure| {
         fields.add_names(failure);
-        failure.time = failure.time.or_else(|| time::of_json(object));
         // The report of `rmq produce`.
         if let Some(stages) = object.get("stages_us") {
             let micros = |name| if name == "Pause" { object.get("pause_us") } else { stages.get(name) };
@@ -170,7 +180,7 @@ fn of_values(object: &Map<String, Value>, depth: usize) -> Line {
         };
         match line {
             Line::Failure(_) => return line,
-            Line::Unreadable | Line::Warning => found = line,
+            Line::Unreadable | Line::Warning(_) => found = line,
             Line::Other => {}
         }
     }
@@ -192,6 +202,35 @@ impl Line {
     fn with(mut self, change: impl FnOnce(&mut Failure)) -> Self {
         if let Self::Failure(failure) = &mut self {
             change(failure);
+        }
+        self
+    }
+
+    /// Adds the `warning` of the client that the line is, if it is one.
+    fn with_warning(self, warning: Option<Warning>) -> Self {
+        let Some(warning) = warning else { return self };
+        match self {
+            Self::Failure(_) => {
+                self.with(|failure| failure.warning = Some(warning).filter(Warning::is_known))
+            }
+            // What looks like a broken failure in a known warning is the text of a handler or a peer.
+            Self::Unreadable if !warning.is_known() => self,
+            Self::Unreadable | Self::Warning(_) | Self::Other => Self::Warning(warning),
+        }
+    }
+
+    /// Gives the line a time if it has none.
+    fn at(mut self, time: impl Fn() -> Option<Timestamp>) -> Self {
+        let warning = match &mut self {
+            Self::Failure(failure) => {
+                failure.time = failure.time.or_else(&time);
+                failure.warning.as_mut()
+            }
+            Self::Warning(warning) => Some(warning),
+            Self::Unreadable | Self::Other => None,
+        };
+        if let Some(warning) = warning {
+            warning.time = warning.time.or_else(time);
         }
         self
     }
@@ -223,6 +262,8 @@ fn without_colours(line: &str) -> Cow<'_, str> {
 }
 
 const REFUSED_NOTICE: &str = "a broker has refused a notice";
+/// This line has the target of failed requests, but sums up several and lacks their fields.
+const OFFSETS_FAILED: &str = "offsets failed: ";
 const REQUEST_TARGET: &str = "rocketmq::request";
 /// The maximum number of JSON objects around a line.
 const MAX_DEPTH: usize = 4;

@@ -17,6 +17,7 @@ const largestFirst = (counts) => [...counts].sort((a, b) => b[1] - a[1]);
 
 const [log] = data("log");
 const groups = data("groups");
+const warnings = data("warnings");
 const series = describeSeries();
 const points = data("points").map(([index, time, count, times]) => ({ of: series[index], time, count, times }));
 const colours = new Map(countBy(points, "cause").map(([cause], index) => [cause, COLOURS[index] ?? "#8b93a1"]));
@@ -186,6 +187,18 @@ function explanation(group, { first, last }) {
     ["Remedy", group.remedy],
     ["Next", ...group.next.map((command) => element("code", "", command))],
   ];
+  return definitions(entries);
+}
+
+function warningRow({ warning, count, first, last, sample, next }, index) {
+  const summary = element("summary", "", element("b", "count", number(count)), element("b", "", warning));
+  const when = first && `${instant(first)} to ${instant(last)} UTC`;
+  const node = element("details", "", summary, definitions([["Sample", sample], ["When", when], ["Next", next]]));
+  node.open = index === 0;
+  return node;
+}
+
+function definitions(entries) {
   const entry = ([label, ...values]) => (values[0] ? [element("dt", "", label), element("dd", "", ...values)] : []);
   return element("dl", "", ...entries.flatMap(entry));
 }
@@ -205,3 +218,10 @@ byId("more").onclick = () => {
   draw();
 };
 draw();
+byId("warnings").append(...warnings.map(warningRow));
+byId("warnings").hidden = !warnings.length;
+if (warnings.length && !groups.length) {
+  const count = warnings.reduce((sum, group) => sum + group.count, 0);
+  byId("total").textContent = `${number(count)} ${count === 1 ? "warning" : "warnings"}, and no failed request`;
+  byId("failures").hidden = true;
+}

@@ -3,6 +3,7 @@
 use super::{
     analysis::{Analysis, LogSummary},
     explanation::{CodeExplanation, Explanation},
+    warning::WarningGroup,
 };
 use crate::output::table::table;
 
@@ -10,8 +11,9 @@ pub(super) fn report(analysis: &Analysis) -> String {
     let groups: Vec<_> =
         analysis.largest_first().into_iter().take(MAX_GROUPS).map(Explanation::new).collect();
     let mut parts = Vec::from_iter(unreadable(&analysis.summary()).map(|warning| warning + "\n"));
+    let warnings = analysis.summary().warnings;
     match groups.len() {
-        0 if !parts.is_empty() => {}
+        0 if !parts.is_empty() || !warnings.is_empty() => {}
         0 => parts.push(format!("{NO_FAILURE}\n")),
         1 => {}
         _ => {
@@ -23,6 +25,7 @@ pub(super) fn report(analysis: &Analysis) -> String {
         parts
             .push(format!("These are the {MAX_GROUPS} largest groups; --output json and --html have all.\n"));
     }
+    parts.extend(warnings.iter().map(warning));
     parts.push(summary(&analysis.summary()) + "\n");
     parts.join("\n")
 }
@@ -80,9 +83,7 @@ fn details(group: &Explanation<'_>) -> String {
     let Explanation { cause, count, in_request_lines, in_error_texts, .. } = group;
     let mut text = format!("{}: {}\n", title(group), counted(*count, "failure"));
     text += &paragraph(if *count == 1 { "What" } else { "Example" }, &group.example);
-    if let (Some(first), Some(last)) = (&group.first, &group.last) {
-        text += &labelled("When", [if first == last { first.clone() } else { format!("{first} to {last}") }]);
-    }
+    text += &when(group.first.clone(), group.last.clone());
     if *in_request_lines > 0 && *in_error_texts > 0 {
         let both = format!("{in_request_lines} in lines of the client and {in_error_texts} in error texts");
         text += &paragraph("Count", &format!("{both}, taken to be the same failures."));
@@ -97,6 +98,19 @@ fn details(group: &Explanation<'_>) -> String {
     text += &paragraph("Evidence", &group.evidence.join(", "));
     text += &paragraph("Remedy", cause.remedy);
     text + &labelled("Next", group.next.clone())
+}
+
+fn warning(group: &WarningGroup) -> String {
+    let mut text = format!("{}: {}\n", group.warning, counted(group.count, "warning"));
+    text += &paragraph("Sample", &group.sample);
+    text += &when(group.first.map(|time| format!("{time:.3}")), group.last.map(|time| format!("{time:.3}")));
+    text + &paragraph("Next", group.next)
+}
+
+fn when(first: Option<String>, last: Option<String>) -> String {
+    let period =
+        first.zip(last).map(|(first, last)| if first == last { first } else { format!("{first} to {last}") });
+    labelled("When", period)
 }
 
 /// A waterfall: each bar begins where the one above it ends.

@@ -1,0 +1,202 @@
+//! What an operator learns about groups that are behind, with only the log, `rmq` and `mqadmin`.
+
+use std::{fs::File, io, num::NonZeroUsize, time::Duration};
+
+use rocketmq_client::{
+    BrokerSelection, Client, GroupConsumer, GroupConsumerBuilder, HandlerError, Message, MessageFilter,
+    MessageQueue, QueuePosition, ReceivedMessage, ResetCheckOptions, ResetPoint, ResetStatus, SendOptions,
+};
+use rocketmq_tests::apache::Cluster;
+use tokio::{
+    process::Command,
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, interval, sleep, timeout},
+};
+
+use crate::{
+    group::java_member::java_member,
+    support::{
+        consumer_cases::for_all,
+        mqadmin::MqAdmin,
+        rmq,
+        setup::{BUDGET, RESTART, client, cluster_for_consumers, cluster_of_version_four},
+    },
+};
+
+/// All groups read one topic, whose two queues get ten messages a second each. One thread runs them, so that the log has only their lines.
+#[tokio::test]
+async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java() {
+    let cluster = cluster_for_consumers();
+    cluster.create_topic(TOPIC, 2).expect("a running broker");
+    let _java = java_member(cluster, "lag-slow", &[TOPIC, "*"]);
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let lines = tracing_subscriber::fmt().with_writer(File::create(&log).unwrap()).finish();
+    let _logging = tracing::subscriber::set_default(lines);
+    let member = |group: &str| client(cluster).group_consumer(group).subscribe(TOPIC, MessageFilter::All);
+    let members = [
+        running(member("lag-slow"), Duration::from_secs(1), false).await,
+        running(member("lag-rate").max_rate(5), Duration::ZERO, false).await,
+        running(member("lag-key").ordered_by_key(), Duration::from_millis(300), false).await,
+        running(member("lag-pause"), Duration::ZERO, false).await,
+        running(member("lag-failing"), Duration::ZERO, true).await,
+        running(member("lag-none"), Duration::ZERO, false).await,
+    ];
+    members[3].pause_all();
+    let _traffic = send_steadily(&client(cluster));
+    check_mqadmin(cluster, &members[0]).await;
+    let began = Instant::now();
+    while !members[..4].iter().all(|member| member.status().load.is_falling_behind) {
+        assert!(began.elapsed() < 2 * RESTART, "{:?}", members.each_ref().map(|member| member.status().load));
+        sleep(Duration::from_secs(1)).await;
+    }
+    for_all(CASES, async |(group, finding, cause)| {
+        let connection = format!("-g {group} -n {} --timeout 20s", cluster.namesrv());
+        let (code, doctor) = run(&format!("doctor --watch 8s --stuck-after 20s {connection}")).await;
+        let (_, described) = run(&format!("group describe {connection}")).await;
+        println!("{doctor}{described}");
+        assert_eq!(code, Some(finding.is_some().into()), "{doctor}");
+        assert!(finding.is_none_or(|name| doctor.contains(name) && doctor.contains(cause)), "{doctor}");
+        assert!(!doctor.contains("handler that hangs") && described.contains(cause), "{doctor}{described}");
+        assert_eq!(described.contains(" of 20 handlers busy, 3."), group == "lag-slow", "{described}");
+    })
+    .await;
+    let written = std::fs::read_to_string(&log).unwrap();
+    for cause in ["handlers", "rate-limit", "key", "pause"] {
+        assert_eq!(
+            written
+                .lines()
+                .filter(|line| line.contains("falls behind") && line.contains(&format!("\"{cause}\"")))
+                .count(),
+            1,
+            "{written}"
+        );
+    }
+    let (_, explained) = run(&format!("explain {}", log.path().display())).await;
+    println!("{explained}");
+    assert!(
+        explained.contains("the handler has failed: ") && explained.contains("a consumer falls behind: "),
+        "{explained}"
+    );
+    assert!(!explained.contains("No failure found") && !written.contains(HOT_KEY), "{explained}");
+}
+
+/// A group, its finding, and what its member says.
+const CASES: [(&str, Option<&str>, &str); 6] = [
+    ("lag-slow", Some("growing-lag"), "4 of 4 handlers busy"),
+    ("lag-rate", Some("growing-lag"), "max_rate allows 5 messages a second"),
+    ("lag-key", Some("growing-lag"), "the order of their key; see offset"),
+    ("lag-pause", Some("stuck-offsets"), "the application has paused it"),
+    ("lag-failing", Some("failing-members"), "attempts have failed"),
+    ("lag-none", None, "it keeps up"),
+];
+
+/// Starts a member with four handlers.
+async fn running(member: GroupConsumerBuilder, time: Duration, fails: bool) -> GroupConsumer {
+    let member = member.build().expect("the settings are valid");
+    drop(member.spawn(NonZeroUsize::new(4).expect("not zero"), move |_| async move {
+        sleep(time).await;
+        if fails { Err(HandlerError::from(io::Error::other("no stock"))) } else { Ok(()) }
+    }));
+    member.start().await.unwrap_or_else(|error| panic!("{error}"));
+    member
+}
+
+fn send_steadily(client: &Client) -> JoinSet<()> {
+    let producer = client.producer("apache-suite").timeout(BUDGET).build().expect("the settings are valid");
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        let mut ticks = interval(Duration::from_millis(50));
+        for id in [0, 1].into_iter().cycle() {
+            ticks.tick().await;
+            let message = Message::new(TOPIC, "slow").with_sharding_key(HOT_KEY).expect("a valid key");
+            producer.send_with(message, to(TOPIC, id)).await.expect("a running broker");
+        }
+    });
+    task
+}
+
+fn to(topic: &str, id: u32) -> SendOptions {
+    let mut options = SendOptions::default();
+    options.queue = Some(MessageQueue::new(topic, "broker-a", id));
+    options
+}
+
+/// `mqadmin` reads the reports of all three kinds of consumer.
+async fn check_mqadmin(cluster: &Cluster, member: &GroupConsumer) {
+    let mut admin = MqAdmin::start("5.5.0", cluster.namesrv());
+    let clients = [client(cluster), client(cluster)];
+    let pop = clients[0].consumer("lag-others", TOPIC).build().expect("the settings are valid");
+    let pull = clients[1].pull_consumer("lag-others", TOPIC).build().expect("the settings are valid");
+    drop(pop.spawn(NonZeroUsize::MIN, async |_| Ok::<_, HandlerError>(())));
+    drop(pull.spawn(NonZeroUsize::MIN, async |_| Ok::<_, HandlerError>(())));
+    for (group, expected) in [("lag-slow", member.member_id()), ("lag-others", "\n2 ")] {
+        let all = admin.shows(&["consumerStatus", "-g", group], &[expected, "Rebalance OK"]).await;
+        assert!(!all.contains("Exception") && !all.contains("Different"), "{all}");
+        let id =
+            all.split_whitespace().find(|word| *word == expected || word.ends_with("@noshare")).expect(&all);
+        admin.shows(&["consumerStatus", "-g", group, "-i", id], &["bottleneck : "]).await;
+    }
+    for client in clients {
+        client.shutdown(BUDGET).await;
+    }
+}
+
+/// The exit code and the output of `rmq`.
+async fn run(line: &str) -> (Option<i32>, String) {
+    let output = Command::from(rmq::command()).args(line.split(' ')).output().await.expect("rmq is built");
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_of_one_queue_passes_one_message_at_version_five() {
+    assert_one_message_is_passed(cluster_for_consumers()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_of_one_queue_passes_one_message_at_version_four() {
+    assert_one_message_is_passed(cluster_of_version_four()).await;
+}
+
+/// Both queues of an ordered member are stuck at their second message, and one of them is moved past it.
+async fn assert_one_message_is_passed(cluster: &Cluster) {
+    let (name, client) = ("one-bad-row", client(cluster));
+    cluster.create_topic(name, 2).expect("a running broker");
+    let producer = client.producer("apache-suite").timeout(BUDGET).build().expect("the settings are valid");
+    for id in [0, 1] {
+        producer
+            .send_batch(&vec![Message::new(name, "row"); 5], to(name, id))
+            .await
+            .expect("a running broker");
+    }
+    let member =
+        client.group_consumer(name).subscribe(name, MessageFilter::All).start(QueuePosition::Earliest);
+    let member = member.ordered().build().expect("the settings are valid");
+    let (handled, mut calls) = watch::channel(Vec::new());
+    drop(member.spawn(NonZeroUsize::MIN, move |message: ReceivedMessage| {
+        let offset = message.queue_offset();
+        handled.send_modify(|calls| calls.push((message.queue().id(), offset)));
+        async move { if offset == 1 { Err("a bad row") } else { Ok(()) } }
+    }));
+    let mut wait_for = async |call, times| {
+        let has_come = |calls: &Vec<_>| calls.iter().filter(|it| **it == call).count() >= times;
+        timeout(RESTART, calls.wait_for(has_come)).await.expect("a call in time").expect("a handler").clone()
+    };
+    wait_for((0, 1), 3).await;
+    wait_for((1, 1), 3).await;
+    let mut options = ResetCheckOptions::default();
+    options.brokers = BrokerSelection::Named(vec!["broker-a".into()]);
+    let to = ResetPoint::Offset { queue_id: 1, offset: 2 };
+    let outcomes = client.admin().timeout(BUDGET).reset_and_check(name, name, to, &options).await;
+    let reset = outcomes.expect("a route").remove(0).result.expect("a running broker");
+    assert!(matches!(reset.members[0].status, ResetStatus::Followed) && reset.queues.len() == 1, "{reset:?}");
+    let before = wait_for((1, 4), 1).await.iter().filter(|call| **call == (0, 1)).count();
+    let mut calls = wait_for((0, 1), before + 2).await;
+    calls.retain(|(_, offset)| *offset != 1);
+    calls.sort_unstable();
+    assert_eq!(calls, [(0, 0), (1, 0), (1, 2), (1, 3), (1, 4)]);
+    client.shutdown(BUDGET).await;
+}
+
+const TOPIC: &str = "behind";
+const HOT_KEY: &str = "customer-31337";
