@@ -22,7 +22,7 @@ pub(crate) enum MessageCommand {
     Get(GetMessageArgs),
     /// Prints the messages of a topic, without joining a group or committing an offset
     ///
-    /// Reads one queue after the other, up to where each ended at the start. --timeout applies to each request. Access control must
+    /// Reads one queue after the other, up to where each ended at the start, unless --follow is given. --timeout applies to each request. Access control must
     /// allow the group TOOLS_CONSUMER, which every broker has.
     ///
     /// Exit code: 0 all read, 1 some queues or messages could not be read, 2 invalid arguments.
@@ -79,6 +79,10 @@ pub(crate) struct ReadMessagesArgs {
     /// Begins this many messages before the end of each queue
     #[arg(long, value_name = "N", conflicts_with_all = ["from", "until", "offset"])]
     pub(crate) last: Option<u32>,
+
+    /// Goes on with new messages, for which it asks once a second, until Ctrl-C. Without --from, --offset or --last it begins at the end
+    #[arg(long, conflicts_with = "until")]
+    pub(crate) follow: bool,
 
     /// Only the queues of this broker
     #[arg(long, value_name = "NAME")]

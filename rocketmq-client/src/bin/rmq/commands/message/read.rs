@@ -1,9 +1,17 @@
 //! `rmq message read`.
 
-use std::{fmt::Display, io, num::NonZeroU64, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    io,
+    num::NonZeroU64,
+    ops::Range,
+    time::Duration,
+};
 
 use rocketmq_client::{Admin, MessageQueue, Offsets, ReceivedMessage, TimeBoundary};
 use rocketmq_transport::{ErrorChain, Excerpt};
+use tokio::time::sleep;
 
 use super::{
     args::ReadMessagesArgs,
@@ -14,6 +22,7 @@ use crate::{
     connect::client,
     error::CommandError,
     output::{stderr, stdout},
+    signals::interrupts,
 };
 
 pub(super) async fn run(args: &ReadMessagesArgs) -> Result<(), CommandError> {
@@ -26,9 +35,15 @@ pub(super) async fn run(args: &ReadMessagesArgs) -> Result<(), CommandError> {
         remaining: args.count.map_or(u64::MAX, NonZeroU64::get),
         is_complete: true,
     };
-    let queues = reader.queues().await?;
-    for (queue, range) in reader.ranges(queues).await {
-        reader.read(&queue, range).await?;
+    if args.follow {
+        interrupts()?.run_until_cancelled(reader.follow()).await.unwrap_or(Ok(()))?;
+    } else {
+        let queues = reader.queues().await?;
+        for (queue, range) in reader.ranges(queues).await {
+            if let Some(Stop { offset, reason }) = reader.read(&queue, range).await? {
+                reader.left_out(format!("all from {}", place(&queue, offset)), reason);
+            }
+        }
     }
     if reader.is_complete { Ok(()) } else { Err(CommandError::failed("not all messages could be read")) }
 }
@@ -43,9 +58,83 @@ struct Reader<'a> {
     is_complete: bool,
 }
 
+/// Where and why the reading of a queue has failed.
+struct Stop {
+    offset: i64,
+    reason: String,
+}
+
 impl Reader<'_> {
+    /// Reads what the queues get, until enough is printed. A queue that fails is asked again, so no message is left out for that.
+    async fn follow(&mut self) -> Result<(), CommandError> {
+        let ReadMessagesArgs { offset, last, .. } = self.args;
+        let is_from_end = self.period.from.is_none() && offset.is_none() && last.is_none();
+        let queues = self.queues().await?;
+        let ranges = self.ranges(queues.clone()).await;
+        if ranges.len() < queues.len() {
+            return Err(CommandError::failed(
+                "it is not known where each queue begins; --broker leaves one out",
+            ));
+        }
+        let start =
+            |(queue, range): (_, Range<i64>)| (queue, if is_from_end { range.end } else { range.start });
+        let mut positions = BTreeMap::from_iter(ranges.into_iter().map(start));
+        let mut failing = BTreeSet::new();
+        loop {
+            for (queue, end) in self.offsets.latest(Vec::from_iter(positions.keys().cloned())).await {
+                let position = positions.get_mut(&queue).expect("it was asked for");
+                let failure = match end {
+                    Ok(end) => self.read_new(&queue, position, end).await?,
+                    Err(error) => Some(error.to_string()),
+                };
+                match failure {
+                    Some(reason) if failing.insert(queue.clone()) => {
+                        stderr::print(&format!("warning: {} is asked again: {reason}", queue_name(&queue)));
+                    }
+                    Some(_) => {}
+                    None => _ = failing.remove(&queue),
+                }
+            }
+            if self.remaining == 0 {
+                return Ok(());
+            }
+            sleep(FOLLOW_INTERVAL).await;
+            // If the route cannot be read, new queues are found later.
+            for queue in self.offsets.queues(&self.args.topic).await.unwrap_or_default() {
+                if self.is_selected(&queue) {
+                    positions.entry(queue).or_insert(0);
+                }
+            }
+        }
+    }
+
+    /// Reads from `position` to `end`, and moves `position` on. Returns why it has not got there.
+    async fn read_new(
+        &mut self,
+        queue: &MessageQueue,
+        position: &mut i64,
+        end: i64,
+    ) -> Result<Option<String>, CommandError> {
+        // --offset may name a message that is yet to come.
+        if end < *position && Some(*position) != self.args.offset {
+            stderr::print(&format!(
+                "warning: {} has become shorter, and is read from its start",
+                queue_name(queue)
+            ));
+            *position = 0;
+        }
+        let stop = self.read(queue, *position..end).await?;
+        *position = stop.as_ref().map_or(end.max(*position), |stop| stop.offset);
+        Ok(stop.map(|stop| stop.reason))
+    }
+
+    fn is_selected(&self, queue: &MessageQueue) -> bool {
+        self.args.broker.as_ref().is_none_or(|broker| broker == queue.broker())
+            && self.args.queue.is_none_or(|id| id == queue.id())
+    }
+
     async fn queues(&mut self) -> Result<Vec<MessageQueue>, CommandError> {
-        let ReadMessagesArgs { topic, broker, queue, .. } = self.args;
+        let ReadMessagesArgs { topic, broker, .. } = self.args;
         let is_selected = |name: &str| broker.as_ref().is_none_or(|broker| broker == name);
         let route = self.admin.route_listing(topic).await?;
         stderr::warn_if_partial(&route);
@@ -56,7 +145,7 @@ impl Reader<'_> {
                 self.left_out(Excerpt::name(&known.name), "the route has no readable queue there");
             }
         }
-        queues.retain(|known| is_selected(known.broker()) && queue.is_none_or(|id| id == known.id()));
+        queues.retain(|known| self.is_selected(known));
         if queues.is_empty() {
             return Err(CommandError::failed(
                 "the topic has no such queue to read; `rmq route` lists its queues",
@@ -88,7 +177,11 @@ impl Reader<'_> {
         ranges
     }
 
-    async fn read(&mut self, queue: &MessageQueue, mut range: Range<i64>) -> Result<(), CommandError> {
+    async fn read(
+        &mut self,
+        queue: &MessageQueue,
+        mut range: Range<i64>,
+    ) -> Result<Option<Stop>, CommandError> {
         while !range.is_empty() && self.remaining > 0 {
             let page = match self.admin.read_queue(queue, range.start).await {
                 Ok(page) if page.next_offset > range.start => page,
@@ -97,8 +190,7 @@ impl Reader<'_> {
                         |error| error.to_string(),
                         |_| "the queue has become shorter".to_owned(),
                     );
-                    self.left_out(format!("all from {}", place(queue, range.start)), reason);
-                    break;
+                    return Ok(Some(Stop { offset: range.start, reason }));
                 }
             };
             if page.messages.is_empty() {
@@ -111,7 +203,7 @@ impl Reader<'_> {
                     _ if self.remaining == 0 => break,
                     Ok(message) if message.queue_offset() >= range.end => break,
                     Ok(message) if self.period.until.is_some_and(|until| message.stored_at() >= until) => {
-                        return Ok(());
+                        return Ok(None);
                     }
                     Ok(message) if self.is_wanted(&message) => self.print(&message)?,
                     Ok(_) => {}
@@ -119,7 +211,7 @@ impl Reader<'_> {
                 }
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     fn is_wanted(&self, message: &ReceivedMessage) -> bool {
@@ -146,3 +238,5 @@ impl Reader<'_> {
         stderr::print(&format!("warning: {part} is left out: {reason}"));
     }
 }
+
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
