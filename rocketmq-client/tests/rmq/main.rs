@@ -1,15 +1,19 @@
 //! The program `rmq`: its output and its exit codes.
 
 mod broker;
+mod config;
 mod consume;
 mod consume_group;
 mod consume_limits;
 mod doctor;
 mod doctor_proxy;
 mod explain;
+mod explain_warnings;
 mod fault;
 mod fixtures;
+mod follow;
 mod group;
+mod group_lag;
 mod in_flight;
 mod interrupt;
 mod log;

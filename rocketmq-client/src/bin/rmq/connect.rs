@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod args;
+mod config;
 mod network;
 mod tls;
 
@@ -26,9 +27,17 @@ pub(crate) fn admin(args: &ClientArgs) -> Result<Admin, CommandError> {
 
 /// The settings of a client with these arguments.
 pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError> {
+    let mut file = config::read(&args.config)?;
+    if !args.name_servers.namesrv.is_empty() || args.name_servers.namesrv_url.is_some() {
+        file.namesrv = None;
+        file.namesrv_url = None;
+    }
+    let has_name_servers = file.namesrv.is_some() || file.namesrv_url.is_some();
+    let builder = Client::builder().config(&file).connector(connector(&args.network)?);
     let builder =
-        Client::builder().address_map(&address_map(&args.network)).connector(connector(&args.network)?);
+        if args.network.map.is_empty() { builder } else { builder.address_map(&address_map(&args.network)) };
     let builder = match &args.name_servers {
+        _ if has_name_servers => builder,
         NameServerArgs { namesrv_url: Some(url), .. } => builder.namesrv_url(url),
         NameServerArgs { namesrv, .. } if namesrv.is_empty() => builder.namesrv_from_env(),
         NameServerArgs { namesrv, .. } => {

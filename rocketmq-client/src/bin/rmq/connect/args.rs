@@ -9,7 +9,7 @@ use rocketmq_transport::{
     text::{entries, without_http},
 };
 
-use super::{access::AccessArgs, network::NetworkArgs, tls::TlsArgs};
+use super::{access::AccessArgs, config::ConfigArgs, network::NetworkArgs, tls::TlsArgs};
 use crate::{input::values, output::OutputFormat};
 
 /// The arguments that the commands for clusters and groups share.
@@ -60,6 +60,9 @@ pub(crate) struct ClientArgs {
 #[derive(Debug, Args)]
 pub(crate) struct ConnectArgs {
     #[command(flatten)]
+    pub(crate) config: ConfigArgs,
+
+    #[command(flatten)]
     pub(crate) name_servers: NameServerArgs,
 
     #[command(flatten)]
@@ -81,8 +84,8 @@ impl ClientArgs {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub(crate) struct NameServerArgs {
-    /// Name servers: host:port or http://host:port, several separated by commas or semicolons; may be repeated [default: those in the
-    /// environment variable NAMESRV_ADDR]
+    /// Name servers: host:port or http://host:port, several separated by commas or semicolons; may be repeated [default: those of
+    /// --config, or else in the environment variable NAMESRV_ADDR]
     #[arg(short, long, value_name = "ADDRESSES")]
     pub(crate) namesrv: Vec<NamesrvPeers>,
 
