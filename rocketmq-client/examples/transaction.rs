@@ -30,6 +30,17 @@ fn state(database: &Database, message: &ReceivedMessage) -> TransactionState {
 /// Longer than any write to the database, and shorter than the seven minutes for which a broker asks.
 const MAX_TRANSACTION_TIME: Duration = Duration::from_secs(120);
 
+/// The billed orders by message id. A service makes the id a unique column of the table that it writes.
+pub(crate) type Bills = BTreeMap<String, Vec<u8>>;
+
+/// Bills an order once. A transaction that is open during a check can be delivered twice, with the same id.
+pub(crate) fn bill(billed: &mut Bills, order: &ReceivedMessage) {
+    if let Entry::Vacant(row) = billed.entry(order.message_id().to_owned()) {
+        println!("received {}", String::from_utf8_lossy(order.body()));
+        row.insert(order.body().to_vec());
+    }
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().topic("orders", 1).start().await?;
@@ -67,18 +78,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .subscribe("orders", MessageFilter::All)
         .start(QueuePosition::Earliest)
         .build()?;
-    // A transaction that is open during a check can be delivered twice, with the same id. A service makes the id a unique column of
-    // the table that it writes.
-    let mut billed = BTreeMap::new();
+    let mut billed = Bills::new();
     while billed.len() < 2 {
         let order = consumer.receive().await?;
-        if let Entry::Vacant(row) = billed.entry(order.message_id().to_owned()) {
-            println!("received {}", String::from_utf8_lossy(order.body()));
-            row.insert(order.body().clone());
-        }
+        bill(&mut billed, &order);
         order.ack();
     }
-    assert!(billed.values().all(|order| order != "order-2"));
+    assert!(billed.values().all(|order| order != b"order-2"));
     client.shutdown(Duration::from_secs(3)).await;
     Ok(())
 }

@@ -1,9 +1,14 @@
 //! The checks of transactions, at a broker and behind the proxy.
 
+#[expect(dead_code, reason = "only its consumer is used")]
+#[path = "../../../rocketmq-client/examples/transaction.rs"]
+mod example;
+
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use rocketmq_client::{
-    CompressionFormat, Message, Producer, ProducerBuilder, SendOptions, Transaction, TransactionState,
+    CompressionFormat, Duplicates, Message, Producer, ProducerBuilder, SendOptions, Transaction,
+    TransactionState,
 };
 use rocketmq_tests::apache::Cluster;
 use tokio::{
@@ -86,6 +91,30 @@ async fn an_immune_transaction_is_not_checked_and_a_late_commit_is_delivered() {
     producer.confirm_commits(RESTART).await.unwrap();
     let _consumer = pulling(pull_from_start(&client(cluster), topic, topic), &audit);
     audit.assert_complete(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_is_open_during_a_check_comes_twice_and_the_example_bills_it_once() {
+    let (cluster, topic) = (cluster_for_consumers(), "checked-twice");
+    cluster.create_topic(topic, 1).expect("a running broker");
+    let (checks, mut checked) = watch::channel(false);
+    let producer =
+        producer(cluster.namesrv(), topic).duplicates(Duplicates::Forbid).transaction_checker(move |_| {
+            checks.send_replace(true);
+            async { TransactionState::Rollback }
+        });
+    let producer = started(producer).await;
+    let open = begin(&producer, Message::new(topic, "apples")).await;
+    // The broker asks in the order of the messages, and the checker gets only the dropped one.
+    drop(begin(&producer, Message::new(topic, "dropped")).await);
+    timeout(RESTART, checked.wait_for(|is_checked| *is_checked)).await.unwrap().unwrap();
+    open.commit().await.unwrap();
+    let consumer = pull_from_start(&client(cluster), topic, topic).build().unwrap();
+    let mut billed = example::Bills::new();
+    for _ in 0..2 {
+        example::bill(&mut billed, &timeout(RESTART, consumer.receive()).await.unwrap().unwrap());
+    }
+    assert_eq!(Vec::from_iter(billed.into_values()), [b"apples"]);
 }
 
 /// A started producer whose checker commits everything.
