@@ -94,7 +94,7 @@ async fn a_distant_server_refuses_the_clients_certificate_before_the_first_reque
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_of_the_clients_certificate_that_comes_after_the_dial_is_named() {
-    let error = refused_after(Duration::ZERO, Duration::from_secs(1)).await;
+    let error = refused_after(Duration::from_millis(1), Duration::from_secs(1)).await;
     let text = ErrorChain::new(&error).to_string();
     assert!(text.contains(&TlsErrorKind::ClientCertificate.to_string()), "{text}");
 }
