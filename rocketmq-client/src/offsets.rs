@@ -310,11 +310,11 @@ impl Offsets {
         };
         let results = OffsetResults::new(self.limits.timeout, outcomes, value);
         // After a reset, a broker ignores the commits of a consumer until that consumer has followed. The move gets a line of its own.
-        let mut errors = results.iter().filter_map(|(_, result)| result.err());
-        if self.group.is_none() || !errors.all(OffsetError::is_ignored_commit) {
+        let is_reset = self.group.is_some()
+            && results.iter().filter_map(|(_, result)| result.err()).all(OffsetError::is_ignored_commit);
+        if !is_reset {
             results.log(name, is_logged);
         }
-        drop(errors);
         results
     }
 }
