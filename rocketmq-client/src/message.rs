@@ -81,17 +81,21 @@ impl Message {
         self
     }
 
-    /// Sets the tag, by which consumers filter. It must not be blank.
+    /// Sets the tag, by which consumers filter. An empty text removes it.
     #[must_use]
     pub fn with_tag(mut self, tag: impl Into<String>) -> Self {
-        self.tag = Some(tag.into());
+        let tag: String = tag.into();
+        self.tag = (!tag.is_empty()).then_some(tag);
         self
     }
 
-    /// Sets the keys, by which brokers index the message. A key must not be empty or contain white space.
+    /// Sets the keys, by which brokers index the message. As in Java, a text with spaces is several keys, and an empty one is none.
     #[must_use]
     pub fn with_keys<K: Into<String>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.keys = keys.into_iter().map(Into::into).collect();
+        if self.keys.iter().any(|key| key.is_empty() || key.contains(properties::KEY_SEPARATOR)) {
+            self.keys = self.keys.iter().flat_map(|text| properties::keys(text)).map(Into::into).collect();
+        }
         self
     }
 
@@ -215,6 +219,44 @@ impl Message {
     #[must_use]
     pub fn with_priority(mut self, priority: u16) -> Self {
         self.put_property(properties::PRIORITY.into(), priority.to_string());
+        self
+    }
+
+    /// Takes over what a copy keeps of the [properties of a stored message](ReceivedMessage::properties): its tag, keys, sharding key,
+    /// priority and application's properties. `Message::from` does that for a received message.
+    ///
+    /// The key of a Go producer (`SHARDING_KEY`) also becomes the sharding key. What brokers and clients have added, such as the id, a delay or
+    /// the number of attempts, is left out. So are light message queues, and properties that a producer does not send, such as blank ones.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// let stored = [("TAGS", "fruit"), ("SHARDING_KEY", "customer-17"), ("DELAY", "3")];
+    /// let copy = rocketmq_client::Message::new("archive", "two apples").with_stored_properties(stored);
+    /// assert_eq!((copy.tag(), copy.sharding_key(), copy.property("DELAY")), (Some("fruit"), Some("customer-17"), None));
+    /// ```
+    #[must_use]
+    pub fn with_stored_properties<'p>(
+        mut self,
+        stored: impl IntoIterator<Item = (&'p str, &'p str)>,
+    ) -> Self {
+        for (name, value) in stored {
+            let is_valid = match name {
+                properties::SHARDING_KEY => validate::property_text(name, value).is_ok(),
+                _ => validate::property(name, value).is_ok(),
+            };
+            match name {
+                properties::TAGS => self = self.with_tag(value),
+                properties::KEYS => self = self.with_keys([value]),
+                properties::LIGHT_QUEUES | properties::START_DELIVER_TIME => {}
+                _ if is_valid => self.put_property(name.into(), value.into()),
+                _ => {}
+            }
+        }
+        if let (None, Some(key)) = (self.sharding_key(), self.property(properties::GO_SHARDING_KEY)) {
+            let key = key.to_owned();
+            self.put_property(properties::SHARDING_KEY.into(), key);
+        }
         self
     }
 
@@ -371,8 +413,7 @@ impl Message {
 
 /// A new message with the topic, body, tag, keys, sharding key, flag and application's properties of a received one.
 ///
-/// It gets a new id when it is sent. What brokers and clients have added, such as a delay or the number of attempts, is left out, and so are
-/// its light message queues, and blank properties, which a producer does not send.
+/// It gets a new id when it is sent. [`Message::with_stored_properties`] says what is left out.
 ///
 /// # Examples
 ///
@@ -385,18 +426,8 @@ impl Message {
 /// ```
 impl From<&ReceivedMessage> for Message {
     fn from(received: &ReceivedMessage) -> Self {
-        let is_copied = |(name, value): &(&str, &str)| match *name {
-            properties::SHARDING_KEY => validate::property_text(name, value).is_ok(),
-            properties::LIGHT_QUEUES | properties::START_DELIVER_TIME => false,
-            _ => validate::property(name, value).is_ok(),
-        };
-        let mut message = Self::new(received.topic(), received.body().clone()).with_keys(received.keys());
-        message.flag = received.flag();
-        message.tag = received.tag().filter(|tag| !tag.trim().is_empty()).map(Into::into);
-        for (name, value) in received.properties().filter(is_copied) {
-            message.put_property(name.into(), value.into());
-        }
-        message
+        let message = Self::new(received.topic(), received.body().clone()).with_flag(received.flag());
+        message.with_stored_properties(received.properties())
     }
 }
 

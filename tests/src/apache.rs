@@ -22,7 +22,7 @@ pub use connections::connections_to;
 pub use distribution::{java_arguments, java_program, run_java};
 pub use dump::Dumped;
 pub use error::HarnessError;
-pub use go::go_program;
+pub use go::{go_program, go_program_of_module};
 pub use node::BrokerSpec;
 pub use process::Process;
 pub use wait::wait_for;

@@ -23,8 +23,30 @@ pub(super) enum NoTable {}
 pub(super) enum Switch<T> {
     Off,
     Table(T),
-    /// Another text than `true` and `false`, and what was expected.
+    /// A text that is [neither on nor off](is_on), and what was expected.
     Text(String, &'static str),
+}
+
+/// A text, a boolean or a whole number, as a text. YAML has no other way to tell them apart than by their look.
+pub(super) struct Scalar(pub(super) String);
+
+impl Scalar {
+    /// `None` for null.
+    pub(super) fn read<'de, D: Deserializer<'de>>(
+        input: D,
+        expected: &'static str,
+    ) -> Result<Option<Self>, D::Error> {
+        input.deserialize_any(Expecting::<Self>(expected, PhantomData))
+    }
+}
+
+/// Whether `text` is a word for on or for off. `None` if it is neither.
+pub(super) fn is_on(text: &str) -> Option<bool> {
+    match &*text.trim().to_ascii_lowercase() {
+        "true" | "on" | "yes" | "1" => Some(true),
+        "false" | "off" | "no" | "none" | "0" => Some(false),
+        _ => None,
+    }
 }
 
 impl<'de, I: Deserialize<'de>, T: Deserialize<'de>> Forms<I, T> {
@@ -126,13 +148,49 @@ impl<'de, T: Default + Deserialize<'de>> Visitor<'de> for Expecting<Switch<T>> {
 
     /// Environment variables have only texts.
     fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
-        match text.trim().to_ascii_lowercase().parse() {
-            Ok(is_on) => self.visit_bool(is_on),
-            Err(_) => Ok(Switch::Text(text.to_owned(), self.0)),
+        match is_on(text) {
+            Some(is_on) => self.visit_bool(is_on),
+            None => Ok(Switch::Text(text.to_owned(), self.0)),
         }
     }
 
     fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<Self::Value, A::Error> {
         T::deserialize(MapAccessDeserializer::new(table)).map(Switch::Table)
+    }
+}
+
+impl<'de> Visitor<'de> for Expecting<Scalar> {
+    type Value = Option<Scalar>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_none<E: Error>(self) -> Result<Self::Value, E> {
+        Ok(None)
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, input: D) -> Result<Self::Value, D::Error> {
+        input.deserialize_any(self)
+    }
+
+    fn visit_bool<E: Error>(self, value: bool) -> Result<Self::Value, E> {
+        Ok(Some(Scalar(value.to_string())))
+    }
+
+    fn visit_i64<E: Error>(self, value: i64) -> Result<Self::Value, E> {
+        Ok(Some(Scalar(value.to_string())))
+    }
+
+    fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {
+        Ok(Some(Scalar(value.to_string())))
+    }
+
+    fn visit_str<E: Error>(self, value: &str) -> Result<Self::Value, E> {
+        Ok(Some(Scalar(value.to_owned())))
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     message::compression::CompressionFormat,
     offsets::TimeBoundary,
     producer::{Duplicates, QueueSelector, WhenUnreachable},
-    protocol::consume::pop::StartPosition,
+    protocol::{consume::pop::StartPosition, heartbeat::tags_of},
 };
 
 /// Implements `FromStr` for an enum by the names of its variants.
@@ -35,7 +35,7 @@ macro_rules! names {
 
 names!(Duplicates: "allow" => Allow, "forbid" => Forbid);
 names!(WhenUnreachable: "wait" => Wait, "fail" => Fail);
-names!(QueueSelector: "java-string" => JavaString, "java-integer" => JavaInteger, "java-long" => JavaLong, "go" => Go);
+names!(QueueSelector: "java-string" => JavaString, "java-integer" => JavaInteger, "java-long" => JavaLong, "go" => Go, "go-sorted" => GoSorted, "jump-hash" => JumpHash);
 names!(StartPosition: "earliest" => Earliest, "latest" => Latest);
 names!(InvalidOffset: "earliest" => Earliest, "latest" => Latest, "fail" => Fail);
 names!(Allocation: "average" => Average, "circular" => Circular, "consistent-hash" => ConsistentHash);
@@ -81,7 +81,7 @@ fn time_with_zone(text: &str) -> Option<SystemTime> {
     time.filter(|time| *time >= UNIX_EPOCH)
 }
 
-/// Accepts `*`, tags such as `paid || shipped`, or an expression such as `sql: amount > 5`.
+/// Accepts `*` or an empty text for all messages, tags such as `paid || shipped`, or an expression such as `sql: amount > 5.0`.
 ///
 /// Tags with other characters than letters, digits, `_`, `-` and `.`, and the tag `all`, need a label: `tags: on hold || paid`.
 /// Otherwise a mistake such as `paid, shipped` would be one tag, and the group would skip every message.
@@ -92,16 +92,16 @@ impl FromStr for MessageFilter {
         let is_plain = |tag: &str| {
             !tag.eq_ignore_ascii_case("all") && tag.chars().all(|c| c.is_alphanumeric() || "_-.".contains(c))
         };
-        let filter = if text.trim() == "*" {
+        let filter = if text.is_empty() || text.trim() == "*" {
             Some(Self::All)
         } else if let Some(expression) = after_label(text, "sql") {
             Some(Self::Sql(expression.to_owned()))
         } else if let Some(list) = after_label(text, "tags") {
-            Some(Self::tags(tags(list)))
+            Some(Self::tags(tags_of(list)))
         } else {
-            tags(text).all(is_plain).then(|| Self::tags(tags(text)))
+            tags_of(text).all(is_plain).then(|| Self::tags(tags_of(text)))
         };
-        let expected = "`*`, tags such as `paid || shipped` or `tags: on hold`, or an expression such as `sql: amount > 5`";
+        let expected = "`*`, tags such as `paid || shipped` or `tags: on hold`, or an expression such as `sql: amount > 5.0`";
         filter.filter(Self::is_valid).ok_or_else(|| ParseSettingError::new(text, expected))
     }
 }
@@ -111,10 +111,6 @@ impl From<&str> for MessageFilter {
     fn from(text: &str) -> Self {
         text.parse().unwrap_or(Self::Tags(Vec::new()))
     }
-}
-
-fn tags(list: &str) -> impl Iterator<Item = &str> {
-    list.split("||").map(str::trim)
 }
 
 /// The rest of a text that begins with `label` and a colon.

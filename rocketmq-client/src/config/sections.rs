@@ -31,13 +31,16 @@ pub struct ClientConfig {
     pub namesrv: Option<String>,
     /// A URL that returns the name servers, used instead of `namesrv`; feature `http-discovery`. See [`ClientBuilder::namesrv_url`].
     #[cfg(feature = "http-discovery")]
+    #[serde(deserialize_with = "values::url")]
     pub namesrv_url: Option<String>,
     /// Where brokers are reached that announce another address: a text, a list or a table. See [`ClientBuilder::address_map`].
     #[serde(deserialize_with = "values::address_map")]
     pub address_map: Option<String>,
     /// The namespace of topics and groups. See [`ClientBuilder::namespace`].
+    #[serde(deserialize_with = "values::namespace")]
     pub namespace: Option<String>,
     /// The namespace in the header of each request. See [`ClientBuilder::namespace_v2`].
+    #[serde(deserialize_with = "values::namespace")]
     pub namespace_v2: Option<String>,
     /// The name in the ids of producers and consumers. See [`ClientBuilder::instance_name`].
     pub instance_name: Option<String>,
@@ -53,6 +56,7 @@ pub struct ClientConfig {
     #[serde(deserialize_with = "values::tls")]
     pub tls: Option<TlsConfig>,
     /// The topic for message traces. See [`ClientBuilder::trace_topic`].
+    #[serde(deserialize_with = "values::trace_topic")]
     pub trace_topic: Option<String>,
     /// Offset reads in flight at each broker. See [`ClientBuilder::max_reads_per_broker`].
     pub max_reads_per_broker: Option<NonZeroUsize>,
@@ -127,7 +131,8 @@ pub struct ProducerConfig {
     /// Send a delay by time as hosted services of version 4 expect it. See [`ProducerBuilder::start_deliver_time`]. `false` leaves the builder
     /// as it is.
     pub start_deliver_time: bool,
-    /// Which queue a sharding key selects: `java-string`, `java-integer`, `java-long` or `go`. See [`ProducerBuilder::queue_selector`].
+    /// Which queue a sharding key selects: `java-string`, `java-integer`, `java-long`, `go`, `go-sorted` or `jump-hash`.
+    /// See [`ProducerBuilder::queue_selector`].
     #[serde(deserialize_with = "values::text")]
     pub queue_selector: Option<QueueSelector>,
 }
@@ -246,7 +251,7 @@ consumer_config!(
     PullConsumerConfig for PullConsumerBuilder {
         /// Where a queue without a committed offset begins: `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`. See
         /// [`PullConsumerBuilder::start`].
-        #[serde(deserialize_with = "values::text")]
+        #[serde(deserialize_with = "values::position")]
         pub start: Option<QueuePosition>,
         /// If a queue lacks the next offset: `earliest`, `latest` or `fail`. See [`PullConsumerBuilder::invalid_offset`].
         #[serde(deserialize_with = "values::text")]
@@ -298,7 +303,7 @@ consumer_config!(
         pub subscribe: BTreeMap<String, MessageFilter>,
         /// Where a queue without an offset begins: `earliest`, `latest`, `offset:42` or `2026-05-01T12:00:00Z`.
         /// See [`GroupConsumerBuilder::start`].
-        #[serde(deserialize_with = "values::text")]
+        #[serde(deserialize_with = "values::position")]
         pub start: Option<QueuePosition>,
         /// How the members divide the queues: `average`, `circular` or `consistent-hash`.
         /// See [`GroupConsumerBuilder::strategy`].
@@ -310,6 +315,8 @@ consumer_config!(
         /// See [`GroupConsumerBuilder::ordered_by_key`]. `false` leaves the builder as it is.
         pub ordered_by_key: bool,
         /// Receive all messages, and keep the offsets in the file with this path. See [`GroupConsumerBuilder::broadcast`].
+        /// `false` and `off` leave the builder as it is.
+        #[serde(deserialize_with = "values::file")]
         pub broadcast: Option<PathBuf>,
         /// How often a message that fails is delivered. See [`GroupConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,

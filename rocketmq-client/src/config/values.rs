@@ -1,8 +1,6 @@
 //! The forms that values have in configuration files.
 
-#[cfg(feature = "tls")]
-use std::path::PathBuf;
-use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
+use std::{collections::BTreeMap, fmt, path::PathBuf, str::FromStr, time::Duration};
 
 #[cfg(feature = "tls")]
 use rocketmq_transport::TlsConfig;
@@ -12,9 +10,9 @@ use serde::{
     de::{Error, Unexpected, Visitor},
 };
 
-use super::forms::{Forms, NoTable, Switch};
+use super::forms::{Forms, NoTable, Scalar, Switch, is_on};
 use crate::{
-    consumer::MessageFilter,
+    consumer::{MessageFilter, QueuePosition},
     message::compression::{Compression, CompressionFormat},
     producer::AutoBatch,
 };
@@ -24,6 +22,55 @@ pub(super) fn text<'de, D: Deserializer<'de>, T: FromStr<Err: fmt::Display>>(
     input: D,
 ) -> Result<Option<T>, D::Error> {
     Option::<String>::deserialize(input)?.map(|text| text.parse().map_err(Error::custom)).transpose()
+}
+
+pub(super) fn position<'de, D: Deserializer<'de>>(input: D) -> Result<Option<QueuePosition>, D::Error> {
+    /// Serde has no type for a date, so the parsers of TOML pass one as this table.
+    #[derive(Deserialize)]
+    struct TomlDate {
+        #[serde(rename = "$__toml_private_datetime")]
+        text: Option<String>,
+    }
+    let expected = "earliest, latest, an offset such as offset:42, or a time";
+    let text = match Forms::<String, TomlDate>::read(input, expected)? {
+        None => return Ok(None),
+        Some(Forms::List(mut texts)) if texts.len() == 1 => texts.remove(0),
+        Some(Forms::Table(TomlDate { text: Some(text) })) => text,
+        Some(_) => return Err(Error::invalid_type(Unexpected::Other("list or table"), &expected)),
+    };
+    text.parse().map(Some).map_err(Error::custom)
+}
+
+pub(super) fn file<'de, D: Deserializer<'de>>(input: D) -> Result<Option<PathBuf>, D::Error> {
+    Ok(text_or_off(input, "the path of a file, or off", is_on)?.map(Into::into))
+}
+
+pub(super) fn trace_topic<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    text_or_off(input, "a topic such as RMQ_SYS_TRACE_TOPIC, or off", is_on)
+}
+
+#[cfg(feature = "http-discovery")]
+pub(super) fn url<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    text_or_off(input, "a URL, or off", is_on)
+}
+
+pub(super) fn namespace<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    // `no`, `on`, `0` and `1` are also the names of regions and tenants, whose topics must not move.
+    text_or_off(input, "a namespace, or off", |text| if text.len() > 2 { is_on(text) } else { None })
+}
+
+/// A text that turns something on. A word for on is an error, since it lacks the value.
+fn text_or_off<'de, D: Deserializer<'de>>(
+    input: D,
+    expected: &'static str,
+    is_on: fn(&str) -> Option<bool>,
+) -> Result<Option<String>, D::Error> {
+    let Some(Scalar(text)) = Scalar::read(input, expected)? else { return Ok(None) };
+    match is_on(&text) {
+        Some(true) => Err(Error::invalid_value(Unexpected::Str(&text), &expected)),
+        Some(false) => Ok(None),
+        None => Ok(Some(text)),
+    }
 }
 
 pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
@@ -112,8 +159,11 @@ pub(super) fn tls<'de, D: Deserializer<'de>>(input: D) -> Result<Option<TlsConfi
     #[derive(Default, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     struct Table {
+        #[serde(deserialize_with = "file")]
         root_certificates: Option<PathBuf>,
+        #[serde(deserialize_with = "file")]
         client_certificate: Option<PathBuf>,
+        #[serde(deserialize_with = "file")]
         client_key: Option<PathBuf>,
         server_name: Option<String>,
         accept_any_certificate: bool,

@@ -2,9 +2,11 @@
 
 use std::borrow::Cow;
 
+use crate::protocol::heartbeat::tags_of;
+
 /// Selects the messages of a topic that a consumer receives. The broker applies it.
 ///
-/// A text converts to one: `"*".into()`, `"paid || shipped".into()`, `"sql: amount > 5".parse()?`.
+/// A text converts to one: `"*".into()`, `"paid || shipped".into()`, `"sql: amount > 5.0".parse()?`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageFilter {
@@ -13,12 +15,12 @@ pub enum MessageFilter {
     All,
     /// Messages with one of these tags: at least one, none of them blank or `*`.
     Tags(Vec<String>),
-    /// Messages whose properties match an expression of SQL92, such as `colour = 'red' AND weight BETWEEN 5 AND 10`. Properties are texts,
-    /// which are compared with numbers as numbers. An expression that brokers cannot read makes
+    /// Messages whose properties match an expression of SQL92, such as `colour = 'red' AND weight > 5.0`. A property is read as the type of the
+    /// number that it is compared with, so `weight > 5` skips a weight of `7.5`. An expression that brokers cannot read makes
     /// [`receive`](crate::MessageConsumer::receive) fail.
     Sql(String),
     /// Tags as Java's `subscribe` takes them: `TagA||TagB`. Brokers get this exact text, by which `mqadmin consumerStatus` compares the members
-    /// of a group. For `*`, use [`All`](Self::All).
+    /// of a group. `*` and an empty text stand for all messages. Any other text needs a tag other than `*`, or it would skip them all.
     TagExpression(String),
 }
 
@@ -30,10 +32,10 @@ impl MessageFilter {
 
     /// Whether brokers read the expression as it is meant. To them, an empty one and `*` stand for all messages.
     pub(crate) fn is_valid(&self) -> bool {
-        let is_tag = |tag: &String| !matches!(&**tag, "" | "*") && tag.trim() == tag && !tag.contains("||");
+        let is_tag = |tag: &String| tag != "*" && tags_of(tag).eq([tag]);
         match self {
             Self::Tags(tags) => !tags.is_empty() && tags.iter().all(is_tag),
-            Self::TagExpression(tags) => Self::tags(tags.split("||").map(str::trim)).is_valid(),
+            Self::TagExpression(tags) => is_all(tags) || tags_of(tags).any(|tag| tag != "*"),
             Self::Sql(expression) => !expression.trim().is_empty(),
             Self::All => true,
         }
@@ -44,6 +46,7 @@ impl MessageFilter {
         match self {
             Self::All => ("TAG", Cow::Borrowed("*")),
             Self::Tags(tags) => ("TAG", Cow::Owned(tags.join(" || "))),
+            Self::TagExpression(tags) if is_all(tags) => Self::All.expression(),
             Self::TagExpression(tags) => ("TAG", Cow::Borrowed(tags)),
             Self::Sql(expression) => ("SQL92", Cow::Borrowed(expression)),
         }
@@ -54,9 +57,13 @@ impl MessageFilter {
         match self {
             Self::Tags(tags) => tag().is_some_and(|tag| tags.iter().any(|known| known == tag)),
             Self::TagExpression(tags) => {
-                tag().is_some_and(|tag| tags.split("||").any(|known| known.trim() == tag))
+                is_all(tags) || tag().is_some_and(|tag| tags_of(tags).any(|known| known == tag))
             }
             Self::All | Self::Sql(_) => true,
         }
     }
+}
+
+fn is_all(tag_expression: &str) -> bool {
+    matches!(tag_expression, "" | "*")
 }

@@ -27,8 +27,10 @@ pub(crate) const START_DELIVER_TIME: &str = "__STARTDELIVERTIME";
 pub(crate) const PRIORITY: &str = "_SYS_MSG_PRIORITY_";
 /// The property for the light message queues (LMQ) that get the message besides its topic, separated by commas.
 pub(crate) const LIGHT_QUEUES: &str = "INNER_MULTI_DISPATCH";
+/// The property for the lite topic that gets the message besides its parent topic.
+pub(crate) const LITE_TOPIC: &str = "__LITE_TOPIC";
 /// The properties that applications may set, and by which a broker decides where or when a message is delivered. It ignores them in a batch.
-pub(crate) const DISPATCH: [&str; 4] = [PRIORITY, "__LITE_TOPIC", LIGHT_QUEUES, START_DELIVER_TIME];
+pub(crate) const DISPATCH: [&str; 4] = [PRIORITY, LITE_TOPIC, LIGHT_QUEUES, START_DELIVER_TIME];
 /// The property for the key by which a producer has selected the queue.
 pub(crate) const SHARDING_KEY: &str = "__SHARDINGKEY";
 /// The same in the messages of Apache's Go client. It has no meaning to brokers.

@@ -45,14 +45,15 @@ pub enum MessageError {
         /// The limit.
         limit: usize,
     },
-    /// The tag is empty or blank.
+    /// Never returned: as in Java, an empty tag is no tag, and a blank one is sent.
+    #[deprecated(note = "a blank tag is accepted")]
     #[error("the tag is blank")]
     TagBlank,
     /// The tag contains U+0001 or U+0002.
     #[error("the tag holds a separator (U+0001 or U+0002)")]
     TagSeparator,
-    /// A key is empty, or contains white space, U+0001 or U+0002.
-    #[error("key {index} is empty or holds a blank or a separator (U+0001 or U+0002)")]
+    /// A key contains U+0001 or U+0002.
+    #[error("key {index} holds a separator (U+0001 or U+0002)")]
     Key {
         /// The index of the key, from 0.
         index: usize,
@@ -152,14 +153,12 @@ pub(super) const fn body(length: usize, limit: usize) -> Result<(), MessageError
 
 /// Checks a tag.
 pub(super) fn tag(tag: &str) -> Result<(), MessageError> {
-    check(!is_blank(tag), MessageError::TagBlank)?;
     check(!has_separator(tag), MessageError::TagSeparator)
 }
 
 /// Checks all keys of a message.
 pub(super) fn keys(keys: &[String]) -> Result<(), MessageError> {
-    let is_bad = |key: &String| key.is_empty() || has_separator(key) || key.contains(char::is_whitespace);
-    match keys.iter().position(is_bad) {
+    match keys.iter().position(|key| has_separator(key)) {
         Some(index) => Err(MessageError::Key { index }),
         None => Ok(()),
     }
@@ -213,7 +212,8 @@ pub(crate) fn property_text(name: &str, value: &str) -> Result<(), MessageError>
     if has_separator(name) || has_separator(value) {
         return Err(MessageError::PropertySeparator { name: named() });
     }
-    check(!is_blank(value), MessageError::PropertyValueBlank { name: named() })
+    // Java accepts white space beyond ASCII.
+    check(!value.trim_ascii().is_empty(), MessageError::PropertyValueBlank { name: named() })
 }
 
 /// Whether `character` is allowed in topics and groups (`TopicValidator`).
@@ -368,10 +368,8 @@ mod tests {
             (Message::new("SELF_TEST_TOPIC", "b"), MessageError::TopicForbidden { topic: "SELF_TEST_TOPIC" }),
             (Message::new("t", ""), MessageError::BodyEmpty),
             (Message::new("t", "12345"), MessageError::BodyTooLarge { length: 5, limit: 4 }),
-            (message().with_tag(" "), MessageError::TagBlank),
             (message().with_tag("a\u{2}"), MessageError::TagSeparator),
-            (message().with_keys(["a", ""]), MessageError::Key { index: 1 }),
-            (message().with_keys(["a b"]), MessageError::Key { index: 0 }),
+            (message().with_keys(["a", "\u{2}"]), MessageError::Key { index: 1 }),
             (message().with_keys(["a\u{1}b"]), MessageError::Key { index: 0 }),
             (
                 message().with_tag(long.clone()),
@@ -407,7 +405,7 @@ mod tests {
     fn no_error_shows_a_value_or_key() {
         for error in [
             message().with_property("n", "secret\u{1}").unwrap_err(),
-            message().with_keys(["secret key"]).check(9).unwrap_err(),
+            message().with_keys(["secret\u{1}"]).check(9).unwrap_err(),
             message().with_tag("secret\u{1}").check(9).unwrap_err(),
         ] {
             assert!(!format!("{error} {error:?}").contains("secret"));

@@ -241,10 +241,10 @@ impl<'p> Submission<'p> {
         }
         let joining =
             if may_share(producer, &message) { Joining::Submitted } else { Joining::SubmittedAlone };
-        let queue = match message.sharding_key().map(|key| producer.settings.key_routing.queue(route, key)) {
-            None => None,
-            Some(Ok(queue)) => Some(queue),
-            Some(Err(error)) => {
+        let queue = match producer.settings.key_routing.queue(route, &message) {
+            // Only a key has an order to keep. A message for a lite topic finds its queue again in its own send.
+            Ok(queue) => queue.filter(|_| message.sharding_key().is_some()),
+            Err(error) => {
                 return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
             }
         };

@@ -95,7 +95,7 @@ impl SubscriptionData {
     /// A subscription of the lowest version. It replaces no other one at a broker, and that of any Java or Go consumer replaces it.
     pub(crate) fn new(topic: String, expression_type: &str, expression: &str) -> Self {
         let tags_set: Vec<String> = match (expression_type, expression) {
-            ("TAG", tags) if tags != "*" => tags.split("||").map(|tag| tag.trim().to_owned()).collect(),
+            ("TAG", tags) if tags != "*" => tags_of(tags).map(str::to_owned).collect(),
             _ => Vec::new(),
         };
         Self {
@@ -164,13 +164,17 @@ impl Operation for Unregister<'_> {
     }
 }
 
+/// The tags of an expression such as `a || b`, as Java's clients and the brokers read it (`FilterAPI`).
+pub(crate) fn tags_of(expression: &str) -> impl Iterator<Item = &str> {
+    // Java trims only these characters. Other white space is part of a tag, and of the hash that brokers compare.
+    expression.split("||").map(|tag| tag.trim_matches(|it| it <= ' ')).filter(|tag| !tag.is_empty())
+}
+
 /// The language and the terms of a filter. The order of tags and the blanks around them do not count.
 pub(crate) fn filter_meaning<'a>(language: &'a str, expression: &'a str) -> (&'a str, BTreeSet<&'a str>) {
     match (language, expression.trim()) {
         ("" | "TAG", "" | "*") => ("TAG", BTreeSet::new()),
-        ("" | "TAG", tags) => {
-            ("TAG", tags.split("||").map(str::trim).filter(|tag| !tag.is_empty()).collect())
-        }
+        ("" | "TAG", tags) => ("TAG", tags_of(tags).collect()),
         (language, expression) => (language, BTreeSet::from_iter([expression])),
     }
 }

@@ -1,5 +1,7 @@
 //! `rmq produce --input json`.
 
+use std::collections::BTreeSet;
+
 use rocketmq_client::EmbeddedBroker;
 
 use crate::process::{rmq, rmq_with_input};
@@ -71,5 +73,54 @@ async fn a_copy_has_neither_the_delivery_time_nor_the_light_queues_of_its_origin
     for name in ["INNER_MULTI_DISPATCH", "__STARTDELIVERTIME"] {
         let kept = Vec::from_iter(broker.stored("t").iter().map(|it| it.properties.contains_key(name)));
         assert_eq!(kept, [true, false], "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_key_of_go_keeps_its_queue_and_a_blank_property_ends_nothing() {
+    let broker = EmbeddedBroker::builder().topic("t", 4).start().await.unwrap();
+    let copy = r#"{"body":"a","msg_id":"1","properties":{"SHARDING_KEY":"k","note":" "}}"#;
+    let by_hand = r#"{"body":"b","sharding_key":"k","priority":3,"properties":{"note":""}}"#;
+    let input = [copy, copy, copy, by_hand].join("\n");
+    let produce = format!("produce -n {} -t t --file - --input json", broker.namesrv());
+    let ended = rmq_with_input(&produce, input.as_bytes()).await;
+    let warning = "warning: the blank property \"note\" of the input is ignored\n";
+    assert_eq!((ended.code, &*ended.err), (Some(0), warning));
+    let stored = broker.stored("t");
+    assert!(stored.iter().all(|it| it.queue == stored[0].queue), "{stored:?}");
+    assert_eq!(
+        [&stored[0].properties["SHARDING_KEY"], &stored[3].properties["_SYS_MSG_PRIORITY_"]],
+        ["k", "3"]
+    );
+}
+
+#[tokio::test]
+async fn an_export_can_be_repeated_and_an_import_can_keep_the_queues() {
+    let broker = EmbeddedBroker::builder().brokers(2).topic("t", 3).topic("copy", 3).start().await.unwrap();
+    let namesrv = broker.namesrv();
+    let lines = b"a\nb\nc\nd\ne\nf\ng\nh\ni\nj\nk\nl";
+    assert_eq!(rmq_with_input(&format!("produce -n {namesrv} -t t --file -"), lines).await.code, Some(0));
+    let export = format!("message read -n {namesrv} -t t --output json");
+    let exported = rmq(&export).await.out;
+    assert_eq!(rmq(&export).await.out, exported);
+    let import = format!("produce -n {namesrv} -t copy --file - --input json --keep-queue");
+    let ended = rmq_with_input(&import, exported.as_bytes()).await;
+    assert_eq!((ended.code, &*ended.err), (Some(0), ""));
+    let places = |topic| {
+        let stored = broker.stored(topic).into_iter();
+        BTreeSet::from_iter(
+            stored.map(|it| (it.body, it.queue.broker().to_owned(), it.queue.id(), it.queue_offset)),
+        )
+    };
+    assert_eq!(places("copy"), places("t"));
+    for (line, reason) in [
+        (r#"{"body":"a"}"#, "needs `broker` and `queue_id`"),
+        (
+            r#"{"body":"a","broker":"broker-0","queue_id":0,"queue_topic":"%RETRY%g"}"#,
+            "a retry or a dead letter",
+        ),
+    ] {
+        let ended = rmq_with_input(&import, line.as_bytes()).await;
+        assert!(ended.code != Some(0) && ended.err.contains(reason), "{ended:?}");
     }
 }

@@ -94,7 +94,7 @@ async fn invalid_arguments_about_a_cluster_give_code_2_and_the_reason() {
         ("consume --namesrv a:1 --topic t --group g --count 0", "--count"),
         ("consume --namesrv a:1 --topic t --group g --idle-timeout 0", "--idle-timeout"),
         ("consume --namesrv a:1 --topic t --group g --from yesterday", "earliest, latest"),
-        ("consume --namesrv a:1 --topic t --group g --filter a||", "filter must have tags"),
+        ("consume --namesrv a:1 --topic t --group g --filter ||", "filter must have tags"),
         ("consume --namesrv a:1 --topic t --group g --access-key me", "--secret-key-file or RMQ_SECRET_KEY"),
         ("route --namesrv a:1 --topic a.b", "the topic holds '.'"),
         ("topic", "Usage: rmq topic"),
@@ -124,9 +124,9 @@ async fn quoted_arguments_are_escaped_and_a_key_with_a_blank_is_invalid() {
         said.starts_with(r"error: invalid value '1\nerror: forged\u{1b}[2J' for '--count <N>'"),
         "{said}"
     );
-    let key_with_blank = command(["produce", "--embedded", "--key", "a b"]).output().await.unwrap();
-    assert_eq!(key_with_blank.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&key_with_blank.stderr).contains("key 0"));
+    let bad_key = command(["produce", "--embedded", "--key", "a\u{1}b"]).output().await.unwrap();
+    assert_eq!(bad_key.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&bad_key.stderr).contains("key 0"));
 }
 
 #[tokio::test]

@@ -33,3 +33,37 @@ async fn a_forwarded_message_has_all_that_its_sender_gave_it_but_the_delay() {
     copy.ack();
     member.shutdown(BUDGET).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_filters_tags_and_keys_that_java_accepts_are_accepted_and_passed_on() {
+    let (cluster, topic) = (cluster_for_consumers(), "java-texts");
+    cluster.create_topic(topic, 1).unwrap();
+    let producer = started(producer(cluster.namesrv())).await;
+    for tag in ["", " ", "a\u{3000}", "*", "a"] {
+        let message = Message::new(topic, "body").with_tag(tag).with_keys(["", "k1 k2", "k\t\u{3000}3"]);
+        producer.send(message.with_property("gap", "\u{3000}").unwrap()).await.unwrap();
+    }
+    let all = [None, Some(" "), Some("a\u{3000}"), Some("*"), Some("a")];
+    let cases = [
+        ("*", &all[..]),
+        ("", &all),
+        ("||a|| ", &all[4..]),
+        ("a || *", &all[3..]),
+        ("a\u{3000}", &all[2..3]),
+    ];
+    for (index, (expression, tags)) in cases.into_iter().enumerate() {
+        let member =
+            client(cluster).group_consumer(format!("{topic}-{index}")).start(QueuePosition::Earliest);
+        let member =
+            member.subscribe(topic, MessageFilter::TagExpression(expression.into())).build().unwrap();
+        for tag in tags {
+            let delivery = next(&member).await;
+            let copy = Message::from(&*delivery);
+            assert_eq!((copy.tag(), copy.property("gap")), (*tag, Some("\u{3000}")), "{expression:?}");
+            assert_eq!(copy.keys(), ["k1", "k2", "k\t\u{3000}3"]);
+            copy.check(4).unwrap();
+            delivery.ack();
+        }
+        member.shutdown(BUDGET).await;
+    }
+}

@@ -41,30 +41,52 @@ async fn numbers_and_a_function_select_the_queues_that_java_selects() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lite_topic_is_sent_to_the_broker_that_owns_it() {
+    const GET_LITE_TOPIC_INFO: i32 = 200_076;
+    let cluster = pair().lock().await;
+    cluster.create_typed_topic("lite-parent", 5, "LITE").unwrap();
+    let producer = started(producer(cluster.namesrv())).await;
+    for name in (0..40).map(|number| format!("user-{number}-größe")) {
+        let message = Message::new("lite-parent", "hello").with_property("__LITE_TOPIC", &name).unwrap();
+        let chosen = usize::from(producer.send(message).await.unwrap().broker() == "broker-b");
+        for broker in [0, 1] {
+            let fields = [("parentTopic", "lite-parent"), ("liteTopic", &name)];
+            let info = cluster.request(broker, GET_LITE_TOPIC_INFO, &fields, "").unwrap();
+            assert!(info.contains(&format!(r#""shardingToBroker":{}"#, broker == chosen)), "{name}: {info}");
+        }
+    }
+}
+
 #[cfg(feature = "slow")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_selects_the_queue_that_go_selects() {
     use std::path::Path;
 
     use rocketmq_client::QueueSelector;
-    use rocketmq_tests::apache::{go_program, wait_for};
+    use rocketmq_tests::apache::{go_program_of_module, wait_for};
 
     use crate::support::setup::BUDGET;
 
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("go/select_queues.go");
-    let program = go_program(&source).unwrap_or_else(|error| panic!("{error}"));
-    let cluster = pair().lock().await;
-    cluster.create_topic("go-selected", 5).unwrap();
-    let keys = Vec::from_iter((0..40).map(|number| format!("order-{number}")));
-    let mut arguments = vec!["go-selected", "größe", "订单"];
-    arguments.extend(keys.iter().map(String::as_str));
-    let go = cluster.start_client("go-selector", &program, &arguments).unwrap();
-    let has_sent = || if go.lines().contains("sent") { Ok(()) } else { Err(go.log()) };
-    wait_for("the messages of Go", 3 * BUDGET, has_sent).unwrap();
-    let stored = cluster.dump("go-selected").unwrap();
-    assert_eq!(stored.len(), arguments.len() - 1);
-    let producer = started(producer(cluster.namesrv()).queue_selector(QueueSelector::Go)).await;
-    for theirs in &stored {
-        assert_same_queue(&producer, &theirs.properties["SHARDING_KEY"], theirs).await;
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    for (topic, module, selector) in
+        [("go-selected", "bench/go", QueueSelector::Go), ("go-sorted", "go/sorted", QueueSelector::GoSorted)]
+    {
+        let program = go_program_of_module(&tests.join("go/select_queues.go"), &tests.join(module));
+        let program = program.unwrap_or_else(|error| panic!("{error}"));
+        let cluster = pair().lock().await;
+        cluster.create_topic(topic, 5).unwrap();
+        let keys = Vec::from_iter((0..40).map(|number| format!("order-{number}")));
+        let mut arguments = vec![topic, "größe", "订单"];
+        arguments.extend(keys.iter().map(String::as_str));
+        let go = cluster.start_client(topic, &program, &arguments).unwrap();
+        let has_sent = || if go.lines().contains("sent") { Ok(()) } else { Err(go.log()) };
+        wait_for("the messages of Go", 3 * BUDGET, has_sent).unwrap();
+        let stored = cluster.dump(topic).unwrap();
+        assert_eq!(stored.len(), arguments.len() - 1);
+        let producer = started(producer(cluster.namesrv()).queue_selector(selector)).await;
+        for theirs in &stored {
+            assert_same_queue(&producer, &theirs.properties["SHARDING_KEY"], theirs).await;
+        }
     }
 }

@@ -53,7 +53,8 @@ fn a_mistaken_filter_is_not_taken_for_a_tag() {
     assert_eq!("a||b ".parse(), Ok(MessageFilter::tags(["a", "b"])));
     assert_eq!("tags: on hold || all".parse(), Ok(MessageFilter::tags(["on hold", "all"])));
     assert_eq!("SQL: a > 5".parse(), Ok(MessageFilter::Sql("a > 5".into())));
-    for text in ["", "all", "a,b", "a|b", "a > 5", "a ||", "a || *", "sql:", "tags:"] {
+    assert_eq!(("".parse(), "a ||".parse()), (Ok(MessageFilter::All), Ok(MessageFilter::tags(["a"]))));
+    for text in [" ", "||", "all", "a,b", "a|b", "a > 5", "a || *", "sql:", "tags:"] {
         assert!(text.parse::<MessageFilter>().is_err(), "{text}");
     }
 }
@@ -124,6 +125,49 @@ fn values_have_the_forms_that_people_write() {
     rejects::<ProducerConfig>(json!({"compression": "rar"}), "lz4");
     rejects::<ProducerConfig>(json!({"auto_batch": "sometimes"}), "sometimes");
     rejects::<ClientConfig>(json!({"namesrv": [1]}), "expected a string");
+}
+
+#[test]
+fn a_word_for_off_turns_nothing_on() {
+    // In quotes it is a text, as from an environment variable.
+    for off in ["false", "'false'", "off", "' OFF'", "none", "~"] {
+        let group: GroupConsumerConfig = yaml_serde::from_str(&format!("broadcast: {off}")).unwrap();
+        assert_eq!(group.broadcast, None, "{off}");
+        for key in ["trace_topic", "namespace", "namespace_v2", "namesrv_url", "tls"] {
+            let client: ClientConfig = yaml_serde::from_str(&format!("{key}: {off}")).unwrap();
+            assert_eq!(format!("{client:?}"), format!("{:?}", ClientConfig::default()), "{key}: {off}");
+        }
+        let text = format!("compression: {off}\nauto_batch: {off}");
+        let producer: ProducerConfig = yaml_serde::from_str(&text).unwrap();
+        assert!(producer.compression.is_none() && producer.auto_batch.is_none(), "{off}");
+    }
+    for text in ["broadcast = false", "broadcast = 'no'", "broadcast = 0", "broadcast = '0'"] {
+        assert_eq!(toml::from_str::<GroupConsumerConfig>(text).unwrap().broadcast, None, "{text}");
+    }
+}
+
+#[test]
+fn a_word_for_on_asks_for_the_value_and_other_texts_stay_texts() {
+    for on in [json!(true), json!("True"), json!("on"), json!("yes"), json!("1")] {
+        rejects::<GroupConsumerConfig>(json!({"broadcast": on}), "the path of a file");
+        rejects::<ClientConfig>(json!({"trace_topic": on}), "RMQ_SYS_TRACE_TOPIC");
+    }
+    rejects::<ClientConfig>(json!({"namespace": true}), "a namespace");
+    assert_eq!(read::<GroupConsumerConfig>(json!({"broadcast": "./off"})).broadcast, Some("./off".into()));
+    for name in ["no", "on", "1", "007", "2026"] {
+        let client: ClientConfig = yaml_serde::from_str(&format!("namespace: {name}")).unwrap();
+        assert_eq!(client.namespace.as_deref(), Some(name));
+    }
+}
+
+#[test]
+fn a_date_of_toml_is_a_start() {
+    let (text, expected) =
+        ("start = 1970-01-01T08:01:00+08:00", QueuePosition::Time(UNIX_EPOCH + 60 * SECOND));
+    assert_eq!(toml::from_str::<GroupConsumerConfig>(text).unwrap().start, Some(expected));
+    assert_eq!(toml::from_str::<PullConsumerConfig>(text).unwrap().start, Some(expected));
+    let without_zone = toml::from_str::<GroupConsumerConfig>("start = 2026-05-01").unwrap_err();
+    assert!(without_zone.to_string().contains("a time such as"), "{without_zone}");
 }
 
 #[test]

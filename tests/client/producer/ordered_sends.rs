@@ -234,7 +234,7 @@ async fn a_call_waits_for_room_and_only_its_return_submits() {
 async fn an_invalid_message_is_refused_at_once_and_pauses_nothing() {
     let producer = broker(|_, _| STORED).0.producer().build().unwrap();
     let misnamed = Message::new("no topic", "a1").with_sharding_key("a").unwrap();
-    for invalid in [message().with_tag(" "), keyed("a1").with_tag(" "), misnamed] {
+    for invalid in [message().with_tag("\u{1}"), keyed("a1").with_tag("\u{1}"), misnamed] {
         assert_eq!(producer.submit(invalid).await.unwrap_err().code_id(), "RMQ-C01");
     }
     assert_eq!(outcomes(submit(&producer, "a1").await).await, [OK]);

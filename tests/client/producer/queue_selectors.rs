@@ -1,7 +1,8 @@
 //! The queue of a sharding key. The Apache suite compares the selectors with the clients that they follow.
 
 use rocketmq_client::{
-    Client, EmbeddedBroker, Message, MessageQueue, Producer, QueuePosition, QueueSelector, SendOptions,
+    AutoBatch, Client, EmbeddedBroker, Message, MessageQueue, Producer, QueuePosition, QueueSelector,
+    SendOptions,
 };
 use rocketmq_transport::{Certainty, test_support::steady_clock};
 use serde_json::{from_value, json};
@@ -39,6 +40,10 @@ async fn each_selector_has_its_hash_and_its_order_of_brokers() {
         // The test vectors of FNV-1a.
         ("go", "a", of_go[0xe40c_292c % 7]),
         ("go", "foobar", of_go[0xbf9c_f968 % 7]),
+        ("go-sorted", "a", of_java[0xe40c_292c % 7]),
+        ("go-sorted", "foobar", of_java[0xbf9c_f968 % 7]),
+        ("jump-hash", "user-7", of_java[3]),
+        ("jump-hash", "conversation-1234", of_java[4]),
     ] {
         let config = from_value(json!({"queue_selector": selector})).unwrap();
         let receipt = network.producer().config(&config).build().unwrap().send(keyed(key)).await.unwrap();
@@ -48,6 +53,22 @@ async fn each_selector_has_its_hash_and_its_order_of_brokers() {
             "{selector} {key}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_lite_topic_selects_the_queue_in_each_kind_of_send_and_before_a_key() {
+    steady_clock();
+    let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 32).start().await.unwrap();
+    let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str());
+    let producer = producer.auto_batch(AutoBatch::default()).build().unwrap();
+    for message in [message(), keyed("apples")] {
+        let message = message.with_property("__LITE_TOPIC", "user-42").unwrap();
+        producer.send_oneway(message.clone()).await.unwrap();
+        producer.send(message.clone()).await.unwrap();
+        producer.submit(message).await.unwrap().await.unwrap();
+    }
+    let stored = broker.wait_for_stored("orders", 6, MINUTE).await.unwrap();
+    assert!(stored.iter().all(|it| it.queue == MessageQueue::new("orders", "broker-1", 29)), "{stored:?}");
 }
 
 #[tokio::test]

@@ -17,9 +17,18 @@ use super::{
 ///
 /// [`HarnessError`] if the download or the compilation fails.
 pub fn go_program(source: &Path) -> Result<PathBuf, HarnessError> {
-    let folder = cache::cached("go", PROGRAM, &[source], |target| {
+    go_program_of_module(source, &Path::new(env!("CARGO_MANIFEST_DIR")).join("bench/go"))
+}
+
+/// The same with the dependencies of the `go.mod` in the folder `module`.
+///
+/// # Errors
+///
+/// [`HarnessError`] if the download or the compilation fails.
+pub fn go_program_of_module(source: &Path, module: &Path) -> Result<PathBuf, HarnessError> {
+    let folder = cache::cached("go", PROGRAM, &[source, &module.join("go.mod")], |target| {
         let mut go = watched("go");
-        go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("bench/go"));
+        go.current_dir(module);
         go.args(["build", "-mod=readonly", "-o"]).arg(target.join(PROGRAM)).arg(source);
         run("go", go, target, LIMIT).map(drop)
     })?;

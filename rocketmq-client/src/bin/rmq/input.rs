@@ -1,7 +1,7 @@
 //! What users type and hand over: values with units, times, and the lines of files.
 
 pub(crate) mod bodies;
-mod json;
+pub(crate) mod json;
 pub(crate) mod lines;
 mod pacer;
 pub(crate) mod time;

@@ -158,6 +158,11 @@ impl PublishRoute {
         (index, self.brokers[index].queues.at(left))
     }
 
+    /// The number of queues among which [`queue_of_hash`](Self::queue_of_hash) selects.
+    pub(crate) fn selectable_queues(&self) -> u64 {
+        self.static_queues.map_or_else(|| self.queues(), |total| total.get().into())
+    }
+
     /// The queue at `hash` modulo the number of queues, in the order of Java's list.
     pub(crate) fn queue_of_hash(&self, hash: u32) -> MessageQueue {
         if let Some(total) = self.static_queues {

@@ -5,7 +5,7 @@ use rocketmq_transport::Code;
 use crate::{
     embedded::{refusal::RequestRefusal, state::store::MessageContent},
     message::properties,
-    protocol::served::code,
+    protocol::{heartbeat::tags_of, served::code},
 };
 
 /// A filter by tags (`FilterAPI`).
@@ -30,8 +30,7 @@ impl Filter {
             let remark = "parse the consumer's subscription failed";
             return Err(RequestRefusal::new(code::SUBSCRIPTION_PARSE_FAILED, remark));
         }
-        let tags = expression.split("||").map(str::trim).filter(|tag| !tag.is_empty());
-        Ok(Self::Tags(tags.map(str::to_owned).collect()))
+        Ok(Self::Tags(tags_of(expression).map(str::to_owned).collect()))
     }
 
     pub(super) fn matches(&self, content: &MessageContent) -> bool {

@@ -166,7 +166,7 @@ impl ReceivedMessage {
 
     /// The key that has selected its queue: see [`Message::with_sharding_key`](crate::Message::with_sharding_key).
     ///
-    /// Without one, it is the property `SHARDING_KEY`, which Go's producers set. `Message::from` copies that as a plain property.
+    /// Without one, it is the property `SHARDING_KEY`, which Go's producers set.
     #[must_use]
     pub fn sharding_key(&self) -> Option<&str> {
         self.property(properties::SHARDING_KEY).or_else(|| self.property(properties::GO_SHARDING_KEY))

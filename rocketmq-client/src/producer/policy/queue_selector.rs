@@ -1,4 +1,4 @@
-//! The queue for a sharding key.
+//! The queue for a sharding key or a lite topic.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     cluster::routes::PublishRoute,
-    message::{MessageError, queue::MessageQueue},
+    message::{Message, MessageError, properties::LITE_TOPIC, queue::MessageQueue},
     protocol::java_hash::java_hash,
 };
 
@@ -36,6 +36,11 @@ pub enum QueueSelector {
     /// Go takes the brokers in the order of the name server's response. It has another order if several producers share an instance name in one
     /// process, as they do by default, and may have with more than 12 brokers. This selector does not follow it then.
     Go,
+    /// The same since Go's commit da20ee7 of 25 September 2023, which sorts the brokers by name. In `go.mod`, that is a version after `v2.1.2`
+    /// with that date or a later one. With one broker it equals [`Go`](Self::Go).
+    GoSorted,
+    /// The jump consistent hash by which Apache's proxy places the ordered messages of gRPC producers. The key is their message group.
+    JumpHash,
 }
 
 /// How a producer finds the queue of a key.
@@ -48,10 +53,27 @@ pub(crate) enum KeyRouting {
 type SelectFunction = dyn Fn(&str, &[MessageQueue]) -> usize + Send + Sync;
 
 impl KeyRouting {
-    pub(crate) fn queue(&self, route: &PublishRoute, key: &str) -> Result<MessageQueue, MessageError> {
+    /// The queue that `message` is bound to, if any.
+    #[inline]
+    pub(crate) fn queue(
+        &self,
+        route: &PublishRoute,
+        message: &Message,
+    ) -> Result<Option<MessageQueue>, MessageError> {
+        match (message.property(LITE_TOPIC), message.sharding_key()) {
+            // Only the broker of this queue keeps the subscriptions to that name.
+            (Some(name), _) => Self::Selector(QueueSelector::JumpHash).queue_of_key(route, name).map(Some),
+            (None, Some(key)) => self.queue_of_key(route, key).map(Some),
+            (None, None) => Ok(None),
+        }
+    }
+
+    fn queue_of_key(&self, route: &PublishRoute, key: &str) -> Result<MessageQueue, MessageError> {
         let hash_code = match self {
             Self::Function(select) => return call(&**select, route, key),
             Self::Selector(QueueSelector::Go) => return Ok(route.queue_of_hash_as_listed(fnv_1a(key))),
+            Self::Selector(QueueSelector::GoSorted) => return Ok(route.queue_of_hash(fnv_1a(key))),
+            Self::Selector(QueueSelector::JumpHash) => jump_hash(java_hash(key), route.selectable_queues()),
             Self::Selector(QueueSelector::JavaString) => java_hash(key),
             Self::Selector(QueueSelector::JavaInteger) => {
                 key.parse().map_err(|_| failure("the key is not a whole number of 32 bits"))?
@@ -81,6 +103,21 @@ fn failure(reason: impl Into<Box<str>>) -> MessageError {
 const fn long_hash(number: i64) -> i32 {
     let [a, b, c, d, e, f, g, h] = number.to_be_bytes();
     i32::from_be_bytes([a, b, c, d]) ^ i32::from_be_bytes([e, f, g, h])
+}
+
+/// An index below `buckets`, by Lamping and Veach's jump consistent hash. It has the arithmetic of Guava's `consistentHash`, which brokers use.
+fn jump_hash(hash_code: i32, buckets: u64) -> i32 {
+    let buckets = i32::try_from(buckets).unwrap_or(i32::MAX);
+    let (mut state, mut index) = (i64::from(hash_code).cast_unsigned(), 0);
+    loop {
+        state = state.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
+        let fraction = f64::from(((state >> 33) as i32).wrapping_add(1)) / f64::from(1_u32 << 31);
+        let next = (f64::from(index + 1) / fraction) as i32;
+        if !(0..buckets).contains(&next) {
+            return index;
+        }
+        index = next;
+    }
 }
 
 /// FNV-1a with 32 bits.

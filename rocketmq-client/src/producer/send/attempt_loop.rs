@@ -126,7 +126,7 @@ impl SendState<'_> {
         }
     }
 
-    /// Selects the queue of the sharding key, if there is one, and adapts the request and the mode to a proxy.
+    /// Selects the queue of the sharding key or lite topic, if there is one, and adapts the request and the mode to a proxy.
     #[inline]
     fn apply_sharding_key(
         &mut self,
@@ -134,10 +134,12 @@ impl SendState<'_> {
         prepared: &mut Prepared,
         mode: SendMode,
     ) -> Result<SendMode, SendErrorKind> {
-        let Some(key) = self.message.sharding_key() else { return Ok(mode) };
         if self.queue.is_none() {
-            let selected = self.producer.settings.key_routing.queue(route, key);
-            self.queue = Some(selected.map_err(SendErrorKind::InvalidMessage)?);
+            let selected = self.producer.settings.key_routing.queue(route, &self.message);
+            self.queue = selected.map_err(SendErrorKind::InvalidMessage)?;
+        }
+        if self.message.sharding_key().is_none() {
+            return Ok(mode);
         }
         if route.refuses_sharding_keys() {
             prepared.remove_sharding_key();

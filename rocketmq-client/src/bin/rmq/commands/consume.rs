@@ -75,12 +75,7 @@ fn filter(args: &ConsumeArgs) -> MessageFilter {
     if let Some(expression) = &args.sql {
         return MessageFilter::Sql(expression.trim().to_owned());
     }
-    match args.filter.as_deref().map_or("*", str::trim) {
-        "*" => MessageFilter::All,
-        // mqadmin compares the members of a group by the exact text.
-        tags if args.mode == ModeArg::Group => MessageFilter::TagExpression(tags.into()),
-        tags => MessageFilter::tags(tags.split("||").map(str::trim)),
-    }
+    MessageFilter::TagExpression(args.filter.as_deref().map_or("*", str::trim).into())
 }
 
 const fn position(from: OffsetPoint) -> QueuePosition {

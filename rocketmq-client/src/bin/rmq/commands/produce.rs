@@ -38,7 +38,10 @@ use crate::{
 pub(crate) async fn run(args: ProduceArgs, log: StderrLog) -> Result<ExitCode, CommandError> {
     let settings = ProduceSettings::new(&args)?;
     let format = match args.input {
-        Some(OutputFormat::Json) => LineFormat::Json { topic: Arc::clone(&settings.pattern.topic) },
+        Some(OutputFormat::Json) => {
+            LineFormat::Json { topic: Arc::clone(&settings.pattern.topic), keeps_queue: args.keep_queue }
+        }
+        _ if args.keep_queue => return Err(CommandError::usage("--keep-queue needs --input json")),
         Some(OutputFormat::Text) => LineFormat::Text,
         None if args.base64 => LineFormat::Base64,
         None if args.raw => LineFormat::Raw,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use rocketmq_client::{Delay, Message, MessageError};
+use rocketmq_client::{Delay, Message, MessageError, MessageQueue};
 use rocketmq_transport::Excerpt;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
@@ -76,6 +76,17 @@ impl Members {
             (Some(_), Some(_)) => Err("`delay` and `delay_level` exclude each other".into()),
         }
     }
+
+    /// The queue of `topic` with the broker and the number of the original's.
+    fn queue(&mut self, topic: &Arc<str>) -> Result<MessageQueue, String> {
+        if self.take::<String>(&["queue_topic"])?.is_some() {
+            return Err("--keep-queue cannot tell the first queue of a retry or a dead letter".into());
+        }
+        match (self.take::<String>(&["broker"])?, self.take(&["queue_id"])?) {
+            (Some(broker), Some(id)) => Ok(MessageQueue::new(Arc::clone(topic), broker, id)),
+            _ => Err("--keep-queue needs `broker` and `queue_id`".into()),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -85,50 +96,74 @@ enum Keys {
     List(Vec<String>),
 }
 
+/// A message of the input, and the queue that it has to go to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct InputMessage {
+    pub(crate) message: Message,
+    pub(crate) queue: Option<MessageQueue>,
+}
+
 /// The message in `line`, for `topic`. None if the line reports an ack.
 pub(super) fn message(
     line: &[u8],
     topic: &Arc<str>,
+    keeps_queue: bool,
     ignored: &mut IgnoredMembers,
-) -> Result<Option<Message>, Box<dyn Error>> {
+) -> Result<Option<InputMessage>, Box<dyn Error>> {
     let mut members = Members(serde_json::from_slice(line).map_err(|error| {
         let error = error.to_string().replace(" at line 1 column ", " at column ");
         format!("it is not one message in JSON: {error}")
     })?);
     let Some(body) = members.body()? else { return Ok(None) };
-    let mut properties: BTreeMap<String, String> = members.take(&["properties"])?.unwrap_or_default();
-    let message = Message::new(Arc::clone(topic), body).with_flag(members.take(&["flag"])?.unwrap_or(0));
-    let mut message = match members.take(&["keys", "key"])?.or(properties.remove("KEYS").map(Keys::Joined)) {
-        Some(Keys::Joined(keys)) => message.with_keys(keys.split(' ').filter(|key| !key.is_empty())),
-        Some(Keys::List(keys)) => message.with_keys(keys),
-        None => message,
-    };
-    if let Some(tag) = members.take(&["tag", "tags"])?.or(properties.remove("TAGS")) {
+    let properties: BTreeMap<String, String> = members.take(&["properties"])?.unwrap_or_default();
+    let mut message = Message::new(Arc::clone(topic), body)
+        .with_flag(members.take(&["flag"])?.unwrap_or(0))
+        .with_stored_properties(properties.iter().map(|(name, value)| (&**name, &**value)));
+    match members.take(&["keys", "key"])? {
+        Some(Keys::Joined(keys)) => message = message.with_keys([keys]),
+        Some(Keys::List(keys)) => message = message.with_keys(keys),
+        None => {}
+    }
+    if let Some(tag) = members.take::<String>(&["tag", "tags"])? {
         message = message.with_tag(tag);
     }
-    if let Some(key) = members.take(&["sharding_key"])?.or(properties.remove("__SHARDINGKEY")) {
+    if let Some(key) = members.take::<String>(&["sharding_key"])? {
         message = message.with_sharding_key(key)?;
+    }
+    if let Some(priority) = members.take(&["priority"])? {
+        message = message.with_priority(priority);
     }
     if let Some(delay) = members.delay()? {
         message = message.with_delay(delay);
     }
-    // The rest of a copy belongs to its original: the place, id, delay, transaction and deliveries.
     let is_copy = members.0.contains_key("msg_id");
-    if is_copy {
-        properties.remove("INNER_MULTI_DISPATCH");
-        properties.remove("__STARTDELIVERTIME");
+    if !is_copy {
+        set_remaining(&mut message, properties, ignored)?;
     }
-    for (name, value) in properties {
-        match message.set_property(&name, value) {
-            Err(MessageError::PropertyReserved { .. }) if !is_copy => ignored.add("reserved property", &name),
-            Ok(()) | Err(MessageError::PropertyReserved { .. }) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+    let queue = if keeps_queue { Some(members.queue(topic)?) } else { None };
     for name in members.0.keys().filter(|name| !(is_copy && OF_THE_ORIGINAL.contains(&name.as_str()))) {
         ignored.add("member", name);
     }
-    Ok(Some(message))
+    Ok(Some(InputMessage { message, queue }))
+}
+
+/// Whoever writes a property by hand means it. So each one that a copy leaves out is set, or else reported.
+fn set_remaining(
+    message: &mut Message,
+    properties: BTreeMap<String, String>,
+    ignored: &mut IgnoredMembers,
+) -> Result<(), MessageError> {
+    for (name, value) in properties {
+        if matches!(&*name, "TAGS" | "KEYS") || message.property(&name).is_some() {
+            continue;
+        }
+        match message.set_property(&name, value) {
+            Err(MessageError::PropertyReserved { .. }) => ignored.add("reserved property", &name),
+            Err(MessageError::PropertyValueBlank { .. }) => ignored.add("blank property", &name),
+            set => set?,
+        }
+    }
+    Ok(())
 }
 
 /// The members with which `rmq consume` and `rmq message` say where and when a message was stored.

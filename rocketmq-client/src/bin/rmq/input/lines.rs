@@ -11,13 +11,12 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::{Bytes, BytesMut};
-use rocketmq_client::Message;
 use rocketmq_transport::{Excerpt, text};
 use tokio::sync::mpsc;
 
 use super::{
     MAX_BODY_BYTES,
-    json::{self, IgnoredMembers},
+    json::{self, IgnoredMembers, InputMessage},
 };
 use crate::{error::CommandError, output::stderr};
 
@@ -25,7 +24,7 @@ use crate::{error::CommandError, output::stderr};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum InputLine {
     Whole(Bytes),
-    Message(Box<Message>),
+    Message(Box<InputMessage>),
     /// A line that is longer than any body can be. Only its length is kept.
     TooLong {
         bytes: u64,
@@ -43,6 +42,7 @@ pub(crate) enum LineFormat {
     Base64,
     Json {
         topic: Arc<str>,
+        keeps_queue: bool,
     },
 }
 
@@ -147,8 +147,10 @@ impl LineFormat {
                 let body = BASE64_STANDARD.decode(text.trim_ascii());
                 body.map_err(|error| format!("it is not in base64: {error}"))?.into()
             }
-            Self::Json { topic } => {
-                return Ok(json::message(text, topic, ignored)?.map(Box::new).map(InputLine::Message));
+            Self::Json { topic, keeps_queue } => {
+                return Ok(json::message(text, topic, *keeps_queue, ignored)?
+                    .map(Box::new)
+                    .map(InputLine::Message));
             }
         };
         let bytes = body.len() as u64;

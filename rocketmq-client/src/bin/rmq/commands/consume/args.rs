@@ -58,7 +58,7 @@ pub(crate) struct ConsumeArgs {
     #[arg(long, value_name = "TAGS")]
     pub(crate) filter: Option<String>,
 
-    /// Receives only messages whose properties match this expression of SQL92, such as "colour = 'red' AND weight > 5".
+    /// Receives only messages whose properties match this expression of SQL92, such as "colour = 'red' AND weight > 5.0".
     /// With --mode group or pull, brokers need the setting enablePropertyFilter=true
     #[arg(long, value_name = "EXPRESSION", conflicts_with = "filter")]
     pub(crate) sql: Option<String>,

@@ -205,8 +205,9 @@ pub(crate) struct MessageFormatArgs {
 
 /// An id or a key, which may be pasted with white space around it.
 fn word(text: &str) -> Result<String, &'static str> {
-    match Vec::from_iter(text.split_whitespace())[..] {
-        [word] => Ok(word.to_owned()),
+    match text.trim() {
+        // Only spaces separate keys, so other white space can be part of one.
+        word if !word.is_empty() && !word.contains(' ') => Ok(word.to_owned()),
         _ => Err("expected one word"),
     }
 }

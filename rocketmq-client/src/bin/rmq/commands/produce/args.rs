@@ -40,11 +40,15 @@ pub(crate) struct ProduceArgs {
     /// Format of the lines of the file: bodies, or the objects of `rmq consume --output json` [default: text]
     ///
     /// A message from an object has its body, tag, keys, sharding key, flag and the application's properties, unless
-    /// options replace them. It gets a new id. An object may also have tag, keys, sharding_key, delay and delay_level; other
+    /// options replace them. It gets a new id. An object may also have tag, keys, sharding_key, priority, delay and delay_level; other
     /// members get a warning. The run ends at a line that is no such object.
     #[arg(long, value_enum, value_name = "FORMAT", requires = "file")]
     #[arg(conflicts_with_all = ["base64", "raw", "body", "size", "count"])]
     pub(crate) input: Option<OutputFormat>,
+
+    /// With --input json, sends each message to the broker and the queue number of its original, which keeps the order of each queue
+    #[arg(long, requires = "input", conflicts_with_all = ["queue", "sharding_key", "priority", "auto_batch", "oneway"])]
+    pub(crate) keep_queue: bool,
 
     /// Key for queries, the same for every message; may be repeated
     #[arg(long = "key", value_name = "KEY")]
@@ -62,7 +66,7 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "KEY", conflicts_with = "queue")]
     pub(crate) sharding_key: Option<String>,
 
-    /// Selects the queue of a sharding key as another client does: java-string, java-integer, java-long or go
+    /// Selects the queue of a sharding key as another client does: java-string, java-integer, java-long, go, go-sorted or jump-hash
     #[arg(long, value_name = "NAME", default_value = "java-string", conflicts_with = "queue")]
     pub(crate) queue_selector: QueueSelector,
 

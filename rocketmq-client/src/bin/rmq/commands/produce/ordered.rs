@@ -8,7 +8,7 @@ use rocketmq_client::{Message, PendingSend, SendError, SendErrorKind};
 use tokio::task::unconstrained;
 
 use super::{report::event::SendEvent, worker::Worker};
-use crate::input::lines::InputLine;
+use crate::input::{json::InputMessage, lines::InputLine};
 
 /// The lines that were read and are not submitted, each with its position in the input.
 type ReadAhead = VecDeque<io::Result<(u64, InputLine)>>;
@@ -40,7 +40,10 @@ impl Worker {
             };
             is_repeating = !unsent.is_empty();
             for (seq, message) in unsent.into_iter().rev() {
-                ahead.push_front(Ok((seq, InputLine::Message(Box::new(message)))));
+                ahead.push_front(Ok((
+                    seq,
+                    InputLine::Message(Box::new(InputMessage { message, queue: None })),
+                )));
             }
             // A run continues after a failure that it has reported.
             self.producer.resume_all_keys();
@@ -54,7 +57,7 @@ impl Worker {
         while let Some(line) = ahead.pop_front() {
             let (seq, message) = match line {
                 Ok((seq, InputLine::Whole(body))) => (seq, self.pattern.message(body)),
-                Ok((seq, InputLine::Message(message))) => (seq, self.pattern.apply(*message)),
+                Ok((seq, InputLine::Message(input))) => (seq, self.pattern.apply(input.message)),
                 other if !batch.is_empty() => {
                     ahead.push_front(other);
                     break;
@@ -74,7 +77,7 @@ impl Worker {
     async fn read_ahead(&self, ahead: &mut ReadAhead) -> ! {
         let size = |line: &io::Result<_>| match line {
             Ok((_, InputLine::Whole(body))) => body.len(),
-            Ok((_, InputLine::Message(message))) => message.body().len(),
+            Ok((_, InputLine::Message(input))) => input.message.body().len(),
             Ok((_, InputLine::TooLong { .. })) | Err(_) => 0,
         };
         let mut bytes: usize = ahead.iter().map(size).sum();

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use rocketmq_client::{Message, Producer, SendError, SendOptions, SendReceipt};
+use rocketmq_client::{Message, MessageQueue, Producer, SendError, SendOptions, SendReceipt};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -42,8 +42,10 @@ impl Worker {
     pub(super) async fn run(self: Arc<Self>) -> io::Result<()> {
         while let Some((seq, line)) = self.input.next().await.transpose()? {
             match line {
-                InputLine::Whole(body) => self.send(seq, self.pattern.message(body)).await,
-                InputLine::Message(message) => self.send(seq, self.pattern.apply(*message)).await,
+                InputLine::Whole(body) => self.send(seq, self.pattern.message(body), None).await,
+                InputLine::Message(input) => {
+                    self.send(seq, self.pattern.apply(input.message), input.queue).await
+                }
                 InputLine::TooLong { bytes } => {
                     self.report.add(&SendEvent::too_long(seq, bytes, self.budget), 0);
                 }
@@ -55,17 +57,19 @@ impl Worker {
         Ok(())
     }
 
-    async fn send(&self, seq: u64, message: Message) {
+    async fn send(&self, seq: u64, message: Message, queue: Option<MessageQueue>) {
+        let mut options = self.options.clone();
+        options.queue = queue.or(options.queue);
         let (bytes, report) = (message.body().len(), &self.report);
         // Before the send, so that the wait is no part of its timeout.
         let _room = self.room.acquire_many(bytes.min(MAX_IN_FLIGHT_BYTES) as u32).await;
         if let Some(end) = self.transaction {
-            let ended = self.send_in_transaction(message, end).await;
+            let ended = self.send_in_transaction(message, options, end).await;
             return report.add(&SendEvent::of_transaction(seq, &ended), bytes);
         }
         match self.mode {
             SendMode::Acknowledged => {
-                self.report_send(seq, bytes, &self.producer.send_with(message, self.options.clone()).await);
+                self.report_send(seq, bytes, &self.producer.send_with(message, options).await);
             }
             SendMode::Oneway => match self.producer.send_oneway(message).await {
                 Ok(receipt) if !report.lists_all() => {
@@ -86,9 +90,10 @@ impl Worker {
     async fn send_in_transaction(
         &self,
         message: Message,
+        options: SendOptions,
         end: TransactionArg,
     ) -> Result<EndedTransaction, SendError> {
-        let transaction = self.producer.begin_transaction(message, self.options.clone()).await?;
+        let transaction = self.producer.begin_transaction(message, options).await?;
         let receipt = transaction.receipt().clone();
         let end = match end {
             TransactionArg::Commit => transaction.commit().await,
