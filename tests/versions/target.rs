@@ -32,12 +32,12 @@ pub(crate) enum Topology {
 pub(crate) type Account = (&'static str, &'static str);
 
 impl Target {
-    /// Starts a version, or one of the named setups of the default version.
+    /// Starts a version, or a named setup: `proxy@5.5.1`, or `proxy` for the default version.
     pub(crate) fn start(name: &str) -> Result<Self> {
-        let version = if name.starts_with(char::is_alphabetic) {
-            ClusterSpec::default().version
-        } else {
-            name.to_owned()
+        let (name, version) = match name.split_once('@') {
+            Some((setup, version)) => (setup, version.to_owned()),
+            None if name.starts_with(char::is_alphabetic) => (name, ClusterSpec::default().version),
+            None => (name, name.to_owned()),
         };
         let numbers = version.split('.').map(str::parse).collect::<Result<Vec<_>, _>>();
         let release = numbers.ok().and_then(|numbers| numbers.try_into().ok()).context("not a version")?;
@@ -94,7 +94,10 @@ impl Target {
         let account = (&*name.to_owned().leak(), "leastsecret");
         let [topic, group, pop_retries] =
             [format!("Topic:{name}"), format!("Group:{name}"), format!("Group:{name}_{name}")];
-        let rights = [(&*topic, &["PUB", "SUB"][..]), (&group, &["SUB"]), (&pop_retries, &["SUB"])];
+        let mut rights = vec![(&*topic, &["PUB", "SUB"][..]), (&group, &["SUB"]), (&pop_retries, &["SUB"])];
+        if self.release >= [5, 5, 1] {
+            rights.push(("Topic:c1_REPLY_TOPIC", &["PUB"]));
+        }
         create_user(&self.cluster, account, &rights)?;
         Ok(Some(account))
     }
