@@ -5,6 +5,7 @@ mod as_java;
 mod embedded;
 mod name_servers;
 mod namespaces;
+mod recipes;
 mod roles;
 mod tls;
 mod traces;
