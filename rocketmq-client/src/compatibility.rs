@@ -1,4 +1,4 @@
-//! Which version of RocketMQ has which feature. A test compares the table with `docs/compatibility.md`.
+//! Which version of RocketMQ has which feature. A test compares the table with `docs/reference/compatibility.md`.
 
 use std::{error::Error, fmt};
 
@@ -86,7 +86,7 @@ features! {
 
 /// A server lacks what an operation needs, so nothing was sent. The text names the version that has it, if any, and what works instead.
 ///
-/// `docs/compatibility.md` lists the features. A repetition fails in the same way until the server is replaced.
+/// `docs/reference/compatibility.md` lists the features. A repetition fails in the same way until the server is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnsupportedFeature(Lack);
 

@@ -21,20 +21,24 @@
 //!     producer.send(Message::new("orders", "two apples")).await?;
 //!
 //!     let consumer = client.group_consumer("billing").subscribe("orders", MessageFilter::All).build()?;
-//!     consumer.run(NonZeroUsize::try_from(16)?, bill).await?;
+//!     consumer.spawn(NonZeroUsize::try_from(16)?, bill).await?;
 //!     Ok(())
 //! }
 //! ```
 //!
-//! | to | begin with | in |
-//! |---|---|---|
-//! | send | [`Producer`] | [`producer`] |
-//! | receive | [`GroupConsumer`] | [`consumer`] |
-//! | build or read a message | [`Message`], [`ReceivedMessage`] | [`message`] |
-//! | read or commit offsets | [`Offsets`] | [`offsets`] |
-//! | manage topics and groups, find messages | [`Admin`] | [`admin`] |
-//! | understand a failure | [`SendError`] | [`error`] |
+//! # What a service needs
 //!
+//! | to | use |
+//! |---|---|
+//! | connect, and [shut down](Client::shutdown) | [`Client`] |
+//! | send | [`Producer`], [`Message`] |
+//! | know whether a failed send was stored | [`SendError`], [`Certainty`](transport::Certainty) |
+//! | receive | [`GroupConsumer`], [`MessageFilter`], [`QueuePosition`] |
+//! | write a handler | [`ReceivedMessage`], [`HandlerError`] |
+//! | answer a health check | [`ConsumerStatus`] |
+//! | test without a cluster | `testing::EmbeddedBroker`, with the feature `embedded-broker` |
+//!
+//! The guide, in the repository's folder `docs`, has a page for each task. Tools also use [`Offsets`] and [`Admin`].
 //! The items of all modules can also be imported from the root of the crate.
 //!
 //! # Features

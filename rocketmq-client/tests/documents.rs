@@ -21,8 +21,8 @@ fn commands(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn every_rmq_command_in_the_documents_is_valid() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the folder above this package");
-    let folders = [root.to_owned(), root.join("docs"), root.join("docs/maintainers")]
-        .map(|folder| fs::read_dir(folder).expect("a folder"));
+    let folders = ["", "docs", "docs/guide", "docs/reference", "docs/maintainers"]
+        .map(|folder| fs::read_dir(root.join(folder)).expect("a folder"));
     let files = folders.into_iter().flatten().map(|entry| entry.expect("a file").path());
     let mut found = 0;
     for file in files.filter(|file| file.extension().is_some_and(|extension| extension == "md")) {
@@ -41,7 +41,7 @@ fn every_rmq_command_in_the_documents_is_valid() {
 
 #[test]
 fn the_page_of_versions_lists_each_feature_with_its_release() {
-    let page = include_str!("../../docs/compatibility.md");
+    let page = include_str!("../../docs/reference/compatibility.md");
     let table = page.lines().skip_while(|line| !line.starts_with("| feature | since |")).skip(2);
     let rows = table.take_while(|line| line.starts_with('|'));
     let listed = rows.map(|row| Vec::from_iter(row.split(" | ").take(2)).join(" | "));

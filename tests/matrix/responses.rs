@@ -52,7 +52,7 @@ pub(crate) const RESPONSES: [ResponseRow; 7] = [
         samples: &[(16, "the broker[127.0.0.1] sending message is forbidden")],
     },
     ResponseRow {
-        codes: "16 otherwise; 1 with a remark of [access control](acl.md#when-a-broker-refuses) (4.x, proxy)",
+        codes: "16 otherwise; 1 with a remark of [access control](reference/acl.md#when-a-broker-refuses) (4.x, proxy)",
         meaning: "the sender is not authorised",
         certainty: Refused,
         next: Stop("no broker accepts the message"),

@@ -18,7 +18,7 @@ pub(crate) struct Target {
 
 pub(crate) enum Topology {
     Broker,
-    /// The same with access control. Producers and consumers have only the rights of `docs/acl.md`.
+    /// The same with access control. Producers and consumers have only the rights of `docs/reference/acl.md`.
     LeastRights,
     /// Clients use a proxy in cluster mode.
     Proxy(Proxy),

@@ -1,4 +1,4 @@
-//! The offsets of a broadcasting member. docs/groups.md describes the format.
+//! The offsets of a broadcasting member. docs/reference/groups.md describes the format.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -73,7 +73,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
         "The dead letters may have the message twice. Look at the failures of its broker in this report.",
     ),
     ("a message was not moved to the dead letters", DOCTOR),
-    ("retries cannot be acked", "Grant the right that the line names (docs/acl.md)."),
+    ("retries cannot be acked", "Grant the right that the line names (docs/reference/acl.md)."),
     ("the topic stores batches as one record", "Use a GroupConsumer for this topic."),
     (
         "a message of a batch record was not copied",
@@ -82,7 +82,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     // Offsets.
     (
         "a consumer continues at another offset of a queue",
-        "Nothing is needed after a reset. The other causes are in docs/consumer.md: `deleted` means that messages have expired unread.",
+        "Nothing is needed after a reset. The other causes are in docs/reference/consumer.md: `deleted` means that messages have expired unread.",
     ),
     ("a start passes stored messages", "If the group needs them, run `rmq group reset --to earliest`."),
     (
@@ -171,7 +171,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     ("the broker serves no pull", RIGHT),
     (
         "the broker decides where new queues begin",
-        "Grant the rights on offsets (docs/acl.md), or start at Earliest.",
+        "Grant the rights on offsets (docs/reference/acl.md), or start at Earliest.",
     ),
     // Producers.
     ("no broker can ask the transaction checker before the first send", "Set `topics` of the producer."),
@@ -181,7 +181,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     ("a commit was refused", CHECKER),
     (
         "the answer to a transaction check was refused",
-        "Grant the right to send to that topic (docs/acl.md) before the broker's last check.",
+        "Grant the right to send to that topic (docs/reference/acl.md) before the broker's last check.",
     ),
     ("the transaction check of a broker cannot be read", STRANGE_PEER),
     ("a reply cannot be read", STRANGE_PEER),
@@ -198,7 +198,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
         "Repair the server of namesrv_url. The last list is used meanwhile.",
     ),
     ("the translation of an address panicked", PANIC),
-    ("a broker has refused a notice", "Correct the keys or the rights (docs/acl.md)."),
+    ("a broker has refused a notice", "Correct the keys or the rights (docs/reference/acl.md)."),
     ("a listing may be incomplete", "`rmq doctor` checks each name server."),
     ("queues were closed for reading", "Add them again until their messages are consumed."),
     ("the offsets of a deleted group stay", OLD_BROKER),
@@ -227,12 +227,11 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
 ];
 
 const DOCTOR: &str = "Run `rmq doctor -t TOPIC -g GROUP`, which checks the servers and the rights.";
-const RIGHT: &str =
-    "Grant the right that the error names (docs/acl.md), or accept the effect. The consumer goes on.";
+const RIGHT: &str = "Grant the right that the error names (docs/reference/acl.md), or accept the effect. The consumer goes on.";
 const BUG: &str = "Report it as a bug of this client, with the log around the line.";
 const PANIC: &str = "Repair that function. The panic hook has written where it has panicked.";
 const OLD_BROKER: &str =
-    "Upgrade the broker, or see what works without that feature in docs/compatibility.md.";
+    "Upgrade the broker, or see what works without that feature in docs/reference/compatibility.md.";
 const STRANGE_PEER: &str = "Check what is listening at that address, and its version. If it is a broker of Apache, report it as a bug.";
 const RESET: &str = "If you have just reset the group with mqadmin, repeat that with `rmq group reset`. Otherwise nothing is needed.";
 const CHECKER: &str = "Keep a producer of the group with a transaction checker running. `rmq doctor -t TOPIC --producer-group GROUP` checks that.";
