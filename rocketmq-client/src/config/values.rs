@@ -28,14 +28,14 @@ pub(super) fn position<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Que
     /// Serde has no type for a date, so the parsers of TOML pass one as this table.
     #[derive(Deserialize)]
     struct TomlDate {
-        #[serde(rename = "$__toml_private_datetime")]
-        text: Option<String>,
+        #[serde(default, rename = "$__toml_private_datetime")]
+        text: String,
     }
     let expected = "earliest, latest, an offset such as offset:42, or a time";
     let text = match Forms::<String, TomlDate>::read(input, expected)? {
         None => return Ok(None),
         Some(Forms::List(mut texts)) if texts.len() == 1 => texts.remove(0),
-        Some(Forms::Table(TomlDate { text: Some(text) })) => text,
+        Some(Forms::Table(TomlDate { text })) if !text.is_empty() => text,
         Some(_) => return Err(Error::invalid_type(Unexpected::Other("list or table"), &expected)),
     };
     text.parse().map(Some).map_err(Error::custom)

@@ -69,7 +69,7 @@ async fn a_file_that_is_not_understood_names_the_key_and_never_a_secret() {
             "",
             "`credentials`: invalid credentials",
         ),
-        ("a.yaml", "namesrv_url: 31337", "", "`namesrv_url`: expected a string"),
+        ("a.yaml", "namesrv_url: 31337.5", "", "`namesrv_url`: expected a URL"),
         (
             "a.yaml",
             "namesrv: a:1\ntransport: {connect_timeout: [31337]}",

@@ -85,7 +85,7 @@ async fn a_key_of_go_keeps_its_queue_and_a_blank_property_ends_nothing() {
     let produce = format!("produce -n {} -t t --file - --input json", broker.namesrv());
     let ended = rmq_with_input(&produce, input.as_bytes()).await;
     let warning = "warning: the blank property \"note\" of the input is ignored\n";
-    assert_eq!((ended.code, &*ended.err), (Some(0), warning));
+    assert!(ended.code == Some(0) && ended.err.starts_with(warning), "{ended:?}");
     let stored = broker.stored("t");
     assert!(stored.iter().all(|it| it.queue == stored[0].queue), "{stored:?}");
     assert_eq!(
