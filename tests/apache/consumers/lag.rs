@@ -1,6 +1,6 @@
 //! What an operator learns about groups that are behind, with only the log, `rmq` and `mqadmin`.
 
-use std::{fs::File, io, num::NonZeroUsize, time::Duration};
+use std::{fs::File, io, num::NonZeroUsize, path::Path, time::Duration};
 
 use rocketmq_client::{
     BrokerSelection, Client, GroupConsumer, GroupConsumerBuilder, HandlerError, Message, MessageFilter,
@@ -61,7 +61,12 @@ async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java
         assert_eq!(described.contains(" of 20 handlers busy, 3."), group == "lag-slow", "{described}");
     })
     .await;
-    let written = std::fs::read_to_string(&log).unwrap();
+    check_log(log.path()).await;
+}
+
+/// Each group that falls behind has one line, and `rmq explain` finds the warnings.
+async fn check_log(log: &Path) {
+    let written = std::fs::read_to_string(log).expect("a text");
     for cause in ["handlers", "rate-limit", "key", "pause"] {
         assert_eq!(
             written
@@ -72,7 +77,7 @@ async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java
             "{written}"
         );
     }
-    let (_, explained) = run(&format!("explain {}", log.path().display())).await;
+    let (_, explained) = run(&format!("explain {}", log.display())).await;
     println!("{explained}");
     assert!(
         explained.contains("the handler has failed: ") && explained.contains("a consumer falls behind: "),

@@ -112,7 +112,11 @@ async fn assert_served_by_first_broker(
     let has_error = || {
         let status = consumer.status();
         let is_refusing = |name| status.brokers.iter().any(|it| &*it.name == name && it.error.is_some());
-        if is_refusing("broker-b") && !is_refusing("broker-a") { Ok(()) } else { Err((&case.name, status)) }
+        if is_refusing("broker-b") && !is_refusing("broker-a") {
+            Ok(())
+        } else {
+            Err((&case.name, status.brokers))
+        }
     };
     tokio::select! {
         biased;
