@@ -97,9 +97,9 @@ impl FromStr for MessageFilter {
         } else if let Some(expression) = after_label(text, "sql") {
             Some(Self::Sql(expression.to_owned()))
         } else if let Some(list) = after_label(text, "tags") {
-            Some(Self::tags(tags_of(list)))
+            Some(Self::tags(tags(list)))
         } else {
-            tags_of(text).all(is_plain).then(|| Self::tags(tags_of(text)))
+            tags(text).all(is_plain).then(|| Self::tags(tags(text)))
         };
         let expected = "`*`, tags such as `paid || shipped` or `tags: on hold`, or an expression such as `sql: amount > 5.0`";
         filter.filter(Self::is_valid).ok_or_else(|| ParseSettingError::new(text, expected))
@@ -111,6 +111,11 @@ impl From<&str> for MessageFilter {
     fn from(text: &str) -> Self {
         text.parse().unwrap_or(Self::Tags(Vec::new()))
     }
+}
+
+/// People also type or paste white space that Java would take for a part of the tag.
+fn tags(list: &str) -> impl Iterator<Item = &str> {
+    tags_of(list).map(str::trim)
 }
 
 /// The rest of a text that begins with `label` and a colon.

@@ -52,6 +52,7 @@ fn a_mistaken_filter_is_not_taken_for_a_tag() {
     assert_eq!("*".parse(), Ok(MessageFilter::All));
     assert_eq!("a||b ".parse(), Ok(MessageFilter::tags(["a", "b"])));
     assert_eq!("tags: on hold || all".parse(), Ok(MessageFilter::tags(["on hold", "all"])));
+    assert_eq!("tags: a\u{3000}||\u{a0}b".parse(), Ok(MessageFilter::tags(["a", "b"])));
     assert_eq!("SQL: a > 5".parse(), Ok(MessageFilter::Sql("a > 5".into())));
     assert_eq!(("".parse(), "a ||".parse()), (Ok(MessageFilter::All), Ok(MessageFilter::tags(["a"]))));
     for text in [" ", "||", "all", "a,b", "a|b", "a > 5", "a || *", "sql:", "tags:"] {

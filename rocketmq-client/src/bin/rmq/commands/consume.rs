@@ -75,7 +75,12 @@ fn filter(args: &ConsumeArgs) -> MessageFilter {
     if let Some(expression) = &args.sql {
         return MessageFilter::Sql(expression.trim().to_owned());
     }
-    MessageFilter::TagExpression(args.filter.as_deref().map_or("*", str::trim).into())
+    let tags = args.filter.as_deref().map_or("*", str::trim);
+    // mqadmin compares the members of a group by the exact text.
+    if args.mode == ModeArg::Group {
+        return MessageFilter::TagExpression(tags.into());
+    }
+    MessageFilter::TagExpression(Vec::from_iter(tags.split("||").map(str::trim)).join(" || "))
 }
 
 const fn position(from: OffsetPoint) -> QueuePosition {
