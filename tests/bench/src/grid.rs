@@ -69,7 +69,7 @@ impl Grid {
             if kind == Kind::Java {
                 jvm::warm_up("java", limit, 1, run)?;
             } else {
-                (0..2).try_for_each(|_| run().map(drop))?;
+                run()?;
             }
         }
         Ok(())
@@ -78,7 +78,9 @@ impl Grid {
     fn measure_rates(&mut self, is_chosen: impl Fn(Kind) -> bool) -> Result<()> {
         for topic in Topic::with_rates() {
             self.progress(&topic.to_string());
-            for _ in 0..self.rounds {
+            // A round that reads a whole backlog takes up to a minute.
+            let rounds = if topic.is_read_whole() { self.rounds.min(2) } else { self.rounds };
+            for _ in 0..rounds {
                 for process in self.processes.iter_mut().filter(|process| is_chosen(process.row.kind)) {
                     let measured = process.drain(PLAIN, self.servers.namesrv(), topic)?;
                     self.figures.rates.entry((process.row, topic)).or_default().push(measured);

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Measurement,
-    metric::{CPU, Metric, RATE},
+    metric::{CPU, JIT, Metric, RATE},
     musts::{
         Check,
         Limit::{self, AtLeast, AtMost},
@@ -95,7 +95,19 @@ impl Figures {
             ["group, backlog 4", "Java's messages a second", "rate ÷ Java", "CPU ÷ Java"].map(str::to_owned);
         let (tables, variants) =
             (self.tables().map(|table| table.text()).concat(), report::table(&headings, variants));
-        format!("{INTRODUCTION}\n\n{tables}## Variants\n\n{variants}\n{}", include_str!("method.md"))
+        let (compiler, method) = (self.compiler_text(), include_str!("method.md"));
+        format!("{INTRODUCTION}\n\n{tables}## Variants\n\n{variants}\n{compiler}\n{method}")
+    }
+
+    /// Shows how warm Java was in each cell with a rate.
+    fn compiler_text(&self) -> String {
+        let headings =
+            [JIT.heading.to_owned()].into_iter().chain(Topic::with_rates().map(|it| it.to_string()));
+        let rows = Row::all().filter(|row| row.kind == Kind::Java).map(|row| {
+            let share = |topic| report::shown(Quartiles::of(self.rounds(row, topic, JIT)));
+            [row.to_string()].into_iter().chain(Topic::with_rates().map(share)).collect()
+        });
+        format!("{COMPILER}\n\n{}", report::table(&Vec::from_iter(headings), rows))
     }
 
     pub(super) fn checks(&self) -> Vec<Check> {
@@ -173,6 +185,9 @@ const MOST_CPU: Limit = AtMost(1.0);
 const INTRODUCTION: &str = "![All cells of the grid](grid.svg)
 
 A column names the shape of the load and the number of queues. Java's rows have its own figures, by which ours are divided. Bold figures miss their must.";
+const COMPILER: &str = "## Java's compiler
+
+Its time does not count as Java's. But it shares the cores, so it lowers Java's rate where they are the limit: in a backlog of many queues.";
 
 #[cfg(test)]
 mod tests {

@@ -90,12 +90,11 @@ impl RowProcess {
         self.join(handler, namesrv, topic)?;
         // Java's orderly consumer starts its queues one after the other, and pulls none of them a second time before the last has started.
         self.lap(2 * RESPONSE * topic.busy_queues(), LIMIT)?;
-        let measured = if topic.busy_queues() * JAVAS_BUFFER < topic.readable() / 10 {
+        let measured = if topic.is_read_whole() {
+            self.lap(topic.readable(), LIMIT)?
+        } else {
             self.lap(topic.readable() / 4, LEAD_TIME)?;
             self.lap(topic.readable() / 5 * 4, RUN_TIME)?
-        } else {
-            // Java buffers much of this backlog, so in a part of the run it fetches far more or fewer messages than it handles.
-            self.lap(topic.readable(), LIMIT)?
         };
         self.leave()?;
         Ok(measured)
@@ -110,8 +109,6 @@ impl RowProcess {
 
 /// The messages of a full response.
 const RESPONSE: u32 = 32;
-/// The messages that Java's consumer buffers for each queue.
-const JAVAS_BUFFER: u32 = 1_000;
 const LIMIT: Duration = Duration::from_secs(60);
 /// From the start of all queues to the measurement.
 const LEAD_TIME: Duration = Duration::from_millis(700);

@@ -72,6 +72,12 @@ impl Topic {
         if self.shape == Shape::Hot { 1 } else { self.queues }
     }
 
+    /// Whether a run lasts to the last message. If Java buffers much of a backlog, it fetches far more or fewer messages than it handles in
+    /// any part of the run.
+    pub(super) fn is_read_whole(self) -> bool {
+        self.busy_queues() * JAVAS_BUFFER >= self.readable() / 10
+    }
+
     /// The brokers have the queues in turn.
     fn to_queue(self, number: u32) -> SendOptions {
         let number = number % self.busy_queues();
@@ -227,6 +233,8 @@ const ROUND_TRIP: Duration = Duration::from_millis(10);
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(200);
 /// Messages that are sent at once. Each queue gets the same number of these.
 const BATCH: u32 = 200;
+/// The messages that Java's consumer buffers for each queue.
+const JAVAS_BUFFER: u32 = 1_000;
 const LAG_SAMPLES: u32 = 25;
 /// From Apache's `RequestCode`.
 const GET_CONSUME_STATS: i32 = 208;
