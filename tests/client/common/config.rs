@@ -153,9 +153,9 @@ fn a_word_for_on_asks_for_the_value_and_other_texts_stay_texts() {
         rejects::<GroupConsumerConfig>(json!({"broadcast": on}), "the path of a file");
         rejects::<ClientConfig>(json!({"trace_topic": on}), "RMQ_SYS_TRACE_TOPIC");
     }
-    rejects::<ClientConfig>(json!({"namespace": true}), "a namespace");
+    rejects::<ClientConfig>(json!({"namespace": "true"}), "a namespace");
     assert_eq!(read::<GroupConsumerConfig>(json!({"broadcast": "./off"})).broadcast, Some("./off".into()));
-    for name in ["no", "on", "1", "007", "2026"] {
+    for name in ["no", "on", "1", "007", "2026", "12e45", "0x1f"] {
         let client: ClientConfig = yaml_serde::from_str(&format!("namespace: {name}")).unwrap();
         assert_eq!(client.namespace.as_deref(), Some(name));
     }
