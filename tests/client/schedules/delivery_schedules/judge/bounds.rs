@@ -24,6 +24,6 @@ pub(crate) const FETCHES: f64 = 1.05;
 /// A new owner fetches the buffer of the old one, and the message before its offset.
 pub(crate) const FETCHES_IN_DEPLOYMENTS: f64 = 5.0;
 
-/// By how many bytes the heap may grow. Three tables grow until their limits apply: the remembered commits of the queues (90 KiB), and
-/// the topics of a producer's batches (115 KiB) and of its metrics (32 KiB).
+/// By how many bytes the heap may grow. Two tables grow until their limits apply: the topics of a producer's batches (115 KiB)
+/// and of its metrics (32 KiB).
 pub(crate) const HEAP_GROWTH: i64 = 256 << 10;
