@@ -180,7 +180,8 @@ impl<'a, S: DeliverySource> Run<'a, S> {
 
     /// Runs `handler` in a task. The token is dropped after the handler, also if the task is aborted.
     fn spawn(&mut self, token: TaskTrackerToken, handler: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(handler.inspect(move |()| drop(token)));
+        // Tokio copies the room for a task's future about ten times, which costs more than this allocation.
+        self.tasks.spawn(Box::pin(handler).inspect(move |()| drop(token)));
     }
 
     /// Waits for the handlers, and returns the result of the run. A close is no error.
