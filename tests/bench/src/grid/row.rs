@@ -89,10 +89,13 @@ impl RowProcess {
     pub(super) fn drain(&mut self, handler: &str, namesrv: SocketAddr, topic: Topic) -> Result<Measurement> {
         self.join(handler, namesrv, topic)?;
         // Java's orderly consumer starts its queues one after the other, and pulls none of them a second time before the last has started.
-        self.lap(2 * RESPONSE * topic.busy_queues(), LIMIT)?;
         let measured = if topic.is_read_whole() {
+            // The clock must run before the start ends. Java then fetches much faster than it handles, and that work would not count.
+            let starts_in_turn = self.row == Row { kind: Kind::Java, is_ordered: true };
+            self.lap(if starts_in_turn { RESPONSE * (topic.queues - 1) } else { 1 }, LIMIT)?;
             self.lap(topic.readable(), LIMIT)?
         } else {
+            self.lap(2 * RESPONSE * topic.busy_queues(), LIMIT)?;
             self.lap(topic.readable() / 4, LEAD_TIME)?;
             self.lap(topic.readable() / 5 * 4, RUN_TIME)?
         };
