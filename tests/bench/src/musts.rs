@@ -39,7 +39,7 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
             vec![Must::new(Part::OffsetCounts, offsets::LOAD, "offsets", ALLOCATIONS, AtMost(2.9))]
         }
         Section::Producers => vec![
-            producer(Part::Producers, CPU, Limit::third_above(0.50)).divided_by("java"),
+            producer(Part::Producers, CPU, Limit::third_above(0.41)).divided_by("java"),
             producer(Part::Producers, PEAK_MEMORY, AtMost(18.0)),
             producer(Part::Producers, THREADS, AtMost(4.0)),
             producer(Part::SystemCalls, WRITES, AtMost(0.5)),
@@ -47,15 +47,15 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
         Section::Network => vec![
             // The processors limit our rate here, and the round trip limits Java's. So the ratio depends on the
             // machine, and the limit follows the README's figure for slow cores.
-            consumer(Scenario::Backlog, GROUP, RATE, Limit::third_below(6.0)).divided_by("java"),
-            consumer(Scenario::Backlog, PULL, RATE, Limit::third_below(6.0)).divided_by("java"),
-            consumer(Scenario::Old, GROUP, RATE, Limit::third_below(15.5)).divided_by("java"),
-            consumer(Scenario::Old, PULL, RATE, Limit::third_below(15.1)).divided_by("java"),
-            consumer(Scenario::Pop, POP, RATE, Limit::third_below(3.8)).divided_by("java"),
+            consumer(Scenario::Backlog, GROUP, RATE, Limit::third_below(7.4)).divided_by("java"),
+            consumer(Scenario::Backlog, PULL, RATE, Limit::third_below(8.2)).divided_by("java"),
+            consumer(Scenario::Old, GROUP, RATE, Limit::third_below(14.4)).divided_by("java"),
+            consumer(Scenario::Old, PULL, RATE, Limit::third_below(13.1)).divided_by("java"),
+            consumer(Scenario::Pop, POP, RATE, Limit::third_below(3.4)).divided_by("java"),
             // These are not ratios, because Java's memory depends on that of the machine.
-            consumer(Scenario::Backlog, GROUP, PEAK_MEMORY, Limit::third_above(18.0)),
-            consumer(Scenario::Backlog, PULL, PEAK_MEMORY, Limit::third_above(17.0)),
-            consumer(Scenario::Pop, POP, PEAK_MEMORY, Limit::third_above(15.0)),
+            consumer(Scenario::Backlog, GROUP, PEAK_MEMORY, AtMost(24.0)),
+            consumer(Scenario::Backlog, PULL, PEAK_MEMORY, AtMost(22.7)),
+            consumer(Scenario::Pop, POP, PEAK_MEMORY, AtMost(20.0)),
         ],
         Section::Tls
         | Section::Admin
