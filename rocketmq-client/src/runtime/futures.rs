@@ -1,8 +1,8 @@
 //! Futures without a type of their own, which keep builds short.
 //!
 //! The compiler repeats the code of an `async fn`, and that of its drop, in each codegen unit and each application that awaits it. It also
-//! compiles tokio's task for each type that is spawned. So tasks are boxed, and so are functions with many callers, unless every message
-//! passes them.
+//! compiles tokio's task for each type that is spawned. So tasks are boxed. Functions with many callers are boxed too, unless
+//! every message passes them.
 
 use std::pin::Pin;
 
