@@ -27,7 +27,7 @@ pub(super) enum Switch<T> {
     Text(String, &'static str),
 }
 
-/// A text, a boolean or a whole number, as a text. YAML has no other way to tell them apart than by their look.
+/// A text as it is spelled. A boolean, 0 or 1 counts as its text, where the format passes it to a reader of texts: TOML does, JSON does not.
 pub(super) struct Scalar(pub(super) String);
 
 impl Scalar {
@@ -36,7 +36,7 @@ impl Scalar {
         input: D,
         expected: &'static str,
     ) -> Result<Option<Self>, D::Error> {
-        input.deserialize_any(Expecting::<Self>(expected, PhantomData))
+        input.deserialize_option(Expecting::<Self>(expected, PhantomData))
     }
 }
 
@@ -175,7 +175,8 @@ impl<'de> Visitor<'de> for Expecting<Scalar> {
     }
 
     fn visit_some<D: Deserializer<'de>>(self, input: D) -> Result<Self::Value, D::Error> {
-        input.deserialize_any(self)
+        // Only when it is asked for a text does YAML keep the spelling of a name such as `12e45` or `0x1f`.
+        input.deserialize_string(self)
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<Self::Value, E> {
@@ -183,11 +184,18 @@ impl<'de> Visitor<'de> for Expecting<Scalar> {
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<Self::Value, E> {
-        Ok(Some(Scalar(value.to_string())))
+        match u64::try_from(value) {
+            Ok(value) => self.visit_u64(value),
+            Err(_) => Err(E::invalid_type(Unexpected::Signed(value), &self)),
+        }
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {
-        Ok(Some(Scalar(value.to_string())))
+        match value {
+            0 | 1 => Ok(Some(Scalar(value.to_string()))),
+            // Its spelling is lost, so its digits could be another name than the one in the file.
+            _ => Err(E::invalid_type(Unexpected::Unsigned(value), &self)),
+        }
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<Self::Value, E> {

@@ -42,39 +42,32 @@ pub(super) fn position<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Que
 }
 
 pub(super) fn file<'de, D: Deserializer<'de>>(input: D) -> Result<Option<PathBuf>, D::Error> {
-    Ok(text_or_off(input, "the path of a file, or off")?.map(Into::into))
+    Ok(text_or_off(input, "the path of a file, or \"off\"", is_on)?.map(Into::into))
 }
 
 pub(super) fn trace_topic<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
-    text_or_off(input, "a topic such as RMQ_SYS_TRACE_TOPIC, or off")
+    text_or_off(input, "a topic such as RMQ_SYS_TRACE_TOPIC, or \"off\"", is_on)
 }
 
 #[cfg(feature = "http-discovery")]
 pub(super) fn url<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
-    text_or_off(input, "a URL, or off")
+    text_or_off(input, "a URL, or \"off\"", is_on)
 }
 
 pub(super) fn namespace<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
-    // Only when it is asked for a text does YAML keep the spelling of a name such as `12e4567` or `0x1f`.
-    match Option::<String>::deserialize(input)? {
-        Some(text) if text.len() > 2 => unless_off(text, "a namespace, or off"),
-        // `no`, `on`, `0` and `1` are also the names of regions and tenants, whose topics must not move.
-        short => Ok(short),
-    }
+    // `no`, `on`, `0` and `1` are also the names of regions and tenants, whose topics must not move.
+    text_or_off(input, "a namespace, or \"off\"", |text| if text.len() > 2 { is_on(text) } else { None })
 }
 
-/// A text that turns something on, or a value of any type that says off.
+/// A text that turns something on, or a word for off. A word for on is an error, since it lacks the value.
 fn text_or_off<'de, D: Deserializer<'de>>(
     input: D,
     expected: &'static str,
+    is_on: fn(&str) -> Option<bool>,
 ) -> Result<Option<String>, D::Error> {
-    Scalar::read(input, expected)?.map_or(Ok(None), |Scalar(text)| unless_off(text, expected))
-}
-
-/// A word for on is an error, since it lacks the value.
-fn unless_off<E: Error>(text: String, expected: &'static str) -> Result<Option<String>, E> {
+    let Some(Scalar(text)) = Scalar::read(input, expected)? else { return Ok(None) };
     match is_on(&text) {
-        Some(true) => Err(E::invalid_value(Unexpected::Str(&text), &expected)),
+        Some(true) => Err(Error::invalid_value(Unexpected::Str(&text), &expected)),
         Some(false) => Ok(None),
         None => Ok(Some(text)),
     }

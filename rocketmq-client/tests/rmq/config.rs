@@ -27,7 +27,9 @@ async fn each_format_is_read_from_its_section_and_options_win() {
     let json = format!(r#"{{"namesrv": "{namesrv}", "namespace": "shop"}}"#);
     let both = format!(r#"{{"a": {json}, "b": {{"namesrv": "{namesrv}", "namespace": "bank"}}}}"#);
     let outdated = r#"{"client": {"namesrv_url": "http://127.0.0.1:1/", "namespace": "shop"}}"#.to_owned();
+    let off = format!("namesrv: {namesrv}\nnamespace: shop\nnamespace_v2: false\ntrace_topic: false\ntls:\n");
     for (name, content, more, topic) in [
+        ("a.yaml", &off, "", "orders"),
         ("a.toml", &toml, "", "orders"),
         ("a.YML", &yaml, "", "orders"),
         ("a.json", &json, "", "orders"),
@@ -70,6 +72,7 @@ async fn a_file_that_is_not_understood_names_the_key_and_never_a_secret() {
             "`credentials`: invalid credentials",
         ),
         ("a.yaml", "namesrv_url: 31337.5", "", "`namesrv_url`: expected a URL"),
+        ("a.yaml", "namesrv: a:1\nnamespace: 0x31337", "", "`namespace`: expected a namespace"),
         (
             "a.yaml",
             "namesrv: a:1\ntransport: {connect_timeout: [31337]}",

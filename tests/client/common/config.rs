@@ -145,6 +145,9 @@ fn a_word_for_off_turns_nothing_on() {
     for text in ["broadcast = false", "broadcast = 'no'", "broadcast = 0", "broadcast = '0'"] {
         assert_eq!(toml::from_str::<GroupConsumerConfig>(text).unwrap().broadcast, None, "{text}");
     }
+    assert_eq!(toml::from_str::<ClientConfig>("namespace = false").unwrap().namespace, None);
+    // serde_json passes no boolean to a reader of texts.
+    rejects::<GroupConsumerConfig>(json!({"broadcast": false}), "expected the path of a file, or \"off\"");
 }
 
 #[test]
@@ -154,11 +157,25 @@ fn a_word_for_on_asks_for_the_value_and_other_texts_stay_texts() {
         rejects::<ClientConfig>(json!({"trace_topic": on}), "RMQ_SYS_TRACE_TOPIC");
     }
     rejects::<ClientConfig>(json!({"namespace": "true"}), "a namespace");
+    rejects::<ClientConfig>(json!({"namespace": true}), "a namespace");
     assert_eq!(read::<GroupConsumerConfig>(json!({"broadcast": "./off"})).broadcast, Some("./off".into()));
     for name in ["no", "on", "1", "007", "2026", "12e45", "0x1f"] {
         let client: ClientConfig = yaml_serde::from_str(&format!("namespace: {name}")).unwrap();
         assert_eq!(client.namespace.as_deref(), Some(name));
     }
+}
+
+#[test]
+fn a_name_that_looks_like_a_number_keeps_its_spelling() {
+    for name in ["0x1f", "0o17", "+7", "12e45", "1.50", ".inf", "99999999999999999999"] {
+        let group: GroupConsumerConfig = yaml_serde::from_str(&format!("broadcast: {name}")).unwrap();
+        assert_eq!(group.broadcast, Some(name.into()));
+        let client: ClientConfig = yaml_serde::from_str(&format!("trace_topic: {name}")).unwrap();
+        assert_eq!(client.trace_topic.as_deref(), Some(name));
+    }
+    // In TOML it is a number, whose spelling is lost.
+    let error = toml::from_str::<GroupConsumerConfig>("broadcast = 0x1f").unwrap_err();
+    assert!(error.to_string().contains("the path of a file"), "{error}");
 }
 
 #[test]

@@ -11,7 +11,11 @@ use std::{
 use clap::Args;
 use rocketmq_client::ClientConfig;
 use rocketmq_transport::{Excerpt, text};
-use serde::Deserialize as _;
+use serde::{
+    Deserialize as _, Deserializer,
+    de::{IntoDeserializer, Visitor, value::MapDeserializer},
+    forward_to_deserialize_any,
+};
 use serde_json::{Map, Value};
 
 use crate::error::CommandError;
@@ -114,10 +118,42 @@ fn only_section(file: &Value) -> Result<Section<'_>, String> {
 fn settings(name: &str, section: &Map<String, Value>) -> Result<ClientConfig, String> {
     let mut track = serde_path_to_error::Track::new();
     let table = Value::Object(section.clone());
-    ClientConfig::deserialize(serde_path_to_error::Deserializer::new(&table, &mut track)).map_err(|error| {
+    let input = serde_path_to_error::Deserializer::new(AnyType(&table), &mut track);
+    ClientConfig::deserialize(input).map_err(|error| {
         let key = format!("{name}{}", safe_key(&track.path().to_string()));
         format!("`{}`: {}", Excerpt::name(key), Excerpt::message(without_value(&error.to_string())))
     })
+}
+
+/// Passes a value to its reader whatever type that has asked for, as the parsers of TOML do. A plain `Value` would refuse
+/// `trace_topic: false`, which the service accepts.
+struct AnyType<'a>(&'a Value);
+
+impl<'de> Deserializer<'de> for AnyType<'de> {
+    type Error = serde_json::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
+        let Value::Object(table) = self.0 else { return self.0.deserialize_any(visitor) };
+        MapDeserializer::new(table.iter().map(|(key, value)| (key.as_str(), Self(value))))
+            .deserialize_any(visitor)
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
+        if self.0.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct
+        newtype_struct seq tuple tuple_struct map struct enum identifier ignored_any
+    }
+}
+
+impl<'de> IntoDeserializer<'de, serde_json::Error> for AnyType<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
 }
 
 /// The part of `path` that cannot be a secret. In YAML, a missing blank after a colon makes the value a part of the key.
