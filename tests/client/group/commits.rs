@@ -1,6 +1,9 @@
 //! When a member of a group commits, and what lets its offset pass a message.
 
+use std::fs;
+
 use rocketmq_client::QueuePosition;
+use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::{
@@ -37,6 +40,19 @@ async fn an_offset_is_committed_once_in_each_interval_and_once_a_second_while_th
     host.fail(COMMIT, REFUSE);
     sleep(7 * SECOND).await;
     assert_eq!(commits(&host) - before, 2 + 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_broadcasting_member_does_not_write_its_file_again() {
+    let folder = TempDir::new().unwrap();
+    let (cluster, file) = (Cluster::with(1, 1), folder.path().join("offsets"));
+    let consumer = started(cluster.member().start(QueuePosition::Earliest).broadcast(&file)).await;
+    receive(&consumer).await.ack();
+    sleep(2 * SECOND).await;
+    // Any further write would bring it back.
+    fs::remove_file(&file).unwrap();
+    sleep(70 * SECOND).await;
+    assert!(!file.exists());
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,6 +104,20 @@ async fn a_queue_is_kept_until_its_last_commit_succeeds_but_not_for_ever() {
                 .await
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_last_commit_that_keeps_failing_holds_its_queue_for_two_seconds() {
+    let cluster = Cluster::with(2, 1);
+    let host = cluster.host();
+    let consumer = started(host.member().commit_interval(60 * SECOND)).await;
+    receive_all(&consumer).await.into_iter().for_each(|it| it.ack());
+    host.fail(COMMIT, REFUSE);
+    join(&cluster);
+    sleep(1_950 * MS).await;
+    assert_eq!(owned(&consumer), [0, 1]);
+    sleep(100 * MS).await;
+    assert_eq!(owned(&consumer), [1]);
 }
 
 #[tokio::test(start_paused = true)]
