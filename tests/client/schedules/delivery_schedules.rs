@@ -416,13 +416,13 @@ fn the_judge_finds_planted_faults_in_a_service() {
 
 /// Each census takes a simulated hour, and only schedules of a day or more have one.
 #[test]
-#[cfg_attr(not(feature = "slow"), ignore = "slow: tests/run --all has it")]
+#[ignore = "slow: tests/week has it"]
 fn the_census_finds_a_planted_leak_in_a_service() {
     let steps = [ServiceStep::Census, ServiceStep::Churn(100), ServiceStep::Census].map(Step::Service);
     assert_found_in_service(Defect::LeakedProducers, &steps, Violation::Growth);
 }
 
 /// For each order of a group.
-const MEMBER_SCHEDULES: u64 = if cfg!(feature = "slow") { 334 } else { 15 };
+const MEMBER_SCHEDULES: u64 = 15;
 /// For each kind of consumer.
-const SCHEDULES: u64 = if cfg!(feature = "slow") { 400 } else { 8 };
+const SCHEDULES: u64 = 8;

@@ -11,12 +11,12 @@ use rocketmq_tests::any_consumer::AnyConsumer;
 use tokio::{task::JoinHandle, time::sleep};
 
 use crate::{
-    pull::scripted::{SECOND, queue},
     schedules::delivery_schedules::{seeded::with_runtime, seeds},
     support::{
         group_brokers::PullResponses,
         group_network::{Cluster, Fault, GROUP, Host, Order, within},
         network::{MS, PULL, lock},
+        values::{SECOND, queue},
     },
 };
 
@@ -217,4 +217,4 @@ fn a_member_with_an_order_by_key_delivers_each_message_once_and_in_order() {
 }
 
 /// For each kind of consumer.
-const SCHEDULES: u64 = if cfg!(feature = "slow") { 100 } else { 4 };
+const SCHEDULES: u64 = 4;
