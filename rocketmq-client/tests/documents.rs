@@ -1,4 +1,4 @@
-//! The `rmq` commands and the table of versions in the project's documents. This file is not part of the package, since the documents are not.
+//! The `rmq` commands, the versions and the bottlenecks in the project's documents. This file is not part of the package, since the documents are not.
 
 #![cfg(feature = "cli")]
 
@@ -7,6 +7,8 @@
 mod compatibility;
 
 use std::{fs, path::Path, process::Command};
+
+use rocketmq_client::Bottleneck;
 
 use self::compatibility::Feature;
 
@@ -47,4 +49,16 @@ fn the_page_of_versions_lists_each_feature_with_its_release() {
     let listed = rows.map(|row| Vec::from_iter(row.split(" | ").take(2)).join(" | "));
     let known = Feature::ALL.iter().map(|feature| format!("| {} | {}", feature.name, feature.since));
     assert_eq!(Vec::from_iter(listed), Vec::from_iter(known));
+}
+
+/// No public item lists the bottlenecks, so their names are taken from the source of `as_str`.
+#[test]
+fn the_runbook_has_a_row_for_each_bottleneck() {
+    let (_, function) = include_str!("../src/observe/load.rs").split_once("fn as_str").unwrap();
+    let (arms, _) = function.split_once('}').unwrap();
+    let names = Vec::from_iter(arms.split('"').skip(1).step_by(2));
+    assert!(names.contains(&Bottleneck::RateLimit.as_str()), "{names:?}");
+    for name in names {
+        assert!(include_str!("../../docs/runbook.md").contains(&format!("\n| `{name}` |")), "{name}");
+    }
 }

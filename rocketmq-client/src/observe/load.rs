@@ -257,15 +257,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_runbook_has_a_row_for_each_bottleneck() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbook.md");
-        let runbook = std::fs::read_to_string(path).unwrap();
-        for bottleneck in Bottleneck::ALL {
-            assert!(runbook.contains(&format!("\n| `{}` |", bottleneck.as_str())), "{bottleneck:?}");
-        }
-    }
-
-    #[test]
     fn handlers_are_only_said_to_be_needed_while_the_lag_grows() {
         let busy = ConsumerLoad {
             bottleneck: Bottleneck::Handlers,
