@@ -49,9 +49,9 @@ use crate::{
 };
 
 /// How far a request got without waiting.
-pub(crate) enum Progress<'a> {
+pub(crate) enum Progress {
     /// A connection has accepted it.
-    Submitted(ResponseFuture<'a>),
+    Submitted(ResponseFuture),
     /// It has to wait, and then to be submitted again.
     Blocked(Blocked),
 }
@@ -76,11 +76,11 @@ impl Channel {
 
     /// Takes a request through the stages up to its queue, as far as that needs no wait. Its end will wake `waker`.
     #[inline]
-    pub(crate) fn try_submit<'a>(
+    pub(crate) fn try_submit(
         self: &Arc<Self>,
-        outbound: &mut Outbound<'a>,
+        outbound: &mut Outbound<'_>,
         waker: &Waker,
-    ) -> Result<Progress<'a>, TransportError> {
+    ) -> Result<Progress, TransportError> {
         outbound.check_limits()?;
         loop {
             if outbound.permits.is_none()
@@ -207,11 +207,11 @@ impl Channel {
     /// Finishes the head with the next opaque of the connection and queues the frame. `None` if the request has to start over: the
     /// connection was retired, or the signature made the head longer than what was admitted.
     #[inline]
-    fn submit<'a>(
+    fn submit(
         &self,
-        outbound: &mut Outbound<'a>,
+        outbound: &mut Outbound<'_>,
         waker: &Waker,
-    ) -> Result<Option<ResponseFuture<'a>>, TransportError> {
+    ) -> Result<Option<ResponseFuture>, TransportError> {
         let Some(connection) = &outbound.connection else { return Ok(None) };
         let Some(opaque) = connection.shared.table.next_opaque() else {
             connection.shared.retire(RetireReason::Opaques, outbound.now);

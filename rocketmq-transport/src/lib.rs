@@ -87,5 +87,10 @@ pub use self::{
         panic::{Panicked, UserCode},
     },
     server::*,
-    transport::{Completed, Transport, TransportBuilder, Written, call::RequestFuture, close::CloseReport},
+    transport::{
+        Transport, TransportBuilder, Written,
+        call::RequestFuture,
+        close::CloseReport,
+        pending::{Completed, PendingResponse},
+    },
 };

@@ -3,10 +3,16 @@
 pub(crate) mod call;
 mod channels;
 pub(crate) mod close;
+pub(crate) mod pending;
 mod probe;
 mod resend;
 
-use std::{fmt, future::Future, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    future::{Future, poll_fn},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::{runtime::Handle, time::Instant};
 
@@ -14,15 +20,13 @@ use self::{
     call::{Call, RequestFuture},
     channels::Channels,
     close::{CloseReport, close},
+    pending::{Completed, PendingResponse},
     probe::{check_connection, peer_version},
     resend::call_with_resend,
 };
 use crate::{
     channel::{ChannelDeps, Success},
-    codec::{
-        Command,
-        command::{Opaque, Request},
-    },
+    codec::command::{Opaque, Request},
     config::{
         ConfigError, TransportConfig, options::IntoCallOptions, peer_requests::PeerRequestHandler,
         signer::Signer,
@@ -42,28 +46,6 @@ use crate::{
     observe::{Metrics, in_flight::InFlight, usage::Usage},
     runtime::{close_signal::CloseSignal, tasks::Tasks},
 };
-
-/// A call that received its response.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Completed {
-    /// The response, of any status.
-    pub response: Command,
-    /// Where the time went.
-    pub clock: StageClock,
-    /// The connection that carried it.
-    pub generation: PendingRequestOwner,
-    /// Its correlation number on that connection.
-    pub opaque: Opaque,
-}
-
-impl From<Success> for Completed {
-    #[inline]
-    fn from(Success { response, clock, generation, opaque }: Success) -> Self {
-        let response = response.expect("a call ends with a response or an error");
-        Self { response, clock, generation, opaque }
-    }
-}
 
 /// A one-way request whose last byte was accepted by the socket. The peer may never read it.
 #[derive(Debug)]
@@ -183,6 +165,51 @@ impl Transport {
         Call::new(&self.channels, peer, (request, Kind::Call), options, Completed::from)
     }
 
+    /// The first half of a [`call`](Self::call): admits, connects, signs and queues `request`. The result is the second
+    /// half, which borrows neither the peer nor the request.
+    ///
+    /// Use it to act on a slow request without giving it up: to ask another peer as well, or to withdraw it.
+    ///
+    /// # Errors
+    ///
+    /// As for [`call`](Self::call). Nothing was sent.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe: nothing is sent before the future has completed.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use rocketmq_transport::{Peer, Request, Transport, TransportError};
+    /// # async fn doc(transport: Transport, near: Peer, far: Peer, request: Request<'_>) -> Result<(), TransportError> {
+    /// use std::time::Duration;
+    /// use rocketmq_transport::{CallOptions, RequestDeadline};
+    ///
+    /// let mut options = CallOptions::from(RequestDeadline::after(Duration::from_secs(3)));
+    /// options.overdue_at = Some(tokio::time::Instant::now() + Duration::from_secs(1));
+    /// let mut first = transport.submit(&near, request.clone(), options).await?;
+    /// let completed = match first.until_overdue().await {
+    ///     Some(result) => result?,
+    ///     None => tokio::select! {
+    ///         result = first => result?,
+    ///         Ok(completed) = transport.call(&far, request, options) => completed,
+    ///     },
+    /// };
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[inline]
+    pub fn submit<'t: 'a, 'a>(
+        &'t self,
+        peer: &'a Peer,
+        request: Request<'a>,
+        options: impl IntoCallOptions + 'a,
+    ) -> impl Future<Output = Result<PendingResponse<'t>, TransportError>> + Send {
+        let mut call = Call::new(&self.channels, peer, (request, Kind::Call), options, ());
+        poll_fn(move |cx| call.poll_pending(cx))
+    }
+
     /// Sends `request` as [`call`](Self::call) does, and once more if the server is going away.
     ///
     /// A server that shuts down responds with [`Code::GO_AWAY`](crate::Code::GO_AWAY) and does not carry out the request. Its connection
@@ -272,7 +299,7 @@ impl Transport {
 
     /// The version of `peer` (`MQVersion`), before a request with `options` that depends on it. 0 if the peer names none.
     ///
-    /// It is the highest [version](Command::version) of the responses on the current connection, so a server that was replaced is asked
+    /// It is the highest [version](crate::Command::version) of the responses on the current connection, so a server that was replaced is asked
     /// again. Responses that a broker passes on from a consumer do not count. If there was no response yet, `probe` is sent, by each
     /// caller. It should be a request that the peer answers at once; the status does not matter. It ends by the time at which the request has to start.
     ///

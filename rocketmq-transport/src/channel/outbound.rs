@@ -31,7 +31,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Outbound<'a> {
     pub(super) request: Request<'a>,
-    pub(super) origin: Origin<'a>,
+    peer: &'a Peer,
+    pub(super) origin: Origin,
     pub(super) terms: Terms,
     pub(super) clock: StageClock,
     pub(super) admission: Admission,
@@ -69,7 +70,8 @@ impl<'a> Outbound<'a> {
         options: &CallOptions,
         now: Instant,
     ) -> Self {
-        let CallOptions { deadline, start_by, connect_within, class, admission, suspend, clock } = *options;
+        let CallOptions { deadline, start_by, overdue_at, connect_within, class, admission, suspend, clock } =
+            *options;
         let clock = match clock {
             Some(mut clock) => {
                 clock.enter(Stage::Admission, now);
@@ -78,9 +80,19 @@ impl<'a> Outbound<'a> {
             None => StageClock::start(Stage::Admission, now),
         };
         Self {
-            terms: Terms { code: request.code, bytes: 0, class, kind, deadline, start_by, suspend },
+            terms: Terms {
+                code: request.code,
+                bytes: 0,
+                class,
+                kind,
+                deadline,
+                start_by,
+                overdue_at,
+                suspend,
+            },
             request,
-            origin: Origin::new(peer, &clock),
+            peer,
+            origin: Origin::new(&clock),
             clock,
             admission,
             connect_within,
@@ -164,6 +176,6 @@ impl<'a> Outbound<'a> {
         let site = self.connection.as_deref().map(|connection| (connection, None));
         let stage = self.clock.stage().expect("a request is in a stage, and in no pause");
         let failure = Failure { kind, stage, delivery: FrameDelivery::Possible, clock: self.clock };
-        self.origin.report(&self.terms, site, failure)
+        self.origin.report(self.peer, &self.terms, site, failure)
     }
 }

@@ -17,8 +17,7 @@ use crate::{
 
 /// What an error needs to know from the start of the request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Origin<'a> {
-    peer: &'a Peer,
+pub(crate) struct Origin {
     /// How long earlier attempts under the same clock have waited for their responses.
     waited_before: Duration,
 }
@@ -35,15 +34,21 @@ pub(super) struct Failure {
 /// The connection of a failed request, and its record if it was registered.
 pub(super) type Site<'a> = (&'a Connection, Option<&'a Arc<RequestRecord>>);
 
-impl<'a> Origin<'a> {
-    /// For a request to `peer` that enters the transport with `clock`.
+impl Origin {
+    /// For a request that enters the transport with `clock`.
     #[inline]
-    pub(super) fn new(peer: &'a Peer, clock: &StageClock) -> Self {
-        Self { peer, waited_before: clock.spent(Stage::AwaitingResponse).unwrap_or_default() }
+    pub(super) fn new(clock: &StageClock) -> Self {
+        Self { waited_before: clock.spent(Stage::AwaitingResponse).unwrap_or_default() }
     }
 
     #[cold]
-    pub(super) fn report(&self, terms: &Terms, site: Option<Site<'_>>, failure: Failure) -> TransportError {
+    pub(super) fn report(
+        &self,
+        peer: &Peer,
+        terms: &Terms,
+        site: Option<Site<'_>>,
+        failure: Failure,
+    ) -> TransportError {
         let Failure { kind, stage, delivery, clock } = failure;
         let now = Instant::now();
         let connection = site.map(|(connection, _)| connection);
@@ -59,7 +64,7 @@ impl<'a> Origin<'a> {
             kind,
             stage,
             clock,
-            peer: self.peer.clone(),
+            peer: peer.clone(),
             remote: connection.and_then(|on| on.remote),
             generation: connection.map(|on| on.shared.owner()),
             opaque: record.map(|record| record.opaque),

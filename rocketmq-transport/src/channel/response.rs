@@ -23,14 +23,15 @@ use crate::{
         stage::StageClock,
     },
     error::{TransportError, late::LateAnswer},
+    io::peer::Peer,
 };
 
 /// Waits for the end of a request: its response, a limit, or the end of the connection.
 ///
 /// Dropping it cancels the request. A queued frame is withdrawn; a started one is finished and leaves a tombstone.
 #[derive(Debug)]
-pub(crate) struct ResponseFuture<'a> {
-    origin: Origin<'a>,
+pub(crate) struct ResponseFuture {
+    origin: Origin,
     connection: Arc<Connection>,
     record: Arc<RequestRecord>,
     timer: Option<CallerTimer>,
@@ -55,13 +56,13 @@ pub(crate) struct Success {
     pub(crate) opaque: Opaque,
 }
 
-impl<'a> ResponseFuture<'a> {
+impl ResponseFuture {
     /// Registers a request with its connection under `opaque`, and queues its frame. The end of the request wakes `waker`.
     ///
     /// On success it takes body, permits and connection of `outbound`; if it is refused, `outbound` keeps them.
     #[inline]
     pub(super) fn submit(
-        outbound: &mut Outbound<'a>,
+        outbound: &mut Outbound<'_>,
         (opaque, head): (Opaque, Vec<u8>),
         waker: &Waker,
     ) -> Result<Self, Refused> {
@@ -93,6 +94,39 @@ impl<'a> ResponseFuture<'a> {
         self.connection.shared.late_answer(&self.record)
     }
 
+    /// Lets the first poll come from another task than the one that has submitted the request.
+    #[inline]
+    pub(crate) const fn detach(&mut self) {
+        self.state = PollState::Polled;
+    }
+
+    /// Whether the request is overdue. After a poll, the task is woken when this changes.
+    #[inline]
+    pub(crate) fn is_overdue(&self) -> bool {
+        match self.timer {
+            // The timer of the connection does not know the request.
+            Some(_) => self.record.terms.is_overdue(Instant::now()),
+            None => self.record.is_overdue(),
+        }
+    }
+
+    /// Applies a limit or the drop of the caller now.
+    pub(crate) fn cancel(&self, cancellation: Cancellation) {
+        self.connection.shared.cancel(&self.record, cancellation, Instant::now());
+    }
+
+    pub(crate) fn peer(&self) -> &Peer {
+        &self.connection.shared.keeper.peer
+    }
+
+    pub(crate) fn generation(&self) -> PendingRequestOwner {
+        self.connection.shared.owner()
+    }
+
+    pub(crate) fn record(&self) -> &RequestRecord {
+        &self.record
+    }
+
     #[inline]
     fn output(&self, outcome: Outcome, clock: StageClock) -> Result<Success, TransportError> {
         let response = match outcome {
@@ -101,7 +135,7 @@ impl<'a> ResponseFuture<'a> {
             Outcome::Failed { kind, stage, delivery } => {
                 let site = (&*self.connection, Some(&self.record));
                 let failure = Failure { kind, stage, delivery, clock };
-                return Err(self.origin.report(&self.record.terms, Some(site), failure));
+                return Err(self.origin.report(self.peer(), &self.record.terms, Some(site), failure));
             }
         };
         let (generation, opaque) = (self.connection.shared.owner(), self.record.opaque);
@@ -109,7 +143,7 @@ impl<'a> ResponseFuture<'a> {
     }
 }
 
-impl Future for ResponseFuture<'_> {
+impl Future for ResponseFuture {
     type Output = Result<Success, TransportError>;
 
     #[inline]
@@ -130,10 +164,10 @@ impl Future for ResponseFuture<'_> {
     }
 }
 
-impl Drop for ResponseFuture<'_> {
+impl Drop for ResponseFuture {
     fn drop(&mut self) {
         if self.state != PollState::Done {
-            self.connection.shared.cancel(&self.record, Cancellation::Dropped, Instant::now());
+            self.cancel(Cancellation::Dropped);
         }
     }
 }

@@ -31,6 +31,9 @@ pub struct CallOptions {
     pub deadline: RequestDeadline,
     /// When the first byte of the frame must have left. A call that has started continues to its deadline. Default: no such limit.
     pub start_by: Option<Instant>,
+    /// When [`PendingResponse::until_overdue`](crate::PendingResponse::until_overdue) stops waiting. The request
+    /// continues. Default: never.
+    pub overdue_at: Option<Instant>,
     /// How long the call may wait for one dial. It then fails with [`NotStarted`](crate::TransportErrorKind::NotStarted), while the dial
     /// continues for other calls. Default [`Duration::MAX`], which means no such limit.
     pub connect_within: Duration,
@@ -49,6 +52,7 @@ impl From<RequestDeadline> for CallOptions {
         Self {
             deadline,
             start_by: None,
+            overdue_at: None,
             connect_within: Duration::MAX,
             class: Class::Data,
             admission: Admission::Refuse,

@@ -51,7 +51,7 @@ impl Deadlines {
     /// The timer that the caller of a request needs, if it has a limit and the caller is outside the connection's runtime.
     #[inline]
     pub(crate) fn caller_timer(&self, terms: &Terms) -> Option<CallerTimer> {
-        let limit = terms.start_limit()?;
+        let limit = terms.first_timer()?;
         let is_outside = self.runtime.is_none() || current_runtime() != self.runtime;
         is_outside.then(|| CallerTimer(Some(Box::pin(sleep_until(limit)))))
     }
@@ -76,6 +76,9 @@ impl Deadlines {
                 if let Some(cancellation) = record.terms.expired(now) {
                     cancel(&record, cancellation, now);
                 }
+                if record.terms.is_overdue(now) {
+                    record.mark_overdue();
+                }
             }
             if is_partial {
                 tokio::task::yield_now().await;
@@ -99,7 +102,7 @@ impl CallerTimer {
         while let Some(timer) = &mut self.0 {
             ready!(timer.as_mut().poll(cx));
             let now = Instant::now();
-            match terms.deadline.at().filter(|at| *at > now) {
+            match terms.next_timer(now) {
                 Some(at) => timer.as_mut().reset(at),
                 None => self.0 = None,
             }

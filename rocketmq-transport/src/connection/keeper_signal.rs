@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct KeeperSignal {
     /// For the log. The span of a connection has it too, but is filtered out below `info`.
-    pub(super) peer: Peer,
+    pub(crate) peer: Peer,
     notify: Notify,
     /// Whether as many draining connections as allowed have callers that wait. It publishes nothing else, hence `Relaxed`.
     is_crowded: AtomicBool,

@@ -78,6 +78,7 @@ impl ResponseWriter {
             kind: Kind::Oneway,
             deadline: RequestDeadline::never(),
             start_by: None,
+            overdue_at: None,
             suspend: Duration::ZERO,
         };
         let clock = StageClock::start(Stage::BeforeWrite, now);

@@ -30,7 +30,7 @@ pub(crate) struct ConnectionShared {
     pub(crate) deadlines: Deadlines,
     pub(crate) liveness: Liveness,
     pub(crate) heads: Arc<BufferPool>,
-    pub(super) keeper: Arc<KeeperSignal>,
+    pub(crate) keeper: Arc<KeeperSignal>,
     /// The tables of all connections of the transport.
     pub(super) pending: Arc<PendingRequestTable>,
     /// Notified when a late response arrives, and when tombstones are evicted.

@@ -32,7 +32,7 @@ use super::{
     stage::{FrameDelivery, Stage, StageClock},
     sync::{
         Mutex,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
 };
 use crate::codec::{Command, command::Opaque};
@@ -44,6 +44,8 @@ pub(crate) struct RequestRecord {
     pub(crate) terms: Terms,
     /// The index of its slot in the lane. Accessed only under the lane's lock, hence `Relaxed`.
     lane_slot: AtomicU32,
+    /// Set before the waker is taken, and read after it was registered. The lock orders these, hence `Relaxed`.
+    is_overdue: AtomicBool,
     inner: Mutex<Inner>,
 }
 
@@ -59,7 +61,13 @@ impl RequestRecord {
     ) -> Self {
         let (state, waker) = (State::Queued(frame), Some(waker.clone()));
         let inner = Inner { state, clock, waker, permit: Some(permit) };
-        Self { opaque, terms, lane_slot: AtomicU32::new(u32::MAX), inner: Mutex::new(inner) }
+        Self {
+            opaque,
+            terms,
+            lane_slot: AtomicU32::new(u32::MAX),
+            is_overdue: AtomicBool::new(false),
+            inner: Mutex::new(inner),
+        }
     }
 
     /// Returns frame and permit of a record that was not registered.
@@ -105,6 +113,25 @@ impl RequestRecord {
         drop(inner);
         drop(replaced);
         Poll::Pending
+    }
+
+    /// Tells the caller that the request is overdue. It continues, and the caller's next poll registers a waker again.
+    pub(crate) fn mark_overdue(&self) {
+        self.is_overdue.store(true, Relaxed);
+        let waker = self.inner.lock().waker.take();
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_overdue.load(Relaxed)
+    }
+
+    /// The clock of the request, up to its last change of stage.
+    pub(crate) fn clock(&self) -> StageClock {
+        self.inner.lock().clock
     }
 
     /// Applies a deadline, a start-by instant or the drop of the caller.

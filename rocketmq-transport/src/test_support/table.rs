@@ -167,6 +167,7 @@ impl<'a> Generation<'a> {
             kind: Kind::Call,
             deadline,
             start_by: None,
+            overdue_at: None,
             suspend: Duration::ZERO,
         };
         let cost = Cost { requests: 1, bytes: 1 };

@@ -14,7 +14,10 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::channels::Channels;
+use super::{
+    channels::Channels,
+    pending::{PendingResponse, observe_end},
+};
 use crate::{
     channel::{Blocked, Channel, Outbound, Progress, ResponseFuture, Success},
     codec::command::Request,
@@ -27,11 +30,11 @@ use crate::{
 
 /// A request. `finish` converts its result.
 #[must_use = "nothing is sent before it is polled"]
-pub(crate) struct Call<'a, O, F> {
-    channels: &'a Arc<Channels>,
+pub(crate) struct Call<'t, 'a, O, F> {
+    channels: &'t Arc<Channels>,
     peer: &'a Peer,
     finish: Option<F>,
-    measured: MeasuredRequest<'a>,
+    measured: MeasuredRequest<'t>,
     state: State<'a, O>,
 }
 
@@ -44,13 +47,13 @@ enum State<'a, O> {
     },
     /// It has to wait for something before its frame.
     Blocked(Resumed<'a>),
-    Submitted(ResponseFuture<'a>),
+    Submitted(ResponseFuture),
     Done,
 }
 
-impl<'a, O, F> Call<'a, O, F> {
+impl<'t: 'a, 'a, O, F> Call<'t, 'a, O, F> {
     pub(crate) fn new(
-        channels: &'a Arc<Channels>,
+        channels: &'t Arc<Channels>,
         peer: &'a Peer,
         (request, kind): (Request<'a>, Kind),
         options: O,
@@ -58,6 +61,54 @@ impl<'a, O, F> Call<'a, O, F> {
     ) -> Self {
         let state = State::New { request, options, kind };
         Self { channels, peer, finish: Some(finish), measured: MeasuredRequest::default(), state }
+    }
+}
+
+impl<'t: 'a, 'a, O: IntoCallOptions, F> Call<'t, 'a, O, F> {
+    /// Drives the request until a connection has accepted it, and hands out the rest of it.
+    #[inline]
+    pub(super) fn poll_pending(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<PendingResponse<'t>, TransportError>> {
+        if let Err(error) = ready!(self.poll_submitted(cx)) {
+            self.state = State::Done;
+            observe_end(self.channels, &mut self.measured, Err(&error));
+            return Poll::Ready(Err(error));
+        }
+        let State::Submitted(response) = mem::replace(&mut self.state, State::Done) else {
+            unreachable!("the request has just been submitted")
+        };
+        Poll::Ready(Ok(PendingResponse::new(self.channels, mem::take(&mut self.measured), response)))
+    }
+
+    /// Drives the request until a connection has accepted it.
+    #[inline(always)]
+    fn poll_submitted(&mut self, cx: &mut Context<'_>) -> Poll<Result<&mut ResponseFuture, TransportError>> {
+        if let State::New { request, options, kind } = &mut self.state {
+            let now = Instant::now();
+            let request = Request { body: mem::take(&mut request.body), ..*request };
+            let options = options.into_call_options(now);
+            self.measured = self.channels.deps.metrics.request(options.class, options.clock.as_ref());
+            let mut outbound = Outbound::new(self.peer, request, *kind, &options, now);
+            let (known, new) = (self.channels.known(), OnceCell::new());
+            let channel = match known.get(self.peer) {
+                Some(channel) => channel,
+                None => new.get_or_init(|| self.channels.channel(self.peer)),
+            };
+            match channel.try_submit(&mut outbound, cx.waker())? {
+                Progress::Submitted(response) => self.state = State::Submitted(response),
+                Progress::Blocked(blocked) => {
+                    self.state =
+                        State::Blocked(resume_boxed(self.channels, Arc::clone(channel), outbound, blocked));
+                }
+            }
+        }
+        if let State::Blocked(resumed) = &mut self.state {
+            self.state = State::Submitted(ready!(resumed.as_mut().poll(cx))?);
+        }
+        let State::Submitted(response) = &mut self.state else { panic!("{DONE}") };
+        Poll::Ready(Ok(response))
     }
 }
 
@@ -71,7 +122,7 @@ pub trait RequestFuture: Future + Send + Unpin {
     fn abandon(&mut self) -> Option<LateAnswer>;
 }
 
-impl<O, F, T> RequestFuture for Call<'_, O, F>
+impl<'t: 'a, 'a, O, F, T> RequestFuture for Call<'t, 'a, O, F>
 where
     O: IntoCallOptions,
     F: FnOnce(Success) -> T + Send + Unpin,
@@ -84,7 +135,7 @@ where
     }
 }
 
-impl<O, F, T> Future for Call<'_, O, F>
+impl<'t: 'a, 'a, O, F, T> Future for Call<'t, 'a, O, F>
 where
     O: IntoCallOptions + Unpin,
     F: FnOnce(Success) -> T + Unpin,
@@ -93,49 +144,18 @@ where
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let call = self.get_mut();
-        let result = loop {
-            let submitted = match &mut call.state {
-                State::New { request, options, kind } => {
-                    let now = Instant::now();
-                    let request = Request { body: mem::take(&mut request.body), ..*request };
-                    let options = options.into_call_options(now);
-                    call.measured = call.channels.deps.metrics.request(options.class, options.clock.as_ref());
-                    let mut outbound = Outbound::new(call.peer, request, *kind, &options, now);
-                    let (known, new) = (call.channels.known(), OnceCell::new());
-                    let channel = match known.get(call.peer) {
-                        Some(channel) => channel,
-                        None => new.get_or_init(|| call.channels.channel(call.peer)),
-                    };
-                    match channel.try_submit(&mut outbound, cx.waker()) {
-                        Ok(Progress::Submitted(submitted)) => Ok(submitted),
-                        Ok(Progress::Blocked(blocked)) => {
-                            let resumed = resume_boxed(call.channels, Arc::clone(channel), outbound, blocked);
-                            call.state = State::Blocked(resumed);
-                            continue;
-                        }
-                        Err(error) => Err(error),
-                    }
-                }
-                State::Blocked(resumed) => ready!(resumed.as_mut().poll(cx)),
-                State::Submitted(response) => break ready!(Pin::new(response).poll(cx)),
-                State::Done => panic!("{DONE}"),
-            };
-            match submitted {
-                Ok(submitted) => call.state = State::Submitted(submitted),
-                Err(error) => break Err(error),
-            }
+        let result = match ready!(call.poll_submitted(cx)) {
+            Ok(response) => ready!(Pin::new(response).poll(cx)),
+            Err(error) => Err(error),
         };
         call.state = State::Done;
-        call.measured.end(result.as_ref().map(|success| &success.clock));
-        if let Err(error) = &result {
-            call.channels.request_failed(call.peer, error);
-        }
+        observe_end(call.channels, &mut call.measured, result.as_ref());
         let finish = call.finish.take().expect(DONE);
         Poll::Ready(result.map(finish))
     }
 }
 
-type Resumed<'a> = Pin<Box<dyn Future<Output = Result<ResponseFuture<'a>, TransportError>> + Send + 'a>>;
+type Resumed<'a> = Pin<Box<dyn Future<Output = Result<ResponseFuture, TransportError>> + Send + 'a>>;
 
 /// Not generic, so that the waits are compiled here, and not again in each crate that makes requests.
 #[cold]
@@ -155,7 +175,7 @@ async fn resume<'a>(
     mut channel: Arc<Channel>,
     mut outbound: Outbound<'a>,
     mut blocked: Blocked,
-) -> Result<ResponseFuture<'a>, TransportError> {
+) -> Result<ResponseFuture, TransportError> {
     loop {
         match &blocked {
             Blocked::Evicted => channel = channels.successor(&channel),

@@ -22,6 +22,7 @@ mod logging;
 mod malformed;
 #[path = "../support/observed_pipe.rs"]
 mod observed_pipe;
+mod overdue;
 mod partial_writes;
 mod peer_requests;
 mod queued;

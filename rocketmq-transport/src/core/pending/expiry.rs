@@ -24,9 +24,9 @@ impl GenerationTable {
             && let Some(opaque) = deadlines.take_due(now, is_pending(entries))
             && let Some(Entry { record, .. }) = entries.get(opaque)
         {
-            if let Some(deadline) = record.terms.deadline.at().filter(|at| *at > now) {
-                // Only the start-by instant has come.
-                deadlines.add(deadline, opaque, is_pending(entries));
+            if let Some(next) = record.terms.next_timer(now) {
+                // The deadline has not come yet, so the request may continue.
+                deadlines.add(next, opaque, is_pending(entries));
             }
             due.push(Arc::clone(record));
         }

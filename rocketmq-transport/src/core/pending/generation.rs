@@ -321,7 +321,7 @@ impl Inner {
         expiry: Expiry,
         now: Instant,
     ) -> Result<TimerChange, Refused> {
-        let (opaque, limit) = (record.opaque.0, record.terms.start_limit());
+        let (opaque, limit) = (record.opaque.0, record.terms.first_timer());
         if limit.is_some_and(|limit| limit <= now) {
             return Err(Refused::Expired);
         }

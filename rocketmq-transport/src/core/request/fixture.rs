@@ -46,6 +46,7 @@ impl Fixture {
             kind: Kind::Call,
             deadline: RequestDeadline::from(self.start, Duration::from_millis(ms)),
             start_by: None,
+            overdue_at: None,
             suspend: Duration::ZERO,
         }
     }

@@ -32,6 +32,8 @@ pub(crate) struct Terms {
     pub(crate) deadline: RequestDeadline,
     /// The instant by which the first byte of the frame must have left.
     pub(crate) start_by: Option<Instant>,
+    /// The instant at which the caller is told that the request has not ended yet.
+    pub(crate) overdue_at: Option<Instant>,
     /// How long the peer was asked to hold the response back.
     pub(crate) suspend: Duration,
 }
@@ -46,10 +48,30 @@ impl Terms {
     /// The instant at which a request that has not started expires.
     #[inline]
     pub(crate) fn start_limit(&self) -> Option<Instant> {
-        match (self.start_by, self.deadline.at()) {
-            (Some(start_by), Some(at)) => Some(start_by.min(at)),
-            (start_by, at) => start_by.or(at),
+        earlier(self.start_by, self.deadline.at())
+    }
+
+    /// The first instant for which the request needs a timer.
+    #[inline]
+    pub(crate) fn first_timer(&self) -> Option<Instant> {
+        earlier(self.start_limit(), self.overdue_at)
+    }
+
+    /// The next such instant after `now`.
+    pub(crate) fn next_timer(&self, now: Instant) -> Option<Instant> {
+        if self.deadline.is_expired(now) {
+            return None;
         }
+        [self.start_by, self.overdue_at, self.deadline.at()]
+            .into_iter()
+            .flatten()
+            .filter(|at| *at > now)
+            .min()
+    }
+
+    /// Whether the request is overdue at `now`.
+    pub(crate) fn is_overdue(&self, now: Instant) -> bool {
+        self.overdue_at.is_some_and(|at| at <= now)
     }
 
     /// The earliest instant at which a missing response counts as silence of the peer, for a frame whose last byte was accepted
@@ -73,6 +95,15 @@ impl Terms {
         } else {
             self.start_by.filter(|start_by| *start_by <= now).map(|_| Cancellation::NotStarted)
         }
+    }
+}
+
+/// The earlier of two instants, where `None` means never.
+#[inline]
+fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        (one, other) => one.or(other),
     }
 }
 
