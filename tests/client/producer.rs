@@ -23,6 +23,7 @@ mod resolve;
 mod retries;
 mod runtimes;
 mod sends;
+mod slow_cluster;
 mod submit_window;
 mod submitted;
 mod transaction_checks;

@@ -102,7 +102,7 @@ pub struct ProducerConfig {
     pub timeout: Option<Duration>,
     /// The most requests of a send. See [`ProducerBuilder::attempts`].
     pub attempts: Option<u32>,
-    /// How long a broker may take before failover to another. See [`ProducerBuilder::attempt_timeout`].
+    /// How long an attempt runs alone, before another broker is asked too. See [`ProducerBuilder::attempt_timeout`].
     #[serde(deserialize_with = "values::duration")]
     pub attempt_timeout: Option<Duration>,
     /// `allow` or `forbid` a retry after an unknown outcome. See [`ProducerBuilder::duplicates`].

@@ -7,7 +7,7 @@ pub(crate) mod probe;
 mod table;
 
 pub(crate) use self::{
-    evidence::{Evidence, SLOW},
+    evidence::Evidence,
     monitor::{HealthMonitor, RouteHealth},
     ping::ping_proxies,
     table::Health,

@@ -50,7 +50,7 @@ pub struct ProducerBuilder {
     client: ClientSource,
     topics: Vec<Arc<str>>,
     timeout: Duration,
-    attempts: u32,
+    attempts: Option<u32>,
     duplicates: Duplicates,
     when_unreachable: WhenUnreachable,
     attempt_timeout: Duration,
@@ -94,7 +94,7 @@ impl ProducerBuilder {
             client,
             topics: Vec::new(),
             timeout: Duration::from_secs(3),
-            attempts: 3,
+            attempts: None,
             duplicates: Duplicates::Allow,
             when_unreachable: WhenUnreachable::Wait,
             attempt_timeout: Duration::MAX,
@@ -123,14 +123,17 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets the maximum number of requests of a send. Default 3, minimum 1.
+    /// Sets the maximum number of requests of a send. Minimum 1.
+    ///
+    /// The default is 3, not counting those that a busy broker refuses: the send then waits for the broker until its
+    /// budget is used up. A number that is set here counts those, too.
     ///
     /// A broker that cannot be connected to gets no request. So the send tries it again, with pauses, until the budget
     /// is used up, and survives the restart of the only broker. With 1, the first failed dial ends the send, unless the
     /// broker has moved. Requests that are throttled (status 215) count in the same way.
     #[doc(alias("retry", "backoff", "failover"))]
     pub const fn attempts(mut self, attempts: u32) -> Self {
-        self.attempts = attempts;
+        self.attempts = Some(attempts);
         self
     }
 
@@ -141,11 +144,11 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets how long a broker may take while another one could take the next attempt. Default [`Duration::MAX`]: two thirds of the
-    /// remaining budget.
+    /// Sets how long an attempt runs alone, before a further one may begin at another broker. Default
+    /// [`Duration::MAX`]: two thirds of the remaining budget.
     ///
-    /// The last attempt always has all of the remaining budget. So has a request that was written if duplicates are forbidden, because
-    /// no other may follow it.
+    /// The earlier attempt continues until the deadline, and the first confirmation wins. No further attempt begins
+    /// while all other brokers are just as slow, or after a written one if duplicates are forbidden.
     pub const fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
         self
@@ -479,7 +482,7 @@ impl ProducerBuilder {
         let has_places = self.max_in_flight.is_none_or(|limit| limit.requests.min(limit.bytes) > 0);
         for (setting, is_valid, reason) in [
             ("timeout", !self.timeout.is_zero(), "must be longer than zero"),
-            ("attempts", self.attempts > 0, "must be at least 1"),
+            ("attempts", self.attempts != Some(0), "must be at least 1"),
             ("attempt_timeout", !self.attempt_timeout.is_zero(), "must be longer than zero"),
             ("max_message_size", self.max_message_size > 0, "must be at least 1"),
             ("max_message_size", self.max_message_size < max, "must be less than max_frame_bytes"),

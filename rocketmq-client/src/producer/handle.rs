@@ -11,9 +11,9 @@ use super::state::ProducerState;
 /// unknown is repeated only if [`Duplicates`](crate::Duplicates) allows it.
 ///
 /// Sends use healthy brokers in turn. A broker that does not respond for 550 ms, or cannot be connected to, is used
-/// last until it responds again; it is probed every 2 s. A broker that responds more slowly than that, or does not
-/// accept messages, is used last for 2 s, and for up to 30 s if this recurs. No broker is excluded if no other one can
-/// take the message. The `Debug` text lists the brokers that are used last.
+/// last until it responds again; it is probed every 2 s. A broker that does not accept messages is used last for 2 s,
+/// and for up to 30 s if this recurs. The `Debug` text lists both kinds. A broker that is much slower than another one
+/// gets only single sends, at least one every 30 s. No broker is excluded if no other one can take the message.
 ///
 /// A producer can be used from several runtimes at the same time, for example in a static. Its connections, heartbeats
 /// and lookups run in one of them, which [`ProducerBuilder::runtime`](crate::ProducerBuilder::runtime) sets. If that

@@ -2,6 +2,7 @@
 
 pub(super) mod evidence;
 pub(super) mod options;
+pub(super) mod overdue;
 pub(super) mod plan;
 pub(super) mod queue_selector;
 pub(super) mod retry;

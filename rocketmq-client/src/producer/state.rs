@@ -58,7 +58,8 @@ pub(super) type BeforeSend = Arc<dyn Fn(&mut Message) + Send + Sync>;
 /// The settings that apply to each send.
 pub(super) struct SendSettings {
     pub(super) timeout: Duration,
-    pub(super) attempts: u32,
+    /// `None` unless the application has set it.
+    pub(super) attempts: Option<u32>,
     pub(super) duplicates: Duplicates,
     pub(super) when_unreachable: WhenUnreachable,
     pub(super) attempt_timeout: Duration,

@@ -1,6 +1,7 @@
 //! The health of brokers over many sends: unhealthy brokers are used last, until they respond again.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -110,25 +111,28 @@ async fn callers_with_very_short_timeouts_meet_a_frozen_broker_for_a_second_only
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_send_tries_all_brokers_if_all_are_frozen() {
+async fn sends_still_use_all_brokers_if_all_are_frozen() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);
     let brokers = network.brokers([STORED]);
     let producer = network.producer().build().unwrap();
     brokers.iter().for_each(Scripted::freeze);
+    let mut asked = BTreeSet::new();
     for number in 0..10 {
         let error = producer.send(message()).await.unwrap_err();
-        let mut asked: Vec<_> = error.attempts().iter().map(|attempt| attempt.broker()).collect();
-        asked.sort();
-        // A broker that is backing off gets another attempt later.
-        asked.dedup();
+        if number == 0 {
+            assert_eq!(error.attempts().len(), 2, "nothing is known of the other broker: {error}");
+        } else {
+            asked.extend(error.attempts().iter().map(|attempt| attempt.broker().to_owned()));
+        }
         // Once their silent connections were closed, both may back off for the whole of a send.
         let is_written = error.attempts().iter().any(|attempt| attempt.stage() == Stage::AwaitingResponse);
         let certainty = if number == 0 || is_written { Certainty::Unknown } else { Certainty::NotSent };
-        assert_eq!((asked, error.certainty()), (vec!["a", "b"], certainty), "{error}");
+        assert_eq!(error.certainty(), certainty, "{error}");
         // No attempt begins in the last 50 ms.
         assert!((2_950 * MS..=3_000 * MS).contains(&error.elapsed()), "{error}");
     }
+    assert_eq!(Vec::from_iter(asked), ["a", "b"]);
     brokers.iter().for_each(Scripted::thaw);
     sleep(MS).await;
     assert_eq!(delayed(&send(&producer, 10, Duration::ZERO).await), 0);
@@ -166,7 +170,8 @@ async fn a_slow_broker_gets_fewer_and_fewer_sends_and_two_slow_ones_are_used_in_
     let a = network.always("a:1", Reply::Stored(600 * MS, 0));
     let producer = with_healthy_b(&network);
     let receipts = send(&producer, 300, 100 * MS).await;
-    assert_eq!((delayed(&receipts), a.count(SEND)), (4, 4));
+    // At the start, and after pauses that double from 0.6 s.
+    assert_eq!((delayed(&receipts), a.count(SEND)), (5, 5));
 
     let network = Network::default();
     network.name_server(TWO_BROKERS);

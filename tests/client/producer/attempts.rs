@@ -24,24 +24,25 @@ fn options(set: impl FnOnce(&mut SendOptions)) -> SendOptions {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_attempt_ends_at_its_limit_if_another_one_follows_and_the_last_one_at_the_deadline() {
+async fn a_further_attempt_begins_at_the_limit_of_the_last_one_and_all_end_at_the_deadline() {
     let network = Network::default();
     network.name_server(THREE_BROKERS);
     for address in ["a:1", "b:1", "c:1"] {
         network.always(address, Reply::Silence);
     }
+    // A new producer does not know yet that all brokers are silent.
     let producer =
-        network.producer().timeout(900 * MS).attempts(6).attempt_timeout(250 * MS).build().unwrap();
-    let error = producer.send(message()).await.unwrap_err();
-    assert_eq!(elapsed(&error), [250 * MS, 250 * MS, 400 * MS]);
+        || network.producer().timeout(900 * MS).attempts(6).attempt_timeout(250 * MS).build().unwrap();
+    let error = producer().send(message()).await.unwrap_err();
+    assert_eq!(elapsed(&error), [900 * MS, 650 * MS, 400 * MS]);
     let plans: Vec<_> = error.attempts().iter().map(|attempt| attempt.plan().end_within()).collect();
-    assert_eq!(plans, elapsed(&error), "the plans are in the error");
+    assert_eq!(plans, [250 * MS, 250 * MS, 400 * MS], "the plans are in the error");
 
     let shorter = options(|options| options.attempt_timeout = Some(100 * MS));
-    let error = producer.send_with(message(), shorter).await.unwrap_err();
-    assert_eq!(elapsed(&error), [100 * MS, 100 * MS, 700 * MS]);
+    let error = producer().send_with(message(), shorter).await.unwrap_err();
+    assert_eq!(elapsed(&error), [900 * MS, 800 * MS, 700 * MS]);
     let single = options(|options| options.attempts = NonZeroU32::new(1));
-    let error = producer.send_with(message(), single).await.unwrap_err();
+    let error = producer().send_with(message(), single).await.unwrap_err();
     assert_eq!(elapsed(&error), [900 * MS]);
 }
 
@@ -135,14 +136,17 @@ async fn send_in_every_way(network: &Network) -> [(&'static str, Result<SendStat
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_kind_of_send_makes_the_same_number_of_attempts_and_has_the_status_of_the_broker() {
+async fn every_kind_of_send_waits_for_a_busy_broker_and_has_the_status_of_the_broker() {
     let network = Network::default();
     network.name_server(ONE_BROKER);
     let busy = network.always("a:1", answer(2, "busy"));
+    let mut attempts = 0;
     for (kind, sent) in send_in_every_way(&network).await {
-        assert_eq!(sent.unwrap_err().attempts().len(), 3, "{kind}");
+        let error = sent.unwrap_err();
+        assert_eq!((error.elapsed(), error.code_id()), (2_950 * MS, "RMQ-C08"), "{kind}");
+        attempts += error.attempts().len();
     }
-    assert_eq!(busy.count(SEND), 18);
+    assert_eq!(busy.count(SEND), attempts);
 
     let network = Network::default();
     network.name_server(ONE_BROKER);

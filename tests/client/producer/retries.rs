@@ -127,7 +127,7 @@ async fn a_single_busy_broker_is_retried_with_growing_pauses_up_to_the_limit_of_
     let network = Network::default();
     network.name_server(ONE_BROKER);
     let broker = network.always("a:1", answer(2, "busy"));
-    let error = network.producer().build().unwrap().send(message()).await.unwrap_err();
+    let error = network.producer().attempts(3).build().unwrap().send(message()).await.unwrap_err();
     let times = broker.times(SEND);
     assert_eq!((times.len(), error.attempts().len()), (3, 3));
     assert!((50 * MS..=100 * MS).contains(&(times[1] - times[0])));

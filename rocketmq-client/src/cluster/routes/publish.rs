@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     address::broker::BrokerAddress,
+    cluster::latency::{BrokerLatency, LatencyTable},
     message::queue::MessageQueue,
     protocol::{
         route::{BrokerData, DEFAULT_TOPIC_QUEUES, QueueData, TopicRoute},
@@ -33,6 +34,8 @@ pub(crate) struct PublishRoute {
     as_listed: Box<[usize]>,
     /// Made when a selector of the application first needs it.
     queue_list: OnceLock<Box<[MessageQueue]>>,
+    /// The latency of each broker, looked up by the first send.
+    latencies: OnceLock<Box<[Arc<BrokerLatency>]>>,
     /// The number of queues of a static topic, also those that no broker has now.
     static_queues: Option<NonZeroU32>,
     /// The brokers of the route that cannot be sent to.
@@ -123,6 +126,13 @@ impl PublishRoute {
         &self.brokers
     }
 
+    /// The entries of the brokers in `table`, in the same order. A route is always used with the same table.
+    #[inline]
+    pub(crate) fn latencies(&self, table: &LatencyTable) -> &[Arc<BrokerLatency>] {
+        self.latencies
+            .get_or_init(|| self.brokers.iter().map(|broker| table.entry(broker.address())).collect())
+    }
+
     /// The brokers of the route that cannot be sent to, with the reasons.
     pub(crate) fn unusable(&self) -> &[UnusableBroker] {
         &self.unusable
@@ -130,11 +140,15 @@ impl PublishRoute {
 
     /// The broker of `queue`. `None` if the route does not have the queue. A queue of a static topic may have moved to another broker.
     pub(crate) fn find(&self, queue: &MessageQueue) -> Option<&PublishBroker> {
-        let has_queue = |broker: &&PublishBroker| broker.queues.contains(queue.id());
-        match self.static_queues {
-            None => self.named(queue.broker()).filter(has_queue),
-            Some(_) => self.brokers.iter().find(has_queue),
-        }
+        self.position(queue).map(|index| &self.brokers[index])
+    }
+
+    /// The index of that broker.
+    pub(crate) fn position(&self, queue: &MessageQueue) -> Option<usize> {
+        self.brokers.iter().position(|broker| {
+            (self.static_queues.is_some() || **broker.name() == *queue.broker())
+                && broker.queues.contains(queue.id())
+        })
     }
 
     /// The broker with this name.
@@ -253,6 +267,7 @@ impl PublishRoute {
         Ok(Self {
             as_listed: listed_order(&usable, route),
             queue_list: OnceLock::new(),
+            latencies: OnceLock::new(),
             brokers: usable.into(),
             static_queues: None,
             unusable: unusable.into(),

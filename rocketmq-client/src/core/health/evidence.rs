@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use rocketmq_transport::{Stage, TransportError, TransportErrorKind};
 
+use crate::cluster::latency::SLOW;
+
 /// The evidence of one request for the health of its broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// The broker responded within [`SLOW`].
+    /// The broker responded.
     Responded,
-    /// The broker responded later, or did not accept the message.
+    /// The request got no response for [`SLOW`], but others on its connection did.
+    Overtaken,
+    /// The broker did not accept the message.
     Overloaded,
     /// The broker did not respond for [`SLOW`], or could not be connected to.
     Unreachable,
@@ -38,7 +42,7 @@ impl Evidence {
 
     /// The evidence of a request that got no response through a proxy. Other responses on the connection say nothing about this broker.
     pub(super) fn behind_proxy(self) -> Self {
-        if self == Self::Overloaded { Self::Unreachable } else { self }
+        if self == Self::Overtaken { Self::Unreachable } else { self }
     }
 
     fn of_silence(error: &TransportError, waited: Duration) -> Self {
@@ -48,11 +52,8 @@ impl Evidence {
         let silent = error.last_heard().map_or(waited, |heard| heard.min(waited));
         match (silent >= SLOW, waited >= SLOW) {
             (true, _) => Self::Unreachable,
-            (false, true) => Self::Overloaded,
+            (false, true) => Self::Overtaken,
             (false, false) => Self::Inconclusive,
         }
     }
 }
-
-/// The response time from which a broker counts as slow. Java clients use the same value (`MQFaultStrategy`).
-pub(crate) const SLOW: Duration = Duration::from_millis(550);

@@ -19,7 +19,10 @@ use super::{
 };
 use crate::{
     address::broker::BrokerAddress,
-    cluster::routes::{PublishBroker, PublishRoute, Routes},
+    cluster::{
+        latency::{BrokerLatency, LatencyTable},
+        routes::{PublishRoute, Routes},
+    },
     error::operation::OperationError,
     message::queue::MessageQueue,
     protocol::{
@@ -45,6 +48,9 @@ struct MonitorState {
     /// Lets sends skip the lock of `table`. Relaxed: a send that reads an old value only uses another order of brokers.
     is_all_healthy: AtomicBool,
     table: Mutex<HealthTable>,
+    sends: LatencyTable,
+    /// A broker answers a reply only after the requester has confirmed it, so replies are compared among themselves.
+    replies: LatencyTable,
     transport: Transport,
     routes: Routes,
     tasks: BackgroundTasks,
@@ -64,6 +70,20 @@ impl RouteHealth {
     pub(crate) fn of(&self, index: usize) -> Health {
         self.0.get(index).copied().unwrap_or_default()
     }
+
+    /// Marks the brokers that lag behind the fastest healthy one. `latencies` are those of the route.
+    #[cold]
+    pub(crate) fn with_lagging(&self, latencies: &[Arc<BrokerLatency>], now: Instant) -> Self {
+        let brokers = || latencies.iter().enumerate().map(|(index, latency)| (self.of(index), latency));
+        let healthy = brokers().filter(|(health, _)| *health == Health::Healthy);
+        let best = healthy.map(|(_, latency)| latency.lock().between(now, now)).min().unwrap_or_default();
+        brokers()
+            .map(|(health, latency)| match health {
+                Health::Healthy if latency.lock().lags_behind(best, now) => Health::Lagging,
+                health => health,
+            })
+            .collect()
+    }
 }
 
 impl FromIterator<Health> for RouteHealth {
@@ -76,7 +96,26 @@ impl HealthMonitor {
     /// Creates a monitor without unhealthy brokers. Probes run in `tasks`.
     pub(crate) fn new(transport: Transport, routes: Routes, tasks: BackgroundTasks) -> Self {
         let (is_all_healthy, table) = (AtomicBool::new(true), Mutex::default());
-        Self(Arc::new(MonitorState { is_all_healthy, table, transport, routes, tasks }))
+        Self(Arc::new(MonitorState {
+            is_all_healthy,
+            table,
+            sends: LatencyTable::default(),
+            replies: LatencyTable::default(),
+            transport,
+            routes,
+            tasks,
+        }))
+    }
+
+    /// How long the brokers take for sends.
+    #[inline]
+    pub(crate) fn send_latencies(&self) -> &LatencyTable {
+        &self.0.sends
+    }
+
+    /// How long they take for replies.
+    pub(crate) fn reply_latencies(&self) -> &LatencyTable {
+        &self.0.replies
     }
 
     /// The health of the brokers of `route` at `now`.
@@ -100,19 +139,18 @@ impl HealthMonitor {
 
     /// Records the `evidence` of a request to `broker`, whose `late` response may still come.
     #[cold]
-    pub(crate) fn record(&self, broker: &PublishBroker, evidence: Evidence, late: Option<&LateAnswer>) {
-        let broker = broker.address();
-        let is_proxied = late.is_some() && self.0.routes.proxied_queue(&broker).is_some();
-        self.update(&broker, if is_proxied { evidence.behind_proxy() } else { evidence }, late);
+    pub(crate) fn record(&self, broker: &BrokerAddress, evidence: Evidence, late: Option<&LateAnswer>) {
+        let is_proxied = late.is_some() && self.0.routes.proxied_queue(broker).is_some();
+        self.update(broker, if is_proxied { evidence.behind_proxy() } else { evidence }, late);
     }
 
     /// Records that the caller has dropped a request to `broker`. The probe starts with the next send, because a drop
     /// can happen outside of a runtime.
     #[cold]
-    pub(crate) fn record_dropped(&self, broker: &PublishBroker) {
+    pub(crate) fn record_dropped(&self, broker: &BrokerAddress) {
         let now = Instant::now();
         let mut table = self.0.table.lock();
-        table.record(&broker.address(), Evidence::Inconclusive, now);
+        table.record(broker, Evidence::Inconclusive, now);
         self.0.is_all_healthy.store(table.is_all_healthy(now), Ordering::Relaxed);
     }
 
@@ -191,6 +229,7 @@ impl HealthMonitor {
             }
         }
         if is_reported {
+            self.0.sends.entry(broker.clone()).lock().record_recovery();
             let (name, peer) = (Excerpt::name(&broker.name), &broker.peer);
             tracing::info!(broker = %name, %peer, "the broker is used as before");
         }

@@ -52,4 +52,4 @@ pub(super) fn probe_options(deadline: RequestDeadline) -> CallOptions {
 
 /// How long a connection may be silent before it counts as doubtful. The shortest idle limits of load balancers in common use are 50 s
 /// (examples of HAProxy) and 60 s (AWS, nginx). Heartbeats are answered every 30 s, so only a connection that missed one is silent for longer.
-const MAX_SILENCE: Duration = Duration::from_secs(45);
+pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(45);

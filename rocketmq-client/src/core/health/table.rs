@@ -16,7 +16,9 @@ use crate::{address::broker::BrokerAddress, runtime::time::exponential};
 pub(crate) enum Health {
     #[default]
     Healthy,
-    /// The broker responds, but slowly, or it does not accept messages.
+    /// The broker is much slower than another one of the route. That depends on the route, so no table has it.
+    Lagging,
+    /// The broker responds, but does not accept messages.
     Degraded,
     /// The broker does not respond, or cannot be connected to.
     Unreachable,
@@ -66,7 +68,7 @@ impl HealthTable {
     pub(super) fn record(&mut self, broker: &BrokerAddress, evidence: Evidence, now: Instant) {
         if let Some(record) = self.find(broker) {
             record.update(evidence, now);
-        } else if evidence != Evidence::Responded {
+        } else if !matches!(evidence, Evidence::Responded | Evidence::Overtaken) {
             self.0.retain(|record| !record.can_be_removed(now));
             let mut record = HealthRecord::new(broker.clone(), now);
             record.update(evidence, now);
@@ -165,7 +167,7 @@ impl HealthRecord {
             Evidence::Unreachable => {
                 self.cool_down(Health::Unreachable, |nth| cool_down(nth).max(MIN_UNREACHABLE), now)
             }
-            Evidence::Responded => {
+            Evidence::Responded | Evidence::Overtaken => {
                 self.is_probe_requested = false;
                 if now < self.until {
                     // There may have been no cool-down, if the record is from a thread or runtime with a later time.

@@ -26,18 +26,18 @@ impl Attempts {
         Self { list: AttemptList::Empty, count: 1, certainty: Some(Certainty::Unknown) }
     }
 
-    /// Adds the next attempt. Of more than [`MAX_LISTED`] attempts, the list keeps the first and the last ones.
+    /// Adds an attempt that has ended. Of more than [`MAX_LISTED`] attempts, the list keeps the first and the last ones.
     pub(crate) fn push(&mut self, attempt: Attempt) {
         if let Some(certainty) = attempt.certainty() {
             self.certainty = Some(self.certainty.map_or(certainty, |so_far| combined(so_far, certainty)));
         }
-        self.count = self.count.saturating_add(1);
         self.list.push(attempt);
     }
 
-    /// The number of the next attempt.
-    pub(crate) const fn next_number(&self) -> u32 {
-        self.count.saturating_add(1)
+    /// Returns the number of an attempt that begins.
+    pub(crate) const fn begin(&mut self) -> u32 {
+        self.count = self.count.saturating_add(1);
+        self.count
     }
 
     /// Moves the list out.
@@ -132,7 +132,7 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// The number of the attempt within the send, from 1.
+    /// The number of the attempt within the send, from 1, in the order in which they began.
     #[must_use]
     pub const fn number(&self) -> u32 {
         self.number
@@ -186,7 +186,7 @@ impl Attempt {
         self.elapsed
     }
 
-    /// The time that the attempt got.
+    /// When a further attempt could begin.
     #[must_use]
     pub const fn plan(&self) -> &AttemptPlan {
         &self.plan
@@ -331,7 +331,7 @@ mod tests {
     fn a_list_holds_no_attempt_one_or_several() {
         let mut attempts = Attempts::default();
         for number in 1..=3 {
-            assert_eq!(attempts.next_number(), number);
+            assert_eq!(attempts.begin(), number);
             attempts.push(attempt(number, Certainty::NotSent));
             let numbers: Vec<_> = attempts.list().iter().map(Attempt::number).collect();
             assert_eq!(numbers, (1..=number).collect::<Vec<_>>());

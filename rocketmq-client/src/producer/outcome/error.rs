@@ -119,7 +119,7 @@ impl SendError {
         self.0.attempts.certainty().unwrap_or_else(|| self.0.kind.certainty())
     }
 
-    /// The attempts in order. Of more than sixteen attempts, the first eight and the last eight.
+    /// The attempts, in the order in which they ended. Of more than sixteen attempts, the first eight and the last eight.
     #[must_use]
     pub fn attempts(&self) -> &[Attempt] {
         self.0.attempts.list()

@@ -68,12 +68,17 @@ pub enum SendErrorKind {
     /// The task that was to send the message was dropped, because its runtime has ended. The producer can be used in another runtime.
     #[error("the runtime that was sending it has ended")]
     Interrupted,
+    /// This attempt ran beside an earlier one, which ended first. No send fails with this kind. Unless the attempt's
+    /// certainty is `NotSent`, the message may be stored twice.
+    #[error("an earlier attempt ended first")]
+    Superseded,
 }
 
 impl SendErrorKind {
     /// The identifiers of this enum that [`code_id`](Self::code_id) returns. `docs/errors.md` explains them. The others
     /// are [`RouteErrorKind::CODE_IDS`](crate::RouteErrorKind::CODE_IDS), those of the transport, `RMQ-C23` for
-    /// [`KeyPaused`](Self::KeyPaused), and `RMQ-C24` for [`Unsupported`](Self::Unsupported).
+    /// [`KeyPaused`](Self::KeyPaused), `RMQ-C24` for [`Unsupported`](Self::Unsupported), and `RMQ-C26` for
+    /// [`Superseded`](Self::Superseded).
     pub const CODE_IDS: [&'static str; 7] =
         ["RMQ-C01", "RMQ-C02", "RMQ-C06", "RMQ-C07", "RMQ-C08", "RMQ-C09", "RMQ-C10"];
 
@@ -85,6 +90,7 @@ impl SendErrorKind {
             Self::Transport(error) => return error.code_id(),
             // The length of the list is a part of its type.
             Self::KeyPaused { .. } => return "RMQ-C23",
+            Self::Superseded => return "RMQ-C26",
             Self::Unsupported(lack) => return lack.code_id(),
             Self::InvalidMessage(_) => 0,
             Self::DeadlineExpired => 1,
@@ -115,7 +121,9 @@ impl SendErrorKind {
             | Self::KeyPaused { .. }
             | Self::Unsupported(_) => Certainty::NotSent,
             // Only attempts fail in these ways, and an attempt has its own certainty.
-            Self::Answer { .. } | Self::UnreadableAnswer(_) | Self::Transport(_) => Certainty::Unknown,
+            Self::Answer { .. } | Self::UnreadableAnswer(_) | Self::Transport(_) | Self::Superseded => {
+                Certainty::Unknown
+            }
         }
     }
 }

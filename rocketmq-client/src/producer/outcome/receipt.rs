@@ -132,8 +132,8 @@ impl SendReceipt {
         self.extra.as_ref()?.recall_handle.as_deref()
     }
 
-    /// The attempts in order, including failed ones. The last one stored the message. Of more than sixteen attempts,
-    /// the first eight and the last eight.
+    /// The attempts, including failed ones. The last one stored the message, also if others began after it. Of more than
+    /// sixteen attempts, the first eight and the last eight.
     #[must_use]
     pub fn attempts(&self) -> &[Attempt] {
         self.sent.attempts.as_slice()

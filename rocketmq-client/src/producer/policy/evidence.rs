@@ -1,14 +1,13 @@
 //! The evidence of an attempt for the health of its broker.
 
-use std::{mem, time::Duration};
+use std::time::Duration;
 
-use rocketmq_transport::Code;
+use rocketmq_transport::Certainty;
 
+use super::retry::is_busy;
 use crate::{
-    cluster::routes::PublishBroker,
-    core::health::{Evidence, HealthMonitor},
+    core::health::Evidence,
     producer::outcome::error_kind::{AttemptFailure, SendErrorKind},
-    protocol::{code, status::StatusClass},
 };
 
 /// The evidence of an attempt that failed after it had `waited` for the broker. `None` if the client or the message is
@@ -16,16 +15,13 @@ use crate::{
 pub(crate) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<Evidence> {
     match &failure.kind {
         SendErrorKind::Transport(error) => Evidence::of(error, waited),
-        SendErrorKind::Answer { code, remark } => match StatusClass::of(*code, remark) {
-            StatusClass::Unavailable | StatusClass::Unknown => Some(Evidence::Overloaded),
-            StatusClass::Misdirected if matches!(*code, Code::GO_AWAY | code::SERVICE_NOT_AVAILABLE) => {
-                Some(Evidence::Overloaded)
-            }
-            // These statuses concern the topic or the message.
-            StatusClass::Misdirected | StatusClass::Disabled | StatusClass::Rejected => {
-                Some(Evidence::Responded)
-            }
-        },
+        SendErrorKind::Answer { code, remark }
+            if is_busy(*code, remark) || failure.certainty == Certainty::Unknown =>
+        {
+            Some(Evidence::Overloaded)
+        }
+        // The other statuses concern the topic or the message.
+        SendErrorKind::Answer { .. } => Some(Evidence::Responded),
         SendErrorKind::UnreadableAnswer(_)
         | SendErrorKind::InvalidMessage(_)
         | SendErrorKind::DeadlineExpired
@@ -35,28 +31,7 @@ pub(crate) fn of_failure(failure: &AttemptFailure, waited: Duration) -> Option<E
         | SendErrorKind::KeyPaused { .. }
         | SendErrorKind::Unsupported(_)
         | SendErrorKind::Interrupted
+        | SendErrorKind::Superseded
         | SendErrorKind::Closed => None,
-    }
-}
-
-/// Held during a request. If the caller drops the send meanwhile, the broker is probed.
-///
-/// A caller may use a timeout that is shorter than every limit of the send. A broker that hangs would then fail each of
-/// its messages.
-pub(crate) struct ProbeOnDrop<'a> {
-    pub(crate) brokers: &'a HealthMonitor,
-    pub(crate) broker: &'a PublishBroker,
-}
-
-impl ProbeOnDrop<'_> {
-    /// Ends the guard without a probe.
-    pub(crate) fn disarm(self) {
-        mem::forget(self);
-    }
-}
-
-impl Drop for ProbeOnDrop<'_> {
-    fn drop(&mut self) {
-        self.brokers.record_dropped(self.broker);
     }
 }

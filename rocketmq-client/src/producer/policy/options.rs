@@ -28,7 +28,7 @@ pub struct SendOptions {
     pub duplicates: Option<Duplicates>,
     /// The maximum number of requests. Default: the producer's setting.
     pub attempts: Option<NonZeroU32>,
-    /// How long a broker may take while another one could take the next attempt. Default: the producer's setting.
+    /// How long an attempt runs alone, before a further one may begin. Default: the producer's setting.
     pub attempt_timeout: Option<Duration>,
     /// What the send does if no broker accepts connections. Default: the producer's setting.
     pub when_unreachable: Option<WhenUnreachable>,

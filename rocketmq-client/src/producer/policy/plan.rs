@@ -1,4 +1,4 @@
-//! The time that an attempt gets.
+//! When a further attempt may begin.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ pub(crate) enum Alternative {
     Unavailable,
 }
 
-/// The time that an attempt gets.
+/// When a further attempt may begin, counted from the beginning of this one. If none may, both times are all that
+/// remained of the budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AttemptPlan {
     start_within: Duration,
@@ -25,8 +26,8 @@ pub struct AttemptPlan {
 impl AttemptPlan {
     /// Divides the time that remains until `deadline` at `now`.
     ///
-    /// If another attempt may follow, this one has to start within half of the time, and to end within two thirds. `limit` may shorten
-    /// both. Where duplicates are forbidden, no attempt follows one that has started, so it may use all of the time.
+    /// If another attempt may follow, it replaces this one after half of the time if that has not started, and joins it
+    /// after two thirds if it has. `limit` may shorten both. Where duplicates are forbidden, none joins it.
     pub(crate) fn new(
         deadline: RequestDeadline,
         now: Instant,
@@ -47,23 +48,15 @@ impl AttemptPlan {
         }
     }
 
-    /// When the first byte of an attempt that began at `began` must be written. `None` if only the deadline applies.
-    pub(crate) fn start_by(&self, began: Instant) -> Option<Instant> {
-        (self.start_within < self.end_within).then(|| began + self.start_within)
-    }
-
-    /// The deadline of an attempt that began at `began`, within the `deadline` of the send.
-    pub(crate) fn deadline(&self, deadline: RequestDeadline, began: Instant) -> RequestDeadline {
-        began.checked_add(self.end_within).map_or(deadline, |end| deadline.capped_at(end))
-    }
-
-    /// The time within which the first byte had to be written. [`Duration::MAX`] means no limit.
+    /// The time after which an attempt without a written byte may be withdrawn in favour of another broker.
+    /// [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn start_within(&self) -> Duration {
         self.start_within
     }
 
-    /// The time within which the attempt had to end. [`Duration::MAX`] means no limit.
+    /// The time after which a further attempt may begin beside this one, which continues until the deadline of the
+    /// send. [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn end_within(&self) -> Duration {
         self.end_within
@@ -81,7 +74,7 @@ pub(crate) fn last_start(deadline: RequestDeadline, now: Instant) -> Instant {
 }
 
 /// The minimum time for an attempt after the first.
-const MIN_REMAINING: Duration = Duration::from_millis(50);
+pub(super) const MIN_REMAINING: Duration = Duration::from_millis(50);
 /// The time that the attempts of a send without a deadline share.
 const SHARED_WITHOUT_DEADLINE: Duration = Duration::from_secs(3);
 
@@ -108,11 +101,6 @@ mod tests {
         ] {
             let plan = AttemptPlan::new(deadline, now, alternative, duplicates, Duration::MAX);
             assert_eq!(plan, AttemptPlan { start_within, end_within }, "{alternative:?} {duplicates:?}");
-            assert_eq!(
-                plan.deadline(deadline, now).at(),
-                now.checked_add(end_within),
-                "{alternative:?} {duplicates:?}"
-            );
         }
     }
 
@@ -133,7 +121,6 @@ mod tests {
                 AttemptPlan { start_within, end_within },
                 "{alternative:?} {duplicates:?} {limit:?}"
             );
-            assert_eq!(plan.deadline(deadline, now).at(), Some(now + end_within));
         }
     }
 

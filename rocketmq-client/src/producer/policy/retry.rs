@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rocketmq_transport::{
-    Certainty, Level, Refusal, TlsErrorKind, TransportError, TransportErrorKind, with_jitter,
+    Certainty, Code, Level, Refusal, Stage, TlsErrorKind, TransportError, TransportErrorKind, with_jitter,
 };
 
 use crate::{
@@ -51,12 +51,17 @@ pub(crate) enum Decision {
 pub(crate) enum RetryAfter {
     /// At once.
     Now,
+    /// At once. The attempt was taken back before its first byte, so the broker got no request.
+    Withdrawn,
     /// At the end of the transport's back-off, which still lasts this long. The attempt did not reach a dial.
     Backoff(Duration),
     /// After a pause that grows with each failed dial.
     FailedDial,
-    /// After a pause with jitter, because the broker is overloaded.
+    /// After a pause with jitter, because the broker is not responsible, or a limit of the client is reached.
     Overload,
+    /// After such a pause, because the broker takes no messages at present. The pause also holds for the other brokers
+    /// that the send has tried, so that a larger cluster gets no more repeats.
+    Busy,
     /// After such a pause, in which no other broker is asked either: the quota of a hosted service covers all of its brokers.
     Throttled,
     /// Not within this send: the broker may have the message, and its connection is alive.
@@ -69,9 +74,13 @@ pub(crate) enum RetryAfter {
 pub(crate) fn decide(failure: &AttemptFailure, duplicates: Duplicates) -> Decision {
     match &failure.kind {
         SendErrorKind::Transport(error) if is_restarting(error) => Decision::Next(RetryAfter::FailedDial),
+        SendErrorKind::Transport(error) if is_withdrawn(error) => Decision::Next(RetryAfter::Withdrawn),
         SendErrorKind::Transport(error) => after_transport_error(error.kind(), failure.certainty, duplicates),
         SendErrorKind::Answer { code: code::FLOW_CONTROL, .. } => Decision::Next(RetryAfter::Throttled),
+        SendErrorKind::Answer { code, remark } if is_busy(*code, remark) => Decision::Next(RetryAfter::Busy),
         SendErrorKind::Answer { code, remark } => after_status(StatusClass::of(*code, remark), duplicates),
+        // The send only goes on after one that had not reached a connection.
+        SendErrorKind::Superseded => Decision::Next(RetryAfter::Withdrawn),
         // Another broker may be newer.
         SendErrorKind::Unsupported(_) => Decision::Next(RetryAfter::PermanentFailure),
         // The broker has the message, so another attempt would store it twice. No attempt fails with the other kinds.
@@ -123,6 +132,16 @@ fn after_transport_error(
         _ if certainty == Certainty::Unknown => Decision::Next(RetryAfter::Never),
         _ => Decision::Next(RetryAfter::Now),
     }
+}
+
+/// Whether a status says that the broker takes no messages at present, which may pass by itself.
+pub(super) fn is_busy(code: Code, remark: &str) -> bool {
+    matches!(code, Code::GO_AWAY | code::SERVICE_NOT_AVAILABLE)
+        || StatusClass::of(code, remark) == StatusClass::Unavailable
+}
+
+fn is_withdrawn(error: &TransportError) -> bool {
+    matches!(error.kind(), TransportErrorKind::NotStarted) && error.stage() == Stage::BeforeWrite
 }
 
 /// Whether a handshake was closed by a peer that had accepted one before, as a load balancer does while its server restarts.

@@ -1,8 +1,7 @@
 //! Choosing the queue for an attempt. Pure.
 
-use std::{iter, sync::Arc, time::Duration};
+use std::{iter, time::Duration};
 
-use rocketmq_transport::Peer;
 use tokio::time::Instant;
 
 use super::{
@@ -10,6 +9,7 @@ use super::{
     retry::{RetryAfter, RetryPauses},
 };
 use crate::{
+    address::broker::BrokerAddress,
     cluster::routes::{PublishBroker, PublishRoute},
     core::health::{Health, RouteHealth},
     message::queue::MessageQueue,
@@ -21,14 +21,15 @@ pub(crate) struct TriedBrokers(Vec<TriedBroker>);
 
 #[derive(Debug)]
 struct TriedBroker {
-    name: Arc<str>,
-    master: Peer,
+    broker: BrokerAddress,
     /// When the broker may be used again. `None` means not within this send.
     ready_at: Option<Instant>,
     failed_dials: u32,
     overloads: u32,
     /// Set if the broker has throttled the send. No broker may be used until then.
     throttled_until: Option<Instant>,
+    /// Set if the broker was busy. No broker is used a second time until then.
+    busy_until: Option<Instant>,
     /// Whether the broker has refused the last connection.
     is_unreachable: bool,
 }
@@ -37,6 +38,8 @@ struct TriedBroker {
 #[derive(Debug)]
 pub(crate) struct Pick<'r> {
     pub(crate) broker: &'r PublishBroker,
+    /// The position of the broker in the route.
+    pub(crate) index: usize,
     pub(crate) queue_id: u32,
     /// When the broker may be used. Set if the send has tried it before, or was throttled.
     pub(crate) ready_at: Option<Instant>,
@@ -56,19 +59,19 @@ impl TriedBrokers {
     /// Records that an attempt at `broker` has failed at `now`.
     pub(crate) fn record(
         &mut self,
-        broker: &PublishBroker,
+        broker: &BrokerAddress,
         retry_after: RetryAfter,
         now: Instant,
         backoff: &RetryPauses,
     ) {
-        let index = self.0.iter().position(|tried| tried.is(broker)).unwrap_or_else(|| {
+        let index = self.0.iter().position(|tried| tried.broker == *broker).unwrap_or_else(|| {
             self.0.push(TriedBroker {
-                name: broker.name().clone(),
-                master: broker.master.clone(),
+                broker: broker.clone(),
                 ready_at: None,
                 failed_dials: 0,
                 overloads: 0,
                 throttled_until: None,
+                busy_until: None,
                 is_unreachable: false,
             });
             self.0.len() - 1
@@ -77,7 +80,7 @@ impl TriedBrokers {
         let tried = &mut self.0[index];
         tried.is_unreachable = matches!(retry_after, RetryAfter::Backoff(_) | RetryAfter::FailedDial);
         tried.ready_at = match retry_after {
-            RetryAfter::Now => Some(now),
+            RetryAfter::Now | RetryAfter::Withdrawn => Some(now),
             RetryAfter::Backoff(remaining) => Some(now + remaining.max(MIN_PAUSE)),
             RetryAfter::FailedDial => {
                 tried.failed_dials += 1;
@@ -86,6 +89,11 @@ impl TriedBrokers {
             RetryAfter::Overload => {
                 tried.overloads += 1;
                 Some(now + backoff.after_overload(tried.overloads))
+            }
+            RetryAfter::Busy => {
+                tried.overloads += 1;
+                tried.busy_until = Some(now + backoff.after_overload(overloads + 1));
+                tried.busy_until
             }
             RetryAfter::Throttled => {
                 tried.overloads += 1;
@@ -102,9 +110,14 @@ impl TriedBrokers {
         route: &'r PublishRoute,
         requested: &MessageQueue,
     ) -> Option<Pick<'r>> {
-        let broker = route.find(requested).filter(|broker| self.is_usable(broker))?;
+        let index = route.position(requested)?;
+        let broker = &route.brokers()[index];
+        if !self.is_usable(broker) {
+            return None;
+        }
         Some(Pick {
             broker,
+            index,
             queue_id: requested.id(),
             ready_at: self.ready_at(broker),
             health: Health::Healthy,
@@ -114,7 +127,7 @@ impl TriedBrokers {
 
     /// Picks a queue for a send that has taken `turn`. `None` if no broker may be used any more. The order is:
     ///
-    /// 1. a broker that was not tried: the one for `turn`, then the others, and healthy ones before degraded ones;
+    /// 1. a broker that was not tried: the one for `turn`, then the others, and by their health;
     /// 2. a broker that was tried, may be used again and is not unreachable, by the time at which it may be used;
     /// 3. an unreachable broker, in the same order.
     ///
@@ -125,9 +138,23 @@ impl TriedBrokers {
         turn: u64,
         health: &RouteHealth,
     ) -> Option<Pick<'r>> {
+        self.pick_among(route, turn, health, |_| true)
+    }
+
+    /// The same among the brokers whose index `is_candidate`.
+    pub(crate) fn pick_among<'r>(
+        &self,
+        route: &'r PublishRoute,
+        turn: u64,
+        health: &RouteHealth,
+        is_candidate: impl Fn(usize) -> bool,
+    ) -> Option<Pick<'r>> {
         let (first, queue_id) = route.at(turn);
         let brokers = route.brokers();
-        let index = if health.of(first) == Health::Healthy && self.find(&brokers[first]).is_none() {
+        let index = if health.of(first) == Health::Healthy
+            && self.find(&brokers[first]).is_none()
+            && is_candidate(first)
+        {
             first
         } else {
             let order = |index: &usize| {
@@ -135,25 +162,34 @@ impl TriedBrokers {
                 (health == Health::Unreachable, ready_at, health)
             };
             let usable = rotation(brokers.len(), first, route.round(turn))
-                .filter(|index| self.is_usable(&brokers[*index]));
+                .filter(|index| self.is_usable(&brokers[*index]) && is_candidate(*index));
             usable.min_by_key(order)?
         };
         let broker = &brokers[index];
         Some(Pick {
             broker,
+            index,
             queue_id: if index == first { queue_id } else { broker.queue_at(turn) },
-            ready_at: self.ready_at(broker).max(self.throttled_until()),
+            ready_at: self.pause_end(broker),
             health: health.of(index),
-            alternative: self.alternative(route, index, health),
+            alternative: self.alternative(route, index, health, is_candidate),
         })
     }
 
     /// Whether a broker other than the one at `index` could be used after it. An unreachable broker is an alternative
     /// only to another unreachable one.
-    fn alternative(&self, route: &PublishRoute, index: usize, health: &RouteHealth) -> Alternative {
+    fn alternative(
+        &self,
+        route: &PublishRoute,
+        index: usize,
+        health: &RouteHealth,
+        is_candidate: impl Fn(usize) -> bool,
+    ) -> Alternative {
         let worst = health.of(index).max(Health::Degraded);
         let mut others = route.brokers().iter().enumerate().filter(|(other, _)| *other != index);
-        let exists = others.any(|(other, broker)| health.of(other) <= worst && self.is_usable(broker));
+        let exists = others.any(|(other, broker)| {
+            health.of(other) <= worst && self.is_usable(broker) && is_candidate(other)
+        });
         if exists { Alternative::Available } else { Alternative::Unavailable }
     }
 
@@ -167,8 +203,12 @@ impl TriedBrokers {
         self.find(broker).and_then(|tried| tried.ready_at)
     }
 
-    fn throttled_until(&self) -> Option<Instant> {
-        self.0.iter().filter_map(|tried| tried.throttled_until).max()
+    /// When `broker` may be used, with the pauses that the refusals of other brokers demand.
+    fn pause_end(&self, broker: &PublishBroker) -> Option<Instant> {
+        let throttled_until = self.0.iter().filter_map(|tried| tried.throttled_until).max();
+        let Some(ready_at) = self.ready_at(broker) else { return throttled_until };
+        let busy_until = self.0.iter().filter_map(|tried| tried.busy_until).max();
+        Some(ready_at).max(busy_until).max(throttled_until)
     }
 
     fn is_usable(&self, broker: &PublishBroker) -> bool {
@@ -182,7 +222,7 @@ impl TriedBrokers {
 
 impl TriedBroker {
     fn is(&self, broker: &PublishBroker) -> bool {
-        self.name == *broker.name() && self.master == broker.master
+        self.broker.name == *broker.name() && self.broker.peer == broker.master
     }
 }
 

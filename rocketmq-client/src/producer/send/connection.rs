@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::state::SendState;
 use crate::{
+    cluster::latency::BrokerLatency,
     core::health::{Health, probe},
     producer::{
         outcome::{attempts::Attempt, error_kind::SendErrorKind},
@@ -17,9 +18,13 @@ use crate::{
 impl SendState<'_> {
     /// Whether the connection of `pick` has to be checked first. A load balancer may have forgotten it, or may accept connections while no
     /// server runs. The message would then be lost, or an attempt be used up.
-    pub(super) fn is_connection_doubtful(&self, pick: &Pick<'_>) -> bool {
+    #[inline]
+    pub(super) fn is_connection_doubtful(&self, pick: &Pick<'_>, latency: &BrokerLatency) -> bool {
         let may_have_failed = pick.health != Health::Healthy || self.attempts.last().is_some();
-        (self.duplicates == Duplicates::Forbid || may_have_failed)
+        // A recent answer spares the look at the connection.
+        let is_quiet =
+            latency.lock().heard_at().is_none_or(|heard_at| self.now - heard_at > probe::MAX_SILENCE);
+        (self.duplicates == Duplicates::Forbid || may_have_failed || is_quiet)
             && probe::is_doubtful(&self.producer.client.transport, &pick.broker.master)
     }
 
@@ -27,7 +32,8 @@ impl SendState<'_> {
     #[cold]
     pub(super) async fn check_connection(&mut self, peer: &Peer) {
         self.clock.enter(Stage::Connect, self.now);
-        let deadline = self.deadline.capped(CHECK_TIMEOUT);
+        // The message needs time on the next connection.
+        let deadline = self.deadline.capped(CHECK_TIMEOUT.min(self.deadline.remaining(self.now) / 2));
         probe::check_connection(&self.producer.client.transport, peer, deadline).await;
         self.now = Instant::now();
     }

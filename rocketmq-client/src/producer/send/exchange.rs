@@ -53,6 +53,21 @@ impl Exchange {
         Self { outcome: Err(failure), clock, carrier: None, stage: Stage::Connect }
     }
 
+    /// The end of an attempt that is no longer needed, in the stage of `clock`, which is stopped.
+    pub(super) fn superseded(
+        clock: StageClock,
+        carrier: Option<(PendingRequestOwner, Opaque)>,
+        certainty: Certainty,
+    ) -> Self {
+        let failure = AttemptFailure { kind: SendErrorKind::Superseded, certainty };
+        Self { outcome: Err(failure), clock, carrier, stage: clock.stage().unwrap_or(Stage::Connect) }
+    }
+
+    /// The error of the transport, if that has ended the request.
+    pub(super) fn transport_error(&self) -> Option<&TransportError> {
+        self.outcome.as_ref().err()?.transport_error()
+    }
+
     #[cold]
     pub(super) fn failed(error: TransportError) -> Self {
         Self {

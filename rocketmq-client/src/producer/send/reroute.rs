@@ -106,7 +106,7 @@ impl SendState<'_> {
         if ready_at <= self.now {
             return Ok(None);
         }
-        let ready_at = ready_at.max(self.last_request_at());
+        let ready_at = self.within_deadline(ready_at).max(self.last_request_at());
         let is_in_time = plan::is_worth_starting(self.deadline.remaining(ready_at));
         if !is_in_time && !self.is_route_suspect {
             return Err(self.last_failure());
@@ -123,6 +123,20 @@ impl SendState<'_> {
         self.now = Instant::now();
         self.clock.enter(Stage::Route, self.now);
         if renewed.is_none() && !is_in_time { Err(self.last_failure()) } else { Ok(renewed) }
+    }
+
+    /// Shortens the pause after a refusal so that one more request fits before the deadline. The broker may accept
+    /// messages again by then.
+    fn within_deadline(&self, ready_at: Instant) -> Instant {
+        let mut attempts = self.attempts.list().iter().rev();
+        let refusal = attempts.find(|attempt| matches!(attempt.error(), Some(SendErrorKind::Answer { .. })));
+        let (Some(refusal), Some(_)) = (refusal, self.deadline.at()) else { return ready_at };
+        // A request that expires unanswered would turn a certain refusal into an unknown outcome.
+        let last_start = plan::last_start(self.deadline, self.now);
+        match last_start.checked_sub(refusal.elapsed() * 3 / 2) {
+            Some(latest) if self.now < latest => ready_at.min(latest),
+            _ => ready_at,
+        }
     }
 
     /// Whether every broker of `route` that could take the message has refused the connection.

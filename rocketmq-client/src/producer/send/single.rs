@@ -5,9 +5,8 @@ use std::{slice, sync::Arc};
 use tracing::Instrument;
 
 use super::{
-    attempt_loop::SendMode,
     observed::ObservedSend,
-    state::{MessageKind, SendState},
+    state::{MessageKind, SendMode, SendState},
 };
 use crate::{
     message::{Message, MessageError, UniqueKey, properties},

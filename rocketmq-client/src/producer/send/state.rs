@@ -6,7 +6,7 @@ use rocketmq_transport::{Code, Permit, RequestDeadline, Stage, StageClock};
 use tokio::time::Instant;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::exchange::StoredResponse;
+use super::{exchange::StoredResponse, open_attempt::OpenAttempt};
 use crate::{
     cluster::routes::PublishRoute,
     error::operation::PeerFailure,
@@ -25,7 +25,7 @@ use crate::{
         },
         policy::{
             options::SendOptions,
-            retry::{Duplicates, WhenUnreachable},
+            retry::{Decision, Duplicates, WhenUnreachable},
             select::TriedBrokers,
         },
         state::ProducerState,
@@ -59,12 +59,18 @@ pub(crate) struct SendState<'p> {
     pub(crate) deadline: RequestDeadline,
     pub(crate) duplicates: Duplicates,
     pub(crate) when_unreachable: WhenUnreachable,
-    /// The maximum duration of an attempt that another one may follow.
+    /// How long an attempt runs alone at most.
     pub(crate) attempt_timeout: Duration,
     /// The maximum number of requests.
     pub(crate) limit: u32,
-    /// The number of requests so far.
+    /// Whether the application has chosen that number.
+    pub(super) is_limit_set: bool,
+    /// The number of requests so far, with the attempts that have not ended.
     pub(crate) made: u32,
+    /// The latest attempt, until it ends or is overdue.
+    pub(super) current: Option<OpenAttempt<'p>>,
+    /// What follows the attempt that has failed last.
+    pub(super) decision: Option<Decision>,
     pub(crate) attempts: Attempts,
     pub(crate) tried: TriedBrokers,
     /// The response of the broker that has stored the message.
@@ -115,6 +121,25 @@ impl MessageKind {
     }
 }
 
+/// When a message counts as sent.
+#[derive(Clone, Copy)]
+pub(super) enum SendMode {
+    /// When a broker has confirmed that it has stored the message.
+    Confirmed,
+    /// When a socket has accepted the last byte.
+    Oneway,
+}
+
+/// What each attempt of a send is made from.
+pub(super) struct Outgoing {
+    /// Replaced when it turns out to be outdated.
+    pub(super) route: Arc<PublishRoute>,
+    /// The place of the send in the rotation over the queues.
+    pub(super) turn: u64,
+    pub(super) prepared: Prepared,
+    pub(super) mode: SendMode,
+}
+
 /// The parts of a request that are the same in all attempts.
 pub(crate) struct Prepared {
     /// The encoded properties. `None` if they are the plain ones.
@@ -132,6 +157,7 @@ impl<'p> SendState<'p> {
         producer.client.ensure_running();
         let now = Instant::now();
         let settings = &producer.settings;
+        let attempts = options.attempts.map(NonZeroU32::get).or(settings.attempts);
         Self {
             producer,
             message,
@@ -147,8 +173,11 @@ impl<'p> SendState<'p> {
             duplicates: options.duplicates.unwrap_or(settings.duplicates),
             when_unreachable: options.when_unreachable.unwrap_or(settings.when_unreachable),
             attempt_timeout: options.attempt_timeout.unwrap_or(settings.attempt_timeout),
-            limit: options.attempts.map_or(settings.attempts, NonZeroU32::get),
+            limit: attempts.unwrap_or(DEFAULT_ATTEMPTS),
+            is_limit_set: attempts.is_some(),
             made: 0,
+            current: None,
+            decision: None,
             attempts: Attempts::default(),
             tried: TriedBrokers::default(),
             stored: None,
@@ -223,7 +252,14 @@ impl<'p> SendState<'p> {
     /// The failure of the last attempt, with which the send ends.
     pub(crate) fn last_failure(&self) -> SendErrorKind {
         let failure = self.attempts.last().and_then(Attempt::error);
-        failure.expect("a send without further brokers, attempts or time has made an attempt").clone()
+        // While the first attempt is still open, no further one may be possible although none has failed.
+        failure.cloned().unwrap_or(SendErrorKind::DeadlineExpired)
+    }
+
+    /// Takes the attempt that has just begun.
+    #[inline]
+    pub(super) fn take_current(&mut self) -> OpenAttempt<'p> {
+        self.current.take().expect("an attempt has begun")
     }
 
     /// Ends a send that has succeeded. Returns the queue of the last attempt as well. Inlined for the same reason as
@@ -274,3 +310,6 @@ impl<'p> SendState<'p> {
         error
     }
 }
+
+/// The maximum number of requests of a send, besides those that busy brokers refuse.
+const DEFAULT_ATTEMPTS: u32 = 3;

@@ -19,15 +19,16 @@ fn io_error() -> Arc<io::Error> {
 #[test]
 fn every_status_has_its_decision() {
     let unavailable = Decision::Next(RetryAfter::Overload);
+    let busy = Decision::Next(RetryAfter::Busy);
     let unknown = Decision::Next(RetryAfter::Never);
     for (code, remark, allow, forbid) in [
         (0, "", Decision::Stop, Decision::Stop),
         (10, "", Decision::Stop, Decision::Stop),
         (11, "", Decision::Stop, Decision::Stop),
         (12, "", Decision::Stop, Decision::Stop),
-        (2, "[OVERLOAD]", unavailable, unavailable),
-        (1500, "", unavailable, unavailable),
-        (14, "disk full", unavailable, unavailable),
+        (2, "[OVERLOAD]", busy, busy),
+        (1500, "", busy, busy),
+        (14, "disk full", busy, busy),
         (17, "topic[t] not exist", unavailable, unavailable),
         (16, "the broker[127.0.0.1] sending message is forbidden", unavailable, unavailable),
         (16, "no permission", Decision::Stop, Decision::Stop),
@@ -44,7 +45,13 @@ fn every_status_has_its_decision() {
     ] {
         let after = |duplicates| match SendStatus::of(Code(code)) {
             Some(_) => Decision::Stop,
-            None => after_status(StatusClass::of(Code(code), remark), duplicates),
+            None => {
+                let kind = SendErrorKind::Answer { code: Code(code), remark: remark.into() };
+                decide(
+                    &AttemptFailure { kind, certainty: StatusClass::of(Code(code), remark).certainty() },
+                    duplicates,
+                )
+            }
         };
         assert_eq!(after(Duplicates::Allow), allow, "{code} {remark}");
         assert_eq!(after(Duplicates::Forbid), forbid, "{code} {remark}");

@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use proptest::prelude::*;
 
 use super::*;
@@ -41,15 +43,20 @@ fn untried_brokers_come_first_and_then_those_that_are_ready_first() {
     };
     let ready = |name: &str, pause| Some((name.to_owned(), Some(now + Duration::from_millis(pause))));
     assert_eq!(name(tried.pick(&route, 1, &HEALTHY)), "a1");
-    tried.record(&route.brokers()[0], RetryAfter::FailedDial, now, &backoff());
+    tried.record(&route.brokers()[0].address(), RetryAfter::FailedDial, now, &backoff());
     assert_eq!(name(tried.pick(&route, 1, &HEALTHY)), "b1");
-    tried.record(&route.brokers()[1], RetryAfter::Backoff(Duration::from_millis(7)), now, &backoff());
+    tried.record(
+        &route.brokers()[1].address(),
+        RetryAfter::Backoff(Duration::from_millis(7)),
+        now,
+        &backoff(),
+    );
     assert_eq!(name(tried.pick(&route, 1, &HEALTHY)), "c0");
-    tried.record(&route.brokers()[2], RetryAfter::Never, now, &backoff());
+    tried.record(&route.brokers()[2].address(), RetryAfter::Never, now, &backoff());
     assert_eq!(pick(&tried), ready("b", 7));
-    tried.record(&route.brokers()[1], RetryAfter::Never, now, &backoff());
+    tried.record(&route.brokers()[1].address(), RetryAfter::Never, now, &backoff());
     assert_eq!(pick(&tried), ready("a", 100));
-    tried.record(&route.brokers()[0], RetryAfter::Never, now, &backoff());
+    tried.record(&route.brokers()[0].address(), RetryAfter::Never, now, &backoff());
     assert_eq!(pick(&tried), None);
 }
 
@@ -58,7 +65,7 @@ fn failed_dials_of_one_send_pause_longer_each_time() {
     let (route, mut tried, now) = (route(), TriedBrokers::default(), Instant::now());
     let requested = MessageQueue::new("t", "a", 0);
     for pause in [100, 200, 400] {
-        tried.record(&route.brokers()[0], RetryAfter::FailedDial, now, &backoff());
+        tried.record(&route.brokers()[0].address(), RetryAfter::FailedDial, now, &backoff());
         let ready_at = tried.pick_requested(&route, &requested).unwrap().ready_at;
         assert_eq!(ready_at, Some(now + Duration::from_millis(pause)));
     }
@@ -70,7 +77,7 @@ fn a_requested_queue_is_used_while_it_exists_and_its_broker_is_usable() {
     for (broker, id, expected) in [("b", 1, "b1"), ("b", 2, "none"), ("x", 0, "none")] {
         assert_eq!(name(tried.pick_requested(&route, &MessageQueue::new("t", broker, id))), expected);
     }
-    tried.record(&route.brokers()[1], RetryAfter::Never, now, &backoff());
+    tried.record(&route.brokers()[1].address(), RetryAfter::Never, now, &backoff());
     assert_eq!(name(tried.pick_requested(&route, &MessageQueue::new("t", "b", 1))), "none");
 }
 
@@ -78,9 +85,9 @@ fn a_requested_queue_is_used_while_it_exists_and_its_broker_is_usable() {
 fn a_broker_that_is_not_usable_any_more_is_no_alternative() {
     let (route, mut tried, now) = (route(), TriedBrokers::default(), Instant::now());
     let alternative = |tried: &TriedBrokers| tried.pick(&route, 0, &HEALTHY).unwrap().alternative;
-    tried.record(&route.brokers()[1], RetryAfter::Never, now, &backoff());
+    tried.record(&route.brokers()[1].address(), RetryAfter::Never, now, &backoff());
     assert_eq!(alternative(&tried), Alternative::Available);
-    tried.record(&route.brokers()[2], RetryAfter::Never, now, &backoff());
+    tried.record(&route.brokers()[2].address(), RetryAfter::Never, now, &backoff());
     assert_eq!(alternative(&tried), Alternative::Unavailable);
 }
 
@@ -91,7 +98,7 @@ fn order(turn: u64, health: [Health; 3]) -> Vec<(String, Alternative)> {
     let health = RouteHealth::from_iter(health);
     iter::from_fn(|| {
         let pick = tried.pick(&route, turn, &health)?;
-        tried.record(pick.broker, RetryAfter::Never, now, &backoff());
+        tried.record(&pick.broker.address(), RetryAfter::Never, now, &backoff());
         Some((pick.broker.name().to_string(), pick.alternative))
     })
     .collect()
@@ -130,7 +137,7 @@ fn an_overloaded_broker_is_retried_before_an_unreachable_one() {
     for _ in 0..2 {
         let pick = tried.pick(&route, 0, &health).unwrap();
         assert_eq!(**pick.broker.name(), *"b");
-        tried.record(pick.broker, RetryAfter::Overload, now, &backoff());
+        tried.record(&pick.broker.address(), RetryAfter::Overload, now, &backoff());
     }
 }
 

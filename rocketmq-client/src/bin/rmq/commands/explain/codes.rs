@@ -11,7 +11,7 @@ pub(crate) struct CodeText {
 }
 
 /// All codes in order.
-pub(crate) const CODES: [CodeText; 38] = [
+pub(crate) const CODES: [CodeText; 39] = [
     CodeText {
         code: "RMQ-T01",
         meaning: "The request reached its deadline. `stage` says what it was waiting for.",
@@ -289,5 +289,11 @@ pub(crate) const CODES: [CodeText; 38] = [
         meaning: "A queue of a member waits for `choose_start` or `before_release`, which has failed or takes long. The other queues go on.",
         developer: "Read the function's error in the text. The member calls it again by itself.",
         operator: "Check the database in which the service keeps its offsets.",
+    },
+    CodeText {
+        code: "RMQ-C26",
+        meaning: "A further attempt of a send ran beside an earlier one, which ended first. No send fails with this code.",
+        developer: "Nothing. Unless this attempt is `NotSent`, consumers may get the message twice, with the same id.",
+        operator: "The broker of the earlier attempt was slow. Look at its load if this recurs.",
     },
 ];

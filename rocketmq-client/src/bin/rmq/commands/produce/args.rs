@@ -1,8 +1,8 @@
 //! The arguments of `rmq produce`.
 
-use std::{str::FromStr, time::Duration};
+use std::{ffi::OsStr, str::FromStr, time::Duration};
 
-use clap::{Args, ValueEnum};
+use clap::{Arg, Args, Command, ValueEnum, builder::TypedValueParser, parser::ValueSource};
 use rocketmq_client::QueueSelector;
 
 use crate::{
@@ -133,11 +133,11 @@ pub(crate) struct SendingArgs {
     #[arg(long, value_name = "MS", default_value = "3000", value_parser = values::millis)]
     pub(crate) timeout: Duration,
 
-    /// Maximum number of attempts of one send
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) attempts: u32,
+    /// Maximum number of attempts of one send. Those that a busy broker refuses count only if this option is given.
+    #[arg(long, value_name = "N", default_value = "3", value_parser = AttemptsParser)]
+    pub(crate) attempts: GivenAttempts,
 
-    /// Timeout of one attempt in milliseconds, while another broker could take the message [default: two thirds of the
+    /// Milliseconds after which another broker is asked as well, unless it is just as slow [default: two thirds of the
     /// remaining time]
     #[arg(long, value_name = "MS", value_parser = values::millis)]
     pub(crate) attempt_timeout: Option<Duration>,
@@ -216,4 +216,39 @@ impl FromStr for QueueArg {
 fn property(text: &str) -> Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("the value is missing")?;
     Ok((name.to_owned(), value.to_owned()))
+}
+
+/// The value of `--attempts`, unless it is the default.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GivenAttempts(pub(crate) Option<u32>);
+
+/// Tells a number that was given from the same number as the default.
+#[derive(Clone)]
+struct AttemptsParser;
+
+impl TypedValueParser for AttemptsParser {
+    type Value = GivenAttempts;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<GivenAttempts, clap::Error> {
+        let attempts = clap::value_parser!(u32).range(1..).parse_ref(command, arg, value)?;
+        Ok(GivenAttempts(Some(attempts)))
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<GivenAttempts, clap::Error> {
+        match source {
+            ValueSource::DefaultValue => Ok(GivenAttempts(None)),
+            _ => self.parse_ref(command, arg, value),
+        }
+    }
 }

@@ -24,7 +24,7 @@ pub(super) struct ProduceSettings {
     pub(super) budget: Duration,
     pub(super) mode: SendMode,
     pub(super) submits: bool,
-    attempts: u32,
+    attempts: Option<u32>,
     attempt_timeout: Duration,
     when_unreachable: WhenUnreachable,
     auto_batch: Option<AutoBatch>,
@@ -63,7 +63,7 @@ impl ProduceSettings {
             budget: args.sending.timeout,
             mode: if args.sending.oneway { SendMode::Oneway } else { SendMode::Acknowledged },
             submits: submits(args),
-            attempts: args.sending.attempts,
+            attempts: args.sending.attempts.0,
             attempt_timeout: args.sending.attempt_timeout.unwrap_or(Duration::MAX),
             when_unreachable: match args.sending.when_unreachable {
                 UnreachableArg::Wait => WhenUnreachable::Wait,
@@ -96,7 +96,11 @@ impl ProduceSettings {
     /// A producer of `client`. It is not started yet.
     pub(super) fn producer(&self, client: &Client) -> Result<Producer, CommandError> {
         let builder = client.producer(GROUP).timeout(self.budget).queue_selector(self.queue_selector);
-        let builder = builder.attempts(self.attempts).duplicates(self.duplicates);
+        let builder = match self.attempts {
+            Some(attempts) => builder.attempts(attempts),
+            None => builder,
+        };
+        let builder = builder.duplicates(self.duplicates);
         let builder = builder.attempt_timeout(self.attempt_timeout).when_unreachable(self.when_unreachable);
         let builder = if self.start_deliver_time { builder.start_deliver_time() } else { builder };
         let builder = match self.auto_batch {

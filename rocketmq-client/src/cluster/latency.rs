@@ -1,0 +1,215 @@
+//! How long each broker keeps sends waiting. Time is an argument.
+//!
+//! The latency of a broker is the time that its latest answered send has taken, or the age of a later one that is
+//! still unanswered, whichever is longer. It is only ever compared with that of other brokers, so a distant or
+//! evenly slow cluster is treated like a fast one.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use crate::{
+    address::broker::BrokerAddress,
+    runtime::sync::{Mutex, MutexGuard},
+};
+
+/// The latencies of a client's brokers, which all topics share. An entry lives as long as a route or a send has it.
+#[derive(Debug, Default)]
+pub(crate) struct LatencyTable(Mutex<BTreeMap<BrokerAddress, Weak<BrokerLatency>>>);
+
+/// The latency of one broker at one address.
+#[derive(Debug)]
+pub(crate) struct BrokerLatency {
+    pub(crate) broker: BrokerAddress,
+    latency: Mutex<Latency>,
+}
+
+/// What the sends to one broker have shown. A send is identified by the instant at which its attempt began.
+#[derive(Debug, Default)]
+pub(crate) struct Latency {
+    /// The latest send.
+    latest: Option<Instant>,
+    /// The latest send that was answered. Earlier ones say nothing about a send that begins now.
+    answered: Option<Instant>,
+    /// The oldest send since `answered` that is known to wait. Only one is kept, so sends that wait for long report
+    /// themselves again.
+    waiting: Option<Instant>,
+    sample: Option<Sample>,
+    /// The last sample that was [`SLOW`].
+    slow_sample: Option<Sample>,
+    /// When a send last found the broker responding.
+    heard_at: Option<Instant>,
+    /// The time from the write of a send to its response: the recent peak, which fades with each shorter one.
+    response_time: Duration,
+}
+
+/// The time that a send has taken.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    took: Duration,
+    ended: Instant,
+    /// Since when each send has taken about as long as the one before it.
+    held_since: Instant,
+}
+
+impl LatencyTable {
+    /// The entry of `broker`, which is created if there is none.
+    pub(crate) fn entry(&self, broker: BrokerAddress) -> Arc<BrokerLatency> {
+        let mut entries = self.0.lock();
+        if let Some(known) = entries.get(&broker).and_then(Weak::upgrade) {
+            return known;
+        }
+        entries.retain(|_, entry| entry.strong_count() > 0);
+        let entry = Arc::new(BrokerLatency { broker: broker.clone(), latency: Mutex::default() });
+        entries.insert(broker, Arc::downgrade(&entry));
+        entry
+    }
+}
+
+impl BrokerLatency {
+    #[inline]
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Latency> {
+        self.latency.lock()
+    }
+}
+
+impl Latency {
+    /// Records that the send which `began` then is waiting.
+    #[inline]
+    pub(crate) fn record_waiting(&mut self, began: Instant) {
+        self.latest = self.latest.max(Some(began));
+        if self.waiting.is_none_or(|oldest| began < oldest) && self.answered <= Some(began) {
+            self.waiting = Some(began);
+        }
+    }
+
+    /// Records the answer to a send, which `took` the time from `began` to `now`.
+    #[inline]
+    pub(crate) fn record_answer(&mut self, began: Instant, took: Duration, now: Instant) {
+        if self.answered > Some(began) {
+            return;
+        }
+        self.answered = Some(began);
+        self.waiting.take_if(|oldest| *oldest <= began);
+        self.add_sample(began, took, now);
+    }
+
+    /// Records that a send has ended without an answer. The broker takes at least that long.
+    pub(crate) fn record_no_answer(&mut self, began: Instant, now: Instant) {
+        self.waiting.take_if(|oldest| *oldest == began);
+        let waited = now - began;
+        let known =
+            self.sample.filter(|sample| sample.holds_at(began)).map_or(Duration::ZERO, |sample| sample.took);
+        // A send that has left early does not show that the broker has become faster.
+        if self.answered <= Some(began) && !is_much_faster(waited, known) {
+            self.add_sample(began, waited.max(known), now);
+        }
+    }
+
+    /// Records that a responding broker has kept a written send waiting for `awaited`.
+    #[inline]
+    pub(crate) fn record_response_time(&mut self, awaited: Duration, now: Instant) {
+        self.heard_at = Some(now);
+        self.response_time = awaited.max(self.response_time - self.response_time / PEAK_SAMPLES);
+    }
+
+    /// Lets the broker have its turns again, because it has recovered from an outage.
+    pub(crate) const fn record_recovery(&mut self) {
+        if let Some(sample) = &mut self.sample {
+            sample.held_since = sample.ended;
+        }
+    }
+
+    /// The latency at `now`, by what was known at any time from `since` on. Zero if nothing was.
+    pub(crate) fn between(&self, since: Instant, now: Instant) -> Duration {
+        let waited = self.waiting.map_or(Duration::ZERO, |oldest| now - oldest);
+        self.sample_at(since).map_or(waited, |sample| sample.took.max(waited))
+    }
+
+    /// Whether new sends should go to a broker with the latency `best` instead.
+    #[inline]
+    pub(crate) fn lags_behind(&self, best: Duration, now: Instant) -> bool {
+        let lags = |latency: Duration| latency > MIN_LAG && is_much_faster(best, latency - MIN_LAG);
+        let is_waiting =
+            self.waiting.map(|oldest| now - oldest).is_some_and(|waited| waited >= SLOW && lags(waited));
+        let was_slow = self.sample.is_some_and(|sample| lags(sample.took) && sample.held() >= SLOW)
+            && self.sample_at(now).is_some();
+        // A send without a deadline may wait for ever, and must not exclude its broker for good.
+        (is_waiting || was_slow) && self.latest.is_some_and(|latest| now < latest + MAX_HOLD)
+    }
+
+    /// How long the response to a send that is written now may take. `None` if the broker was not heard `since` then.
+    pub(crate) fn response_time(&self, since: Instant) -> Option<Duration> {
+        (self.heard_at > Some(since)).then_some(self.response_time)
+    }
+
+    /// When a send last found the broker responding.
+    #[inline]
+    pub(crate) const fn heard_at(&self) -> Option<Instant> {
+        self.heard_at
+    }
+
+    fn sample_at(&self, at: Instant) -> Option<Sample> {
+        // An old sample stands until the waiting send replaces it. So only that one finds out if the broker is still slow.
+        self.sample.filter(|sample| self.waiting.is_some() || sample.holds_at(at))
+    }
+
+    #[inline]
+    fn add_sample(&mut self, began: Instant, took: Duration, ended: Instant) {
+        let held_since = match self.sample {
+            Some(last) if !is_much_faster(last.took.min(took), last.took.max(took)) => last.held_since,
+            _ => began,
+        };
+        let mut sample = Sample { took, ended, held_since };
+        if took >= SLOW {
+            // A broker that stalls again and again counts as slow throughout, despite its quick answers in between.
+            if let Some(earlier) =
+                self.slow_sample.filter(|earlier| began < earlier.ended + 3 * earlier.hold())
+            {
+                sample.held_since = held_since.min(earlier.held_since);
+            }
+            self.slow_sample = Some(sample);
+        }
+        self.sample = Some(sample);
+    }
+}
+
+impl Sample {
+    fn held(&self) -> Duration {
+        self.ended - self.held_since
+    }
+
+    /// A latency is believed for as long again as it has held. So one slow answer is soon forgotten, and a broker that
+    /// stays slow is tried less and less often.
+    fn hold(&self) -> Duration {
+        self.held().min(MAX_HOLD)
+    }
+
+    fn holds_at(&self, at: Instant) -> bool {
+        at < self.ended + self.hold()
+    }
+}
+
+/// Whether `latency` is less than half of `other`. Smaller differences are usual among equally loaded brokers.
+#[inline]
+pub(crate) fn is_much_faster(latency: Duration, other: Duration) -> bool {
+    latency.saturating_add(latency) < other
+}
+
+/// How long a broker has to be silent, or slower than others, before sends avoid it. Java clients use the same value
+/// (`MQFaultStrategy`).
+pub(crate) const SLOW: Duration = Duration::from_millis(550);
+/// Brokers within this distance keep equal shares, so that those in another zone still get their part of a topic.
+const MIN_LAG: Duration = Duration::from_millis(200);
+/// The longest time for which a slow broker gets no send.
+const MAX_HOLD: Duration = Duration::from_secs(30);
+/// The peak of the response time fades to about a third within this many responses. Sockets accept bytes in bursts, so
+/// single responses vary widely on a full link.
+const PEAK_SAMPLES: u32 = 64;
+
+#[cfg(test)]
+mod tests;

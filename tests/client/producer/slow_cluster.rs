@@ -1,0 +1,244 @@
+//! Brokers that are slow or busy, but work.
+
+use std::{sync::Arc, time::Duration};
+
+use rocketmq_client::{Attempt, Duplicates, Message, Producer, SendError, SendReceipt};
+use rocketmq_transport::{Certainty, Stage};
+use tokio::time::{Instant, advance, sleep};
+
+use crate::support::{
+    link::Link,
+    network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message},
+};
+
+/// Two brokers that share `replies`, and a producer with default settings.
+fn cluster<const N: usize>(replies: [Reply; N]) -> (Producer, [Scripted; 2]) {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    (network.producer().build().expect("valid settings"), network.brokers(replies))
+}
+
+fn requests(brokers: &[Scripted]) -> usize {
+    brokers.iter().map(|broker| broker.count(SEND)).sum()
+}
+
+/// Begins `count` sends, one every `period`, whatever becomes of the earlier ones.
+async fn open_loop(
+    producer: &Producer,
+    message: Message,
+    count: usize,
+    period: Duration,
+) -> Vec<Result<SendReceipt, SendError>> {
+    let mut sends = Vec::new();
+    for _ in 0..count {
+        let producer = producer.clone();
+        let message = message.clone();
+        sends.push(tokio::spawn(async move { producer.send(message).await }));
+        sleep(period).await;
+    }
+    futures_util::future::try_join_all(sends).await.expect("no send panics")
+}
+
+fn failures(results: &[Result<SendReceipt, SendError>]) -> Vec<&SendError> {
+    results.iter().filter_map(|result| result.as_ref().err()).collect()
+}
+
+/// The number and the outcome of each attempt.
+fn outline(attempts: &[Attempt]) -> Vec<String> {
+    let line = |attempt: &Attempt| match attempt.error().zip(attempt.certainty()) {
+        Some((error, certainty)) => format!("{} {} {certainty}", attempt.number(), error.code_id()),
+        None => format!("{} stored", attempt.number()),
+    };
+    attempts.iter().map(line).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_slow_brokers_confirm_every_message_and_store_it_once() {
+    for period in [Duration::ZERO, 33 * MS, 500 * MS] {
+        let (producer, brokers) = cluster([Reply::Stored(2_200 * MS, 0)]);
+        let results = open_loop(&producer, message(), 20, period).await;
+        assert_eq!((failures(&results).len(), requests(&brokers)), (0, 20), "{period:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_one_after_the_other_need_one_copy_to_learn_that_both_brokers_are_slow() {
+    let (producer, brokers) = cluster([Reply::Stored(2_200 * MS, 0)]);
+    for _ in 0..20 {
+        assert_eq!(producer.send(message()).await.unwrap().elapsed(), 2_200 * MS);
+    }
+    assert_eq!(requests(&brokers), 21);
+}
+
+#[tokio::test(start_paused = true)]
+async fn brokers_that_freeze_together_get_no_second_copies() {
+    let (producer, brokers) = cluster([STORED]);
+    let freeze = async {
+        sleep(1_000 * MS).await;
+        brokers.iter().for_each(Scripted::freeze);
+        sleep(2_500 * MS).await;
+        brokers.iter().for_each(Scripted::thaw);
+    };
+    let (results, ()) = tokio::join!(open_loop(&producer, message(), 150, 33 * MS), freeze);
+    assert_eq!((failures(&results).len(), requests(&brokers)), (0, 150));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_confirmation_wins_and_every_attempt_is_listed() {
+    let stored = |ms| Reply::Stored(ms * MS, 0);
+    let rejected = |ms| Reply::Answer(ms * MS, 13, "illegal");
+    for (first, second, elapsed, attempts) in [
+        (stored(2_500), stored(100), 2_100, ["1 RMQ-T01 Unknown", "2 stored"]),
+        (stored(2_500), stored(900), 2_500, ["2 RMQ-C26 Unknown", "1 stored"]),
+        (stored(2_500), rejected(100), 2_500, ["2 RMQ-C08 Refused", "1 stored"]),
+        (rejected(2_100), stored(900), 2_900, ["1 RMQ-C08 Refused", "2 stored"]),
+        (Reply::Silence, rejected(100), 3_000, ["2 RMQ-C08 Refused", "1 RMQ-T01 Unknown"]),
+        (Reply::Silence, Reply::Silence, 3_000, ["1 RMQ-T01 Unknown", "2 RMQ-T01 Unknown"]),
+    ] {
+        let (producer, _) = cluster([first, second]);
+        let began = Instant::now();
+        let (listed, clock) = match producer.send(message()).await {
+            Ok(receipt) => {
+                assert_eq!(receipt.broker(), receipt.attempts()[1].broker());
+                (outline(receipt.attempts()), receipt.elapsed())
+            }
+            Err(error) => {
+                assert_eq!(error.certainty(), Certainty::Unknown);
+                (outline(error.attempts()), error.elapsed())
+            }
+        };
+        assert_eq!(listed, attempts);
+        assert_eq!((clock, began.elapsed()), (elapsed * MS, elapsed * MS), "{attempts:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_further_attempt_that_has_not_started_is_withdrawn() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    network.always("a:1", Reply::Stored(2_200 * MS, 0));
+    network.blackhole("b:1");
+    // The first broker is drawn at random.
+    let mut receipts = Vec::new();
+    for _ in 0..8 {
+        receipts.extend(network.producer().build().unwrap().send(message()).await);
+    }
+    assert!(!receipts.is_empty());
+    for receipt in receipts {
+        assert_eq!(outline(receipt.attempts()), ["2 RMQ-C26 NotSent", "1 stored"]);
+        assert_eq!(receipt.attempts()[0].stage(), Stage::Connect);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_link_carries_only_what_can_be_confirmed_and_recovers() {
+    for route in [ONE_BROKER, TWO_BROKERS] {
+        let network = Network::default();
+        network.name_server(route);
+        let brokers = network.brokers([STORED]);
+        let link = Link::new(network.clone(), 2 * MS);
+        // 150 messages a second. They are large, so that few fit into the sockets of the link.
+        link.set_upstream(150 << 16);
+        let large = Message::new("orders", vec![7; 1 << 16]);
+        let producer = network.producer().connector(Arc::new(link)).build().unwrap();
+        let after_burst = async {
+            sleep(5_000 * MS).await;
+            open_loop(&producer, large.clone(), 1_200, 10 * MS).await
+        };
+        let (mut results, later) =
+            tokio::join!(open_loop(&producer, large.clone(), 1_250, 4 * MS), after_burst);
+        results.extend(later);
+        let failed = failures(&results);
+        // The burst has 500 too many, and the link carries 350 of them within 2.3 s.
+        assert!((1..=150).contains(&failed.len()), "{}", failed.len());
+        assert!(failed.iter().all(|error| error.certainty() == Certainty::NotSent), "{failed:?}");
+        assert_eq!(requests(&brokers), results.len() - failed.len());
+        assert!(results.pop().unwrap().unwrap().elapsed() < 50 * MS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_of_the_client_causes_no_duplicate() {
+    let (producer, brokers) = cluster([Reply::Stored(5 * MS, 0)]);
+    for _ in 0..5 {
+        let stall = async {
+            sleep(MS).await;
+            advance(2_300 * MS).await;
+        };
+        let (sent, ()) = tokio::join!(producer.send(message()), stall);
+        assert_eq!(outline(sent.unwrap().attempts()), ["1 stored"]);
+    }
+    assert_eq!(requests(&brokers), 5);
+}
+
+/// A network whose only broker refuses sends with `status` for `time`.
+fn busy_for(time: Duration, status: i32) -> Network {
+    let network = Network::default();
+    network.name_server(ONE_BROKER);
+    let until = Instant::now() + time;
+    network.peer("a:1", move |_, _| if Instant::now() < until { answer(status, "busy") } else { STORED });
+    network
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_wait_for_the_only_broker_while_it_is_busy() {
+    for (time, status) in [(1_000 * MS, 2), (2_900 * MS, 2), (2_900 * MS, 14), (2_900 * MS, 215)] {
+        let producer = busy_for(time, status).producer().duplicates(Duplicates::Forbid).build().unwrap();
+        let results = open_loop(&producer, message(), 100, 10 * MS).await;
+        assert_eq!(failures(&results).len(), 0, "{time:?} {status}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_second_pauses_no_key() {
+    let producer = busy_for(1_000 * MS, 2).producer().build().unwrap();
+    let mut pending = Vec::new();
+    for _ in 0..300 {
+        pending.push(producer.submit(message().with_sharding_key("customer-17").unwrap()).await.unwrap());
+        sleep(10 * MS).await;
+    }
+    for sent in pending {
+        sent.await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn brokers_that_stay_busy_get_few_requests_and_are_named_at_the_deadline() {
+    for refused_after in [Duration::ZERO, 200 * MS] {
+        let (producer, brokers) = cluster([Reply::Answer(refused_after, 2, "busy")]);
+        let results = open_loop(&producer, message(), 100, 10 * MS).await;
+        for error in results.into_iter().map(Result::unwrap_err) {
+            assert_eq!((error.code_id(), error.certainty()), ("RMQ-C08", Certainty::Refused), "{error}");
+            assert!(error.elapsed() >= 2_950 * MS - refused_after * 3 / 2, "{error}");
+        }
+        assert!(requests(&brokers) <= 700, "{}", requests(&brokers));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slower_broker_gets_few_sends_and_a_more_distant_one_its_share() {
+    for (latency, share) in [(300 * MS, 1..=125), (20 * MS, 500..=500)] {
+        let network = Network::default();
+        network.name_server(TWO_BROKERS);
+        let slower = network.always("a:1", Reply::Stored(latency, 0));
+        network.always("b:1", Reply::Stored(MS, 0));
+        open_loop(&network.producer().build().unwrap(), message(), 1_000, 10 * MS).await;
+        assert!(share.contains(&slower.count(SEND)), "{latency:?}: {}", slower.count(SEND));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_for_the_only_broker_is_not_lost_with_a_forgotten_connection() {
+    for timeout in [3_000 * MS, 500 * MS] {
+        let network = Network::default();
+        network.name_server(ONE_BROKER);
+        let old = network.always("a:1", STORED);
+        let producer = network.producer().timeout(timeout).build().unwrap();
+        producer.send(message()).await.unwrap();
+        // A load balancer forgets the connection while the whole process stands still.
+        old.freeze();
+        network.always("a:1", STORED);
+        advance(Duration::from_secs(60)).await;
+        assert_eq!(outline(producer.send(message()).await.unwrap().attempts()), ["1 stored"]);
+    }
+}
