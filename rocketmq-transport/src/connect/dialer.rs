@@ -16,17 +16,34 @@ pub trait Dialer: Send + Sync + fmt::Debug {
     fn dial(&self, address: SocketAddr) -> Connecting<'_>;
 }
 
-/// Dials with `TCP_NODELAY` and keep-alive probes.
+/// The socket options that applications can change. `None` leaves an option as the system has it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SocketOptions {
+    pub(super) keep_alive: Option<KeepAlive>,
+    #[cfg_attr(
+        not(any(target_os = "linux", target_os = "android")),
+        expect(dead_code, reason = "no such option")
+    )]
+    pub(super) max_unsent_bytes: Option<u32>,
+}
+
+impl Default for SocketOptions {
+    fn default() -> Self {
+        Self { keep_alive: Some(KeepAlive::default()), max_unsent_bytes: Some(16 << 10) }
+    }
+}
+
+/// Dials with `TCP_NODELAY` and the [`SocketOptions`].
 #[derive(Debug)]
 pub(super) struct TcpDialer {
-    keep_alive: Option<KeepAlive>,
+    options: SocketOptions,
     /// The options whose refusal was logged.
     refused: Mutex<Vec<&'static str>>,
 }
 
 impl TcpDialer {
-    pub(super) const fn new(keep_alive: Option<KeepAlive>) -> Self {
-        Self { keep_alive, refused: Mutex::new(Vec::new()) }
+    pub(super) const fn new(options: SocketOptions) -> Self {
+        Self { options, refused: Mutex::new(Vec::new()) }
     }
 
     /// Logs the first refusal of each option. A connection works without any of them, and sandboxes and older systems lack some.
@@ -47,8 +64,13 @@ impl Dialer for TcpDialer {
             let stream = TcpStream::connect(address).await?;
             refuse_self(&stream)?;
             self.report("TCP_NODELAY", stream.set_nodelay(true));
-            if let Some(keep_alive) = self.keep_alive {
+            if let Some(keep_alive) = self.options.keep_alive {
                 keep_alive.apply(&stream, |option, result| self.report(option, result));
+            }
+            #[cfg(any(target_os = "linux", target_os = "android"))]
+            if let Some(bytes) = self.options.max_unsent_bytes {
+                let socket = socket2::SockRef::from(&stream);
+                self.report("TCP_NOTSENT_LOWAT", socket.set_tcp_notsent_lowat(bytes));
             }
             Ok(stream.into())
         })

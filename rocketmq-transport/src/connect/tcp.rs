@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::{
     addresses::{PreferredAddresses, interleave, rotate},
     connector::{Connecting, Connector, DialOptions},
-    dialer::{Dialer, TcpDialer},
+    dialer::{Dialer, SocketOptions, TcpDialer},
     error::ConnectError,
     keep_alive::KeepAlive,
     race::Race,
@@ -25,7 +25,8 @@ use crate::{
     runtime::panic::{UserCode, catch_async},
 };
 
-/// The default connector. It connects over plain TCP with `TCP_NODELAY` and [`KeepAlive`] probes.
+/// The default connector. It connects over plain TCP with `TCP_NODELAY`, [`KeepAlive`] probes and a
+/// [limit of unsent bytes](Self::max_unsent_bytes).
 ///
 /// A host that is not an IP address is resolved first. Several addresses are dialled as in RFC 8305 (Happy Eyeballs): IPv6 and IPv4
 /// alternate, each dial starts 250 ms after the previous one or when a dial fails, and the first connection wins. The next dial to
@@ -61,6 +62,8 @@ use crate::{
 pub struct TcpConnector {
     resolver: Arc<dyn Resolver>,
     dialer: Arc<dyn Dialer>,
+    /// The options of the default dialer, so that a change of one keeps the others.
+    options: SocketOptions,
     preferred: Arc<PreferredAddresses>,
 }
 
@@ -74,19 +77,46 @@ impl TcpConnector {
     /// A connector with `resolver` for hosts that are not IP addresses.
     #[must_use]
     pub fn with_resolver(resolver: Arc<dyn Resolver>) -> Self {
-        Self { resolver, dialer: default_dialer(Some(KeepAlive::default())), preferred: Arc::default() }
+        let options = SocketOptions::default();
+        Self { resolver, dialer: Arc::new(TcpDialer::new(options)), options, preferred: Arc::default() }
     }
 
     /// Sets the keep-alive probes of connections; `None` turns them off. This replaces the [`dialer`](Self::dialer).
     #[must_use]
     pub fn keep_alive(self, keep_alive: Option<KeepAlive>) -> Self {
-        Self { dialer: default_dialer(keep_alive), ..self }
+        let options = SocketOptions { keep_alive, ..self.options };
+        self.with_options(options)
     }
 
-    /// Replaces the dialer, which opens the connection to each address.
+    /// Sets how many bytes may wait unsent in a socket (`TCP_NOTSENT_LOWAT`). Default 16 KiB. `None` and 0 leave it to the system,
+    /// which accepts megabytes. This replaces the [`dialer`](Self::dialer).
+    ///
+    /// On a full link, further requests wait in the transport. One that expires there is withdrawn and
+    /// [certainly not sent](crate::Certainty::NotSent), while one in the socket still reaches the peer. Bytes that are on their way do
+    /// not count, and the system may exceed the limit by one segment of up to 64 KiB.
+    ///
+    /// It has an effect on Linux and Android only. If the system refuses the option, connections are made without it, and the
+    /// connector logs one warning.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// let connector = rocketmq_transport::TcpConnector::new().max_unsent_bytes(Some(1 << 20));
+    /// ```
+    #[must_use]
+    pub fn max_unsent_bytes(self, max_unsent_bytes: Option<u32>) -> Self {
+        let options = SocketOptions { max_unsent_bytes, ..self.options };
+        self.with_options(options)
+    }
+
+    /// Replaces the dialer, which opens the connection to each address and sets all of its socket options.
     #[must_use]
     pub fn dialer(self, dialer: Arc<dyn Dialer>) -> Self {
         Self { dialer, ..self }
+    }
+
+    fn with_options(self, options: SocketOptions) -> Self {
+        Self { dialer: Arc::new(TcpDialer::new(options)), options, ..self }
     }
 
     async fn open(&self, peer: &Peer, options: DialOptions) -> Result<Stream, ConnectError> {
@@ -137,10 +167,6 @@ impl TcpConnector {
             Err(source) => Err(ConnectError::Resolve { peer: peer.clone(), source }),
         }
     }
-}
-
-fn default_dialer(keep_alive: Option<KeepAlive>) -> Arc<dyn Dialer> {
-    Arc::new(TcpDialer::new(keep_alive))
 }
 
 impl Default for TcpConnector {

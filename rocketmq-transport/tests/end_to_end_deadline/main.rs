@@ -1,7 +1,7 @@
 //! One request under one deadline: the stage in which it ends, what may be assumed of the peer, and that other requests are
 //! not affected. The peer counts what it receives.
 //!
-//! Time is paused and pipes are in memory, except in `sockets`.
+//! Time is paused and pipes are in memory, except in the tests with sockets.
 
 #![cfg(test)]
 
@@ -14,6 +14,8 @@ mod connecting;
 mod deadline;
 mod draining;
 mod dropped;
+#[cfg(target_os = "linux")]
+mod full_link;
 mod going_away;
 mod idle_channels;
 mod late;
@@ -32,6 +34,9 @@ mod runtimes;
 mod silence;
 mod slow_reader;
 mod sockets;
+#[cfg(all(target_os = "linux", feature = "socks5"))]
+#[path = "../support/socks5_proxy.rs"]
+mod socks5_proxy;
 mod support;
 mod tombstones;
 mod user_code;

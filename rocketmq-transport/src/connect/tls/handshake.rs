@@ -54,6 +54,8 @@ where
     {
         refused?;
     }
+    // Requests in this buffer cannot be withdrawn. By default it takes 64 KiB while the socket is full.
+    stream.get_mut().1.set_buffer_limit(Some(MAX_BUFFERED));
     Ok(Stream::new(EncryptedStream(stream), WriteReport::Offered))
 }
 
@@ -88,3 +90,5 @@ fn receive(connection: &mut ClientConnection, mut bytes: &[u8]) -> io::Result<()
 
 /// The server's time for the check of the client's certificate. Servers without session tickets do not report its result.
 const MAX_CHECK: Duration = Duration::from_millis(200);
+/// How many encrypted bytes may wait for the socket: one full record.
+const MAX_BUFFERED: usize = 16 << 10;
