@@ -142,6 +142,7 @@ impl Transport {
     ///
     /// `options` is a budget that starts with the first poll, a deadline, or complete [`CallOptions`](crate::CallOptions). The deadline
     /// covers admission, connecting, signing, queueing, writing and the wait for the response. A response of any status is a success.
+    /// If this process stalls beyond the deadline, a response that has reached the socket meanwhile still counts.
     ///
     /// # Errors
     ///
@@ -270,6 +271,24 @@ impl Transport {
     pub async fn connection_ended(&self, peer: &Peer, generation: PendingRequestOwner) {
         if let Some(channel) = self.channels.existing(peer) {
             channel.connection_ended(generation).await;
+        }
+    }
+
+    /// Waits until the responses that have arrived from `peer` have completed their calls, also on connections that drain. Returns at once
+    /// if there is no connection.
+    ///
+    /// After a stall of this process, a timer can fire while the response that it waits for is unread in the socket. Call this before
+    /// you act on a timer of your own, and then poll the call again. Deadlines do so by themselves.
+    ///
+    /// It sends nothing and does not wait for the peer. It gives up after about 50 ms in which the caller's runtime has run, if the runtime
+    /// of a connection does not run or a socket never runs empty.
+    ///
+    /// # Cancel safety
+    ///
+    /// Cancel safe.
+    pub async fn catch_up(&self, peer: &Peer) {
+        if let Some(channel) = self.channels.existing(peer) {
+            channel.catch_up().await;
         }
     }
 

@@ -1,6 +1,6 @@
 //! What a channel reports of itself: usage, requests in flight, failures.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 
 use tokio::{sync::MutexGuard, time::Instant};
 
@@ -97,6 +97,18 @@ impl Channel {
     /// Waits until no other request probes the current connection. Cancel safe.
     pub(crate) async fn probe_turn(&self) -> MutexGuard<'_, ()> {
         self.probe_turn.lock().await
+    }
+
+    /// Waits until the reader of each open connection has processed what its socket holds. Cancel safe.
+    pub(crate) async fn catch_up(&self) {
+        let open = self.connections.lock().open.clone();
+        // All at the same time, so that their time limits do not add up.
+        let mut waits = Vec::from_iter(open.iter().map(|open| Box::pin(open.shared.liveness.catch_up())));
+        poll_fn(|cx| {
+            waits.retain_mut(|wait| wait.as_mut().poll(cx).is_pending());
+            if waits.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 
     /// Adds the requests in flight to a snapshot of up to `max`.

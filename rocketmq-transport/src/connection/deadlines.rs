@@ -2,6 +2,8 @@
 //!
 //! Callers in the runtime of the connection share one timer, driven by the connection, so that a request answered in time sets none.
 //! A caller in another runtime has a [`CallerTimer`], since its runtime may run while the connection's does not.
+//!
+//! A timer that fires late lets the reader go first: while this process stood still, responses may have reached the socket in time.
 
 use std::{
     convert::Infallible,
@@ -16,10 +18,12 @@ use tokio::{
     time::{Instant, Sleep, sleep_until},
 };
 
+use super::liveness::{Liveness, MAX_CATCH_UP};
 use crate::{
     core::{
         pending::GenerationTable,
         request::{Cancellation, RequestRecord, Terms},
+        stage::Stage,
     },
     runtime::tasks::current_runtime,
 };
@@ -61,20 +65,28 @@ impl Deadlines {
         self.earlier.notify_one();
     }
 
-    /// Passes each request of `table` whose limit has come to `cancel`, for ever. Cancel safe.
+    /// Passes each request of `table` whose limit has come to `cancel`, for ever. A caller that drops the future has to end the pending
+    /// requests.
     pub(crate) async fn run(
         &self,
         table: &GenerationTable,
+        liveness: &Liveness,
         cancel: impl Fn(&Arc<RequestRecord>, Cancellation, Instant),
     ) -> Infallible {
         let mut due = Vec::new();
+        let mut caught_up = liveness.opened();
         loop {
             let now = Instant::now();
             let next = table.take_due(now, MAX_EXPIRED_PER_PASS, &mut due);
             let is_partial = due.len() == MAX_EXPIRED_PER_PASS;
+            if due.iter().any(|record| may_have_unread_response(record, caught_up, now)) {
+                caught_up = now;
+                liveness.catch_up().await;
+            }
+            let ended = Instant::now();
             for record in due.drain(..) {
                 if let Some(cancellation) = record.terms.expired(now) {
-                    cancel(&record, cancellation, now);
+                    cancel(&record, cancellation, ended);
                 }
                 if record.terms.is_overdue(now) {
                     record.mark_overdue();
@@ -102,9 +114,15 @@ impl CallerTimer {
         while let Some(timer) = &mut self.0 {
             ready!(timer.as_mut().poll(cx));
             let now = Instant::now();
-            match terms.next_timer(now) {
-                Some(at) => timer.as_mut().reset(at),
-                None => self.0 = None,
+            match (terms.next_timer(now), terms.deadline.at()) {
+                (Some(next), _) => timer.as_mut().reset(next),
+                (None, Some(at)) if timer.deadline() <= at && now - at >= MAX_CATCH_UP => {
+                    // The whole process may have stood still, so the reader gets its time, once. A response wakes the caller. A timer
+                    // that is less late does not wait, since its deadline has to hold while the reader's runtime does not run.
+                    timer.as_mut().reset(now + MAX_CATCH_UP);
+                    continue;
+                }
+                (None, _) => self.0 = None,
             }
             if let Some(cancellation) = terms.expired(now) {
                 return Poll::Ready((cancellation, now));
@@ -112,6 +130,16 @@ impl CallerTimer {
         }
         Poll::Pending
     }
+}
+
+/// Whether the socket may hold a response that arrived before the deadline of `record`. What had arrived by `caught_up` has been read.
+fn may_have_unread_response(record: &RequestRecord, caught_up: Instant, now: Instant) -> bool {
+    let Some(deadline) = record.terms.deadline.at() else { return false };
+    if deadline <= caught_up || now <= deadline {
+        // The reader has had its turn since the deadline, or the timer is not late for it.
+        return false;
+    }
+    record.snapshot(now).is_some_and(|request| request.stage == Some(Stage::AwaitingResponse))
 }
 
 /// The maximum number of requests expired per pass, so that other tasks are not starved.

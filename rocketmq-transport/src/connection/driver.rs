@@ -31,7 +31,7 @@ pub(super) fn drive(
         let cancel = |record: &Arc<_>, cancellation, now| shared.cancel(record, cancellation, now);
         tokio::select! {
             () = run(guard, reader, writer) => {}
-            never = shared.deadlines.run(&shared.table, cancel) => match never {},
+            never = shared.deadlines.run(&shared.table, &shared.liveness, cancel) => match never {},
         }
     }
 }

@@ -1,14 +1,21 @@
 //! When a connection was last used and received something, and whether its reader is polled.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::Relaxed},
+    pin::pin,
+    sync::atomic::{
+        AtomicBool, AtomicI32, AtomicU64,
+        Ordering::{Acquire, Relaxed, Release},
+    },
     time::Duration,
 };
 
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
+};
 
 /// Instants of a connection's life, in nanoseconds since it was opened. Each value stands for itself and publishes nothing else,
-/// hence `Relaxed` throughout.
+/// hence `Relaxed`, except for `checks_done`.
 #[derive(Debug)]
 pub(crate) struct Liveness {
     opened: Instant,
@@ -24,6 +31,12 @@ pub(crate) struct Liveness {
     /// Since when a [check of the socket](Self::request_socket_check) has been requested; 0 if none is.
     check_requested: AtomicU64,
     check: Notify,
+    /// The number of checks requested so far. Instants cannot tell them apart, since the clock may stand still.
+    checks_requested: AtomicU64,
+    /// How many of those requests the reader has served. Its `Release` publishes the completed requests to the `Acquire` in
+    /// [`catch_up`](Self::catch_up).
+    checks_done: AtomicU64,
+    check_done: Notify,
     /// Whether the memory of the last burst was released, and the connection not used since.
     is_shrunk: AtomicBool,
     /// When all memory of a burst was last released.
@@ -43,6 +56,9 @@ impl Liveness {
             last_empty: AtomicU64::new(0),
             check_requested: AtomicU64::new(0),
             check: Notify::new(),
+            checks_requested: AtomicU64::new(0),
+            checks_done: AtomicU64::new(0),
+            check_done: Notify::new(),
             is_shrunk: AtomicBool::new(true),
             last_shrunk: AtomicU64::new(0),
             last_attempt: AtomicU64::new(0),
@@ -97,7 +113,7 @@ impl Liveness {
         self.is_shrunk.load(Relaxed) && self.is_shrunk.swap(false, Relaxed)
     }
 
-    /// Something was received, which also answers a socket check.
+    /// Something was received, which shows that the reader is polled.
     pub(crate) fn mark_received(&self, now: Instant) {
         self.last_received.store(self.since_opened(now).max(1), Relaxed);
         self.check_requested.store(0, Relaxed);
@@ -130,16 +146,50 @@ impl Liveness {
         Some(self.peer_version.load(Relaxed)).filter(|version| *version >= 0)
     }
 
-    /// Has the reader check whether the socket is empty.
+    /// Waits until the reader has processed what the socket holds now, or has ended. Gives up after [`MAX_CATCH_UP`], since the reader
+    /// may not be polled, and the socket may never run empty. Cancel safe.
+    pub(crate) async fn catch_up(&self) {
+        self.request_socket_check(Instant::now());
+        let requested = self.checks_requested();
+        let mut done = pin!(async {
+            loop {
+                let notified = self.check_done.notified();
+                if self.checks_done.load(Acquire) >= requested {
+                    return;
+                }
+                notified.await;
+            }
+        });
+        // In steps, so that another stall of the runtime cannot use up the reader's time.
+        for _ in 0..CATCH_UP_STEPS {
+            if timeout(MAX_CATCH_UP / CATCH_UP_STEPS, &mut done).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// Has the reader read until the socket is empty.
     pub(crate) fn request_socket_check(&self, now: Instant) {
         // The first request counts: since then the reader was not polled.
         let _ = self.check_requested.compare_exchange(0, self.since_opened(now).max(1), Relaxed, Relaxed);
+        self.checks_requested.fetch_add(1, Relaxed);
         self.check.notify_one();
     }
 
     /// Waits until a check is requested; an earlier request counts. Cancel safe.
     pub(crate) async fn socket_check_requested(&self) {
         self.check.notified().await;
+    }
+
+    /// The number of checks requested so far. A check that begins now serves all of them.
+    pub(crate) fn checks_requested(&self) -> u64 {
+        self.checks_requested.load(Relaxed)
+    }
+
+    /// The reader has served the first `requested` requests for a check.
+    pub(crate) fn finish_checks(&self, requested: u64) {
+        self.checks_done.store(requested, Release);
+        self.check_done.notify_waiters();
     }
 
     pub(crate) fn mark_empty(&self, now: Instant) {
@@ -169,6 +219,9 @@ impl Liveness {
     }
 }
 
+/// How long a timer waits for the reader to empty the socket.
+pub(super) const MAX_CATCH_UP: Duration = Duration::from_millis(50);
+const CATCH_UP_STEPS: u32 = 5;
 /// How long nothing is sent before memory is released.
 const QUIET: Duration = Duration::from_millis(500);
 /// How long a connection that is never quiet retains the memory of a burst.

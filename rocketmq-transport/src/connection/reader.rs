@@ -24,6 +24,8 @@ pub(super) struct Reader {
     completions: Completions,
     /// When the first byte of the incomplete frame in the buffer was read.
     partial_since: Option<Instant>,
+    /// During a socket check, how many checks had been requested when it began.
+    check: Option<u64>,
     inbound: Inbound,
 }
 
@@ -47,6 +49,7 @@ impl Reader {
             responses: Vec::new(),
             completions: Completions::default(),
             partial_since: None,
+            check: None,
             inbound,
         }
     }
@@ -98,29 +101,41 @@ impl Reader {
         }
     }
 
-    /// Reads once, or makes the socket check that was requested.
+    /// Reads once, or begins or ends a socket check. A check lasts until a read finds the socket empty.
     async fn read_or_check(&mut self) -> Result<(), CloseCause> {
+        if let Some(requested) = self.check {
+            return self.continue_check(requested).await;
+        }
         let shared = Arc::clone(&self.shared);
         tokio::select! {
             biased;
             read = self.read_once() => return read,
             () = shared.liveness.socket_check_requested() => {}
         }
-        // The yield lets the runtime learn what has arrived; one read then tells whether the socket is empty.
+        self.check = Some(shared.liveness.checks_requested());
+        // The yield lets the runtime learn what has arrived.
         tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Reads once without waiting, and ends the check if the socket is empty.
+    async fn continue_check(&mut self, requested: u64) -> Result<(), CloseCause> {
         tokio::select! {
             biased;
-            read = self.read_once() => {
-                shared.liveness.request_socket_check(Instant::now());
-                read
-            }
-            () = std::future::ready(()) => {
-                self.buffer.shrink();
-                self.inbound.release_ended();
-                shared.socket_is_empty(Instant::now());
-                Ok(())
-            }
+            read = self.read_once() => return read,
+            () = std::future::ready(()) => {}
         }
+        if !tokio::task::coop::has_budget_remaining() {
+            // Tokio has refused the read to let other tasks run, so the socket may hold more.
+            tokio::task::yield_now().await;
+            return Ok(());
+        }
+        self.check = None;
+        self.buffer.shrink();
+        self.inbound.release_ended();
+        self.shared.socket_is_empty(Instant::now());
+        self.shared.liveness.finish_checks(requested);
+        Ok(())
     }
 
     /// Reads once and processes every complete frame. Cancel safe: what was read is in the buffer.
@@ -172,6 +187,13 @@ impl Reader {
         if !self.responses.is_empty() {
             self.shared.complete(&mut self.responses, &mut self.completions, now);
         }
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        // Nothing more is read, so nobody has to wait for a check.
+        self.shared.liveness.finish_checks(u64::MAX);
     }
 }
 

@@ -37,6 +37,7 @@ mod sockets;
 #[cfg(all(target_os = "linux", feature = "socks5"))]
 #[path = "../support/socks5_proxy.rs"]
 mod socks5_proxy;
+mod stalls;
 mod support;
 mod tombstones;
 mod user_code;
