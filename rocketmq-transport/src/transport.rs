@@ -248,6 +248,15 @@ impl Transport {
         self.channels.close_retired(peer, generation)
     }
 
+    /// Shortens the current pause between dials to `peer` to [`min_backoff`](TransportConfig::min_backoff), for a caller that can do
+    /// nothing until the peer is back. Later pauses keep their length, and so does one after a
+    /// [permanent failure](crate::TransportErrorKind::is_permanent).
+    pub fn shorten_backoff(&self, peer: &Peer) {
+        if let Some(channel) = self.channels.existing(peer) {
+            channel.shorten_backoff();
+        }
+    }
+
     /// Whether [`check_connection`](Self::check_connection) would send a probe to `peer`.
     #[must_use]
     pub fn needs_check(&self, peer: &Peer, max_silence: Duration) -> bool {

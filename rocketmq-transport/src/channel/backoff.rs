@@ -30,6 +30,7 @@ pub(super) struct Backoff {
 
 #[derive(Debug)]
 struct Pause {
+    since: Instant,
     until: Instant,
     cause: Arc<io::Error>,
 }
@@ -98,6 +99,15 @@ impl Backoff {
         }
     }
 
+    /// Ends the pause when it has lasted for `min_backoff`, unless its cause is permanent.
+    pub(super) fn shorten(&mut self, config: &TransportConfig) {
+        if let Some(pause) = &mut self.pause
+            && !is_permanent(&pause.cause)
+        {
+            pause.until = pause.until.min(pause.since + config.min_backoff);
+        }
+    }
+
     /// Called when a connection accepts no more requests. Without a response it counts as a failure.
     ///
     /// The first retired connection starts no pause: one slow request must not delay the others of its peer.
@@ -143,12 +153,16 @@ impl Backoff {
 
     /// Counts a failure at `at` and starts the next pause. After a permanent failure, that is the longest one.
     pub(super) fn fail(&mut self, cause: Arc<io::Error>, at: Instant, config: &TransportConfig) {
-        let is_permanent = TlsError::of(&cause).map(TlsError::kind).is_some_and(TlsErrorKind::is_permanent);
-        let doublings = if is_permanent { MAX_DOUBLINGS } else { self.failures.min(MAX_DOUBLINGS) };
+        let doublings = if is_permanent(&cause) { MAX_DOUBLINGS } else { self.failures.min(MAX_DOUBLINGS) };
         let full = config.min_backoff.saturating_mul(1 << doublings).min(config.max_backoff);
         self.failures = self.failures.saturating_add(1);
-        self.pause = at.checked_add(with_jitter(full)).map(|until| Pause { until, cause });
+        self.pause = at.checked_add(with_jitter(full)).map(|until| Pause { since: at, until, cause });
     }
+}
+
+/// Whether the next dial fails in the same way, until a certificate or a setting is changed.
+fn is_permanent(cause: &io::Error) -> bool {
+    TlsError::of(cause).map(TlsError::kind).is_some_and(TlsErrorKind::is_permanent)
 }
 
 /// When the peer has responded that it is going away.

@@ -60,6 +60,11 @@ impl Channel {
         }
     }
 
+    /// Shortens the current pause between dials to the minimum.
+    pub(crate) fn shorten_backoff(&self) {
+        self.connections.lock().backoff.shorten(&self.deps.config);
+    }
+
     /// Whether nothing was received on the current connection for longer than `max_silence`, or the last one was lost before its first
     /// response, and an earlier one was not.
     pub(crate) fn needs_check(&self, max_silence: Duration, now: Instant) -> bool {

@@ -250,3 +250,19 @@ async fn a_peer_that_cannot_be_dialled_does_not_delay_another() {
     stuck.succeeds().await;
     assert_idle(&client);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_shortened_backoff_lasts_for_the_minimum() {
+    let (client, mut network) = setup(LARGE_PIPE);
+    network.set_dialing(Dialing::Refuse(io::ErrorKind::ConnectionRefused));
+    for _ in 0..8 {
+        elapse(5 * SECOND).await;
+        client.call(within(SECOND)).fails().await;
+    }
+    network.set_dialing(Dialing::Connect);
+    client.transport.shorten_backoff(&broker());
+    elapse(ms(99)).await;
+    assert_eq!(client.call(within(SECOND)).fails().await.code_id(), "RMQ-T07");
+    elapse(ms(1)).await;
+    connected(&client, &mut network).await;
+}
