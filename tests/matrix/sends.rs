@@ -216,10 +216,6 @@ impl BlockedSend {
         if row.stage == Stage::AwaitingResponse {
             self.broker().expect_code(SEND).await;
         }
-        if row.fault == Fault::StartBy && row.stage == Stage::Signing {
-            sleep(Duration::from_millis(1_501)).await;
-            self.signer.set(Readiness::Ready);
-        }
         let event = match row.fault {
             Fault::Shutdown | Fault::Dropped => true,
             Fault::Lost | Fault::Refuses | Fault::Saturation => row.stage > Stage::Admission,

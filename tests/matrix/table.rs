@@ -144,8 +144,13 @@ fn signing() -> Vec<Row> {
         ),
         row(
             StartBy,
-            "the signer takes longer than half of the timeout",
-            fails("RMQ-T02", NotSent, 500, Another),
+            "the signer takes longer than the start-by time allows",
+            fails(
+                "RMQ-T02",
+                NotSent,
+                500,
+                Never("a send waits for its signer, which would be no faster for another broker"),
+            ),
         ),
         row(Dropped, "dropped while it is signed", Abandoned { frames: 0 }),
         row(

@@ -63,10 +63,11 @@ pub fn check_delivery(is_handled: bool, has_failed: bool, is_dead: bool) -> Opti
 /// The most copies that a send with this result can have stored.
 #[must_use]
 pub fn max_copies(result: &Result<SendReceipt, SendError>) -> usize {
-    let (confirmed, attempts) = match result {
-        Ok(receipt) => (1, receipt.attempts()),
-        Err(error) if error.certainty() == Certainty::Unknown => (0, error.attempts()),
+    let attempts = match result {
+        Ok(receipt) => receipt.attempts(),
+        Err(error) if error.certainty() == Certainty::Unknown => error.attempts(),
         Err(_) => return 0,
     };
-    confirmed + attempts.iter().filter(|attempt| attempt.certainty() == Some(Certainty::Unknown)).count()
+    // Attempts that run side by side can both be confirmed.
+    attempts.iter().filter(|attempt| matches!(attempt.certainty(), None | Some(Certainty::Unknown))).count()
 }

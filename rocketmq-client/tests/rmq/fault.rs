@@ -59,3 +59,14 @@ async fn the_help_lists_every_fault() {
         assert!(help.contains(&format!("\n            {form} ")), "{form}: {help}");
     }
 }
+
+#[tokio::test]
+async fn a_busy_broker_uses_up_the_attempts_only_if_their_number_is_given() {
+    for (flags, code, attempts) in [("", 0, 4), (" --attempts 3", 1, 3)] {
+        let (_broker, address) = broker("--topic t:1 --fault code=310,times=3,answer=2:busy").await;
+        let sent =
+            rmq(&format!("produce --namesrv {address} --topic t --count 1 --output json{flags}")).await;
+        assert_eq!(sent.code, Some(code), "{sent:?}");
+        assert_eq!(sent.events().0[0]["attempts"].as_array().unwrap().len(), attempts);
+    }
+}

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use rocketmq_client::{Attempt, Duplicates, Message, Producer, SendError, SendReceipt};
-use rocketmq_transport::{Certainty, Stage};
+use rocketmq_transport::{
+    Certainty, Stage,
+    test_support::{Readiness, ScriptedSigner},
+};
 use tokio::time::{Instant, advance, sleep};
 
 use crate::support::{
@@ -241,4 +244,21 @@ async fn a_message_for_the_only_broker_is_not_lost_with_a_forgotten_connection()
         advance(Duration::from_secs(60)).await;
         assert_eq!(outline(producer.send(message()).await.unwrap().attempts()), ["1 stored"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_signature_is_not_given_up_for_another_broker() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    network.brokers([STORED]);
+    let signer = Arc::new(ScriptedSigner::new(Readiness::Ready));
+    let producer = network.producer().signer(signer.clone()).build().unwrap();
+    producer.send(message()).await.unwrap();
+    signer.set(Readiness::Hold);
+    let sign = async {
+        sleep(2_200 * MS).await;
+        signer.set(Readiness::Ready);
+    };
+    let (sent, ()) = tokio::join!(producer.send(message()), sign);
+    assert_eq!(outline(sent.unwrap().attempts()), ["1 stored"]);
 }

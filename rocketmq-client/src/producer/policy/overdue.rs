@@ -10,6 +10,8 @@ pub(crate) struct Overdue {
     pub(crate) progress: Progress,
     /// The time since it began.
     pub(crate) waited: Duration,
+    /// The time since it was queued, since its first byte has left, or since its last one has.
+    pub(crate) in_stage: Duration,
     /// The time until the deadline of the send.
     pub(crate) remaining: Duration,
     /// Whether a further attempt is allowed, and a broker for it is not known to be just as slow.
@@ -26,8 +28,6 @@ pub(crate) enum Progress {
     },
     /// The broker may have the message.
     Started {
-        /// The time since its first byte has left, or since its last one has.
-        in_stage: Duration,
         /// How long the attempt runs alone, by its plan.
         alone: Duration,
     },
@@ -48,6 +48,8 @@ impl Overdue {
         let interval = review_interval(self.waited);
         let may_leave = self.has_faster_broker && is_worth_starting(self.remaining);
         match self.progress {
+            // The time went into its dial or its signature, and the writer has not had its turn yet.
+            Progress::Queued { .. } if self.in_stage < interval => Verdict::Wait(interval),
             Progress::Queued { .. } if may_leave => Verdict::Withdraw,
             // At another broker it would only wait at the end of a queue that is just as long.
             Progress::Queued { response_time: None } => Verdict::Wait(interval),
@@ -59,9 +61,9 @@ impl Overdue {
                     spare => Verdict::Wait(spare.min(interval)),
                 }
             }
-            Progress::Started { in_stage, alone } => {
+            Progress::Started { alone } => {
                 // If the client has held the request up, as during a stall, the broker still gets a part of that time.
-                match alone.saturating_sub(self.waited).max((alone / 4).saturating_sub(in_stage)) {
+                match alone.saturating_sub(self.waited).max((alone / 4).saturating_sub(self.in_stage)) {
                     Duration::ZERO if may_leave => Verdict::Hedge,
                     Duration::ZERO => Verdict::Wait(interval),
                     early => Verdict::Wait(early.min(interval)),
@@ -85,9 +87,12 @@ mod tests {
     fn every_state_of_an_attempt_has_its_verdict() {
         use Verdict::{Hedge, Wait, Withdraw};
         let ms = Duration::from_millis;
-        let queued = |response_time: Option<u64>| Progress::Queued { response_time: response_time.map(ms) };
-        let started = |in_stage| Progress::Started { in_stage: ms(in_stage), alone: ms(2_000) };
-        for (case, progress, waited, has_faster_broker, expected) in [
+        let queued = |response_time: Option<u64>| {
+            (Progress::Queued { response_time: response_time.map(ms) }, ms(1_500))
+        };
+        let started = |in_stage| (Progress::Started { alone: ms(2_000) }, ms(in_stage));
+        for (case, (progress, in_stage), waited, has_faster_broker, expected) in [
+            ("just queued", (queued(None).0, ms(1)), 1_600, true, Wait(ms(100))),
             ("one full link", queued(Some(400)), 1_600, true, Withdraw),
             ("all links are full", queued(Some(400)), 1_600, false, Wait(ms(100))),
             ("the answer would still be in time", queued(Some(400)), 2_440, false, Wait(ms(10))),
@@ -99,8 +104,13 @@ mod tests {
             ("written after a stall", started(480), 2_400, true, Wait(ms(20))),
             ("no time for another attempt", started(2_960), 2_960, true, Wait(ms(185))),
         ] {
-            let overdue =
-                Overdue { progress, waited: ms(waited), remaining: ms(3_000 - waited), has_faster_broker };
+            let overdue = Overdue {
+                progress,
+                in_stage,
+                waited: ms(waited),
+                remaining: ms(3_000 - waited),
+                has_faster_broker,
+            };
             assert_eq!(overdue.verdict(), expected, "{case}");
         }
     }

@@ -52,6 +52,16 @@ enum Step {
     Hedge,
 }
 
+/// What ends a step.
+enum Event<'p> {
+    /// The running attempt at this index has its result.
+    Ended(usize, Box<Result<Completed, TransportError>>),
+    /// A connection has accepted a further attempt.
+    Began(PendingResponse<'p>),
+    /// The review is due, or no further attempt could begin.
+    StepDone,
+}
+
 impl<'p> SendState<'p> {
     /// Follows the current attempt, which is overdue, until it and all that begin beside it have ended.
     pub(super) async fn follow_overdue(&mut self, response: PendingResponse<'p>, outgoing: &mut Outgoing) {
@@ -73,25 +83,27 @@ impl<'p> SendState<'p> {
             };
             let event = tokio::select! {
                 biased;
-                first = first_ended(&mut running) => Err(first),
-                further = further => Ok(further),
+                (index, result) = first_ended(&mut running) => Event::Ended(index, Box::new(result)),
+                further = further => further.map_or(Event::StepDone, Event::Began),
             };
             self.now = Instant::now();
             step = match (event, step) {
-                (Err((index, result)), _) => {
-                    let first = self.ended(running.remove(index), result);
+                (Event::Ended(index, result), _) => {
+                    let first = self.ended(running.remove(index), *result);
                     self.conclude(first, &mut running, outgoing).await;
                     Step::ReviewAt(self.now)
                 }
-                (Ok(Some(response)), _) => {
+                (Event::Began(response), _) => {
                     let further = self.running(response);
                     let overdue_at =
                         further.attempt.wait.began.checked_add(further.attempt.plan.start_within());
                     running.push(further);
                     Step::ReviewAt(overdue_at.unwrap_or(self.now))
                 }
-                (Ok(None), Step::Hedge) => Step::ReviewAt(self.now + review_interval(self.now - rival.began)),
-                (Ok(None), Step::ReviewAt(_)) => self.review(&running, &rival, outgoing),
+                (Event::StepDone, Step::Hedge) => {
+                    Step::ReviewAt(self.now + review_interval(self.now - rival.began))
+                }
+                (Event::StepDone, Step::ReviewAt(_)) => self.review(&running, &rival, outgoing),
             };
         }
     }
@@ -107,22 +119,20 @@ impl<'p> SendState<'p> {
         attempt.wait.latency.lock().record_waiting(began);
         let clock = response.stage_clock();
         let waited = self.now - began;
-        let (progress, may_be_followed) = match clock.stage() {
-            Some(stage @ (Stage::Writing | Stage::AwaitingResponse)) => {
-                let in_stage = spent_since(before, &clock, stage);
-                (
-                    Progress::Started { in_stage, alone: attempt.plan.end_within() },
-                    self.duplicates == Duplicates::Allow,
-                )
-            }
-            _ => (Progress::Queued { response_time: attempt.wait.latency.lock().response_time(began) }, true),
+        let stage = clock.stage().unwrap_or(Stage::BeforeWrite);
+        let in_stage = spent_since(before, &clock, stage);
+        let is_queued = stage == Stage::BeforeWrite;
+        let progress = if is_queued {
+            Progress::Queued { response_time: attempt.wait.latency.lock().response_time(began) }
+        } else {
+            Progress::Started { alone: attempt.plan.end_within() }
         };
-        let has_faster_broker = may_be_followed
+        let has_faster_broker = (is_queued || self.duplicates == Duplicates::Allow)
             && attempt.alternative == Alternative::Available
             && self.made < self.limit
             && self.pick(outgoing, Some(rival)).is_some();
         let remaining = self.deadline.remaining(self.now);
-        match (Overdue { progress, waited, remaining, has_faster_broker }).verdict() {
+        match (Overdue { progress, waited, in_stage, remaining, has_faster_broker }).verdict() {
             Verdict::Wait(time) => Step::ReviewAt(self.now + time),
             Verdict::Withdraw => {
                 // The writer may be faster. The attempt then keeps running.

@@ -321,8 +321,10 @@ impl Inner {
         expiry: Expiry,
         now: Instant,
     ) -> Result<TimerChange, Refused> {
-        let (opaque, limit) = (record.opaque.0, record.terms.first_timer());
-        if limit.is_some_and(|limit| limit <= now) {
+        let opaque = record.opaque.0;
+        let limit = record.terms.first_timer();
+        // A request that is only overdue may still start.
+        if limit.is_some_and(|limit| limit <= now) && !record.terms.may_start(now) {
             return Err(Refused::Expired);
         }
         if !matches!(self.phase, Phase::Accepting) {
