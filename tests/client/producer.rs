@@ -13,6 +13,7 @@ mod lifecycle;
 mod limits;
 mod messages;
 mod moved;
+mod name_servers;
 pub(crate) mod ordered_sends;
 mod proxy_sends;
 mod queue_selectors;

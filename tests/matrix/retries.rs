@@ -62,7 +62,7 @@ pub(crate) async fn check_next(row: &Row, failure: &Failure) {
         check_first(row, failure, &attempts[0], &name);
         let another = match (failure.next, duplicates) {
             (Next::Another | Next::AgainThenAnother, _) | (Next::AnotherIfAllowed, Duplicates::Allow) => true,
-            (Next::AnotherIfAllowed, Duplicates::Forbid) | (Next::Stop(_), _) => false,
+            (Next::AnotherIfAllowed, Duplicates::Forbid) | (Next::Stop(_) | Next::LookUpAgain, _) => false,
             (Next::Never(reason), _) => panic!("{name}: {reason}"),
         };
         let tried: Vec<_> = attempts.iter().map(Attempt::broker).collect();

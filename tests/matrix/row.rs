@@ -132,6 +132,8 @@ pub(crate) enum Next {
     AgainThenAnother,
     /// An attempt at another broker, unless duplicates are forbidden.
     AnotherIfAllowed,
+    /// Further lookups of the route, if the send may wait.
+    LookUpAgain,
     /// None, for this reason.
     Stop(&'static str),
     /// Does not apply, because the attempts of a producer do not end like this.
@@ -146,6 +148,9 @@ impl Next {
                 "the same broker once more on a new connection, then another broker".into()
             }
             Self::AnotherIfAllowed => "another broker, unless duplicates are forbidden".into(),
+            Self::LookUpAgain => {
+                "the lookup again until the deadline; it stops with `attempts(1)`, as here".into()
+            }
             Self::Stop(reason) => format!("stops: {reason}"),
             Self::Never(reason) => format!("does not apply: {reason}"),
         }

@@ -27,18 +27,19 @@ fn route() -> Vec<Row> {
     let row = |fault, details, script, expect| Row::new(Stage::Route, fault, details, Send(script), expect);
     let names = |fault, details, names, expect| row(fault, details, Script::NameServer(names), expect);
     let ends = |code, ms| fails(code, NotSent, ms, Stop(NO_BROKER));
+    let missing = || fails("RMQ-C05", NotSent, 0, Next::LookUpAgain);
     let refused = |code| fails(code, Refused, 0, Stop("the same applies to every broker"));
     vec![
         names(Deadline, "the lookup takes longer than the timeout", NameServer::Silent, ends("RMQ-C02", 500)),
         names(Dropped, "dropped during the lookup", NameServer::Silent, Abandoned { frames: 0 }),
-        names(Lost, "the name server closes the connection", NameServer::Cut, ends("RMQ-C05", 0)),
+        names(Lost, "the name server closes the connection", NameServer::Cut, missing()),
         names(
             Silent,
             "the name server does not respond, until the deadline",
             NameServer::Silent,
             ends("RMQ-C02", 60_000),
         ),
-        names(Refuses, "the name server refuses the connection", NameServer::Refuse, ends("RMQ-C05", 0)),
+        names(Refuses, "the name server refuses the connection", NameServer::Refuse, missing()),
         names(Refuses, "the name server has no route for the topic", NameServer::NoRoute, ends("RMQ-C03", 0)),
         names(
             Refuses,

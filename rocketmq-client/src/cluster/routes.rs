@@ -8,6 +8,7 @@ mod error;
 mod find;
 mod lookup;
 mod name_servers;
+mod outage;
 mod publish;
 mod queue_numbers;
 mod refresh;
@@ -20,6 +21,7 @@ pub(crate) use self::{
     cache::{Routes, StaleRoute},
     error::{FailureList, LookupError},
     name_servers::NameServers,
+    outage::OnOutage,
     publish::{PublishBroker, PublishRoute},
 };
 pub use self::{

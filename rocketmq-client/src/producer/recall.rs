@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use rocketmq_transport::{Certainty, Code, Excerpt, RequestDeadline, Stage};
 
-use super::{handle::Producer, state::ProducerState};
+use super::{handle::Producer, send::reroute::on_outage, state::ProducerState};
 use crate::{
     cluster::{
         retry::BrokerRetry,
@@ -144,9 +144,11 @@ async fn recall(producer: &ProducerState, handle: &str, message: RecallHandle) -
     let (namespace, deadline) =
         (client.routes.namespace(), RequestDeadline::after(producer.settings.timeout));
     let topic: Arc<str> = namespace.strip(&topic).unwrap_or(Cow::Borrowed(&topic)).into();
+    let on_outage = on_outage(producer.settings.when_unreachable, producer.settings.attempts);
+    let look_up = || client.routes.publish(&topic, deadline);
     let found = tokio::select! {
         biased;
-        found = client.routes.publish(&topic, deadline) => found,
+        found = client.routes.across_outage(on_outage, deadline, look_up) => found,
         () = producer.member.stopped() => return Err(RecallError::Closed),
     };
     // A topic that is closed for writing may still have the message.

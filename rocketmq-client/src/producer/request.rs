@@ -105,8 +105,15 @@ async fn request(
 async fn without_reply(send: &mut SendState<'_>, observed: ObservedSend<'_>) -> RequestError {
     // An invalid request, or one of a closed producer, needs no registration.
     if send.prepare(None).is_ok() {
-        let registered = Box::pin(register(send));
-        registered.await;
+        match send.look_up_route().await {
+            Ok(route) => Box::pin(register(send, &route)).await,
+            Err(kind) => {
+                // The send would have no time left to find the cause again.
+                let error = observed.span.in_scope(|| send.fail(kind));
+                observed.failed(&error);
+                return error.into();
+            }
+        }
     }
     send.now = Instant::now();
     let sent = observed.confirmed(send).await;
@@ -130,20 +137,21 @@ async fn without_reply(send: &mut SendState<'_>, observed: ObservedSend<'_>) -> 
 
 /// Has the client registered at the brokers that may pass the reply on, and waits for that. One that does not respond delays the request only
 /// for a part of its budget.
-async fn register(send: &SendState<'_>) {
+async fn register(send: &SendState<'_>, route: &PublishRoute) {
     let SendState { producer, message, deadline, .. } = send;
     let (routes, registration) = (&producer.client.routes, &producer.client.registration);
-    let brokers_of = async |topic: &Arc<str>| {
-        let route = routes.publish(topic, *deadline).await.ok()?;
+    let brokers_of = |topic: &Arc<str>, route: &PublishRoute| {
         registration.keep_topic(&producer.member, topic, Purpose::Replies);
-        Some(reachable(producer, &route))
+        reachable(producer, route)
     };
-    // The send reports the failure.
-    let Some(mut brokers) = brokers_of(message.shared_topic()).await else { return };
+    let mut brokers = brokers_of(message.shared_topic(), route);
     let registered = async {
         for cluster in routes.clusters(message.topic()) {
             // A client of Java replies through any broker of the cluster.
-            brokers.extend(brokers_of(&reply_topic(&cluster).into()).await.unwrap_or_default());
+            let topic = reply_topic(&cluster).into();
+            if let Ok(route) = routes.publish(&topic, *deadline).await {
+                brokers.extend(brokers_of(&topic, &route));
+            }
         }
         registration.ready_for_replies(brokers).await;
     };

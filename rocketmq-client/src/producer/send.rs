@@ -15,7 +15,7 @@ mod open_attempt;
 mod overdue;
 mod prepare;
 mod requirements;
-mod reroute;
+pub(super) mod reroute;
 mod sharding_key;
 pub(super) mod single;
 pub(super) mod state;

@@ -19,7 +19,7 @@ async fn logged(line: &str, variable: &str) -> ProcessOutput {
 
 /// A send through a name server that refuses connections.
 fn failing_send(closed: SocketAddr) -> String {
-    format!("produce --namesrv {closed} --topic t --timeout {EXPIRY_MS} --output json")
+    format!("produce --namesrv {closed} --topic t --timeout {EXPIRY_MS} --attempts 1 --output json")
 }
 
 #[tokio::test]

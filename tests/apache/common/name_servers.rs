@@ -29,7 +29,7 @@ async fn a_first_name_server_that_is_down_fails_no_send() {
 #[tokio::test]
 async fn a_send_without_a_running_name_server_fails_with_a_route_error() {
     let (_reserved, down) = unused_address();
-    let producer = started(producer(down)).await;
+    let producer = started(producer(down).timeout(Duration::from_secs(3))).await;
     let error = producer.send(Message::new("any", "body")).await.expect_err("nobody listens");
     assert!(matches!(error.kind(), SendErrorKind::Route(_)), "{error}");
     assert_eq!((error.stage(), error.certainty()), (Stage::Route, Certainty::NotSent));

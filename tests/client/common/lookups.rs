@@ -116,7 +116,7 @@ async fn name_servers_that_all_fail_are_listed_each_with_its_own_cause() {
     ] {
         assert!(text.contains(part), "{part} in {text}");
     }
-    assert!(error.elapsed() <= 3_000 * MS);
+    assert_eq!(error.elapsed(), 5_000 * MS);
 }
 
 #[tokio::test(start_paused = true)]

@@ -215,7 +215,7 @@ async fn the_error_says_what_the_url_has_returned() {
         let web = Web::with_list("");
         web.set(Duration::ZERO, &response);
         let error = web.producer().build().unwrap().send(message()).await.unwrap_err();
-        assert_eq!((error.code_id(), error.elapsed()), ("RMQ-C05", Duration::ZERO));
+        assert_eq!((error.code_id(), error.elapsed()), ("RMQ-C05", 3 * SECOND));
         let expected = format!("web:8080 returned no list of name servers: {reason}");
         assert!(error.to_string().contains(&expected), "{error}");
     }

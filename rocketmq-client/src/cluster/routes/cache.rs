@@ -43,6 +43,8 @@ pub(super) struct RouteCache {
     /// An ordered map, because a few comparisons of short names cost less than hashing one.
     topics: Mutex<BTreeMap<Arc<str>, CachedTopic>>,
     pub(super) changed: Notify,
+    /// When the callers that [wait for a name server](Routes::across_outage) repeat their lookups.
+    pub(super) next_retry: Mutex<Instant>,
 }
 
 /// A route by which a send has failed. The replacement must be another route, with the queue that the send is for.
@@ -70,7 +72,8 @@ impl Routes {
         log: FailureLogger,
     ) -> Self {
         let (topics, changed) = (Mutex::default(), Notify::new());
-        Self(Arc::new(RouteCache { servers, addresses, namespace, tasks, log, topics, changed }))
+        let next_retry = Mutex::new(Instant::now());
+        Self(Arc::new(RouteCache { servers, addresses, namespace, tasks, log, topics, changed, next_retry }))
     }
 
     /// How the addresses that brokers announce are translated.

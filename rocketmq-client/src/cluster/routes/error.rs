@@ -2,12 +2,12 @@
 
 use std::{error::Error, fmt, sync::Arc};
 
-use rocketmq_transport::{Certainty, ErrorChain, Stage, TransportErrorKind};
+use rocketmq_transport::{Certainty, CloseCause, ErrorChain, Stage, TransportErrorKind};
 
 use super::unusable::UnusableBroker;
 use crate::{
     error::operation::{OperationError, PeerFailure},
-    protocol::status::is_rejection,
+    protocol::{code, status::is_rejection},
 };
 
 /// The route of a topic was not found. Cheap to clone, because one lookup serves many senders.
@@ -103,6 +103,12 @@ impl RouteError {
         }
     }
 
+    /// Whether no name server could say anything about the topic, and one of them may do so later.
+    pub(super) fn is_outage(&self) -> bool {
+        let mut errors = self.failures().iter().map(PeerFailure::error);
+        !errors.clone().any(has_no_route) && errors.any(may_pass)
+    }
+
     /// Whether an operator has closed the topic for writing. The other causes are faults that may pass.
     pub(super) fn is_intended(&self) -> bool {
         !self.brokers().is_empty() && self.brokers().iter().all(|broker| broker.defect().is_intended())
@@ -137,6 +143,41 @@ impl RouteError {
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         Certainty::NotSent
+    }
+}
+
+/// Whether a name server has responded that it does not know the topic.
+pub(super) fn has_no_route(error: &OperationError) -> bool {
+    matches!(error, OperationError::Answer { code: code::TOPIC_NOT_EXIST, .. })
+}
+
+/// Whether the failure of a name server can end without a change of any setting.
+fn may_pass(error: &OperationError) -> bool {
+    if is_rejection(error) {
+        return false;
+    }
+    match error {
+        OperationError::Transport(error) => match error.kind() {
+            // The port has another protocol.
+            TransportErrorKind::ConnectionLost(CloseCause::Malformed(_)) => false,
+            TransportErrorKind::BackingOff { source, .. } => {
+                let cause = source.get_ref().and_then(|cause| cause.downcast_ref());
+                !matches!(cause, Some(CloseCause::Malformed(_)))
+            }
+            TransportErrorKind::ConnectFailed(_)
+            | TransportErrorKind::ConnectionLost(_)
+            | TransportErrorKind::DeadlineExpired => true,
+            // The cause is in this client, such as one of its limits.
+            _ => false,
+        },
+        // A name server responds with an error while it starts, is busy or shuts down.
+        OperationError::Answer { .. }
+        | OperationError::Silent { .. }
+        | OperationError::NoNameServerList { .. } => true,
+        OperationError::Unreadable { .. }
+        | OperationError::NoRetryQueues { .. }
+        | OperationError::Unsupported(_)
+        | OperationError::LocalProxy { .. } => false,
     }
 }
 

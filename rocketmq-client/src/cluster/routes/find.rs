@@ -2,22 +2,20 @@
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use rocketmq_transport::{Peer, RequestDeadline};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
     cache::Routes,
-    error::{FailureList, LookupError, RouteError, RouteErrorKind},
-    lookup::{FoundRoute, Lookup, LookupOutcome, LookupTask},
+    error::{LookupError, RouteError, RouteErrorKind, has_no_route},
+    lookup::{FoundRoute, Lookup, LookupOutcome, LookupTask, Progress},
     publish::PublishRoute,
     topic::CachedTopic,
 };
 use crate::{
-    error::operation::{OperationError, PeerFailure},
-    protocol::{
-        code,
-        route::{DEFAULT_TOPIC, TopicRoute},
-    },
+    error::operation::PeerFailure,
+    protocol::route::{DEFAULT_TOPIC, TopicRoute},
     runtime::{
         futures::{SyncBoxFuture, boxed_sync},
         time::until,
@@ -122,52 +120,69 @@ impl Routes {
     }
 
     async fn look_up(&self, topic: &Arc<str>, task: &LookupTask) -> LookupOutcome {
-        let found = |route: TopicRoute, view: Result<PublishRoute, _>, source| FoundRoute {
-            route: Arc::new(route),
-            publish: view.map(Arc::new).map_err(|brokers| RouteError::unusable(topic.clone(), brokers)),
-            source,
+        // The first send to an unknown topic creates it with the settings of the default topic.
+        let default = self.look_up_default(topic, task).shared();
+        // Slow name servers are asked for both routes at the same time, and one that hangs is not waited for.
+        let early_default = async {
+            let asked = async {
+                sleep(DEFAULT_TOPIC_DELAY).await;
+                default.clone().await
+            };
+            tokio::join!(asked, self.0.servers.seem_to_lack_route(&task.progress)).0
         };
-        let failures = match self.ask(topic, task).await {
+        let asked = tokio::select! {
+            biased;
+            asked = self.ask(topic, &task.progress) => asked,
+            // If no broker creates topics, the lookup goes on: a slow name server may still know the topic.
+            Ok(found) = early_default, if !task.is_known => return Ok(found),
+        };
+        let failures = match asked {
             Ok((route, source)) => {
                 let view = PublishRoute::of(topic, &route, task.turns.clone());
-                return Ok(found(route, view, source));
+                let publish =
+                    view.map(Arc::new).map_err(|brokers| RouteError::unusable(topic.clone(), brokers));
+                return Ok(FoundRoute { route: Arc::new(route), publish, source });
             }
             Err(failures) => failures,
         };
-        // The first send to an unknown topic creates it with the settings of the default topic.
-        if !task.is_known && failures.iter().any(has_no_route) {
-            match self.ask(&DEFAULT_TOPIC.into(), task).await {
-                Ok((default, source)) => {
-                    match PublishRoute::of_default(topic, &default, task.turns.clone()) {
-                        Ok(view) => {
-                            // The topic itself has no queues yet.
-                            let route = TopicRoute { queue_datas: Vec::new(), ..default };
-                            return Ok(found(route, Ok(view), source));
-                        }
-                        Err(brokers) => {
-                            let brokers = FailureList { name_servers: &[], brokers: &brokers };
-                            tracing::debug!(%topic, "no broker creates topics{brokers}");
-                        }
-                    }
-                }
-                Err(failures) => {
-                    let name_servers = FailureList { name_servers: &failures, brokers: &[] };
-                    tracing::debug!(%topic, "no broker is known that creates topics{name_servers}");
+        if !task.is_known && failures.iter().map(PeerFailure::error).any(has_no_route) {
+            match default.await {
+                Ok(found) => return Ok(found),
+                // It is not known whether a broker would create the topic.
+                Err(error) if error.is_outage() => return Err(error),
+                Err(error) => {
+                    tracing::debug!(%topic, "no broker is known that creates topics{}", error.causes())
                 }
             }
         }
-        let is_unknown = !failures.is_empty() && failures.iter().all(has_no_route);
+        let is_unknown = !failures.is_empty() && failures.iter().map(PeerFailure::error).all(has_no_route);
         let kind = if is_unknown { RouteErrorKind::TopicNotFound } else { RouteErrorKind::Unavailable };
         Err(RouteError::new(kind, topic.clone(), failures))
     }
 
+    /// The route by which a send creates `topic`.
+    async fn look_up_default(&self, topic: &Arc<str>, task: &LookupTask) -> LookupOutcome {
+        let asked = self.ask(&DEFAULT_TOPIC.into(), &task.default_progress).await;
+        let (default, source) = asked
+            .map_err(|failures| RouteError::new(RouteErrorKind::Unavailable, topic.clone(), failures))?;
+        let view = PublishRoute::of_default(topic, &default, task.turns.clone());
+        let view = view.map_err(|brokers| RouteError::unusable(topic.clone(), brokers))?;
+        // The topic itself has no queues yet.
+        let route = TopicRoute { queue_datas: Vec::new(), ..default };
+        Ok(FoundRoute { route: Arc::new(route), publish: Ok(Arc::new(view)), source })
+    }
+
     /// The route of `topic` with the addresses at which brokers can be reached, and the name server that has returned it.
-    async fn ask(&self, topic: &Arc<str>, task: &LookupTask) -> Result<(TopicRoute, Peer), Vec<PeerFailure>> {
+    async fn ask(
+        &self,
+        topic: &Arc<str>,
+        progress: &Arc<Progress>,
+    ) -> Result<(TopicRoute, Peer), Vec<PeerFailure>> {
         let qualified = match self.namespace().qualify(topic) {
             Cow::Borrowed(_) => topic.clone(),
             Cow::Owned(qualified) => qualified.into(),
         };
-        let (mut route, source) = self.0.servers.ask(&qualified, &task.progress).await?;
+        let (mut route, source) = self.0.servers.ask(&qualified, progress).await?;
         let addresses = route.broker_datas.iter_mut().flat_map(|broker| broker.broker_addrs.values_mut());
         for address in addresses.flatten() {
             // An invalid address stays as it is, for the error.
@@ -233,10 +248,8 @@ fn publish_view(outcome: LookupOutcome) -> Result<Arc<PublishRoute>, RouteError>
     outcome.and_then(|found| found.publish)
 }
 
-fn has_no_route(failure: &PeerFailure) -> bool {
-    matches!(failure.error(), OperationError::Answer { code, .. } if *code == code::TOPIC_NOT_EXIST)
-}
-
+/// How long the first lookup of a topic may last before the default topic is asked for as well.
+const DEFAULT_TOPIC_DELAY: Duration = Duration::from_millis(400);
 /// How long a caller with a stale route waits for the lookup: enough for one name server that does not respond, and the
 /// response of the next one.
 pub(super) const MAX_STALE_WAIT: Duration = Duration::from_millis(400);

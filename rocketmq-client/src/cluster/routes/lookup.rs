@@ -3,10 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use rocketmq_transport::{Peer, RequestDeadline};
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 use super::{
-    error::RouteError,
+    error::{RouteError, has_no_route},
     publish::{PublishRoute, TurnCounter},
 };
 use crate::{
@@ -34,6 +37,7 @@ pub(super) struct FoundRoute {
 pub(super) struct Lookup {
     pub(super) began: Instant,
     progress: Arc<Progress>,
+    default_progress: Arc<Progress>,
     /// The lookup is in flight while the sender exists and the value is `None`.
     outcome: watch::Receiver<Option<LookupOutcome>>,
 }
@@ -47,6 +51,8 @@ pub(super) struct LookupTask {
     pub(super) is_requested: bool,
     pub(super) turns: TurnCounter,
     pub(super) progress: Arc<Progress>,
+    /// The progress of the query for the default topic, which can run at the same time.
+    pub(super) default_progress: Arc<Progress>,
     outcome: watch::Sender<Option<LookupOutcome>>,
 }
 
@@ -54,12 +60,16 @@ impl LookupTask {
     /// Creates both sides of a lookup that begins at `now`.
     pub(super) fn new(now: Instant, is_known: bool, turns: TurnCounter) -> (Self, Lookup) {
         let (sender, outcome) = watch::channel(None);
-        let progress = Arc::new(Progress {
-            needed_until: watch::Sender::new(now + MIN_LOOKUP),
-            servers: Mutex::default(),
-        });
-        let lookup = Lookup { began: now, progress: progress.clone(), outcome };
-        (Self { is_known, is_requested: false, turns, progress, outcome: sender }, lookup)
+        let needed_until = watch::Sender::new(now + MIN_LOOKUP);
+        let progress = Arc::new(Progress::new(needed_until.clone()));
+        let default_progress = Arc::new(Progress::new(needed_until));
+        let lookup = Lookup {
+            began: now,
+            progress: progress.clone(),
+            default_progress: default_progress.clone(),
+            outcome,
+        };
+        (Self { is_known, is_requested: false, turns, progress, default_progress, outcome: sender }, lookup)
     }
 
     /// Ends the lookup and wakes everybody who waits for it.
@@ -97,16 +107,22 @@ impl Lookup {
             let silent = || OperationError::Silent { elapsed: now.saturating_duration_since(server.since) };
             PeerFailure::name_server(server.peer.clone(), server.error.clone().unwrap_or_else(silent))
         };
+        let have_all_failed = self.progress.servers().iter().all(|server| server.error.is_some());
+        if have_all_failed && !self.default_progress.servers().is_empty() {
+            // The lookup only waits for the route of the default topic.
+            return self.default_progress.servers().iter().map(failure).collect();
+        }
         self.progress.servers().iter().map(failure).collect()
     }
 }
 
-/// The state of a lookup in progress.
+/// How far a lookup has got with asking the name servers for one route.
 #[derive(Debug)]
 pub(super) struct Progress {
     /// The latest deadline of those who wait for the lookup.
     needed_until: watch::Sender<Instant>,
     servers: Mutex<Vec<AskedServer>>,
+    no_route: Notify,
 }
 
 #[derive(Debug)]
@@ -117,6 +133,10 @@ struct AskedServer {
 }
 
 impl Progress {
+    fn new(needed_until: watch::Sender<Instant>) -> Self {
+        Self { needed_until, servers: Mutex::default(), no_route: Notify::new() }
+    }
+
     /// Records that `peer` is asked from `now` on.
     pub(super) fn ask(&self, peer: &Peer, now: Instant) {
         let mut servers = self.servers();
@@ -129,6 +149,14 @@ impl Progress {
         if let Some(server) = self.servers().iter_mut().find(|server| server.peer == *peer) {
             server.error = Some(error.clone());
         }
+        if has_no_route(error) {
+            self.no_route.notify_one();
+        }
+    }
+
+    /// Waits until a name server has responded that it has no route. An earlier response counts. For one caller only.
+    pub(super) async fn no_route(&self) {
+        self.no_route.notified().await;
     }
 
     /// Waits until somebody waits for the lookup.

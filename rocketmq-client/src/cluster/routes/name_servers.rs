@@ -88,6 +88,14 @@ impl NameServers {
         }
     }
 
+    /// Waits until one name server has no route, and each of the others has had its turn to return one.
+    pub(super) async fn seem_to_lack_route(&self, progress: &Progress) {
+        progress.no_route().await;
+        for _ in 1..self.list.current().all().len() {
+            sleep(HEDGE_DELAY).await;
+        }
+    }
+
     /// Fails if `source` is a proxy in local mode, so that `route`, with its reachable addresses, leads to a port for gRPC. Nothing that is
     /// sent there would be stored, and a one-way message would not even fail.
     pub(super) async fn check_proxy(&self, source: &Peer, route: &TopicRoute) -> Result<(), OperationError> {

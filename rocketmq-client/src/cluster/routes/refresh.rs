@@ -57,7 +57,9 @@ impl Routes {
                 match lookup {
                     Some(lookup) => {
                         lookup.extend(deadline, now);
-                        drop(lookup.ended().await);
+                        if let Some(Err(error)) = lookup.ended().await {
+                            self.dial_again_soon(&error);
+                        }
                     }
                     None => sleep_until(next_lookup).await,
                 }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::state::SendState;
 use crate::{
-    cluster::routes::{LookupError, PublishBroker, PublishRoute, StaleRoute},
+    cluster::routes::{LookupError, OnOutage, PublishBroker, PublishRoute, StaleRoute},
     producer::{
         outcome::{attempts::Attempt, error_kind::SendErrorKind},
         policy::{
@@ -21,10 +21,21 @@ use crate::{
     runtime::time::until,
 };
 
+/// Whether a send with these settings waits for a missing name server. It does if it would wait for a missing broker.
+pub(crate) const fn on_outage(when_unreachable: WhenUnreachable, attempts: u32) -> OnOutage {
+    match when_unreachable {
+        WhenUnreachable::Wait if attempts > 1 => OnOutage::Wait,
+        WhenUnreachable::Wait | WhenUnreachable::Fail => OnOutage::Fail,
+    }
+}
+
 impl SendState<'_> {
     /// Looks up the route, which is not cached or stale.
     pub(crate) async fn look_up_route(&mut self) -> Result<Arc<PublishRoute>, SendErrorKind> {
-        let route = self.producer.client.routes.publish(self.message.shared_topic(), self.deadline);
+        let routes = &self.producer.client.routes;
+        let look_up = || routes.publish(self.message.shared_topic(), self.deadline);
+        let route =
+            routes.across_outage(on_outage(self.when_unreachable, self.limit), self.deadline, look_up);
         let route = tokio::select! {
             biased;
             route = route => route,
@@ -52,7 +63,10 @@ impl SendState<'_> {
         route: &Arc<PublishRoute>,
     ) -> Result<Arc<PublishRoute>, SendErrorKind> {
         self.clock.enter(Stage::Route, self.now);
-        let confirmed = self.producer.client.routes.confirmed(self.stale(route), self.deadline);
+        let routes = &self.producer.client.routes;
+        let look_up = || routes.confirmed(self.stale(route), self.deadline);
+        let confirmed =
+            routes.across_outage(on_outage(self.when_unreachable, self.limit), self.deadline, look_up);
         let confirmed = tokio::select! {
             biased;
             () = self.producer.member.stopped() => return Err(SendErrorKind::Closed),

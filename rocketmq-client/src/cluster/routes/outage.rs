@@ -1,0 +1,80 @@
+//! Waiting for a name server, for a send that has no route to go on with.
+
+use std::time::Duration;
+
+use rocketmq_transport::RequestDeadline;
+use tokio::time::{Instant, sleep_until};
+
+use super::{
+    cache::Routes,
+    error::{LookupError, RouteError},
+};
+use crate::runtime::{
+    futures::{SyncBoxFuture, boxed_sync},
+    time::until,
+};
+
+/// What a caller does while no name server can be reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnOutage {
+    Wait,
+    Fail,
+}
+
+impl Routes {
+    /// Calls `look_up`, and with [`OnOutage::Wait`] repeats it until `deadline` while it fails by an [outage](RouteError::is_outage).
+    /// `look_up` has to keep the same deadline. Cancel safe.
+    pub(crate) fn across_outage<'a, T: Send + Sync + 'a>(
+        &'a self,
+        on_outage: OnOutage,
+        deadline: RequestDeadline,
+        look_up: impl Fn() -> SyncBoxFuture<'a, Result<T, LookupError>> + Send + Sync + 'a,
+    ) -> SyncBoxFuture<'a, Result<T, LookupError>> {
+        boxed_sync(async move {
+            let began = Instant::now();
+            let mut outcome = look_up().await;
+            loop {
+                let error = match outcome {
+                    Err(LookupError::Failed(error)) if on_outage == OnOutage::Wait && error.is_outage() => {
+                        error
+                    }
+                    outcome => return outcome,
+                };
+                self.dial_again_soon(&error);
+                until(deadline.at(), sleep_until(self.next_retry())).await;
+                let retried = Instant::now();
+                if deadline.is_expired(retried) {
+                    return Err(LookupError::Failed(error));
+                }
+                outcome = look_up().await;
+                if matches!(outcome, Err(LookupError::DeadlineExpired(_)))
+                    && retried.elapsed() < retried - began
+                {
+                    // The outage has taken most of the time, so the brief silence of the last lookup is not the cause.
+                    return Err(LookupError::Failed(error));
+                }
+            }
+        })
+    }
+
+    /// Lets the next lookup dial the name servers that `error` lists. The transport's pause grows to more than the timeout of a send, so
+    /// sends would go on failing after a name server is back.
+    pub(super) fn dial_again_soon(&self, error: &RouteError) {
+        for failure in error.failures() {
+            self.0.servers.transport.shorten_backoff(failure.peer());
+        }
+    }
+
+    /// When to repeat a lookup. All callers that wait get the same instant, so that those of a topic share one lookup.
+    fn next_retry(&self) -> Instant {
+        let now = Instant::now();
+        let mut next = self.0.next_retry.lock();
+        if *next <= now {
+            *next = now + RETRY_PAUSE;
+        }
+        *next
+    }
+}
+
+/// The longest pause before a lookup is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
