@@ -130,7 +130,8 @@ impl ProducerBuilder {
     ///
     /// A broker that cannot be connected to gets no request. So the send tries it again, with pauses, until the budget
     /// is used up, and survives the restart of the only broker. With 1, the first failed dial ends the send, unless the
-    /// broker has moved. Requests that are throttled (status 215) count in the same way.
+    /// broker has moved. Requests that are throttled (status 215) count in the same way, and so does a lookup that
+    /// reaches no name server.
     #[doc(alias("retry", "backoff", "failover"))]
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
@@ -154,7 +155,8 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets what a send does if no broker accepts connections. Default [`WhenUnreachable::Wait`].
+    /// Sets what a send does if no broker accepts connections, or no name server while it has no route. Default
+    /// [`WhenUnreachable::Wait`].
     pub const fn when_unreachable(mut self, when_unreachable: WhenUnreachable) -> Self {
         self.when_unreachable = when_unreachable;
         self

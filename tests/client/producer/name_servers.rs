@@ -248,3 +248,20 @@ async fn slow_name_servers_are_heard_within_the_deadline() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_first_send_to_a_topic_waits_for_the_election_of_a_master() {
+    const ONLY_A_REPLICA: &str = r#"{"brokerDatas":[{"brokerName":"a","brokerAddrs":{"1":"a:1"}}],
+        "queueDatas":[{"brokerName":"a","perm":6,"writeQueueNums":1}]}"#;
+    let network = Network::default();
+    let (_, route) = network.changing_name_server(Reply::Body(Duration::ZERO, ONLY_A_REPLICA));
+    network.always("a:1", STORED);
+    let producer = network.producer().build().unwrap();
+    let error = producer.send(message()).await.unwrap_err();
+    assert_eq!((error.code_id(), error.elapsed()), ("RMQ-C04", 3 * SECOND));
+    let elect = async {
+        sleep(2 * SECOND).await;
+        route.set(Reply::Body(Duration::ZERO, ONE_QUEUE));
+    };
+    tokio::join!(producer.send(message()), elect).0.unwrap();
+}

@@ -4,7 +4,7 @@ use std::{error::Error, fmt, sync::Arc};
 
 use rocketmq_transport::{Certainty, CloseCause, ErrorChain, Stage, TransportErrorKind};
 
-use super::unusable::UnusableBroker;
+use super::unusable::{BrokerDefect, UnusableBroker};
 use crate::{
     error::operation::{OperationError, PeerFailure},
     protocol::{code, status::is_rejection},
@@ -103,8 +103,12 @@ impl RouteError {
         }
     }
 
-    /// Whether no name server could say anything about the topic, and one of them may do so later.
+    /// Whether a server is missing that may come back: the master of a broker, or any name server that can say something
+    /// about the topic.
     pub(super) fn is_outage(&self) -> bool {
+        if self.brokers().iter().any(|broker| matches!(broker.defect(), BrokerDefect::NoMaster { .. })) {
+            return true;
+        }
         let mut errors = self.failures().iter().map(PeerFailure::error);
         !errors.clone().any(has_no_route) && errors.any(may_pass)
     }

@@ -1,4 +1,4 @@
-//! Waiting for a name server, for a send that has no route to go on with.
+//! Waiting for a name server or a master, for a send that has no route to go on with.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::runtime::{
     time::until,
 };
 
-/// What a caller does while no name server can be reached.
+/// What a caller does while no name server can be reached, or the route has no master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnOutage {
     Wait,

@@ -25,7 +25,7 @@ pub enum Duplicates {
 }
 
 /// What a send does if every broker that could take the message refuses the connection, or did so recently and is not dialled again
-/// yet.
+/// yet. The same holds for name servers, if the send has no route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum WhenUnreachable {
     /// It dials again, with pauses, until its budget ends. So it survives the restart of the only broker.

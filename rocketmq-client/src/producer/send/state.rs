@@ -312,4 +312,4 @@ impl<'p> SendState<'p> {
 }
 
 /// The maximum number of requests of a send, besides those that busy brokers refuse.
-const DEFAULT_ATTEMPTS: u32 = 3;
+pub(crate) const DEFAULT_ATTEMPTS: u32 = 3;
