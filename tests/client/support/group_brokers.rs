@@ -2,6 +2,7 @@
 //!
 //! A queue has one committed offset, so each topic is read by one group.
 
+mod capacity;
 mod clients;
 mod custody;
 mod ordered_pop;
@@ -21,20 +22,22 @@ use rocketmq_transport::{Code, Command, Fields, Header, Request, Response};
 use serde_json::{Value, json};
 use tokio::{sync::Notify, time::Instant};
 
-pub(crate) use self::{
-    clients::Caller,
-    custody::{Custody, Handling},
-    retries::{SendBacks, retry_queue},
-    sends::{MESSAGE, REPLY_TOPIC, body_of},
-    servers::{Server, UPTIME_MS},
-};
 use self::{
+    capacity::Backlogs,
     clients::Registrations,
     custody::Custodies,
     ordered_pop::OrderedDelivery,
     pop::Lease,
     servers::{Broker, Created},
     transactions::HalfMessage,
+};
+pub(crate) use self::{
+    capacity::{BUSY, Capacity, Turn},
+    clients::Caller,
+    custody::{Custody, Handling},
+    retries::{SendBacks, retry_queue},
+    sends::{MESSAGE, REPLY_TOPIC, body_of, messages_of},
+    servers::{Server, UPTIME_MS},
 };
 use crate::support::{
     network::{
@@ -57,7 +60,7 @@ pub(crate) const MAX_OFFSET: i32 = 30;
 pub(crate) const MIN_OFFSET: i32 = 31;
 pub(crate) const VIEW_MESSAGE: i32 = 33;
 pub(crate) const END_TRANSACTION: i32 = 37;
-const SEND_REPLY: i32 = 325;
+pub(crate) const SEND_REPLY: i32 = 325;
 const RESET: i32 = 220;
 
 pub(crate) const VERSION_5_1_3: i16 = 439;
@@ -128,6 +131,7 @@ pub(crate) struct Brokers {
     /// Wakes all connections, because a server has stopped.
     pub(crate) went_down: Arc<Notify>,
     pub(crate) custodies: Custodies,
+    pub(crate) backlogs: Backlogs,
     pub(crate) rng: Rng,
     settings: BTreeMap<String, Broker>,
     producers: Registrations,

@@ -29,9 +29,9 @@ use tokio::{
 };
 
 use crate::support::{
-    group_brokers::{Brokers, Caller, Server, from_proxy, status, text, with_body},
+    group_brokers::{BUSY, Brokers, Caller, Server, Turn, from_proxy, status, text, with_body},
     network::{MS, POP, PULL, ROUTE, lock, seed_once},
-    values::{SECOND, is_check, number, queue},
+    values::{SECOND, count, is_check, number, queue},
 };
 
 pub(crate) const GROUP: &str = "billing";
@@ -87,12 +87,24 @@ pub(crate) struct Path {
     /// The only broker to which the faults apply. Default: all.
     pub(crate) faulty_broker: Option<&'static str>,
     pub(crate) seen: Vec<Command>,
+    /// The requests with their times and responses. They are recorded once a test has set this to `Some`.
+    pub(crate) exchanges: Option<Vec<Exchange>>,
     /// Whether requests and routes are not recorded, so that the host can run for days.
     pub(crate) keeps_no_history: bool,
     /// The numbers of the pulls and POPs of `orders` in flight, by their queue id, and the highest of them so far.
     in_flight: (HashMap<i64, usize>, usize),
     faults: HashMap<i32, Fault>,
     routes: HashMap<String, Option<String>>,
+}
+
+/// A request that a server has read, and its response.
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    pub(crate) broker: String,
+    pub(crate) request: Command,
+    pub(crate) arrived: Instant,
+    /// When the response left, and its status.
+    pub(crate) response: Option<(Instant, i32)>,
 }
 
 /// What happens to a request.
@@ -299,6 +311,10 @@ impl Host {
         // Brokers do not limit their responses.
         config.limits.max_frame_bytes = 256 << 20;
         config.max_drain = Duration::ZERO;
+        if self.cluster.brokers().backlogs.has_capacities() {
+            // A broker goes on reading while its requests queue (`sendThreadPoolQueueCapacity`).
+            config.max_in_flight = count(10_000);
+        }
         config.version = self.cluster.brokers().version.unwrap_or(config.version);
         tokio::select! {
             biased;
@@ -401,6 +417,14 @@ impl Connection {
 
     async fn respond(&self, request: Command) -> Option<Response> {
         let (cluster, caller) = (&self.host.cluster, self.caller.get().expect("it has connected"));
+        let turn = cluster.brokers().backlogs.enqueue(&self.server.broker, &request);
+        match turn {
+            Turn::ServedAfter(time) => wait(time).await,
+            Turn::RefusedAfter(time) => {
+                wait(time).await;
+                return Some(status(2, BUSY));
+            }
+        }
         match request.code().0 {
             ROUTE => return Some(self.host.route(text(&request, "topic"))),
             PULL => {
@@ -418,10 +442,9 @@ impl Connection {
         cluster.begin_delays();
         Some(response)
     }
-}
 
-impl Handler for Connection {
-    async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
+    /// Responds with the faults and the latency of the path.
+    async fn respond_over_path(&self, request: Command) -> Option<Response> {
         let (before, after) = match self.admit(&request) {
             Some(Fault::Refuse(code, remark)) => return Some(status(code, remark)),
             Some(Fault::RefuseOnce(code)) => return Some(status(code, "")),
@@ -440,6 +463,33 @@ impl Handler for Connection {
         wait(after).await;
         self.host.count_in_flight(queue, -1);
         response
+    }
+
+    /// Returns the index of the new exchange, if the path records them.
+    fn begin_exchange(&self, request: &Command) -> Option<usize> {
+        let mut path = self.host.path();
+        let exchanges = path.exchanges.as_mut()?;
+        let broker = self.server.broker.clone();
+        exchanges.push(Exchange {
+            broker,
+            request: request.clone(),
+            arrived: Instant::now(),
+            response: None,
+        });
+        Some(exchanges.len() - 1)
+    }
+}
+
+impl Handler for Connection {
+    async fn handle(&self, request: Command, _: SocketAddr) -> Option<Response> {
+        let index = self.begin_exchange(&request);
+        let response = self.respond_over_path(request).await?;
+        if let Some(index) = index
+            && let Some(exchanges) = &mut self.host.path().exchanges
+        {
+            exchanges[index].response = Some((Instant::now(), response.code.0));
+        }
+        Some(response)
     }
 
     fn connected(&self, _: SocketAddr, client: ClientHandle) {

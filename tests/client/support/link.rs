@@ -20,6 +20,8 @@ pub(crate) struct Link {
     round_trip: Duration,
     /// The direction to the servers, and that from them.
     directions: [Arc<Direction>; 2],
+    /// How many bytes a socket accepts before the link has sent them.
+    socket_bytes: usize,
     cut: Arc<Notify>,
 }
 
@@ -33,7 +35,18 @@ struct Direction {
 
 impl Link {
     pub(crate) fn new(inner: impl Connector + 'static, round_trip: Duration) -> Self {
-        Self { inner: Arc::new(inner), round_trip, directions: Default::default(), cut: Arc::default() }
+        Self {
+            inner: Arc::new(inner),
+            round_trip,
+            directions: Default::default(),
+            socket_bytes: 1 << 20,
+            cut: Arc::default(),
+        }
+    }
+
+    /// Gives each socket a buffer of `socket_bytes` in place of 1 MiB. Behind a small buffer, a full link makes the client's writes wait.
+    pub(crate) fn with_socket_buffer(self, socket_bytes: usize) -> Self {
+        Self { socket_bytes, ..self }
     }
 
     /// Limits each direction from now on.
@@ -62,7 +75,8 @@ impl Link {
     ) -> io::Result<()> {
         let (sender, mut on_the_way) = mpsc::unbounded_channel();
         let read = async move {
-            let mut buffer = vec![0; CHUNK_BYTES];
+            // A chunk leaves the socket before it is sent, so a large one would add to a small buffer.
+            let mut buffer = vec![0; CHUNK_BYTES.min(self.socket_bytes.div_ceil(8))];
             while let Ok(read @ 1..) = from.read(&mut buffer).await {
                 let left_at = direction.transmit(read);
                 drop(sender.send((left_at + self.round_trip / 2, buffer[..read].to_vec())));
@@ -101,7 +115,7 @@ impl Connector for Link {
     fn connect<'a>(&'a self, peer: &'a Peer, options: DialOptions) -> Connecting<'a> {
         Box::pin(async move {
             let server = self.inner.connect(peer, options).await?;
-            let (near, far) = duplex(SOCKET_BYTES);
+            let (near, far) = duplex(self.socket_bytes);
             let link = self.clone();
             tokio::spawn(async move {
                 let (from_client, to_client) = split(far);
@@ -119,5 +133,3 @@ impl Connector for Link {
 }
 
 const CHUNK_BYTES: usize = 16 << 10;
-/// What a socket accepts before the link has sent it.
-const SOCKET_BYTES: usize = 1 << 20;

@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes};
 use rocketmq_client::MessageQueue;
 use rocketmq_transport::{Code, Command, Request, Response};
 
-use super::{Brokers, Handling, Record, SendBacks, header, size, status, text};
+use super::{Brokers, Handling, Record, SEND, SEND_REPLY, SendBacks, header, size, status, text};
 
 /// The property with the number by which a test knows a message that it sends.
 pub(crate) const MESSAGE: &str = "MESSAGE";
@@ -28,8 +28,7 @@ impl Brokers {
             true => return status(13, "the message is illegal"),
             false => {}
         }
-        let messages =
-            if is_batch { entries(request.body()) } else { vec![(request.body().len(), text(request, "i"))] };
+        let messages = entries(request);
         for (length, properties) in &messages {
             let record = record(&queue, *length, properties);
             self.custodies.add(record.message, &queue, Handling::Sent);
@@ -68,6 +67,15 @@ pub(crate) fn body_of(length: usize) -> Bytes {
     Bytes::from_static(&ZEROS[..length])
 }
 
+/// The property [`MESSAGE`] of each message that a send or a reply carries. Other requests carry none.
+pub(crate) fn messages_of(request: &Command) -> Vec<usize> {
+    if !matches!(request.code().0, SEND | SEND_REPLY) {
+        return Vec::new();
+    }
+    let number = |properties: &str| decode_properties(properties).get(MESSAGE)?.parse().ok();
+    entries(request).iter().filter_map(|(_, properties)| number(properties)).collect()
+}
+
 pub(super) fn decode_properties(encoded: &str) -> HashMap<&str, &str> {
     encoded.split('\u{2}').filter_map(|pair| pair.split_once('\u{1}')).collect()
 }
@@ -85,8 +93,12 @@ fn record(queue: &MessageQueue, length: usize, properties: &str) -> Record {
     }
 }
 
-/// The length of the body, and the properties, of each message in `batch`.
-fn entries(mut batch: &[u8]) -> Vec<(usize, String)> {
+/// The length of the body, and the properties, of each message of `send`.
+fn entries(send: &Command) -> Vec<(usize, String)> {
+    if text(send, "m") != "true" {
+        return vec![(send.body().len(), text(send, "i"))];
+    }
+    let mut batch = send.body();
     let mut entries = Vec::new();
     while !batch.is_empty() {
         // The length of the entry, a magic number, a checksum and a flag.
