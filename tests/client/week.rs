@@ -2,6 +2,7 @@
 
 mod schedules {
     pub(crate) mod delivery_schedules;
+    mod overload_schedules;
     mod pipeline_schedules;
 }
 #[expect(dead_code, reason = "the other tests of the client use the rest")]

@@ -22,7 +22,7 @@ mod simulation;
 
 use std::{env, time::Duration};
 
-pub(crate) use self::replay::seeds;
+pub(crate) use self::replay::{replay_command, seeds};
 use self::{
     judge::Violation,
     replay::check,

@@ -35,16 +35,26 @@ pub(super) fn check(schedules: impl IntoIterator<Item = Schedule>) {
 /// The violations, the command that replays them, and the history of the first one's message. The whole history goes to a file.
 pub(super) fn report(schedule: &Schedule, outcome: &Outcome) -> String {
     let Schedule { kind, seed, .. } = schedule;
-    let test = thread::current().name().expect("the thread of a test has its name").to_owned();
+    let test = test_name();
     let short_name = test.rsplit(':').next().unwrap_or_default();
     let file = format!("{}/{short_name}-{kind:?}-{seed}.log", env!("CARGO_TARGET_TMPDIR"));
     fs::write(&file, outcome.history.join("\n")).expect("the folder exists");
-    let hours = env::var("HOURS").map(|hours| format!(" HOURS={hours}")).unwrap_or_default();
     format!(
-        "{kind:?}, seed {seed}: {:?}\n  replay: SEEDS={seed}{hours} {COMMAND} -- --include-ignored --exact {test}\n  history: {file}\n    {}",
+        "{kind:?}, seed {seed}: {:?}\n  replay: {}\n  history: {file}\n    {}",
         outcome.violations,
+        replay_command(*seed),
         outcome.excerpt.join("\n    ")
     )
+}
+
+/// The command that runs the current test with this seed alone.
+pub(crate) fn replay_command(seed: u64) -> String {
+    let hours = env::var("HOURS").map(|hours| format!(" HOURS={hours}")).unwrap_or_default();
+    format!("SEEDS={seed}{hours} {COMMAND} -- --include-ignored --exact {}", test_name())
+}
+
+fn test_name() -> String {
+    thread::current().name().expect("the thread of a test has its name").to_owned()
 }
 
 /// One process runs all seeds of `test`. Then each seed has a process of its own, as in the command that a failure prints.

@@ -17,11 +17,7 @@ pub(crate) fn with_runtime<T>(seed: u64, run: impl FnOnce(&Runtime) -> T) -> T {
     // The thread's generator is the stream of the clients. The first cluster must not seed it again.
     seed_once();
     fastrand::seed(seed);
-    let mut builder = Builder::new_current_thread();
-    // For `select!`, and the order in which a `watch` wakes its receivers.
-    #[cfg(rocketmq_simulation)]
-    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
-    let runtime = builder.enable_time().start_paused(true).build().expect("a runtime");
+    let runtime = paused_runtime(seed);
     let _context = runtime.enter();
     #[cfg(rocketmq_simulation)]
     let _system = {
@@ -31,7 +27,17 @@ pub(crate) fn with_runtime<T>(seed: u64, run: impl FnOnce(&Runtime) -> T) -> T {
     run(&runtime)
 }
 
+/// A runtime with a paused clock of its own.
+#[cfg_attr(not(rocketmq_simulation), expect(unused_variables, reason = "tokio takes no seed then"))]
+pub(crate) fn paused_runtime(seed: u64) -> Runtime {
+    let mut builder = Builder::new_current_thread();
+    // For `select!`, and the order in which a `watch` wakes its receivers.
+    #[cfg(rocketmq_simulation)]
+    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    builder.enable_time().start_paused(true).build().expect("a runtime")
+}
+
 /// The random numbers of one actor. They stay the same if another actor draws more or fewer, as after a fix of the client.
-pub(super) fn stream(seed: u64, actor: impl Hash) -> Rng {
+pub(crate) fn stream(seed: u64, actor: impl Hash) -> Rng {
     Rng::with_seed(BuildHasherDefault::<DefaultHasher>::default().hash_one((seed, actor)))
 }

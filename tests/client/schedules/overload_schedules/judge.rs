@@ -1,0 +1,231 @@
+//! The rules that sends keep under any trouble. The judge knows only the results of the public API, and the requests that brokers got.
+
+use std::time::Duration;
+
+use rocketmq_client::{Attempt, SendError, SendErrorKind};
+use rocketmq_transport::Certainty;
+
+use super::{
+    records::{Call, SeenRequest},
+    schedule::{Bottleneck, Kind, Schedule, Trouble},
+};
+use crate::support::network::MS;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rule {
+    /// A send whose confirmation reaches the client within the deadline succeeds.
+    ConfirmationIsHeard,
+    /// A stall of the client causes no second request.
+    StallRepeatsNothing,
+    /// A message that waits for one broker is not sent to another that is evidently just as slow.
+    NoCopyToSlowBroker,
+    /// A send succeeds if another broker is healthy, or the trouble ends well before its deadline.
+    NoNeedlessFailure,
+    /// At a full link, at least half of the failures are `NotSent`.
+    WaitingWorkIsWithdrawn,
+    /// The last attempt of a receipt is stored, and a message that fails as `NotSent` or `Refused` is not.
+    CertaintyIsTrue,
+    /// No send fails before its deadline.
+    NoEarlyEnd,
+    /// Receipts and errors list each request that a broker got.
+    RequestsAreListed,
+    /// An equal second broker lowers the confirmed sends by at most 1 %.
+    SecondBrokerDoesNoHarm,
+    /// Once the trouble has ended and its backlog could be served, no send fails, and nine of ten are quick.
+    OverloadEnds,
+}
+
+pub(super) struct Violation {
+    pub(super) rule: Rule,
+    pub(super) text: String,
+}
+
+/// The violations of one run, ordered by their rules.
+pub(super) fn violations(schedule: &Schedule, calls: &[Call]) -> Vec<Violation> {
+    let judge = Judge { schedule, calls };
+    let mut violations = Vec::new();
+    for call in calls {
+        let findings = [
+            (Rule::ConfirmationIsHeard, judge.misses_confirmation(call)),
+            (Rule::StallRepeatsNothing, schedule.trouble == Trouble::Stall && call.requests.len() > 1),
+            (Rule::NoCopyToSlowBroker, judge.copies_to_slow_broker(call)),
+            (Rule::NoNeedlessFailure, judge.fails_needlessly(call)),
+            (Rule::CertaintyIsTrue, !has_true_certainty(call)),
+            (Rule::NoEarlyEnd, judge.ends_early(call)),
+            (Rule::RequestsAreListed, !lists_its_requests(call)),
+        ];
+        let broken = findings.into_iter().filter(|(_, is_broken)| *is_broken);
+        violations.extend(broken.map(|(rule, _)| Violation { rule, text: call.to_string() }));
+    }
+    violations.extend(judge.check_withdrawals());
+    violations.extend(judge.check_recovery());
+    violations.sort_by_key(|violation| violation.rule);
+    violations
+}
+
+/// Compares the calls at two equal brokers with the same calls at one of them.
+pub(super) fn compare_with_one_broker(at_two: &[Call], at_one: &[Call]) -> Option<Violation> {
+    let confirmed = |calls: &[Call]| calls.iter().filter(|call| call.result.is_ok()).count();
+    let with_two = confirmed(at_two);
+    let with_one = confirmed(at_one);
+    if with_two + with_one.div_ceil(100) >= with_one {
+        return None;
+    }
+    let lost = at_two.iter().find(|call| call.result.is_err() && at_one[call.number].result.is_ok());
+    let lost = lost.expect("both runs have the same calls");
+    let text = format!("two brokers confirm {with_two} sends, and one confirms {with_one}; {lost}");
+    Some(Violation { rule: Rule::SecondBrokerDoesNoHarm, text })
+}
+
+struct Judge<'a> {
+    schedule: &'a Schedule,
+    calls: &'a [Call],
+}
+
+impl Judge<'_> {
+    /// The time until which `call` has to wait for a response.
+    fn deadline(&self, call: &Call) -> Duration {
+        let Schedule { kind, timeout, .. } = *self.schedule;
+        if matches!(kind, Kind::Submit | Kind::SubmitWithKeys | Kind::AutoBatch) {
+            // A message ends with the first one of its batch, which is documented to be up to a tenth of the timeout early.
+            return call.began + timeout * 9 / 10;
+        }
+        call.began + timeout
+    }
+
+    fn misses_confirmation(&self, call: &Call) -> bool {
+        call.result.is_err() && call.confirmed().is_some_and(|at| at + ROUNDING < self.deadline(call))
+    }
+
+    fn copies_to_slow_broker(&self, call: &Call) -> bool {
+        call.requests.iter().any(|copy| {
+            let is_waiting = |it: &&SeenRequest| it.began < copy.began && it.answered > copy.began + ROUNDING;
+            let Some(first_began) = call.requests.iter().filter(is_waiting).map(|it| it.began).min() else {
+                // This is the first request, or the earlier ones were refused.
+                return false;
+            };
+            self.evident_delay(&copy.broker, copy.began) >= (copy.began - first_began) * 3 / 4
+        })
+    }
+
+    /// The age at `now` of the oldest send that `broker` has neither answered nor passed over. Zero if nothing is known.
+    fn evident_delay(&self, broker: &str, now: Duration) -> Duration {
+        let requests = self.calls.iter().flat_map(|call| &call.requests).filter(|it| it.broker == broker);
+        let (answered, waiting): (Vec<_>, Vec<_>) = requests.partition(|it| it.answered <= now + ROUNDING);
+        // A broker that has answered a later send may have recovered.
+        let last_answered = answered.iter().map(|it| it.began).max().unwrap_or_default();
+        // The client need not remember a send beyond its deadline.
+        let since = last_answered.max((now + ROUNDING).saturating_sub(self.schedule.timeout));
+        let oldest = waiting.iter().map(|it| it.began).filter(|began| *began >= since).min();
+        now.saturating_sub(oldest.unwrap_or(now))
+    }
+
+    fn fails_needlessly(&self, call: &Call) -> bool {
+        let Err(error) = &call.result else { return false };
+        if is_paused(error) {
+            return false;
+        }
+        let schedule = self.schedule;
+        let has_key = schedule.kind == Kind::SubmitWithKeys;
+        let could_end = match schedule.trouble {
+            // A burst exceeds the capacity, so some sends may fail.
+            Trouble::Burst(..) => return false,
+            Trouble::OneFrozen if !has_key => return true,
+            // A message with a key also waits for the earlier batches of its queue.
+            Trouble::Slow(_) if has_key => schedule.recovered(),
+            Trouble::Slow(delay) => call.began + delay + schedule.round_trip + LAST_MOMENT,
+            Trouble::OneFrozen
+            | Trouble::AllFrozen
+            | Trouble::Busy
+            | Trouble::NameServerDown
+            | Trouble::NameServerFrozen
+            | Trouble::Stall => schedule.recovered(),
+        };
+        could_end < self.deadline(call)
+    }
+
+    fn ends_early(&self, call: &Call) -> bool {
+        let Err(error) = &call.result else { return false };
+        if is_paused(error) {
+            return false;
+        }
+        let is_submitted = matches!(self.schedule.kind, Kind::Submit | Kind::SubmitWithKeys);
+        let earliest = if is_submitted && call.attempts().is_empty() {
+            // `submit` documents that a message which has waited behind others fails up to a quarter early.
+            call.began + self.schedule.timeout * 3 / 4
+        } else {
+            self.deadline(call) - LAST_MOMENT
+        };
+        call.ended + ROUNDING < earliest
+    }
+
+    fn check_withdrawals(&self) -> Option<Violation> {
+        let Trouble::Burst(Bottleneck::Link, _) = self.schedule.trouble else { return None };
+        let failed = self.calls.iter().filter(|call| call.result.is_err());
+        let (withdrawn, written): (Vec<_>, Vec<_>) = failed
+            .partition(|call| call.result.as_ref().is_err_and(|it| it.certainty() == Certainty::NotSent));
+        let failures = withdrawn.len() + written.len();
+        if failures < MIN_FAILURES || withdrawn.len() >= written.len() {
+            return None;
+        }
+        let example = written[written.len() / 2];
+        let text = format!("{} of {failures} failures are NotSent; {example}", withdrawn.len());
+        Some(Violation { rule: Rule::WaitingWorkIsWithdrawn, text })
+    }
+
+    fn check_recovery(&self) -> Option<Violation> {
+        let recovered = self.schedule.recovered();
+        let later = Vec::from_iter(self.calls.iter().filter(|call| call.called >= recovered));
+        assert!(!later.is_empty(), "the load outlasts the trouble");
+        // A message with a key waits one round trip for the batch before it.
+        let quick = 250 * MS + 2 * self.schedule.round_trip;
+        let slow = Vec::from_iter(
+            later.iter().filter(|call| call.confirmed().is_none_or(|at| at > call.called + quick)),
+        );
+        let example = match later.iter().find(|call| call.result.is_err()) {
+            Some(failed) => failed,
+            None if slow.len() * 10 > later.len() => slow[0],
+            None => return None,
+        };
+        let text = format!(
+            "from {recovered:?} on, {} of {} sends are slow or fail; {example}",
+            slow.len(),
+            later.len()
+        );
+        Some(Violation { rule: Rule::OverloadEnds, text })
+    }
+}
+
+/// Whether a message has failed because of an earlier one with its key. The rules apply to that earlier failure.
+fn is_paused(error: &SendError) -> bool {
+    matches!(error.kind(), SendErrorKind::KeyPaused { .. })
+}
+
+fn has_true_certainty(call: &Call) -> bool {
+    match call.result.as_ref().map_err(SendError::certainty) {
+        Ok(attempts) => {
+            let Some(last) = attempts.last() else { return false };
+            call.requests.iter().any(|request| request.is_of(last) && request.is_stored())
+        }
+        Err(Certainty::NotSent) => call.requests.is_empty(),
+        Err(Certainty::Refused) => call.requests.iter().all(SeenRequest::is_refused),
+        Err(_) => true,
+    }
+}
+
+fn lists_its_requests(call: &Call) -> bool {
+    let listed = call.attempts().len();
+    let made = call.attempts().iter().map(Attempt::number).max().unwrap_or(0) as usize;
+    // A list has at most sixteen attempts, whose numbers show how many are left out.
+    let left_out = if listed == 16 { made - listed } else { 0 };
+    let is_listed =
+        |it| call.attempt_of(it).is_some_and(|attempt| attempt.certainty() != Some(Certainty::NotSent));
+    call.requests.iter().filter(|request| !is_listed(request)).count() <= left_out
+}
+
+/// The timers of the link and the client round up to a millisecond, and the machines take turns of one.
+const ROUNDING: Duration = Duration::from_millis(3);
+/// The producer begins no further attempt this close to the deadline.
+const LAST_MOMENT: Duration = Duration::from_millis(50);
+/// Fewer failures have no meaningful share: the sockets alone hold a dozen requests, which cannot be withdrawn.
+const MIN_FAILURES: usize = 24;

@@ -1,0 +1,223 @@
+//! A load, a cluster and one trouble, and the times that follow from them. Times count from the start of the simulation.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::{
+    schedules::delivery_schedules::seeded::stream,
+    support::{network::MS, values::SECOND},
+};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Schedule {
+    pub(super) seed: u64,
+    pub(super) kind: Kind,
+    pub(super) trouble: Trouble,
+    /// How long the trouble lasts.
+    pub(super) length: Duration,
+    pub(super) brokers: usize,
+    pub(super) round_trip: Duration,
+    pub(super) timeout: Duration,
+    /// Calls a second, outside of a burst.
+    pub(super) rate: u32,
+    /// The number of calls that begin together, and so can share a batch.
+    pub(super) together: u32,
+    /// The calls a second that each broker can serve, if the brokers are the bottleneck.
+    pub(super) broker_rate: u32,
+    /// How many bytes a socket accepts before the link has sent them.
+    pub(super) socket_bytes: usize,
+}
+
+/// The way in which all messages of a schedule are sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Send,
+    Submit,
+    SubmitWithKeys,
+    AutoBatch,
+    SendBatch,
+    Transaction,
+    Request,
+    Reply,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Trouble {
+    /// The load rises by this factor, beyond the capacity of the bottleneck.
+    Burst(Bottleneck, f64),
+    /// All brokers confirm each send after this time.
+    Slow(Duration),
+    /// Broker a is frozen, and the others are healthy.
+    OneFrozen,
+    AllFrozen,
+    /// All brokers refuse each send at once.
+    Busy,
+    /// The name server refuses connections when the load begins.
+    NameServerDown,
+    /// The name server answers nothing when the load begins.
+    NameServerFrozen,
+    /// The client's runtime does not run.
+    Stall,
+}
+
+/// The part whose capacity is only [`HEADROOM`] times the normal load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bottleneck {
+    QueueingBrokers,
+    /// They refuse a request that has waited 200 ms.
+    RefusingBrokers,
+    Link,
+}
+
+impl Schedule {
+    /// Plain sends with the default timeout, to two near brokers.
+    pub(super) fn scripted(trouble: Trouble, length: Duration) -> Self {
+        Self {
+            seed: 0,
+            kind: Kind::Send,
+            trouble,
+            length,
+            brokers: 2,
+            round_trip: 2 * MS,
+            timeout: 3 * SECOND,
+            rate: 32,
+            together: 1,
+            broker_rate: 24,
+            socket_bytes: SOCKET_BYTES,
+        }
+    }
+
+    /// Any 72 successive seeds pair each of the eight kinds with each of nine troubles.
+    pub(super) fn random(seed: u64) -> Self {
+        let rng = &mut stream(seed, "overload");
+        let timeout = pick(rng, [1_500, 3_000, 3_000, 5_000]) * MS;
+        let factor = pick(rng, [2.5, 4.0]);
+        let trouble = match seed % 9 {
+            0 => Trouble::Burst(Bottleneck::QueueingBrokers, factor),
+            1 => Trouble::Burst(Bottleneck::RefusingBrokers, factor),
+            2 => Trouble::Burst(Bottleneck::Link, factor),
+            3 => Trouble::Slow(timeout * rng.u32(50..120) / 100),
+            4 => Trouble::OneFrozen,
+            5 => Trouble::AllFrozen,
+            6 => Trouble::Busy,
+            7 => pick(rng, [Trouble::NameServerDown, Trouble::NameServerFrozen]),
+            _ => Trouble::Stall,
+        };
+        let percent_of_timeout = match trouble {
+            // These lengths fill the bottleneck with the work of 0.7 to 1.7 timeouts.
+            Trouble::Burst(..) => (f64::from(rng.u32(70..170)) * HEADROOM / (factor - HEADROOM)) as u32,
+            Trouble::Slow(_) | Trouble::OneFrozen => rng.u32(70..400),
+            Trouble::AllFrozen | Trouble::Stall => rng.u32(50..150),
+            Trouble::Busy | Trouble::NameServerDown | Trouble::NameServerFrozen => rng.u32(10..150),
+        };
+        let brokers = if trouble == Trouble::OneFrozen { rng.usize(2..=3) } else { pick(rng, [1, 2, 2, 3]) };
+        let rate = pick(rng, [24, 32, 48]);
+        Self {
+            seed,
+            kind: Kind::ALL[seed as usize % Kind::ALL.len()],
+            trouble,
+            length: timeout * percent_of_timeout / 100,
+            brokers,
+            round_trip: pick(rng, [2, 40, 150, 300]) * MS,
+            timeout,
+            rate,
+            together: pick(rng, [1, 2]),
+            broker_rate: (f64::from(rate) * HEADROOM) as u32 / brokers as u32,
+            socket_bytes: SOCKET_BYTES,
+        }
+    }
+
+    /// The same schedule with one broker, if this one has two equal brokers.
+    pub(super) fn without_second_broker(&self) -> Option<Self> {
+        (self.brokers == 2 && self.trouble != Trouble::OneFrozen).then_some(Self { brokers: 1, ..*self })
+    }
+
+    pub(super) fn broker_names(&self) -> &'static [&'static str] {
+        &["a", "b", "c"][..self.brokers]
+    }
+
+    /// When the trouble begins.
+    pub(super) fn begins(&self) -> Duration {
+        if matches!(self.trouble, Trouble::NameServerDown | Trouble::NameServerFrozen) {
+            // A client that has its route would not notice.
+            return LOAD_BEGINS;
+        }
+        LOAD_BEGINS + 2 * SECOND
+    }
+
+    /// When the trouble ends.
+    pub(super) fn ends(&self) -> Duration {
+        self.begins() + self.length
+    }
+
+    /// From when on sends have to be healthy again.
+    pub(super) fn recovered(&self) -> Duration {
+        let drain = match self.trouble {
+            // The excess of the burst is served with the capacity that the normal load leaves.
+            Trouble::Burst(_, factor) => self.length.mul_f64((factor - HEADROOM) / (HEADROOM - 1.0)),
+            Trouble::Slow(delay) => delay,
+            // The capacity is ample.
+            Trouble::OneFrozen
+            | Trouble::AllFrozen
+            | Trouble::Busy
+            | Trouble::NameServerDown
+            | Trouble::NameServerFrozen
+            | Trouble::Stall => Duration::ZERO,
+        };
+        self.ends() + drain + self.time_to_notice()
+    }
+
+    /// The time that the client gets to notice the end of a trouble: a backoff, and round trips for a route and for what has waited.
+    pub(super) fn time_to_notice(&self) -> Duration {
+        SECOND + 4 * self.round_trip
+    }
+
+    /// When each call begins. Calls have a random time within even slots, so that chance alone overloads nothing.
+    pub(super) fn call_times(&self) -> Vec<Duration> {
+        let mut rng = stream(self.seed, "calls");
+        let mut times = Vec::new();
+        let mut at = LOAD_BEGINS;
+        while at < self.recovered() + 2 * SECOND {
+            let mut slot = SECOND * self.together / self.rate;
+            if let Trouble::Burst(_, factor) = self.trouble
+                && (self.begins()..self.ends()).contains(&at)
+            {
+                slot = slot.div_f64(factor);
+            }
+            times.extend(vec![at + slot.mul_f64(rng.f64()); self.together as usize]);
+            at += slot;
+        }
+        times
+    }
+}
+
+impl Kind {
+    const ALL: [Self; 8] = [
+        Self::Send,
+        Self::Submit,
+        Self::SubmitWithKeys,
+        Self::AutoBatch,
+        Self::SendBatch,
+        Self::Transaction,
+        Self::Request,
+        Self::Reply,
+    ];
+
+    pub(super) fn messages_per_call(self) -> u32 {
+        if self == Self::SendBatch { 2 } else { 1 }
+    }
+}
+
+fn pick<T: Copy, const N: usize>(rng: &mut Rng, values: [T; N]) -> T {
+    values[rng.usize(..N)]
+}
+
+/// The capacity of a bottleneck, as a multiple of the normal load.
+pub(super) const HEADROOM: f64 = 1.5;
+/// The bytes in the bodies of one call.
+pub(super) const BODY_BYTES: u32 = 4 << 10;
+/// The time before is for preparations.
+const LOAD_BEGINS: Duration = SECOND;
+/// Stands for the limit of unsent bytes that the transport sets on a real socket.
+const SOCKET_BYTES: usize = 16 << 10;
