@@ -1,7 +1,6 @@
 //! The clients: one module per kind, each written as an application would write it.
 
 mod consumer;
-pub(crate) mod offsets;
 mod ours;
 mod ping_pong;
 mod pipe;
@@ -18,9 +17,7 @@ use clap::ValueEnum;
 use rocketmq_bench_client::{LoadCaller, closed_loop};
 use tokio::runtime::Builder;
 
-use self::{
-    offsets::OffsetCaller, ping_pong::PingPong, raw_consumer::RawConsumer, raw_producer::RawProducer,
-};
+use self::{ping_pong::PingPong, raw_consumer::RawConsumer, raw_producer::RawProducer};
 use crate::{ClientOptions, CounterProbe, Measurement, Result, open_loop, pending};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -71,10 +68,6 @@ pub(crate) enum Kind {
     OwnClient,
     /// Pulls messages from a broker and reads nothing but the next offset.
     RawConsumer,
-    /// `rocketmq_client::Offsets`: one call for all queues.
-    Offsets,
-    /// `rocketmq_transport::Transport` with one request for each offset.
-    OffsetCalls,
     /// The command line `rmq produce`, which must be in the folder of this program.
     Rmq,
     /// `rmq consume --mode group`.
@@ -137,8 +130,6 @@ async fn measure(kind: Kind, options: &ClientOptions, probe: Option<CounterProbe
         }
         Kind::SharedClient | Kind::OwnClient => small_sends::run(kind, options).await,
         Kind::RawConsumer => closed_loop(options, probe, RawConsumer::connect(options).await?).await,
-        Kind::Offsets => offsets::read_all(options, probe).await,
-        Kind::OffsetCalls => closed_loop(options, probe, OffsetCaller::connect(options).await?).await,
         Kind::Rmq => rmq::produce(options),
         Kind::RmqGroup => rmq::consume(options, "group"),
         Kind::RmqPull => rmq::consume(options, "pull"),

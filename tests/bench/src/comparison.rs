@@ -36,10 +36,6 @@ pub(crate) enum Part {
     Tls,
     /// New connections over TLS.
     Handshakes,
-    /// Offsets of many queues at brokers with a delay, in one call or with a request for each.
-    Offsets,
-    /// The allocations of both. The times are not valid.
-    OffsetCounts,
     /// The producers at Apache's broker.
     Producers,
     /// Producers with and without automatic batches at Apache's broker.
@@ -134,7 +130,6 @@ impl Comparison {
             Part::EmbeddedBroker => Backend::Embedded,
             Part::Consumers | Part::Receipts => Backend::Stored,
             Part::Network(_) => Backend::Relayed,
-            Part::Offsets | Part::OffsetCounts => Backend::Delayed,
             _ => Backend::Neutral,
         }
     }

@@ -79,17 +79,6 @@ pub(crate) fn grid_row() -> Result<ClientProgram> {
     java("BenchGridRow")
 }
 
-/// Apache's `mqadmin`, without its shell script.
-pub(crate) fn mqadmin() -> Result<ClientProgram> {
-    let home = output().join("mqadmin");
-    let mut arguments = java_program("5.5.0", &sources().join("java/Clocks.java"), &[], &home)?;
-    // Only the options and the class path are needed: Apache's own main class takes the place of ours.
-    arguments.pop();
-    arguments.push(format!("-Drocketmq.home.dir={}", home.display()));
-    arguments.push("org.apache.rocketmq.tools.command.MQAdminStartup".to_owned());
-    Ok(ClientProgram::new("mqadmin", "java", &Vec::from_iter(arguments.iter().map(String::as_str))))
-}
-
 fn published() -> Result<PathBuf> {
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--release", "--locked", "--quiet"]).env_remove("CARGO_TARGET_DIR");

@@ -3,7 +3,6 @@
 //! `bench serve` runs a server. `bench client` loads it with one client and prints one [`Measurement`]. The other
 //! commands start such processes in turn and compare their output, so a client may be written in any language.
 
-mod admin;
 mod broker;
 mod clients;
 mod codec;

@@ -1,6 +1,6 @@
 //! The numbers that a measurement gives.
 
-use crate::{Measurement, clients::offsets};
+use crate::Measurement;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Metric {
@@ -36,11 +36,6 @@ pub(crate) const WRITES_AND_WAKES: Metric =
 pub(crate) const FUTEXES: Metric = metric("futex calls/request", |of| Some(per_request(of, of.futexes?)));
 pub(crate) const ALLOCATIONS: Metric =
     metric("allocations/request", |of| Some(per_request(of, of.allocations?)));
-/// The time of all requests, divided by that of the delays of the brokers alone.
-pub(crate) const DELAYS: Metric = metric("time ÷ delays", |of| {
-    let least = offsets::DELAY.as_nanos() as f64 / offsets::LOAD.in_flight as f64;
-    Some(per_request(of, of.wall_ns) / least)
-});
 pub(crate) const HEAP: Metric = metric("heap bytes/pending request", |of| of.heap_per_pending);
 
 fn per_request(measurement: &Measurement, count: u64) -> f64 {

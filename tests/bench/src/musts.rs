@@ -11,7 +11,6 @@ use std::fmt;
 use self::Limit::{AtLeast, AtMost};
 use crate::{
     Load,
-    clients::offsets,
     comparison::{Comparison, Part, Rounds, find, with_pending},
     loads::{CONSUMER_LOAD, FEW, MANY_PENDING, MOST, PRODUCER_LOADS},
     metric::{ALLOCATIONS, CPU, HEAP, Metric, PEAK_MEMORY, RATE, THREADS, WRITES},
@@ -35,9 +34,6 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
             Must::new(Part::Counts, MOST, OURS, ALLOCATIONS, AtMost(1.5)),
             Must::new(Part::Heap, MOST, &with_pending(OURS, MANY_PENDING), HEAP, AtMost(900.0)),
         ],
-        Section::Offsets => {
-            vec![Must::new(Part::OffsetCounts, offsets::LOAD, "offsets", ALLOCATIONS, AtMost(2.9))]
-        }
         Section::Producers => vec![
             producer(Part::Producers, CPU, Limit::third_above(0.41)).divided_by("java"),
             producer(Part::Producers, PEAK_MEMORY, AtMost(18.0)),
@@ -57,12 +53,7 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
             consumer(Scenario::Backlog, PULL, PEAK_MEMORY, AtMost(22.7)),
             consumer(Scenario::Pop, POP, PEAK_MEMORY, AtMost(20.0)),
         ],
-        Section::Tls
-        | Section::Admin
-        | Section::Groups
-        | Section::Consumers
-        | Section::Grid
-        | Section::Idle => Vec::new(),
+        Section::Tls | Section::Groups | Section::Consumers | Section::Grid | Section::Idle => Vec::new(),
     }
 }
 

@@ -2,7 +2,6 @@
 
 use crate::{
     Load,
-    clients::offsets,
     comparison::{ComparedClient, Comparison, Part},
     foreign::{Foreign, JAVA_BATCHES, JAVA_POP},
     loads::{
@@ -16,16 +15,15 @@ use crate::{
     syscalls::SyscallCounter,
 };
 
-/// The comparisons of a section. Groups and commands are measured in their own ways.
+/// The comparisons of a section. A section without any is measured in its own way.
 pub(crate) fn of(section: Section, foreign: &Foreign) -> Vec<Comparison> {
     match section {
         Section::Transport => transports(foreign),
         Section::Tls => tls(foreign),
-        Section::Offsets => offsets(),
         Section::Producers => producers(foreign),
         Section::Consumers => consumers(foreign),
         Section::Network => network::plan(foreign),
-        Section::Admin | Section::Groups | Section::Grid | Section::Idle => Vec::new(),
+        Section::Groups | Section::Grid | Section::Idle => Vec::new(),
     }
 }
 
@@ -64,23 +62,6 @@ fn tls(foreign: &Foreign) -> Vec<Comparison> {
     let one = Load { in_flight: 1, ..MOST };
     let handshakes = Comparison::new(Part::Handshakes, one, HANDSHAKES.map(ClientProgram::find), (5, 700));
     pairs.into_iter().chain([handshakes]).collect()
-}
-
-/// One call for the offsets of many queues, also beside queues that never respond, and a request for each offset.
-fn offsets() -> Vec<Comparison> {
-    let [call, requests] = OFFSET_CLIENTS.map(ClientProgram::find);
-    let beside_silence = ComparedClient::with_pending(call.clone(), offsets::QUEUES as usize);
-    // A call takes 1.3 s.
-    let effort = (3, 1_300);
-    vec![
-        Comparison::new(Part::Offsets, offsets::LOAD, [call.into(), beside_silence, requests.into()], effort),
-        Comparison::new(
-            Part::OffsetCounts,
-            offsets::LOAD,
-            OFFSET_CLIENTS.map(ClientProgram::counting),
-            (1, 1_300),
-        ),
-    ]
 }
 
 /// The producer and other clients at real brokers, each a whole process.
@@ -153,7 +134,6 @@ const OTHER_LOADS: [Load; 6] = [
 pub(crate) const TLS_CLIENTS: [&str; 4] = ["ours-tls", OURS, "raw-tls", "raw"];
 /// With the session of an earlier connection, and without.
 pub(crate) const HANDSHAKES: [&str; 2] = ["resume", "connect"];
-pub(crate) const OFFSET_CLIENTS: [&str; 2] = ["offsets", "offset-calls"];
 /// Pulls messages and drops them.
 pub(crate) const RAW_CONSUMER: &str = "raw-consumer";
 /// The group consumer with one pull per queue in flight.

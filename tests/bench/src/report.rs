@@ -9,7 +9,7 @@ use crate::{
     foreign::{self, JAVA_BATCHES, JAVA_POP},
     loads::MOST,
     metric::{self, Metric},
-    plan::{HANDSHAKES, OFFSET_CLIENTS, OURS, RAW_CONSUMER},
+    plan::{HANDSHAKES, OURS, RAW_CONSUMER},
     quartiles::Quartiles,
     suite::Section,
     syscalls::SyscallCounter,
@@ -20,17 +20,15 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
     let title = match section {
         Section::Tls => "TLS".to_owned(),
         Section::Network => "Across a network".to_owned(),
-        Section::Admin => "Commands for operators".to_owned(),
         Section::Grid => "Shapes of load".to_owned(),
         Section::Idle => "An idle member".to_owned(),
         section => format!("{section:?}"),
     };
     let jit = match section {
-        Section::Transport | Section::Tls | Section::Offsets => "",
+        Section::Transport | Section::Tls => "",
         Section::Groups | Section::Producers | Section::Consumers | Section::Network | Section::Grid => {
             "Apache's broker ran with all tiers of the JIT compiler, after a warm-up.\n"
         }
-        Section::Admin => "Apache's broker ran with all tiers of the JIT compiler.\n",
         Section::Idle => "Apache's broker ran with only the first tier of the JIT compiler.\n",
     };
     let mut page = format!("# Figures: {title}\n\n{HEAD}\n{stamp}\n{jit}\n{tables}");
@@ -72,16 +70,6 @@ pub(crate) fn tls(all: &[Rounds]) -> String {
         ("Summary", summary(all, &headlines)),
         ("Requests", part(all, Part::Tls, &TIMES, &[])),
         ("Connections", part(all, Part::Handshakes, &TIMES, &[])),
-    ])
-}
-
-pub(crate) fn offsets(all: &[Rounds]) -> String {
-    let [call, requests] = OFFSET_CLIENTS;
-    let headlines = [metric::RATE, metric::CPU].map(|metric| (Part::Offsets, call, requests, metric));
-    sections([
-        ("Summary", summary(all, &headlines)),
-        ("Times", part(all, Part::Offsets, &[metric::DELAYS, metric::RATE, metric::CPU], &[])),
-        ("Allocations", part(all, Part::OffsetCounts, &[metric::ALLOCATIONS], &[])),
     ])
 }
 

@@ -8,18 +8,14 @@ use std::{
 
 use clap::ValueEnum;
 use memchr::memmem::Finder;
-use rocketmq_client::{EmbeddedBroker, EmbeddedBrokerBuilder, FaultSite};
-use rocketmq_transport::{
-    fault::{Fault, RequestFault},
-    test_support::{Authority, TlsServer},
-};
+use rocketmq_client::EmbeddedBroker;
+use rocketmq_transport::test_support::{Authority, TlsServer};
 use rustls::StreamOwned;
 use tokio::runtime::Builder;
 
 use crate::{
     Result,
     broker::Broker,
-    clients::offsets,
     messages,
     network::Scenario,
     wire::{TOPIC, TOPIC_QUEUES, decimal, read},
@@ -31,8 +27,6 @@ pub(crate) enum Backend {
     Neutral,
     /// The embedded name server and broker.
     Embedded,
-    /// An embedded name server, and brokers that respond after a delay, except the last one, which never does.
-    Delayed,
     /// The name server and the broker of Apache, which need a JDK and Maven.
     Apache,
     /// The same with messages for consumers.
@@ -45,8 +39,7 @@ pub(crate) enum Backend {
 pub(crate) fn serve(backend: Backend) -> Result<()> {
     match backend {
         Backend::Neutral => serve_neutral(),
-        Backend::Embedded => serve_embedded(EmbeddedBroker::builder().topic(TOPIC, TOPIC_QUEUES)),
-        Backend::Delayed => serve_delayed(),
+        Backend::Embedded => serve_embedded(),
         Backend::Apache => serve_apache(&Broker::start(backend)?),
         Backend::Stored | Backend::Relayed => serve_messages(backend),
     }
@@ -73,18 +66,9 @@ fn serve_apache(broker: &Broker) -> Result<()> {
     announce(&Vec::from_iter(broker.addresses().iter().map(ToString::to_string)))
 }
 
-fn serve_delayed() -> Result<()> {
-    let silence = Fault::on_any(RequestFault::Never);
-    let delay = Fault::on_any(RequestFault::Delay(offsets::DELAY));
-    let brokers = EmbeddedBroker::builder().brokers(offsets::RESPONDING + 1).topic(TOPIC, offsets::QUEUES);
-    serve_embedded(
-        brokers.fault(FaultSite::Broker(offsets::RESPONDING), silence).fault(FaultSite::EveryBroker, delay),
-    )
-}
-
-fn serve_embedded(brokers: EmbeddedBrokerBuilder) -> Result<()> {
+fn serve_embedded() -> Result<()> {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    let broker = runtime.block_on(brokers.start())?;
+    let broker = runtime.block_on(EmbeddedBroker::builder().topic(TOPIC, TOPIC_QUEUES).start())?;
     let (_, peer) = broker.brokers().next().ok_or("no broker")?;
     announce(&[broker.namesrv().to_string(), peer.to_string()])?;
     runtime.block_on(broker.close());

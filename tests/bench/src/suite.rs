@@ -10,7 +10,7 @@ use std::{
 use clap::{Args, ValueEnum};
 
 use crate::{
-    Load, Result, admin, codec,
+    Load, Result, codec,
     comparison::{ComparedClient, Comparison, Part, Rounds},
     foreign::{self, Foreign},
     grid, groups,
@@ -29,8 +29,6 @@ use crate::{
 pub(crate) enum Section {
     Transport,
     Tls,
-    Offsets,
-    Admin,
     Groups,
     Producers,
     Consumers,
@@ -51,7 +49,7 @@ impl Section {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
-    /// The sections. All by default. Those of producers, consumers, network, groups, grid, idle and admin need a JDK, Maven and a few minutes.
+    /// The sections. All by default. Those of producers, consumers, network, groups, grid and idle need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
     /// Measures only the musts, unless other sections, parts or clients are named. Leaves out Go and the published crates.
     #[arg(long)]
@@ -59,10 +57,10 @@ pub(crate) struct RunOptions {
     /// Leaves out the published crates, which take long to build. The run still counts as full.
     #[arg(long)]
     no_published: bool,
-    /// Runs only the comparisons with these names, as the progress shows them, such as backlog,old. Groups, grid, idle and admin have none.
+    /// Runs only the comparisons with these names, as the progress shows them, such as backlog,old. Groups, grid and idle have none.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     parts: Vec<String>,
-    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups, grid, idle and admin.
+    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups, grid and idle.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     clients: Vec<String>,
     /// The most rounds of each comparison.
@@ -278,11 +276,9 @@ impl Suite {
                 (report::transport(&rounds, &codec), checks)
             }
             Section::Tls => (report::tls(&rounds), checks),
-            Section::Offsets => (report::offsets(&rounds), checks),
             Section::Producers => (report::producers(&rounds), checks),
             Section::Consumers => (report::consumers(&rounds), checks),
             Section::Network => (network::text(&rounds), checks),
-            Section::Admin => (admin::measure(self.servers.get(Backend::Apache)?.broker()?)?, checks),
             Section::Grid => {
                 self.servers.stop();
                 let picture = self.folder().join(GRID_PICTURE);
@@ -344,7 +340,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::{Command, Measurement, clients::offsets};
+    use crate::{Command, Measurement, loads::MOST};
 
     fn options(arguments: &str) -> RunOptions {
         let words = ["bench", "run"].into_iter().chain(arguments.split_whitespace());
@@ -355,19 +351,19 @@ mod tests {
     #[test]
     fn a_run_fails_if_a_chosen_must_is_missed_or_not_measured() {
         for (arguments, allocations, passes) in [
-            ("", Some(2), true),
+            ("", Some(1), true),
             ("", Some(9), false),
             ("--quick", Some(9), false),
             ("--quick", None, false),
-            ("--parts offsetcounts --clients offsets", Some(9), false),
-            ("--parts offsetcounts --clients offsets", None, false),
-            ("--parts offsets", None, true),
-            ("--clients offset-calls", None, true),
+            ("--parts counts --clients ours", Some(9), false),
+            ("--parts counts --clients ours", None, false),
+            ("--parts heap", None, true),
+            ("--clients raw", None, true),
         ] {
             let rounds = Rounds {
-                part: Part::OffsetCounts,
-                load: offsets::LOAD,
-                clients: vec!["offsets".to_owned()],
+                part: Part::Counts,
+                load: MOST,
+                clients: vec!["ours".to_owned()],
                 measurements: vec![vec![Some(Measurement {
                     requests: 1,
                     allocations,
@@ -375,8 +371,8 @@ mod tests {
                 })]],
             };
             let mut suite = Suite::new(options(arguments));
-            let check = suite.options.check(&musts::of(Section::Offsets)[0], &[rounds]);
-            suite.judge(Section::Offsets, &[check]);
+            let check = suite.options.check(&musts::of(Section::Transport)[2], &[rounds]);
+            suite.judge(Section::Transport, &[check]);
             assert_eq!(suite.finish().is_ok(), passes, "{arguments}: {allocations:?}");
         }
     }
