@@ -1,4 +1,7 @@
 //! A TCP relay that stands for the network between clients and a broker: it delays both directions, and can lose bytes and count requests.
+//! With a [`FrameFilter`], it decides on each frame.
+
+mod frames;
 
 use std::{
     collections::BTreeMap,
@@ -16,6 +19,9 @@ use std::{
 
 use bytes::BytesMut;
 use rocketmq_transport::{FrameLimits, decode_frame};
+use socket2::SockRef;
+
+pub use self::frames::{FrameFate, FrameFilter};
 
 /// Forwards connections to a broker. Dropping it closes them, and new ones are refused.
 ///
@@ -23,6 +29,7 @@ use rocketmq_transport::{FrameLimits, decode_frame};
 #[derive(Debug)]
 pub struct Relay {
     shared: Arc<RelayShared>,
+    address: SocketAddr,
     acceptor: Option<JoinHandle<()>>,
 }
 
@@ -49,15 +56,44 @@ impl Relay {
     ///
     /// The address is in use.
     pub fn open(broker: SocketAddr, round_trip: Duration) -> io::Result<Self> {
-        let listener = TcpListener::bind(Self::address(broker))?;
+        Self::listen(Self::address(broker), broker, round_trip, None)
+    }
+
+    /// Listens at the port of `server` on `ip`, a loopback address, and gives each frame to `filter`. The filter takes the place of
+    /// [`cut`](Self::cut) and [`count_requests`](Self::count_requests), which have no effect on this relay.
+    ///
+    /// # Errors
+    ///
+    /// The address is in use.
+    pub fn open_filtered(
+        ip: Ipv4Addr,
+        server: SocketAddr,
+        round_trip: Duration,
+        filter: Arc<dyn FrameFilter>,
+    ) -> io::Result<Self> {
+        Self::listen((ip, server.port()).into(), server, round_trip, Some(filter))
+    }
+
+    fn listen(
+        address: SocketAddr,
+        broker: SocketAddr,
+        round_trip: Duration,
+        filter: Option<Arc<dyn FrameFilter>>,
+    ) -> io::Result<Self> {
+        let listener = TcpListener::bind(address)?;
+        if let Some(bytes) = filter.as_ref().and_then(|filter| filter.receive_buffer()) {
+            // Connections inherit the size. An accepted one has already offered its window.
+            SockRef::from(&listener).set_recv_buffer_size(bytes)?;
+        }
         let shared = Arc::new(RelayShared {
             broker,
+            filter,
             delay_ns: AtomicU64::new(0),
             bytes_left: [usize::MAX; 2].map(AtomicUsize::new),
             request_counts: Mutex::new(None),
             connections: Mutex::new(Some(Vec::new())),
         });
-        let mut relay = Self { shared: Arc::clone(&shared), acceptor: None };
+        let mut relay = Self { shared: Arc::clone(&shared), address, acceptor: None };
         relay.set_round_trip(round_trip);
         relay.acceptor = Some(thread::spawn(move || {
             for client in listener.incoming().take_while(|_| shared.connections().is_some()).flatten() {
@@ -110,9 +146,7 @@ impl Drop for Relay {
         let connections = self.shared.connections().take().unwrap_or_default();
         connections.iter().filter_map(Weak::upgrade).for_each(|sockets| close(&sockets));
         // A connection wakes the acceptor. The address is free when that thread has ended.
-        if let (Ok(_waker), Some(acceptor)) =
-            (TcpStream::connect(Self::address(self.shared.broker)), self.acceptor.take())
-        {
+        if let (Ok(_waker), Some(acceptor)) = (TcpStream::connect(self.address), self.acceptor.take()) {
             _ = acceptor.join();
         }
     }
@@ -121,6 +155,7 @@ impl Drop for Relay {
 #[derive(Debug)]
 struct RelayShared {
     broker: SocketAddr,
+    filter: Option<Arc<dyn FrameFilter>>,
     /// The delay of one direction.
     delay_ns: AtomicU64,
     /// The bytes that still pass in each [`Direction`].
@@ -149,6 +184,10 @@ impl RelayShared {
             }
             None => return Ok(()),
         }
+        if let Some(filter) = &self.filter {
+            frames::forward(self, &**filter, &sockets);
+            return Ok(());
+        }
         thread::scope(|scope| {
             scope.spawn(|| self.forward(&sockets, Direction::Requests));
             self.forward(&sockets, Direction::Responses);
@@ -171,7 +210,7 @@ impl RelayShared {
                     uncounted.extend_from_slice(&buffer[..read]);
                     self.count_frames(&mut uncounted, &mut group);
                 }
-                let due = Instant::now() + Duration::from_nanos(self.delay_ns.load(Relaxed));
+                let due = self.due();
                 let allowed =
                     self.bytes_left[place].update(Relaxed, Relaxed, |left| left.saturating_sub(read));
                 if sender.send((due, buffer[..read.min(allowed)].to_vec())).is_err() {
@@ -179,6 +218,11 @@ impl RelayShared {
                 }
             }
         });
+    }
+
+    /// When bytes that arrive now are to be written.
+    fn due(&self) -> Instant {
+        Instant::now() + Duration::from_nanos(self.delay_ns.load(Relaxed))
     }
 
     /// Removes the complete frames from `bytes`, and counts the requests among them.
@@ -227,7 +271,7 @@ fn close(sockets: &Sockets) {
     }
 }
 
-/// The address at which all relays listen.
+/// The address at which relays without a filter listen.
 pub(crate) const IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const READ_BYTES: usize = 256 << 10;
 /// The reads that wait in one direction. Far more than arrive within a delay, so only a peer that stops reading stops the other.
