@@ -91,6 +91,7 @@ documents! {
     Benchmark = "tests/bench/README.md",
     GridMethod = "tests/bench/src/grid/method.md",
     GroupMethod = "tests/bench/src/groups/method.md",
+    TroubleMethod = "tests/bench/src/trouble/method.md",
     Golden = "tests/golden/README.md",
 }
 

@@ -37,8 +37,10 @@ impl Foreign {
 
     /// Apache's Java client. Roles with the same name share a JVM.
     pub(crate) fn java(&self, name: &str, role: &'static str) -> Option<ClientProgram> {
-        let mut program =
-            self.java.get_or_init(|| self.built("Apache's Java client", || java("BenchClient"))).clone()?;
+        let mut program = self
+            .java
+            .get_or_init(|| self.built("Apache's Java client", || java("BenchClient", &jvm::OPTIONS)))
+            .clone()?;
         (program.name, program.java_role) = (name.to_owned(), Some(role));
         Some(program)
     }
@@ -71,12 +73,18 @@ impl Foreign {
 
 /// Java's members of consumer groups.
 pub(crate) fn members() -> Result<ClientProgram> {
-    java("BenchMembers")
+    java("BenchMembers", &jvm::OPTIONS)
 }
 
 /// Java's consumer in the grid.
 pub(crate) fn grid_row() -> Result<ClientProgram> {
-    java("BenchGridRow")
+    java("BenchGridRow", &jvm::OPTIONS)
+}
+
+/// Java's producer under trouble.
+pub(crate) fn sender() -> Result<ClientProgram> {
+    // At these low rates the optimizing compiler would work for minutes, and take the processors from the sends.
+    java("BenchSender", &["-XX:TieredStopAtLevel=1"])
 }
 
 fn published() -> Result<PathBuf> {
@@ -86,12 +94,12 @@ fn published() -> Result<PathBuf> {
     Ok(output().join("published/release/rocketmq-bench-published"))
 }
 
-fn java(class: &str) -> Result<ClientProgram> {
+fn java(class: &str, options: &[&str]) -> Result<ClientProgram> {
     let folder = output().join("java");
     fs::create_dir_all(&folder)?;
     let [main, clocks] = [class, "Clocks"].map(|class| sources().join(format!("java/{class}.java")));
     let arguments = java_program("5.5.0", &main, &[&clocks], &folder)?;
-    let arguments = jvm::OPTIONS.into_iter().chain(arguments.iter().map(String::as_str));
+    let arguments = options.iter().copied().chain(arguments.iter().map(String::as_str));
     Ok(ClientProgram::new("java", "java", &Vec::from_iter(arguments)))
 }
 

@@ -29,6 +29,7 @@ mod server;
 mod servers;
 mod suite;
 mod syscalls;
+mod trouble;
 mod wire;
 
 use std::process::ExitCode;
@@ -54,6 +55,8 @@ enum Command {
     Members { namesrv: String },
     /// Runs the consumers of a row of the grid, as the commands on standard input say.
     GridRow,
+    /// Runs a producer for the loads under trouble, as the commands on standard input say.
+    Sender,
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
     ///
     /// The pages are saved under target/bench. Only a full run of all sections also replaces those in docs/performance.
@@ -83,6 +86,7 @@ pub fn main(probe: Option<CounterProbe>) -> ExitCode {
         Command::Client { kind, options } => clients::run(kind, &options, probe),
         Command::Members { namesrv } => groups::members::serve(namesrv),
         Command::GridRow => grid::consumer::serve(),
+        Command::Sender => trouble::producer::serve(),
         Command::Run(options) => suite::run(options),
         Command::Pair { first, second, load, rounds } => suite::run_pair([&first, &second], load, rounds),
         Command::Codec => codec::compare().map(|operations| println!("{}", report::codec(&operations))),

@@ -3,8 +3,8 @@
 //! They are counts, memory, and the ratios in the project's README. A ratio of times moves by a fifth between
 //! runs of the same code, so its limit is a third worse than the README's figure.
 //!
-//! A [`Must`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups, the grid
-//! and the idle member have no comparisons, so they make their own checks.
+//! A [`Must`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups, the grid,
+//! the idle member and the loads under trouble have no comparisons, so they make their own checks.
 
 use std::fmt;
 
@@ -53,7 +53,12 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
             consumer(Scenario::Backlog, PULL, PEAK_MEMORY, AtMost(22.7)),
             consumer(Scenario::Pop, POP, PEAK_MEMORY, AtMost(20.0)),
         ],
-        Section::Tls | Section::Groups | Section::Consumers | Section::Grid | Section::Idle => Vec::new(),
+        Section::Tls
+        | Section::Groups
+        | Section::Consumers
+        | Section::Grid
+        | Section::Idle
+        | Section::Trouble => Vec::new(),
     }
 }
 
@@ -74,11 +79,10 @@ pub(crate) fn retain_needed(musts: &[Must], comparisons: &mut Vec<Comparison>) {
 
 /// The checks as a table in Markdown.
 pub(crate) fn table(checks: &[Check]) -> String {
-    let rows = checks.iter().map(|check| {
-        let measured = report::shown(check.measured);
-        vec![check.figure.clone(), check.limit.to_string(), measured, check.verdict().to_string()]
-    });
-    report::table(&["figure", "must be", "measured", "verdict"].map(str::to_owned), rows)
+    report::table(
+        &["figure", "must be", "measured", "verdict"].map(str::to_owned),
+        checks.iter().map(Check::cells),
+    )
 }
 
 /// A figure of a comparison, and its limit.
@@ -163,6 +167,12 @@ pub(crate) struct Check {
 impl Check {
     pub(crate) const fn new(figure: String, limit: Limit, measured: Option<Quartiles>) -> Self {
         Self { figure, limit, measured, is_left_out: false }
+    }
+
+    /// The figure, its limit, its value and the verdict.
+    pub(crate) fn cells(&self) -> Vec<String> {
+        let measured = report::shown(self.measured);
+        vec![self.figure.clone(), self.limit.to_string(), measured, self.verdict().to_string()]
     }
 
     /// The reason why this check fails the run, if it does.

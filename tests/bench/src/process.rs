@@ -69,6 +69,11 @@ impl ClientProcess {
 
     fn send(&mut self, command: &str) -> Result<()> {
         kill_process(Pid::from_child(&self.child), Signal::CONT)?;
+        self.tell(command)
+    }
+
+    /// Sends a command to a process that is not suspended, and waits for no response.
+    pub(crate) fn tell(&mut self, command: &str) -> Result<()> {
         Ok(writeln!(self.child.stdin.as_mut().ok_or("no input")?, "{command}")?)
     }
 

@@ -88,6 +88,10 @@ impl ClientProgram {
         Self::new("ours", own_path(), &["grid-row"])
     }
 
+    pub(crate) fn sender() -> Self {
+        Self::new("ours", own_path(), &["sender"])
+    }
+
     /// The same program, started by another with these arguments.
     pub(crate) fn started_by(&self, program: &str, mut arguments: Vec<String>) -> Self {
         arguments.push(self.path.display().to_string());

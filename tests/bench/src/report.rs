@@ -22,6 +22,7 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
         Section::Network => "Across a network".to_owned(),
         Section::Grid => "Shapes of load".to_owned(),
         Section::Idle => "An idle member".to_owned(),
+        Section::Trouble => "Under trouble".to_owned(),
         section => format!("{section:?}"),
     };
     let jit = match section {
@@ -29,9 +30,12 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
         Section::Groups | Section::Producers | Section::Consumers | Section::Network | Section::Grid => {
             "Apache's broker ran with all tiers of the JIT compiler, after a warm-up.\n"
         }
-        Section::Idle => "Apache's broker ran with only the first tier of the JIT compiler.\n",
+        Section::Idle | Section::Trouble => {
+            "Apache's broker ran with only the first tier of the JIT compiler.\n"
+        }
     };
-    let mut page = format!("# Figures: {title}\n\n{HEAD}\n{stamp}\n{jit}\n{tables}");
+    let rounds = if section == Section::Trouble { "Each load runs once." } else { MEDIANS };
+    let mut page = format!("# Figures: {title}\n\n{HEAD}\n{rounds}\n\n{stamp}\n{jit}\n{tables}");
     if !failures.is_empty() {
         page += &format!("\n## Failed runs\n\nThe figures leave them out.\n\n- {}\n", failures.join("\n- "));
     }
@@ -256,9 +260,9 @@ fn first_line(command: &str) -> Option<String> {
 const TIMES: [Metric; 4] = [metric::RATE, metric::CPU, metric::P50, metric::P99];
 /// The metrics of a whole process.
 const PROCESS: [Metric; 4] = [metric::START, metric::THREADS, metric::PEAK_MEMORY, metric::JIT];
-const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](../performance.md#reading-the-figures), and [the clients and the method](../../tests/bench/README.md).
-Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.
-";
+const HEAD: &str = "Written by `tests/bench/run`. See [how to read the figures](../performance.md#reading-the-figures), and [the clients and the method](../../tests/bench/README.md).";
+const MEDIANS: &str =
+    "Figures are medians, with quartiles in brackets if they differ. Ratios are taken within each round.";
 const HALF_LOAD: &str = "Each client gets half of the rate that it has reached just before. Times are taken from when a request was due, and include the wait for one of the 256 callers; the pacing itself adds up to 0.2 ms to each.";
 const PENDING: &str = "The last column is the cost of the pending requests. The speed of a shared machine changes between rounds, so the medians of the two rows can come from rounds of different speeds.";
 const STORED: &str = "Each handler yields once, here and below. `raw-consumer` has no handlers.";

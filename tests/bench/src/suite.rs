@@ -22,6 +22,7 @@ use crate::{
     report,
     server::Backend,
     servers::Servers,
+    trouble,
 };
 
 /// The sections of the benchmark, each with a page of figures. They run in this order, in which they can share servers.
@@ -35,6 +36,7 @@ pub(crate) enum Section {
     Network,
     Grid,
     Idle,
+    Trouble,
 }
 
 impl Section {
@@ -43,13 +45,13 @@ impl Section {
     }
 
     fn has_musts(self) -> bool {
-        matches!(self, Self::Groups | Self::Grid | Self::Idle) || !musts::of(self).is_empty()
+        matches!(self, Self::Groups | Self::Grid | Self::Idle | Self::Trouble) || !musts::of(self).is_empty()
     }
 }
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
-    /// The sections. All by default. Those of producers, consumers, network, groups, grid and idle need a JDK, Maven and a few minutes.
+    /// The sections. All by default. Those of producers, consumers, network, groups, grid, idle and trouble need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
     /// Measures only the musts, unless other sections, parts or clients are named. Leaves out Go and the published crates.
     #[arg(long)]
@@ -57,10 +59,10 @@ pub(crate) struct RunOptions {
     /// Leaves out the published crates, which take long to build. The run still counts as full.
     #[arg(long)]
     no_published: bool,
-    /// Runs only the comparisons with these names, as the progress shows them, such as backlog,old. Groups, grid and idle have none.
+    /// Runs only the comparisons, or loads under trouble, with these names, as the progress shows them, such as backlog,old. Groups, grid and idle have none.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     parts: Vec<String>,
-    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups, grid and idle.
+    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups, grid, idle and trouble.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     clients: Vec<String>,
     /// The most rounds of each comparison.
@@ -117,6 +119,9 @@ impl RunOptions {
     /// Refuses a name that selects nothing. Otherwise a typo would leave out the musts, and the run would pass.
     fn check_names<'a>(&self, planned: impl IntoIterator<Item = &'a Comparison>) -> Result<()> {
         let mut known = Vec::new();
+        if self.sections().any(|section| section == Section::Trouble) {
+            known.extend(trouble::load_names().map(str::to_owned));
+        }
         for comparison in planned {
             known.push(comparison.part.name());
             for client in &comparison.clients {
@@ -213,7 +218,7 @@ fn published_files() -> impl Iterator<Item = String> {
     Section::value_variants()
         .iter()
         .map(|section| section.file())
-        .chain([PLOT, GRID_PICTURE].map(str::to_owned))
+        .chain([PLOT, GRID_PICTURE, TROUBLE_PICTURE].map(str::to_owned))
 }
 
 /// Measures two clients, which may be the same.
@@ -288,6 +293,11 @@ impl Suite {
                 self.servers.stop();
                 groups::idle::measure()?
             }
+            Section::Trouble => {
+                self.servers.stop();
+                let picture = self.folder().join(TROUBLE_PICTURE);
+                trouble::measure(|load| is_chosen(&self.options.parts, load), &picture)?
+            }
             Section::Groups => {
                 let broker = self.servers.get(Backend::Apache)?.broker()?;
                 groups::measure(broker, self.options.max_rounds(1), self.options.warm_up_limit())?
@@ -334,6 +344,7 @@ impl Suite {
 
 const PLOT: &str = "throughput.svg";
 const GRID_PICTURE: &str = "grid.svg";
+const TROUBLE_PICTURE: &str = "trouble.svg";
 
 #[cfg(test)]
 mod tests {
@@ -383,6 +394,8 @@ mod tests {
             ("--quick --parts near --clients java", true),
             ("--parts old,backlg", false),
             ("--clients jav", false),
+            ("trouble --parts link", true),
+            ("network --parts link", false),
         ] {
             let options = options(arguments);
             let plan = options.plan(Section::Network, &Foreign::with_unbuilt_java());
