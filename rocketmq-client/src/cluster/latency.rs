@@ -1,6 +1,6 @@
 //! How long each broker keeps sends waiting. Time is an argument.
 //!
-//! The latency of a broker is the time that its latest answered send has taken, or the age of a later one that is
+//! The latency of a broker is the time that a recently answered send has taken, or the age of a later one that is
 //! still unanswered, whichever is longer. It is only ever compared with that of other brokers, so a distant or
 //! evenly slow cluster is treated like a fast one.
 
@@ -88,13 +88,17 @@ impl Latency {
     }
 
     /// Records the answer to a send, which `took` the time from `began` to `now`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn record_answer(&mut self, began: Instant, took: Duration, now: Instant) {
         if self.answered > Some(began) {
             return;
         }
         self.answered = Some(began);
-        self.waiting.take_if(|oldest| *oldest <= began);
+        if self.waiting.is_some_and(|oldest| began < oldest) {
+            // One sample for each round trip is enough, and the send that waits gives the next one.
+            return;
+        }
+        self.waiting = None;
         self.add_sample(began, took, now);
     }
 
@@ -134,8 +138,7 @@ impl Latency {
     #[inline]
     pub(crate) fn lags_behind(&self, best: Duration, now: Instant) -> bool {
         let lags = |latency: Duration| latency > MIN_LAG && is_much_faster(best, latency - MIN_LAG);
-        let is_waiting =
-            self.waiting.map(|oldest| now - oldest).is_some_and(|waited| waited >= SLOW && lags(waited));
+        let is_waiting = self.waiting.is_some_and(|oldest| now >= oldest + SLOW && lags(now - oldest));
         let was_slow = self.sample.is_some_and(|sample| lags(sample.took) && sample.held() >= SLOW)
             && self.sample_at(now).is_some();
         // A send without a deadline may wait for ever, and must not exclude its broker for good.

@@ -21,6 +21,8 @@ pub(crate) struct SendWindow {
     /// What was confirmed in the current period, and in the one before.
     confirmed: [usize; 2],
     unfinished: usize,
+    /// Whether a caller has found no room since the window was last idle.
+    was_full: bool,
     /// Each caller that waits for room has a clone.
     line: WaitingLine,
 }
@@ -38,6 +40,7 @@ impl SendWindow {
             period_start: None,
             confirmed: [0; 2],
             unfinished: 0,
+            was_full: false,
             line: WaitingLine::default(),
         }
     }
@@ -53,7 +56,15 @@ impl SendWindow {
         let has_waiters = Arc::strong_count(&self.line) > 1;
         let total = self.unfinished + bytes as usize;
         let has_room = total <= self.initial || self.unfinished == 0 || total <= self.size(now);
+        self.was_full |= !has_room;
         if has_room && (!has_waiters || is_first(turn, &self.line)) { Ok(()) } else { Err(self.line.clone()) }
+    }
+
+    /// The size at which a request is complete. If a full window left as one request, only one broker would work at a time,
+    /// and none during the round trip. A backlog might then never end.
+    #[inline]
+    pub(crate) fn max_request(&self) -> Option<usize> {
+        if self.was_full { Some(self.last_size() / MIN_REQUESTS) } else { None }
     }
 
     pub(crate) const fn add(&mut self, bytes: u32) {
@@ -63,6 +74,9 @@ impl SendWindow {
     /// Removes messages that have finished at `now`. If a broker has confirmed them, their request took `request_time`.
     pub(crate) fn remove(&mut self, bytes: usize, request_time: Option<Duration>, now: Instant) {
         self.unfinished -= bytes;
+        if self.unfinished == 0 && Arc::strong_count(&self.line) == 1 {
+            self.was_full = false;
+        }
         let Some(request_time) = request_time else { return };
         self.advance(now);
         self.period_start.get_or_insert(now);
@@ -73,6 +87,10 @@ impl SendWindow {
 
     fn size(&mut self, now: Instant) -> usize {
         self.advance(now);
+        self.last_size()
+    }
+
+    fn last_size(&self) -> usize {
         self.confirmed.into_iter().fold(self.initial, usize::saturating_add)
     }
 
@@ -93,5 +111,7 @@ pub(crate) fn is_first(turn: Option<&OwnedMutexGuard<()>>, line: &WaitingLine) -
 
 /// The initial size of a window for each second of the timeout. A link of 100 kB/s sends that much in a third of the timeout.
 const INITIAL_BYTES_PER_SECOND: f64 = 32_768.0;
+/// The number of requests among which a full window is divided.
+const MIN_REQUESTS: usize = 8;
 /// The usual size of the header of a request.
 pub(crate) const HEADER_BYTES: usize = 300;

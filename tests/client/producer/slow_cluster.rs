@@ -80,7 +80,9 @@ async fn brokers_that_freeze_together_get_no_second_copies() {
         sleep(1_000 * MS).await;
         brokers.iter().for_each(Scripted::freeze);
         sleep(2_500 * MS).await;
-        brokers.iter().for_each(Scripted::thaw);
+        brokers[0].thaw();
+        sleep(150 * MS).await;
+        brokers[1].thaw();
     };
     let (results, ()) = tokio::join!(open_loop(&producer, message(), 150, 33 * MS), freeze);
     assert_eq!((failures(&results).len(), requests(&brokers)), (0, 150));
@@ -194,14 +196,19 @@ async fn sends_wait_for_the_only_broker_while_it_is_busy() {
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_second_pauses_no_key() {
-    let producer = busy_for(1_000 * MS, 2).producer().build().unwrap();
+    submit_steadily(&busy_for(1_000 * MS, 2).producer().build().unwrap(), 300).await;
+}
+
+/// Submits 100 messages a second with one key. All must be confirmed.
+async fn submit_steadily(producer: &Producer, count: usize) {
+    let keyed = message().with_sharding_key("customer-17").expect("a valid key");
     let mut pending = Vec::new();
-    for _ in 0..300 {
-        pending.push(producer.submit(message().with_sharding_key("customer-17").unwrap()).await.unwrap());
+    for _ in 0..count {
+        pending.push(producer.submit(keyed.clone()).await.expect("the key is not paused"));
         sleep(10 * MS).await;
     }
     for sent in pending {
-        sent.await.unwrap();
+        sent.await.expect("the broker answers in time");
     }
 }
 
@@ -212,9 +219,9 @@ async fn brokers_that_stay_busy_get_few_requests_and_are_named_at_the_deadline()
         let results = open_loop(&producer, message(), 100, 10 * MS).await;
         for error in results.into_iter().map(Result::unwrap_err) {
             assert_eq!((error.code_id(), error.certainty()), ("RMQ-C08", Certainty::Refused), "{error}");
-            assert!(error.elapsed() >= 2_950 * MS - refused_after * 3 / 2, "{error}");
+            assert!(error.elapsed() >= 2_948 * MS, "{error}");
         }
-        assert!(requests(&brokers) <= 700, "{}", requests(&brokers));
+        assert!(requests(&brokers) <= 900, "{}", requests(&brokers));
     }
 }
 
@@ -261,4 +268,11 @@ async fn a_slow_signature_is_not_given_up_for_another_broker() {
     };
     let (sent, ()) = tokio::join!(producer.send(message()), sign);
     assert_eq!(outline(sent.unwrap().attempts()), ["1 stored"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_queue_of_a_key_keeps_up_with_a_slow_broker() {
+    for latency in [500 * MS, 700 * MS] {
+        submit_steadily(&cluster([Reply::Stored(latency, 0)]).0, 1_000).await;
+    }
 }

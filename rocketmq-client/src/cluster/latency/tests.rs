@@ -2,15 +2,15 @@ use super::*;
 
 /// What happens to the send that began at the first time, in milliseconds.
 #[derive(Clone, Copy, Debug)]
-enum Send {
+enum Fate {
     Waits(u64),
     Answered(u64, u64),
     Left(u64, u64),
 }
-use Send::{Answered, Left, Waits};
+use Fate::{Answered, Left, Waits};
 
 /// The latency at `now` after `sends`, and whether the broker lags behind one that takes `best`.
-fn judge(sends: &[Send], now: u64, best: u64) -> (u128, bool) {
+fn judge(sends: &[Fate], now: u64, best: u64) -> (u128, bool) {
     let start = Instant::now();
     let at = |ms| start + Duration::from_millis(ms);
     let mut latency = Latency::default();
@@ -28,7 +28,7 @@ fn judge(sends: &[Send], now: u64, best: u64) -> (u128, bool) {
 
 #[test]
 fn the_latency_is_that_of_the_latest_answer_or_of_a_later_send_that_waits() {
-    let cases: [(&str, &[Send], u64, u128); 10] = [
+    let cases: [(&str, &[Fate], u64, u128); 10] = [
         ("nothing is known", &[], 100, 0),
         ("the oldest send counts", &[Waits(50), Waits(0), Waits(80)], 100, 100),
         ("a send that was overtaken", &[Waits(0), Answered(90, 100), Waits(0)], 100, 10),
@@ -47,7 +47,7 @@ fn the_latency_is_that_of_the_latest_answer_or_of_a_later_send_that_waits() {
 
 #[test]
 fn a_broker_lags_only_if_it_has_been_much_slower_than_another_for_some_time() {
-    let cases: [(&str, &[Send], u64, u64, bool); 9] = [
+    let cases: [(&str, &[Fate], u64, u64, bool); 9] = [
         ("a short pause", &[Waits(0)], 549, 1, false),
         ("a long one", &[Waits(0)], 550, 1, true),
         ("all pause", &[Waits(0)], 2_000, 900, false),

@@ -163,7 +163,7 @@ impl<'a> BatchSender<'a> {
     fn succeed(self, entries: Vec<BatchEntry>, end: BatchEnd) {
         if self.batch.origin != Origin::Send {
             self.observe(&entries, &end);
-            self.producer.batcher.finish(self.queue, &entries, Some(end.began));
+            self.producer.batcher.finish(self.queue, &entries, Some(&end));
         }
         self.batch.succeed(entries, end);
     }

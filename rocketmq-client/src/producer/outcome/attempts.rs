@@ -27,6 +27,7 @@ impl Attempts {
     }
 
     /// Adds an attempt that has ended. Of more than [`MAX_LISTED`] attempts, the list keeps the first and the last ones.
+    #[inline(always)]
     pub(crate) fn push(&mut self, attempt: Attempt) {
         if let Some(certainty) = attempt.certainty() {
             self.certainty = Some(self.certainty.map_or(certainty, |so_far| combined(so_far, certainty)));
@@ -100,6 +101,7 @@ impl AttemptList {
         }
     }
 
+    #[inline(always)]
     fn push(&mut self, attempt: Attempt) {
         match self {
             Self::Empty => *self = Self::One(attempt),

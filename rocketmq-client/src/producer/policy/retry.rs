@@ -198,6 +198,12 @@ impl RetryPauses {
     }
 }
 
+/// The longest pause after a refusal for a send with this `budget`, with jitter. Later messages of its key wait behind it,
+/// so it must not sleep through most of their time.
+pub(crate) fn max_pause(budget: Duration) -> Duration {
+    with_jitter((budget / 5).max(Duration::from_secs(1)))
+}
+
 const MIN_OVERLOAD_PAUSE: Duration = Duration::from_millis(100);
 const MAX_OVERLOAD_PAUSE: Duration = Duration::from_secs(5);
 

@@ -204,6 +204,7 @@ impl TriedBrokers {
     }
 
     /// When `broker` may be used, with the pauses that the refusals of other brokers demand.
+    #[inline]
     fn pause_end(&self, broker: &PublishBroker) -> Option<Instant> {
         let throttled_until = self.0.iter().filter_map(|tried| tried.throttled_until).max();
         let Some(ready_at) = self.ready_at(broker) else { return throttled_until };

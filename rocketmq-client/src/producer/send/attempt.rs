@@ -138,12 +138,14 @@ impl<'p> SendState<'p> {
     #[inline(always)]
     fn submit_options(&self, start_by: Option<Instant>, admission: Admission) -> CallOptions {
         let mut options = self.call_options(None, admission);
-        if let Some(start_by) = start_by {
-            options.connect_within = MAX_DIAL_WAIT.min(start_by - self.now);
-            options.overdue_at = Some(start_by);
-        } else {
+        let OpenAttempt { plan, wait, .. } = self.current.as_ref().expect("an attempt has begun");
+        if start_by.is_some() {
+            let left = plan.start_within().saturating_sub(wait.elapsed(self.now));
+            options.connect_within = MAX_DIAL_WAIT.min(left);
+            options.overdue_at = start_by;
+        } else if self.deadline.at().is_some() {
             // Without another broker, it may still have to make way on a full link.
-            options.overdue_at = self.deadline.at().map(|at| self.now + (at - self.now) / 2);
+            options.overdue_at = Some(wait.began + plan.start_within() / 2);
         }
         options
     }

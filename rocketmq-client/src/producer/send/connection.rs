@@ -23,7 +23,7 @@ impl SendState<'_> {
         let may_have_failed = pick.health != Health::Healthy || self.attempts.last().is_some();
         // A recent answer spares the look at the connection.
         let is_quiet =
-            latency.lock().heard_at().is_none_or(|heard_at| self.now - heard_at > probe::MAX_SILENCE);
+            latency.lock().heard_at().is_none_or(|heard_at| self.now > heard_at + probe::MAX_SILENCE);
         (self.duplicates == Duplicates::Forbid || may_have_failed || is_quiet)
             && probe::is_doubtful(&self.producer.client.transport, &pick.broker.master)
     }

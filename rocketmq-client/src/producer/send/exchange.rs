@@ -25,6 +25,7 @@ pub(super) struct Exchange {
 
 impl Exchange {
     /// The end of a request that has carried `message`, which may be recorded in a trace topic.
+    #[inline]
     pub(super) fn completed(
         completed: Completed,
         message: &Message,

@@ -1,6 +1,6 @@
 //! An attempt that has not ended.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
@@ -42,6 +42,12 @@ impl<'p> BrokerWait<'p> {
         Self { latency: Arc::clone(latency), began, brokers: Some(brokers) }
     }
 
+    /// The length of the wait at `now`. Usually it has only just begun, which spares the costly subtraction.
+    #[inline]
+    pub(super) fn elapsed(&self, now: Instant) -> Duration {
+        if now == self.began { Duration::ZERO } else { now - self.began }
+    }
+
     /// Leaves it to the caller to record the end of the wait.
     pub(super) const fn disarm(&mut self) {
         self.brokers = None;
@@ -49,6 +55,7 @@ impl<'p> BrokerWait<'p> {
 }
 
 impl Drop for BrokerWait<'_> {
+    #[inline]
     fn drop(&mut self) {
         if let Some(brokers) = self.brokers {
             self.latency.lock().record_no_answer(self.began, Instant::now());

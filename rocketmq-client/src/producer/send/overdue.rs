@@ -34,6 +34,8 @@ struct Running<'p> {
     /// The clock of the send at its beginning. Each attempt continues a copy of its own, so no time is counted twice.
     before: StageClock,
     response: PendingResponse<'p>,
+    /// When a review last found no broker that is faster.
+    all_slow_at: Option<Instant>,
 }
 
 /// An attempt that has ended, and is not recorded yet.
@@ -103,18 +105,19 @@ impl<'p> SendState<'p> {
                 (Event::StepDone, Step::Hedge) => {
                     Step::ReviewAt(self.now + review_interval(self.now - rival.began))
                 }
-                (Event::StepDone, Step::ReviewAt(_)) => self.review(&running, &rival, outgoing),
+                (Event::StepDone, Step::ReviewAt(_)) => self.review(&mut running, &rival, outgoing),
             };
         }
     }
 
     fn running(&mut self, response: PendingResponse<'p>) -> Running<'p> {
-        Running { attempt: self.take_current(), before: self.clock, response }
+        Running { attempt: self.take_current(), before: self.clock, response, all_slow_at: None }
     }
 
     /// Decides about the latest of the `running` attempts, which `rival` describes.
-    fn review(&mut self, running: &[Running<'p>], rival: &Rival, outgoing: &Outgoing) -> Step {
-        let Running { attempt, before, response } = running.last().expect("an attempt is running");
+    fn review(&mut self, running: &mut [Running<'p>], rival: &Rival, outgoing: &Outgoing) -> Step {
+        let Running { attempt, before, response, all_slow_at } =
+            running.last_mut().expect("an attempt is running");
         let began = attempt.wait.began;
         attempt.wait.latency.lock().record_waiting(began);
         let clock = response.stage_clock();
@@ -127,10 +130,15 @@ impl<'p> SendState<'p> {
         } else {
             Progress::Started { alone: attempt.plan.end_within() }
         };
-        let has_faster_broker = (is_queued || self.duplicates == Duplicates::Allow)
+        let is_another_faster = (is_queued || self.duplicates == Duplicates::Allow)
             && attempt.alternative == Alternative::Available
             && self.made < self.limit
             && self.pick(outgoing, Some(rival)).is_some();
+        if !is_another_faster {
+            *all_slow_at = Some(self.now);
+        }
+        // Brokers that were slow together recover together, but not in the same instant.
+        let has_faster_broker = is_another_faster && all_slow_at.is_none_or(|at| self.now - at >= waited / 8);
         let remaining = self.deadline.remaining(self.now);
         match (Overdue { progress, waited, in_stage, remaining, has_faster_broker }).verdict() {
             Verdict::Wait(time) => Step::ReviewAt(self.now + time),
@@ -200,7 +208,7 @@ impl<'p> SendState<'p> {
             Some(result) => return self.ended(running, result),
             None => Certainty::Unknown,
         };
-        let Running { attempt, before, response } = running;
+        let Running { attempt, before, response, .. } = running;
         let carrier = Some((response.generation(), response.opaque()));
         let exchange = Exchange::superseded(response.stage_clock(), carrier, certainty);
         Ended { attempt, before, exchange, late: Some(response.abandon()) }

@@ -14,8 +14,8 @@ use crate::{
     producer::{
         outcome::{attempts::Attempt, error_kind::SendErrorKind},
         policy::{
-            plan,
-            retry::{WhenUnreachable, is_misdirected, suggests_outdated_route},
+            plan::{self, Repeat},
+            retry::{WhenUnreachable, is_misdirected, max_pause, suggests_outdated_route},
         },
     },
     runtime::time::until,
@@ -120,7 +120,7 @@ impl SendState<'_> {
         if ready_at <= self.now {
             return Ok(None);
         }
-        let ready_at = self.within_deadline(ready_at).max(self.last_request_at());
+        let ready_at = self.fit_pause(ready_at).max(self.last_request_at());
         let is_in_time = plan::is_worth_starting(self.deadline.remaining(ready_at));
         if !is_in_time && !self.is_route_suspect {
             return Err(self.last_failure());
@@ -139,17 +139,26 @@ impl SendState<'_> {
         if renewed.is_none() && !is_in_time { Err(self.last_failure()) } else { Ok(renewed) }
     }
 
-    /// Shortens the pause after a refusal so that one more request fits before the deadline. The broker may accept
-    /// messages again by then.
-    fn within_deadline(&self, ready_at: Instant) -> Instant {
+    /// Fits a pause until `ready_at` to the deadline, if a broker has refused the message.
+    fn fit_pause(&mut self, ready_at: Instant) -> Instant {
         let mut attempts = self.attempts.list().iter().rev();
         let refusal = attempts.find(|attempt| matches!(attempt.error(), Some(SendErrorKind::Answer { .. })));
-        let (Some(refusal), Some(_)) = (refusal, self.deadline.at()) else { return ready_at };
-        // A request that expires unanswered would turn a certain refusal into an unknown outcome.
-        let last_start = plan::last_start(self.deadline, self.now);
-        match last_start.checked_sub(refusal.elapsed() * 3 / 2) {
-            Some(latest) if self.now < latest => ready_at.min(latest),
-            _ => ready_at,
+        let (Some(refusal), Some(deadline)) = (refusal, self.deadline.at()) else { return ready_at };
+        // A refusal that was slow has stood in a full queue, which early repeats would keep full.
+        let pause = (ready_at - self.now + 2 * refusal.elapsed()).min(max_pause(self.deadline.budget()));
+        match plan::after_refusal(pause, refusal.elapsed(), deadline - self.now) {
+            Repeat::After(pause) => self.now + pause,
+            Repeat::Last(pause) => {
+                self.has_had_last_request = true;
+                self.now + pause
+            }
+            // One more would probably expire, and turn a certain refusal into an unknown outcome.
+            Repeat::OnlyIfFaster if self.has_had_last_request => deadline,
+            Repeat::OnlyIfFaster => {
+                // The broker may have stood still, and be quick again.
+                self.has_had_last_request = true;
+                self.now
+            }
         }
     }
 

@@ -79,6 +79,8 @@ pub(crate) struct SendState<'p> {
     pub(crate) is_route_suspect: bool,
     /// Whether the message was sent once more because its broker was going away.
     pub(crate) is_resent: bool,
+    /// Whether a request after a refusal was planned as the last one before the deadline.
+    pub(super) has_had_last_request: bool,
     /// The name servers that had not returned a route by the deadline.
     pub(crate) name_servers: Option<Box<[PeerFailure]>>,
     pub(crate) clock: StageClock,
@@ -183,6 +185,7 @@ impl<'p> SendState<'p> {
             stored: None,
             is_route_suspect: false,
             is_resent: false,
+            has_had_last_request: false,
             name_servers: None,
             clock: StageClock::start(Stage::Route, now),
             now,

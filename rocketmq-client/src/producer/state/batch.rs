@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
     thread,
+    time::Duration,
 };
 
 use rocketmq_transport::{Certainty, RequestDeadline};
@@ -30,7 +31,8 @@ use crate::{
 
 pub(crate) struct Batch {
     pub(crate) origin: Origin,
-    /// The deadlines of messages that may join: within a tenth of its remaining time from that of the first one.
+    /// The deadlines of messages that may join: within a tenth of its remaining time from that of the first one,
+    /// unless it gathers for longer.
     deadlines: RangeInclusive<Option<Instant>>,
     /// Those of its topic.
     pub(crate) turns: Arc<Turns>,
@@ -188,10 +190,18 @@ impl BatchEnd {
 }
 
 impl Batch {
-    /// A batch that begins with `first`, and has room for `expected` messages.
-    pub(super) fn begin(origin: Origin, first: BatchEntry, turns: &Arc<Turns>, expected: usize) -> BatchSlot {
+    /// A batch that begins with `first`, and has room for `expected` messages. Those of at least the next `min_span` may
+    /// join it.
+    pub(super) fn begin(
+        origin: Origin,
+        first: BatchEntry,
+        turns: &Arc<Turns>,
+        expected: usize,
+        min_span: Duration,
+    ) -> BatchSlot {
         let (entries, slots) = (Vec::with_capacity(expected), Vec::with_capacity(expected));
-        let (at, margin) = (first.deadline.at(), first.deadline.remaining(first.began) / 10);
+        let at = first.deadline.at();
+        let margin = min_span.max(first.deadline.remaining(first.began) / 10);
         let batch = Arc::new(Self {
             origin,
             deadlines: at.map(|at| at - margin)..=at.map(|at| at.checked_add(margin).unwrap_or(at)),
@@ -232,6 +242,11 @@ impl Batch {
     pub(super) fn close(&self) {
         self.gathered.lock().is_complete = true;
         self.is_due.notify_one();
+    }
+
+    /// The size of the messages that have joined.
+    pub(super) fn bytes(&self) -> usize {
+        self.gathered.lock().bytes
     }
 
     /// Whether the caller is the first to ask, and so has to start the task of the batch.

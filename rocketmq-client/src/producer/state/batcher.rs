@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::{
-    batch::{Batch, BatchEntry, BatchSlot, Origin},
+    batch::{Batch, BatchEnd, BatchEntry, BatchSlot, Origin},
     permits::SendPermits,
     sharding_keys::{PausedKey, ShardingKeys},
     size_limit::SizeLimit,
@@ -49,7 +49,7 @@ use crate::{
 /// [`SendOptions`](crate::SendOptions) other than
 /// a deadline, those for retry topics, those that are compressed, and those that are larger than [`max_bytes`](Self::max_bytes) or
 /// expire too soon to wait. [`Producer::submit`](crate::Producer::submit) makes batches with the same limits, also of messages with sharding keys.
-/// Messages share a batch only if their remaining times differ by at most a tenth. It ends at the first of their deadlines. If
+/// Messages without keys share a batch only if their remaining times differ by at most a tenth. It ends at the first of their deadlines. If
 /// it was not sent until then, the others continue alone. So do all messages of a batch that the broker rejects. A batch that exceeds the
 /// broker's `maxMessageSize` is split, and later batches of the producer are smaller.
 ///
@@ -205,6 +205,17 @@ impl Batcher {
         Duration::from_micros(self.last_request_us.load(Relaxed))
     }
 
+    /// For how long a batch with keys gathers messages at least. Its queue has one request in flight, so it only keeps up
+    /// with a slow broker if each batch has the messages of more than one request's time.
+    fn ordered_span(&self) -> Duration {
+        let request_time = self.last_request();
+        if request_time >= self.timeout / 2 {
+            // A message that waits for one request has no time for its own, and would only take younger ones with it.
+            return Duration::ZERO;
+        }
+        (2 * request_time).min(self.timeout / 2)
+    }
+
     /// What a submitted message of `size` bytes takes from the windows.
     #[inline]
     pub(crate) fn charge(&self, size: usize, joining: Joining) -> WindowCharge {
@@ -251,6 +262,12 @@ impl Batcher {
         };
         window.add(entry.charge.link);
         let slot = self.join_open(topic, submitted, entry, (joining, None));
+        if window
+            .max_request()
+            .is_some_and(|max_bytes| max_bytes < self.max_bytes() && slot.batch.bytes() >= max_bytes)
+        {
+            slot.batch.close();
+        }
         let needs_task = slot.number == 0;
         Ok((slot, needs_task))
     }
@@ -263,8 +280,9 @@ impl Batcher {
         entry: BatchEntry,
         (joining, runtime): (Joining, Option<runtime::Id>),
     ) -> BatchSlot {
-        let mut begin =
-            |first, expected| Batch::begin(submitted.origin(joining), first, &topic.turns, expected);
+        let mut begin = |first, expected| {
+            Batch::begin(submitted.origin(joining), first, &topic.turns, expected, Duration::ZERO)
+        };
         let open = match joining {
             Joining::Sent => &mut topic.sent,
             Joining::Submitted => &mut topic.submitted,
@@ -328,7 +346,8 @@ impl Batcher {
         };
         window.add(charge.queue);
         let last = batches.back().filter(|_| joining != Joining::SubmittedAlone).cloned();
-        let begin = |first| Batch::begin(submitted.origin(joining), first, &topic.turns, 1);
+        let begin =
+            |first| Batch::begin(submitted.origin(joining), first, &topic.turns, 1, self.ordered_span());
         let slot = self.add(last, entry, joining, begin);
         if slot.number == 0 {
             batches.push_back(Arc::clone(&slot.batch));
@@ -393,17 +412,19 @@ impl Batcher {
         self.finished.notify_waiters();
     }
 
-    /// Records the end of submitted messages, which have keys if they were for a `queue`. If they are stored, `sent_at` is the start of their
-    /// request.
+    /// Records the end of submitted messages, which have keys if they were for a `queue`. If they are stored, `stored` is the end of their
+    /// send.
     pub(crate) fn finish(
         &self,
         queue: Option<&MessageQueue>,
         entries: &[BatchEntry],
-        sent_at: Option<Instant>,
+        stored: Option<&BatchEnd>,
     ) {
         let now = Instant::now();
-        let request_time = sent_at.map(|sent_at| now - sent_at);
-        if let Some(time) = request_time {
+        let request_time = stored.map(|end| now - end.began);
+        // The pauses and failed attempts of an outage that is over say nothing about the next request.
+        if let Some(confirmed) = stored.and_then(|end| end.result.as_ref().ok()?.attempts().last()) {
+            let time = confirmed.elapsed();
             self.last_request_us.store(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Relaxed);
         }
         let charges = entries.iter().map(|entry| entry.charge);

@@ -86,11 +86,17 @@ impl Judge<'_> {
     /// The time until which `call` has to wait for a response.
     fn deadline(&self, call: &Call) -> Duration {
         let Schedule { kind, timeout, .. } = *self.schedule;
-        if matches!(kind, Kind::Submit | Kind::SubmitWithKeys | Kind::AutoBatch) {
-            // A message ends with the first one of its batch, which is documented to be up to a tenth of the timeout early.
-            return call.began + timeout * 9 / 10;
-        }
-        call.began + timeout
+        // A message ends with the first one of its batch. The manual says how much older that may be.
+        let span = match kind {
+            Kind::SubmitWithKeys => {
+                let confirmed = self.calls.iter().filter(|it| it.result.is_ok() && it.ended <= call.began);
+                let longest = confirmed.filter_map(|it| it.attempts().last()).map(Attempt::elapsed).max();
+                (2 * longest.unwrap_or_default()).clamp(timeout / 10, timeout / 2)
+            }
+            Kind::Submit | Kind::AutoBatch => timeout / 10,
+            Kind::Send | Kind::SendBatch | Kind::Transaction | Kind::Request | Kind::Reply => Duration::ZERO,
+        };
+        call.began + timeout - span
     }
 
     fn misses_confirmation(&self, call: &Call) -> bool {
@@ -154,7 +160,9 @@ impl Judge<'_> {
             // `submit` documents that a message which has waited behind others fails up to a quarter early.
             call.began + self.schedule.timeout * 3 / 4
         } else {
-            self.deadline(call) - LAST_MOMENT
+            // Waiting cannot help once a request would be answered too late, as far as the last refusal shows.
+            let refusal = call.attempts().last().filter(|last| last.certainty() == Some(Certainty::Refused));
+            self.deadline(call) - LAST_MOMENT - refusal.map_or(Duration::ZERO, Attempt::elapsed)
         };
         call.ended + ROUNDING < earliest
     }

@@ -95,7 +95,8 @@ impl SeenRequest {
     }
 
     pub(super) fn is_refused(&self) -> bool {
-        self.status == Some(2)
+        // The model has status 1 only for a reply whose requester is not connected.
+        matches!(self.status, Some(1 | 2))
     }
 }
 

@@ -155,7 +155,12 @@ impl Schedule {
     pub(super) fn recovered(&self) -> Duration {
         let drain = match self.trouble {
             // The excess of the burst is served with the capacity that the normal load leaves.
-            Trouble::Burst(_, factor) => self.length.mul_f64((factor - HEADROOM) / (HEADROOM - 1.0)),
+            Trouble::Burst(_, factor) => {
+                // `submit` sheds no load, and its windows leave brokers idle for a part of each round trip.
+                let is_submitted = matches!(self.kind, Kind::Submit | Kind::SubmitWithKeys);
+                let capacity = if is_submitted { HEADROOM * 0.85 } else { HEADROOM };
+                self.length.mul_f64((factor - capacity) / (capacity - 1.0))
+            }
             Trouble::Slow(delay) => delay,
             // The capacity is ample.
             Trouble::OneFrozen

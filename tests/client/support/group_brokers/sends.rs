@@ -56,7 +56,7 @@ impl Brokers {
             Some(caller) if caller.client.notify(&push) => {
                 self.receipt(&MessageQueue::new(REPLY_TOPIC, broker, 0), 0, 1)
             }
-            _ => status(1, "push reply message fail, channel not found"),
+            _ => status(1, "push reply message fail, channel of <asker> not found."),
         }
     }
 }
