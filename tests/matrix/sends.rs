@@ -9,11 +9,7 @@ use rocketmq_transport::{
     Peer, RequestDeadline, Response, ServerConfig, Stage, Stream, TransportConfig, WriteReport, serve,
     test_support::{AtLimit, Dialing, Network, Readiness, ScriptedPeer, ScriptedSigner, settle},
 };
-use tokio::{
-    io::AsyncReadExt,
-    task::JoinHandle,
-    time::{advance, sleep},
-};
+use tokio::{io::AsyncReadExt, task::JoinHandle, time::advance};
 
 use crate::{
     responses::GO_AWAY,

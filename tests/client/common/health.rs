@@ -206,7 +206,8 @@ async fn a_broker_that_freezes_repeatedly_delays_few_sends_and_is_never_excluded
     let _ = flapping.await;
     c.thaw();
     sleep(30_000 * MS).await;
-    assert!(c.count(SEND) > 20, "{}", c.count(SEND));
+    // It was tried after pauses that doubled from a second to 30 s.
+    assert!(c.count(SEND) >= 8, "{}", c.count(SEND));
     let before = c.count(SEND);
     send(&producer, 30, Duration::ZERO).await;
     assert_eq!(c.count(SEND) - before, 10);

@@ -54,7 +54,7 @@ impl Kind {
             builder = builder.auto_batch(AutoBatch::default());
         }
         let began = Instant::now();
-        let result = Box::pin(self.send(&builder.build().unwrap())).await;
+        let result = Box::pin(self.send(&builder.build().expect("valid settings"))).await;
         (result.map_err(|error| ErrorChain::new(&&*error).to_string()), began.elapsed())
     }
 
@@ -90,7 +90,7 @@ async fn request() -> ReceivedMessage {
     network.name_server(ONE_QUEUE);
     network.always("a:1", Reply::PulledRecords(pulled, record(0, 0, b"price?", &properties.concat()).leak()));
     let page = network.client().admin().read_queue(&MessageQueue::new("orders", "a", 0), 0).await;
-    page.unwrap().messages.remove(0).unwrap()
+    page.expect("the broker answers").messages.remove(0).expect("a valid record")
 }
 
 /// A network with a broker and without a name server.

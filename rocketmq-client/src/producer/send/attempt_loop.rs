@@ -53,17 +53,21 @@ impl SendState<'_> {
             boxed(self.compress(compressor)).await?;
         }
         outgoing.turn = self.first_turn(&outgoing.route);
-        // A one-way message has no response to wait for.
-        while let Some(mut response) = self.next_attempt(&mut outgoing, None).await? {
-            if let Some(result) = response.until_overdue().await {
-                let attempt = self.take_current();
-                self.end_attempt(attempt, self.exchange(result), &mut outgoing);
-            } else {
-                boxed(self.follow_overdue(response, &mut outgoing)).await;
-            }
-            if self.stored.is_some() {
-                break;
-            }
+        while self.stored.is_none() {
+            // In a block, so that `response` does not enlarge the future during the other waits.
+            let overdue = {
+                let Some(mut response) = self.next_attempt(&mut outgoing, None).await? else {
+                    // A one-way message has no response to wait for.
+                    break;
+                };
+                if let Some(result) = response.until_overdue().await {
+                    let attempt = self.take_current();
+                    self.end_attempt(attempt, self.exchange(result), &mut outgoing);
+                    continue;
+                }
+                boxed(self.follow_overdue(response, &mut outgoing))
+            };
+            overdue.await;
         }
         Ok(())
     }
