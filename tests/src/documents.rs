@@ -83,6 +83,7 @@ documents! {
     ProducerFigures = "docs/performance/producers.md",
     TlsFigures = "docs/performance/tls.md",
     TransportFigures = "docs/performance/transport.md",
+    TroubleFigures = "docs/performance/trouble.md",
     Protocol = "docs/maintainers/protocol.md",
     Runbook = "docs/runbook.md",
     Settings = "docs/settings.md",

@@ -26,11 +26,11 @@ pub(crate) const CODES: [CodeText; 39] = [
     },
     CodeText {
         code: "RMQ-T02",
-        meaning: "No byte was sent before the start-by time. The producer sets it to half of the remaining time if \
-                  another broker could take another attempt.",
-        developer: "Nothing: the producer continues with another broker. If you call the transport directly with \
+        meaning: "No byte was sent before the start-by time. A producer withdraws a request after half of the remaining time if \
+                  another broker is faster, and on a full link when its answer would come too late.",
+        developer: "The producer tries again while it has time. If you call the transport directly with \
                     `start_by`, you can use another peer without the risk of a duplicate.",
-        operator: "The same as for RMQ-T01 in the same stage. This broker costs every send half of its timeout.",
+        operator: "The same as for RMQ-T01 in the same stage.",
     },
     CodeText {
         code: "RMQ-T03",
