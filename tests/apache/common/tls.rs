@@ -140,7 +140,9 @@ impl TlsCluster {
         replace(&self.encrypted, &foreign.issue(&["127.0.0.1"]));
         wait_for_failure(&client, "the issuer of the peer's certificate is not trusted").await;
         let both = [self.authority.root(), foreign.root()].map(|root| fs::read(root).expect("a certificate"));
-        fs::write(&roots, both.concat()).expect("a file");
+        // A probe that found half a file would dial with the old roots, and the send would join that dial.
+        let complete = roots.with_extension("new");
+        fs::write(&complete, both.concat()).and_then(|()| fs::rename(&complete, &roots)).expect("a file");
         send(&client, ENCRYPTED).await.unwrap_or_else(|error| panic!("{error}"));
 
         replace(&self.encrypted, &foreign.issue_until(&["127.0.0.1"], 2_020));
