@@ -276,3 +276,20 @@ async fn the_queue_of_a_key_keeps_up_with_a_slow_broker() {
         submit_steadily(&cluster([Reply::Stored(latency, 0)]).0, 1_000).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_further_attempt_begins_after_the_shutdown_of_the_producer() {
+    let network = Network::default();
+    network.name_server(TWO_BROKERS);
+    let brokers = network.brokers([Reply::Silence, STORED]);
+    // The connections outlive the producer.
+    let client = network.client();
+    let producer = client.producer("shop").build().unwrap();
+    let shut_down = async {
+        sleep(100 * MS).await;
+        producer.shutdown(100 * MS).await
+    };
+    let (sent, _) = tokio::join!(producer.send(message()), shut_down);
+    assert_eq!(requests(&brokers), 1);
+    assert_eq!(sent.unwrap_err().certainty(), Certainty::Unknown);
+}

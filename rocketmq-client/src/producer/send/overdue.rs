@@ -133,6 +133,7 @@ impl<'p> SendState<'p> {
         let is_another_faster = (is_queued || self.duplicates == Duplicates::Allow)
             && attempt.alternative == Alternative::Available
             && self.made < self.limit
+            && self.may_continue()
             && self.pick(outgoing, Some(rival)).is_some();
         if !is_another_faster {
             *all_slow_at = Some(self.now);
