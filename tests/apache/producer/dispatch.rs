@@ -18,7 +18,7 @@ const PULL_MESSAGE: i32 = 11;
 async fn a_consumer_receives_higher_priorities_first() {
     let cluster = cluster_for_consumers();
     let client = client(cluster);
-    cluster.create_topic("priorities", 4).unwrap();
+    cluster.create_topic("priorities", 8).unwrap();
     let mut change = TopicChange::default();
     change.message_type = Some(TopicMessageType::Priority);
     let admin = client.admin().timeout(BUDGET);
@@ -28,22 +28,24 @@ async fn a_consumer_receives_higher_priorities_first() {
 
     let producer = started(producer(cluster.namesrv())).await;
     let mut pending = Vec::new();
-    for priority in [1, 0, 9, 2].repeat(25) {
+    // One message for each queue. After a POP the broker locks its queue to commit the offset, and the next POP passes
+    // over a locked queue. So a second message there could be overtaken.
+    for priority in [4, 1, 6, 0, 9, 2, 5, 3] {
         let message = Message::new("priorities", "job").with_priority(priority);
         pending.push((priority, producer.submit(message).await.unwrap()));
     }
     for (priority, send) in pending {
-        assert_eq!(send.await.unwrap().queue().id(), u32::from(priority.min(3)));
+        assert_eq!(send.await.unwrap().queue().id(), u32::from(priority.min(7)));
     }
     cluster.wait_for_index().unwrap();
     let consumer = from_start(&client, "priorities", "priorities").max_buffered(1).build().unwrap();
     let mut received = Vec::new();
-    for _ in 0..100 {
+    for _ in 0..8 {
         let delivery = next(&consumer).await;
         received.extend(delivery.priority());
         delivery.ack().await.unwrap();
     }
-    assert_eq!(received, [[9; 25], [2; 25], [1; 25], [0; 25]].concat());
+    assert_eq!(received, [9, 6, 5, 4, 3, 2, 1, 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
