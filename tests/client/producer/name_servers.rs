@@ -1,9 +1,9 @@
 //! Sends that need a route while name servers are missing, hang or are slow.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use rocketmq_client::{
-    AutoBatch, MessageQueue, Producer, ProducerBuilder, ReceivedMessage, RequestError, SendOptions,
+    AutoBatch, Client, MessageQueue, Producer, ProducerBuilder, ReceivedMessage, RequestError, SendOptions,
     WhenUnreachable,
 };
 use rocketmq_transport::{Certainty, ErrorChain, Stage};
@@ -264,4 +264,52 @@ async fn the_first_send_to_a_topic_waits_for_the_election_of_a_master() {
         route.set(Reply::Body(Duration::ZERO, ONE_QUEUE));
     };
     tokio::join!(producer.send(message()), elect).0.unwrap();
+}
+
+/// `ns:1` has just restarted, and lacks the topic. `ns:2` is slow, and has it at broker b.
+fn network_with_a_slow_route() -> Network {
+    const AT_B: &str = r#"{"brokerDatas":[{"brokerName":"b","brokerAddrs":{"0":"b:1"}}],
+        "queueDatas":[{"brokerName":"b","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#;
+    let network = network();
+    network.always("b:1", STORED);
+    creating_name_server(&network, "ns:1", Duration::ZERO);
+    network.always("ns:2", Reply::Body(2_200 * MS, AT_B));
+    network
+}
+
+fn client_of_both(network: &Network) -> Client {
+    let builder = Client::builder().namesrv("ns:1;ns:2").connector(Arc::new(network.clone()));
+    builder.build().expect("valid settings")
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_route_of_a_slow_name_server_replaces_that_of_the_default_topic() {
+    let producer = client_of_both(&network_with_a_slow_route()).producer("shop").build().unwrap();
+    assert_eq!(producer.send(message()).await.unwrap().broker(), "a");
+    sleep(2_200 * MS).await;
+    assert_eq!(producer.send(message()).await.unwrap().broker(), "b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_waits_for_the_slow_name_server_that_has_its_topic() {
+    let queues = client_of_both(&network_with_a_slow_route()).offsets().queues("orders").await;
+    assert_eq!(queues.unwrap(), [MessageQueue::new("orders", "b", 0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_server_that_hangs_does_not_hide_a_route_that_another_one_gets_later() {
+    for before in [NO_ROUTE, answer(1, "not ready")] {
+        let network = network();
+        let (names, route) = network.changing_name_server(before);
+        network.always("ns:2", Reply::Silence);
+        let producer = client_of_both(&network).producer("shop").timeout(60 * SECOND).build().unwrap();
+        let create = async {
+            sleep(5_500 * MS).await;
+            route.set(Reply::Body(Duration::ZERO, ONE_BROKER));
+        };
+        let receipt = tokio::join!(producer.send(message()), create).0.unwrap();
+        assert!(receipt.elapsed() <= 6_500 * MS, "{:?}", receipt.elapsed());
+        // One a second for the topic, and one for the default topic.
+        assert!(names.count(ROUTE) <= 14, "{}", names.count(ROUTE));
+    }
 }

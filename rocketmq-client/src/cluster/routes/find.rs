@@ -1,8 +1,8 @@
 //! Finding the route of a topic: in the cache, or by a lookup that all callers share.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::FusedFuture};
 use rocketmq_transport::{Peer, RequestDeadline};
 use tokio::time::{Instant, sleep};
 
@@ -32,6 +32,18 @@ enum Cached {
     },
 }
 
+/// Who waits for a route.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caller {
+    /// It can create the topic, and so need not wait for a silent name server.
+    Sender,
+    /// It needs a topic that exists.
+    Reader,
+}
+
+/// A route and the name server that has returned it, or the failure of each name server.
+type Asked = Result<(TopicRoute, Peer), Vec<PeerFailure>>;
+
 impl Routes {
     /// The writable queues of `topic`: cached, or from the lookup in progress, until `deadline`. The caller has checked
     /// the name of the topic, so the cache has valid names only.
@@ -42,6 +54,16 @@ impl Routes {
     /// Dropping the future does not end the lookup.
     pub(crate) fn publish<'a>(
         &'a self,
+        topic: &'a Arc<str>,
+        deadline: RequestDeadline,
+    ) -> SyncBoxFuture<'a, Result<Arc<PublishRoute>, LookupError>> {
+        self.publish_for(Caller::Sender, topic, deadline)
+    }
+
+    /// As [`publish`](Self::publish), for any `caller`.
+    pub(super) fn publish_for<'a>(
+        &'a self,
+        caller: Caller,
         topic: &'a Arc<str>,
         deadline: RequestDeadline,
     ) -> SyncBoxFuture<'a, Result<Arc<PublishRoute>, LookupError>> {
@@ -63,6 +85,9 @@ impl Routes {
                     Cached::Pending { stale: None, lookup } => lookup,
                 };
                 lookup.extend(deadline, now);
+                if caller == Caller::Sender {
+                    lookup.record_send();
+                }
                 let outcome = until(deadline.at(), lookup.clone().ended()).await;
                 let now = Instant::now();
                 match outcome.map(|ended| ended.map(publish_view)) {
@@ -113,36 +138,50 @@ impl Routes {
     pub(super) fn start(&self, topic: Arc<str>, task: LookupTask) {
         let routes = self.clone();
         self.0.tasks.spawn(async move {
-            let outcome = routes.look_up(&topic, &task).await;
+            let mut asked = pin!(routes.ask(&topic, &task.progress).fuse());
+            let outcome = routes.look_up(&topic, &task, &mut asked).await;
             let outcome = routes.settle(&topic, &task, outcome);
             task.end(outcome);
+            // Sends have gone on with the default topic. A slow name server may still have the route, which then replaces it.
+            if !asked.is_terminated()
+                && let Ok((route, source)) = asked.await
+                && routes.cached_whole(&topic).is_some_and(|cached| cached.queue_datas.is_empty())
+            {
+                drop(routes.settle(&topic, &task, Ok(found_route(&topic, &task, route, source))));
+            }
         });
     }
 
-    async fn look_up(&self, topic: &Arc<str>, task: &LookupTask) -> LookupOutcome {
+    /// The route that is `asked` for, or else that of the default topic.
+    async fn look_up(
+        &self,
+        topic: &Arc<str>,
+        task: &LookupTask,
+        asked: impl Future<Output = Asked>,
+    ) -> LookupOutcome {
         // The first send to an unknown topic creates it with the settings of the default topic.
         let default = self.look_up_default(topic, task).shared();
-        // Slow name servers are asked for both routes at the same time, and one that hangs is not waited for.
+        // Slow name servers are asked for both routes at the same time, and a send does not wait for one that hangs.
         let early_default = async {
-            let asked = async {
+            let delayed = async {
                 sleep(DEFAULT_TOPIC_DELAY).await;
                 default.clone().await
             };
-            tokio::join!(asked, self.0.servers.seem_to_lack_route(&task.progress)).0
+            tokio::join!(
+                delayed,
+                self.0.servers.seem_to_lack_route(&task.progress),
+                task.progress.send_waits()
+            )
+            .0
         };
         let asked = tokio::select! {
             biased;
-            asked = self.ask(topic, &task.progress) => asked,
+            asked = asked => asked,
             // If no broker creates topics, the lookup goes on: a slow name server may still know the topic.
             Ok(found) = early_default, if !task.is_known => return Ok(found),
         };
         let failures = match asked {
-            Ok((route, source)) => {
-                let view = PublishRoute::of(topic, &route, task.turns.clone());
-                let publish =
-                    view.map(Arc::new).map_err(|brokers| RouteError::unusable(topic.clone(), brokers));
-                return Ok(FoundRoute { route: Arc::new(route), publish, source });
-            }
+            Ok((route, source)) => return Ok(found_route(topic, task, route, source)),
             Err(failures) => failures,
         };
         if !task.is_known && failures.iter().map(PeerFailure::error).any(has_no_route) {
@@ -173,11 +212,7 @@ impl Routes {
     }
 
     /// The route of `topic` with the addresses at which brokers can be reached, and the name server that has returned it.
-    async fn ask(
-        &self,
-        topic: &Arc<str>,
-        progress: &Arc<Progress>,
-    ) -> Result<(TopicRoute, Peer), Vec<PeerFailure>> {
+    async fn ask(&self, topic: &Arc<str>, progress: &Arc<Progress>) -> Asked {
         let qualified = match self.namespace().qualify(topic) {
             Cow::Borrowed(_) => topic.clone(),
             Cow::Owned(qualified) => qualified.into(),
@@ -242,6 +277,12 @@ impl Routes {
         }
         outcome
     }
+}
+
+fn found_route(topic: &Arc<str>, task: &LookupTask, route: TopicRoute, source: Peer) -> FoundRoute {
+    let view = PublishRoute::of(topic, &route, task.turns.clone());
+    let publish = view.map(Arc::new).map_err(|brokers| RouteError::unusable(topic.clone(), brokers));
+    FoundRoute { route: Arc::new(route), publish, source }
 }
 
 fn publish_view(outcome: LookupOutcome) -> Result<Arc<PublishRoute>, RouteError> {

@@ -73,7 +73,7 @@ impl LookupTask {
     }
 
     /// Ends the lookup and wakes everybody who waits for it.
-    pub(super) fn end(self, outcome: LookupOutcome) {
+    pub(super) fn end(&self, outcome: LookupOutcome) {
         self.outcome.send_replace(Some(outcome));
     }
 }
@@ -101,6 +101,11 @@ impl Lookup {
         });
     }
 
+    /// Records that a send waits, which can create the topic.
+    pub(super) fn record_send(&self) {
+        self.progress.send_waits.notify_one();
+    }
+
     /// The name servers that were asked so far, each with its error, or the time it has been silent at `now`.
     pub(super) fn unanswered(&self, now: Instant) -> Vec<PeerFailure> {
         let failure = |server: &AskedServer| {
@@ -123,6 +128,7 @@ pub(super) struct Progress {
     needed_until: watch::Sender<Instant>,
     servers: Mutex<Vec<AskedServer>>,
     no_route: Notify,
+    send_waits: Notify,
 }
 
 #[derive(Debug)]
@@ -134,7 +140,7 @@ struct AskedServer {
 
 impl Progress {
     fn new(needed_until: watch::Sender<Instant>) -> Self {
-        Self { needed_until, servers: Mutex::default(), no_route: Notify::new() }
+        Self { needed_until, servers: Mutex::default(), no_route: Notify::new(), send_waits: Notify::new() }
     }
 
     /// Records that `peer` is asked from `now` on.
@@ -152,6 +158,15 @@ impl Progress {
         if has_no_route(error) {
             self.no_route.notify_one();
         }
+    }
+
+    pub(super) fn has_failed(&self, peer: &Peer) -> bool {
+        self.servers().iter().any(|server| server.peer == *peer && server.error.is_some())
+    }
+
+    /// Waits until a send waits for the lookup. An earlier one counts. For one caller only.
+    pub(super) async fn send_waits(&self) {
+        self.send_waits.notified().await;
     }
 
     /// Waits until a name server has responded that it has no route. An earlier response counts. For one caller only.

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use rocketmq_transport::{CallOptions, Class, Command, Peer, RequestDeadline, Transport, TransportErrorKind};
 use tokio::{
     task::JoinSet,
@@ -62,6 +63,22 @@ impl NameServers {
         progress: &Arc<Progress>,
     ) -> Result<(TopicRoute, Peer), Vec<PeerFailure>> {
         let servers = self.list.current();
+        let mut repeats: FuturesUnordered<_> =
+            servers.all().iter().map(|peer| self.ask_again(peer, topic, progress)).collect();
+        tokio::select! {
+            biased;
+            asked = self.ask_in_turn(&servers, topic, progress) => asked,
+            Some(found) = repeats.next() => Ok(found),
+        }
+    }
+
+    /// Asks each of the `servers` once.
+    async fn ask_in_turn(
+        &self,
+        servers: &NameServerPeers,
+        topic: &Arc<str>,
+        progress: &Arc<Progress>,
+    ) -> Result<(TopicRoute, Peer), Vec<PeerFailure>> {
         let mut rest: VecDeque<_> = servers.in_turn().cloned().map(Source::NameServer).collect();
         rest.extend(self.list.server().map(|server| Source::Url(self.list.clone(), server.clone())));
         let mut queries = NameServerQueries::new();
@@ -84,6 +101,31 @@ impl NameServers {
                     rest.extend(new.cloned().map(Source::NameServer));
                 }
                 None => {}
+            }
+        }
+    }
+
+    /// Once `peer` has failed, asks it at intervals until it has a route. A name server that hangs keeps a lookup in flight for
+    /// as long as callers keep coming, and the topic may be created meanwhile.
+    async fn ask_again(&self, peer: &Peer, topic: &Arc<str>, progress: &Arc<Progress>) -> (TopicRoute, Peer) {
+        loop {
+            sleep(REPEAT_INTERVAL).await;
+            progress.needed().await;
+            if !progress.has_failed(peer) {
+                continue;
+            }
+            let query = RouteQuery {
+                transport: self.transport.clone(),
+                peer: peer.clone(),
+                topic: topic.clone(),
+                progress: progress.clone(),
+            };
+            match query.run().await {
+                Ok(route) => {
+                    self.list.current().responded(peer);
+                    return (route, peer.clone());
+                }
+                Err(error) => progress.fail(peer, &error),
             }
         }
     }
@@ -229,6 +271,8 @@ fn read(response: &Command) -> Result<TopicRoute, OperationError> {
 
 /// How long a name server may take before the next one is asked as well.
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
+/// The pause before a name server that has failed is asked again, while the lookup waits for another one.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of the first request to a name server.
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a later request. Meanwhile the transport leaves the connection if it is silent.

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::{
     cache::Routes,
     error::{LookupError, RouteError, RouteErrorKind},
+    find::Caller,
 };
 use crate::{
     protocol::route::TopicRoute,
@@ -28,7 +29,7 @@ impl Routes {
         boxed_sync(async move {
             let has_queues = |route: &Arc<TopicRoute>| !route.queue_datas.is_empty();
             let was_missing = self.cached_whole(topic).is_some_and(|route| !has_queues(&route));
-            let published = self.publish(topic, deadline).await;
+            let published = self.publish_for(Caller::Reader, topic, deadline).await;
             let mut route = self.cached_whole(topic);
             if !route.as_ref().is_some_and(|route| is_sufficient(route)) {
                 if was_missing {
