@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     address::broker::BrokerAddress,
+    cluster::latency::SLOW,
     core::health::{Evidence, Health},
     observe::span,
     producer::{
@@ -56,7 +57,7 @@ impl SendState<'_> {
         let broker = &wait.latency.broker;
         // A healthy broker that responds remains healthy. The outcome of a reply depends on the requester, too.
         if (exchange.outcome.is_err() || health != Health::Healthy) && self.kind != MessageKind::Reply {
-            self.record_health(broker, &exchange, elapsed);
+            self.record_health(&wait, &exchange, elapsed);
         }
         let Exchange { outcome, clock, carrier, stage } = exchange;
         self.clock = clock;
@@ -141,13 +142,21 @@ impl SendState<'_> {
 
     /// Records the evidence of an attempt for the health of its broker.
     #[cold]
-    fn record_health(&self, broker: &BrokerAddress, exchange: &Exchange, elapsed: Duration) {
+    fn record_health(&self, wait: &BrokerWait<'_>, exchange: &Exchange, elapsed: Duration) {
         let evidence = match &exchange.outcome {
             Ok(Some(_)) => Some(Evidence::Responded),
             // A one-way message has no response.
             Ok(None) => None,
             // Another server may be at the address already.
             Err(failure) if is_going_away(&failure.kind) && !self.is_resent => None,
+            // It has waited in the client behind requests that the broker answers: the link is full, and moves.
+            Err(_)
+                if matches!(exchange.stage, Stage::BeforeWrite | Stage::Writing)
+                    && exchange.transport_error().is_some()
+                    && wait.latency.lock().heard_at().is_some_and(|at| self.now < at + SLOW) =>
+            {
+                None
+            }
             Err(failure) => {
                 let spent = |stage| spent_since(&self.clock, &exchange.clock, stage);
                 evidence::of_failure(
@@ -158,7 +167,7 @@ impl SendState<'_> {
         };
         if let Some(evidence) = evidence {
             let late = exchange.transport_error().and_then(TransportError::late_answer);
-            self.producer.client.brokers.record(broker, evidence, late);
+            self.producer.client.brokers.record(&wait.latency.broker, evidence, late);
         }
     }
 }
