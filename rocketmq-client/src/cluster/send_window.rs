@@ -1,8 +1,7 @@
 //! A limit on the bytes that are on their way to brokers, which follows the speed of the link. Time is an argument.
 //!
-//! A window has an initial size, plus what the brokers have confirmed in the current and the previous period. A period is an eighth of the
-//! timeout. So a full window doubles with each round trip until messages wait for about a quarter of their timeout, and after a pause it is
-//! small again.
+//! A window has an initial size, plus what the brokers have confirmed in the last quarter of the timeout. So a full window doubles with each
+//! round trip until messages wait for about a quarter of their timeout, and after a pause it is small again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,10 +15,10 @@ use tokio::{
 pub(crate) struct SendWindow {
     initial: usize,
     period: Duration,
-    /// The start of the current period. `None` before the first confirmation.
+    /// The start of the current period. `None` while no confirmation counts.
     period_start: Option<Instant>,
-    /// What was confirmed in the current period, and in the one before.
-    confirmed: [usize; 2],
+    /// What was confirmed in the current period, and in those before it.
+    confirmed: [usize; PERIODS as usize],
     unfinished: usize,
     /// Whether a caller has found no room since the window was last idle.
     was_full: bool,
@@ -36,9 +35,9 @@ impl SendWindow {
         Self {
             // The conversion saturates, so a producer without a timeout has no window.
             initial: min_bytes.max((timeout.as_secs_f64() * INITIAL_BYTES_PER_SECOND) as usize),
-            period: timeout / 8,
+            period: timeout / 4 / PERIODS,
             period_start: None,
-            confirmed: [0; 2],
+            confirmed: [0; _],
             unfinished: 0,
             was_full: false,
             line: WaitingLine::default(),
@@ -57,7 +56,11 @@ impl SendWindow {
         let total = self.unfinished + bytes as usize;
         let has_room = total <= self.initial || self.unfinished == 0 || total <= self.size(now);
         self.was_full |= !has_room;
-        if has_room && (!has_waiters || is_first(turn, &self.line)) { Ok(()) } else { Err(self.line.clone()) }
+        if has_room && (!has_waiters || is_first(turn, &self.line)) { Ok(()) } else { Err(self.line()) }
+    }
+
+    pub(crate) fn line(&self) -> WaitingLine {
+        self.line.clone()
     }
 
     /// The size at which a request is complete. If a full window left as one request, only one broker would work at a time,
@@ -80,8 +83,8 @@ impl SendWindow {
         let Some(request_time) = request_time else { return };
         self.advance(now);
         self.period_start.get_or_insert(now);
-        // Of a request that took longer than two periods, only the part counts that falls into them.
-        let share = (2.0 * self.period.div_duration_f64(request_time)).min(1.0);
+        // Of a request that took longer than all periods, only the part counts that falls into them.
+        let share = (self.period * PERIODS).div_duration_f64(request_time).min(1.0);
         self.confirmed[0] = self.confirmed[0].saturating_add((bytes as f64 * share) as usize);
     }
 
@@ -94,14 +97,15 @@ impl SendWindow {
         self.confirmed.into_iter().fold(self.initial, usize::saturating_add)
     }
 
-    /// Begins a new period if the current one has ended.
+    /// Begins a new period for each one that has ended.
     fn advance(&mut self, now: Instant) {
-        let Some(end) = self.period_start.and_then(|start| start.checked_add(self.period)) else { return };
-        if now < end {
-            return;
+        while let Some(end) = self.period_start.and_then(|start| start.checked_add(self.period))
+            && end <= now
+        {
+            self.confirmed.rotate_right(1);
+            self.confirmed[0] = 0;
+            self.period_start = self.confirmed.iter().any(|bytes| *bytes > 0).then_some(end);
         }
-        (self.period_start, self.confirmed) =
-            if now - end < self.period { (Some(end), [0, self.confirmed[0]]) } else { (None, [0; 2]) };
     }
 }
 
@@ -111,6 +115,9 @@ pub(crate) fn is_first(turn: Option<&OwnedMutexGuard<()>>, line: &WaitingLine) -
 
 /// The initial size of a window for each second of the timeout. A link of 100 kB/s sends that much in a third of the timeout.
 const INITIAL_BYTES_PER_SECOND: f64 = 32_768.0;
+/// The steps in which confirmations are forgotten. With few large ones, a full window would accept nothing after each, and leave the
+/// brokers idle.
+const PERIODS: u32 = 16;
 /// The number of requests among which a full window is divided.
 const MIN_REQUESTS: usize = 8;
 /// The usual size of the header of a request.

@@ -13,6 +13,7 @@ mod next_attempt;
 pub(super) mod observed;
 mod open_attempt;
 mod overdue;
+mod pause;
 mod prepare;
 mod requirements;
 pub(super) mod reroute;

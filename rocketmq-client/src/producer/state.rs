@@ -4,6 +4,7 @@ pub(super) mod batch;
 pub(super) mod batcher;
 pub(super) mod compressor;
 pub(super) mod permits;
+mod request_times;
 pub(super) mod sharding_keys;
 mod size_limit;
 pub(super) mod turns;

@@ -59,9 +59,12 @@ impl Producer {
     ///
     /// Messages without a key are batched as [`AutoBatch`](crate::AutoBatch) says, with up to 128 requests in flight. For those with a key, each
     /// queue has one batch in flight, with the same sizes and without a delay. The wait for earlier
-    /// batches counts as [`Stage::Admission`]. A message can fail up to a tenth of its `timeout` early, with the first one of its batch,
-    /// and unsent up to a quarter early, if a request would hardly end in time. At a slow broker, a batch with keys spans
-    /// the time of two requests in place of that tenth, up to half of the `timeout`.
+    /// batches counts as [`Stage::Admission`]. While a request takes half of the `timeout` or more, this call waits for them instead.
+    ///
+    /// The attempts of a batch end at its first deadline, and a response counts for each message until its own. So a message that no broker
+    /// takes can fail up to a tenth of its `timeout` early, and unsent up to a quarter early, if a request would hardly end in time. At a slow
+    /// broker, a batch with keys spans the time of two requests in place of that tenth, up to half of the `timeout`.
+    ///
     /// Batches are sent by a task in the runtime of a caller. If that runtime ends, the task moves to that of another caller whose messages
     /// it has, or else they fail as [`SendErrorKind::Interrupted`]. It continues after the drop of the producer, and
     /// [`shutdown`](Self::shutdown) waits for it.

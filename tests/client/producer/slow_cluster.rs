@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_client::{Attempt, Duplicates, Message, Producer, SendError, SendReceipt};
+use rocketmq_client::{Attempt, AutoBatch, Duplicates, Message, Producer, SendError, SendReceipt};
 use rocketmq_transport::{
     Certainty, Stage,
     test_support::{Readiness, ScriptedSigner},
@@ -11,7 +11,9 @@ use tokio::time::{Instant, advance, sleep};
 
 use crate::support::{
     link::Link,
-    network::{MS, Network, ONE_BROKER, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message},
+    network::{
+        MS, Network, ONE_BROKER, ONE_QUEUE, Reply, SEND, STORED, Scripted, TWO_BROKERS, answer, message,
+    },
 };
 
 /// Two brokers that share `replies`, and a producer with default settings.
@@ -150,8 +152,14 @@ async fn a_full_link_carries_only_what_can_be_confirmed_and_recovers() {
             sleep(5_000 * MS).await;
             open_loop(&producer, large.clone(), 1_200, 10 * MS).await
         };
-        let (mut results, later) =
-            tokio::join!(open_loop(&producer, large.clone(), 1_250, 4 * MS), after_burst);
+        let watch_health = async {
+            for _ in 0..100 {
+                sleep(100 * MS).await;
+                assert!(format!("{producer:?}").contains("asked_last: []"), "brokers respond: {producer:?}");
+            }
+        };
+        let (mut results, later, ()) =
+            tokio::join!(open_loop(&producer, large.clone(), 1_250, 4 * MS), after_burst, watch_health);
         results.extend(later);
         let failed = failures(&results);
         // The burst has 500 too many, and the link carries 350 of them within 2.3 s.
@@ -292,4 +300,73 @@ async fn no_further_attempt_begins_after_the_shutdown_of_the_producer() {
     let (sent, _) = tokio::join!(producer.send(message()), shut_down);
     assert_eq!(requests(&brokers), 1);
     assert_eq!(sent.unwrap_err().certainty(), Certainty::Unknown);
+}
+
+/// The place of each message in its batch, or its certainty, and the milliseconds that it has taken.
+fn places(results: &[Result<SendReceipt, SendError>]) -> Vec<(Result<i64, Certainty>, u128)> {
+    let place = |result: &Result<SendReceipt, SendError>| match result {
+        Ok(receipt) => {
+            assert_eq!(outline(receipt.attempts()), ["1 stored"]);
+            (Ok(receipt.queue_offset() - 42), receipt.elapsed().as_millis())
+        }
+        Err(error) => (Err(error.certainty()), error.elapsed().as_millis()),
+    };
+    results.iter().map(place).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_message_of_a_batch_is_heard_until_its_own_deadline() {
+    let expired = (Err(Certainty::Unknown), 3_000);
+    for (reply, expected) in [
+        (Reply::Stored(2_800 * MS, 0), [expired, (Ok(1), 2_950), (Ok(2), 2_850)]),
+        (Reply::Stored(2_900 * MS, 0), [expired, expired, (Ok(2), 2_950)]),
+        (Reply::Silence, [expired; 3]),
+    ] {
+        let network = Network::default();
+        network.name_server(ONE_QUEUE);
+        let broker = network.always("a:1", reply);
+        let mut limits = AutoBatch::default();
+        limits.max_delay = 250 * MS;
+        let producer = network.producer().auto_batch(limits).build().unwrap();
+        assert_eq!(places(&open_loop(&producer, message(), 3, 100 * MS).await), expected);
+        assert_eq!(broker.count(SEND), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_expires_in_a_batch_takes_only_its_own_key_with_it() {
+    let network = Network::default();
+    network.name_server(ONE_QUEUE);
+    network.brokers([Reply::Stored(350 * MS, 0), Reply::Stored(2_800 * MS, 0)]);
+    let producer = network.producer().build().unwrap();
+    let mut pending = Vec::new();
+    // The last three share the second request.
+    for key in ["first", "old", "old", "young"] {
+        pending.push(producer.submit(message().with_sharding_key(key).unwrap()).await.unwrap());
+        sleep(100 * MS).await;
+    }
+    let results = futures_util::future::join_all(pending).await;
+    let unknown = Err(Certainty::Unknown);
+    assert_eq!(places(&results[1..]), [(unknown, 3_000), (unknown, 2_900), (Ok(2), 2_850)]);
+    assert_eq!(Vec::from_iter(producer.paused_keys().iter().map(|it| it.key.to_string())), ["old"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn submit_waits_if_a_message_would_expire_behind_the_request_of_its_queue() {
+    let (producer, _) = cluster([Reply::Stored(2_200 * MS, 0)]);
+    // The first request shows how long one takes.
+    submit_steadily(&producer, 1).await;
+    submit_steadily(&producer, 20).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_freeze_that_is_shorter_than_the_timeout_pauses_no_key() {
+    let (producer, brokers) = cluster([Reply::Stored(MS, 0)]);
+    let freeze = async {
+        sleep(1_000 * MS).await;
+        brokers.iter().for_each(Scripted::freeze);
+        sleep(2_500 * MS).await;
+        brokers.iter().for_each(Scripted::thaw);
+    };
+    tokio::join!(submit_steadily(&producer, 500), freeze);
 }

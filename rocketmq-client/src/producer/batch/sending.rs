@@ -81,12 +81,12 @@ impl<'a> BatchSender<'a> {
     pub(super) fn take(self) -> Option<Sending<'a>> {
         if self.batch.origin != Origin::Send {
             let now = Instant::now();
-            let last_request = self.producer.batcher.last_request();
+            let request_time = self.producer.batcher.expected_request();
             if self.producer.member.is_stopped() {
                 self.fail_unsent(self.batch.take(), &SendErrorKind::Closed);
             }
             self.fail_unsent(
-                self.batch.extract(|entry| is_late(entry, now, last_request)),
+                self.batch.extract(|entry| is_late(entry, now, request_time)),
                 &SendErrorKind::DeadlineExpired,
             );
         }
@@ -195,8 +195,7 @@ impl Sending<'_> {
             }
         }
         let keys = &self.ids;
-        let limited = entries.iter().map(|it| it.deadline).filter(|deadline| deadline.at().is_some());
-        let deadline = limited.min_by_key(RequestDeadline::at).unwrap_or(RequestDeadline::never());
+        let deadline = first_deadline(entries);
         let message = match &entries[..] {
             [only] => only.message.clone(),
             several => batch::encode(several.iter().map(|it| &it.message), keys),
@@ -205,6 +204,7 @@ impl Sending<'_> {
             SendOptions { deadline: Some(deadline), queue: queue.cloned(), ..SendOptions::default() };
         let mut send = SendState::new(producer, message, options);
         send.is_accepted = true;
+        send.is_ordered = queue.is_some();
         send.message_id = keys[0];
         if entries.iter().any(|entry| self.sender.batch.was_interrupted(entry)) {
             send.attempts = Attempts::interrupted();
@@ -221,7 +221,7 @@ impl Sending<'_> {
         if result.is_err() {
             self.keep_ids();
         }
-        BatchEnd { keys: mem::take(&mut self.ids), began, deadline, result }
+        BatchEnd { keys: mem::take(&mut self.ids), began, deadline, result, left: None }
     }
 
     /// Lets the messages have the ids of the request in flight, for a further request or their errors.
@@ -244,24 +244,22 @@ impl Sending<'_> {
         self.sender.fail(entries, errors);
     }
 
-    /// Ends the messages with the outcome of the request, but for those that `filter` accepts. Returns these.
-    pub(super) fn end_except(
-        mut self,
-        end: &BatchEnd,
-        filter: impl Fn(&BatchEntry) -> bool,
-    ) -> Vec<BatchEntry> {
-        let (mut kept, mut failed, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+    /// Fails the messages with the error of the request, but for those that `filter` accepts.
+    pub(super) fn end_except(&mut self, end: &mut BatchEnd, filter: impl Fn(&BatchEntry) -> bool) {
+        let (mut left, mut failed, mut errors) = (Vec::new(), Vec::new(), Vec::new());
         for (index, entry) in mem::take(&mut self.entries).into_iter().enumerate() {
-            match entry.outcome(index, end) {
-                Err(error) if !filter(&entry) => {
-                    errors.push(error);
-                    failed.push(entry);
-                }
-                _ => kept.push(entry),
+            if !filter(&entry)
+                && let Err(error) = entry.outcome(index, end)
+            {
+                errors.push(error);
+                failed.push(entry);
+            } else {
+                left.push(end.position(index));
+                self.entries.push(entry);
             }
         }
+        end.left = Some(left);
         self.sender.fail(failed, errors);
-        kept
     }
 }
 
@@ -286,14 +284,19 @@ impl Drop for Sending<'_> {
     }
 }
 
+pub(super) fn first_deadline(entries: &[BatchEntry]) -> RequestDeadline {
+    let limited = entries.iter().map(|it| it.deadline).filter(|deadline| deadline.at().is_some());
+    limited.min_by_key(RequestDeadline::at).unwrap_or(RequestDeadline::never())
+}
+
 /// Whether a message has waited so long that a request would hardly end in time, and leave its outcome unknown.
 ///
-/// The `last_request` that has succeeded shows how long one takes. No message fails more than a quarter of its budget early.
-fn is_late(entry: &BatchEntry, now: Instant, last_request: Duration) -> bool {
+/// One takes `request_time`. No message fails more than a quarter of its budget early.
+fn is_late(entry: &BatchEntry, now: Instant, request_time: Duration) -> bool {
     let remaining = entry.deadline.remaining(now);
     let budget = entry.deadline.budget();
     (!plan::is_worth_starting(remaining) && remaining <= budget / 10)
-        || (remaining < last_request && remaining <= budget / 4)
+        || (remaining < request_time && remaining <= budget / 4)
 }
 
 #[cfg(test)]
@@ -305,13 +308,13 @@ mod tests {
     #[test]
     fn a_message_is_late_if_a_request_would_hardly_end_in_time_and_most_of_its_budget_is_used() {
         let (began, ms) = (Instant::now(), Duration::from_millis);
-        for (budget, remaining, last_request, expected) in [
+        for (budget, remaining, request_time, expected) in [
             // A request needs 50 ms, or a tenth of a short budget.
             (3_000, 50, 0, false),
             (3_000, 49, 0, true),
             (200, 21, 0, false),
             (200, 20, 0, true),
-            // It also needs as long as the last one, up to a quarter of the budget.
+            // It also needs as long as the last ones, up to a quarter of the budget.
             (3_000, 500, 500, false),
             (3_000, 499, 500, true),
             (3_000, 751, 2_000, false),
@@ -321,7 +324,7 @@ mod tests {
                 (Message::new("orders", "two apples"), RequestDeadline::from(began, ms(budget)));
             let entry = BatchEntry::new(message, began, deadline, TaskTracker::new().token());
             let now = began + ms(budget - remaining);
-            assert_eq!(is_late(&entry, now, ms(last_request)), expected, "{remaining} of {budget} ms");
+            assert_eq!(is_late(&entry, now, ms(request_time)), expected, "{remaining} of {budget} ms");
         }
     }
 }

@@ -75,15 +75,16 @@ impl BatchTask {
 
     /// Sends messages in one request. If that is rejected or expires unsent, each has its own.
     async fn send(&self, mut sending: Sending<'_>) {
-        let end = sending.request().await;
+        let mut end = sending.request().await;
         if !may_continue_alone(&end) {
-            return sending.end(end);
+            return sending.end_when_heard(end).await;
         }
         let now = Instant::now();
-        let left = sending.end_except(&end, |entry| {
+        sending.end_except(&mut end, |entry| {
             self.batch.is_wanted(entry) && plan::is_worth_starting(entry.deadline.remaining(now))
         });
-        let singles = Vec::from_iter(left.into_iter().map(|entry| self.sender().sending(vec![entry])));
+        let singles =
+            Vec::from_iter(sending.entries.drain(..).map(|entry| self.sender().sending(vec![entry])));
         join_all(singles.into_iter().map(send_alone)).await;
     }
 

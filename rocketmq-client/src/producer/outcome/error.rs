@@ -3,6 +3,7 @@
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
 use rocketmq_transport::{Certainty, Code, Excerpt, FailureLine, Stage, StageClock};
+use tokio::time::Instant;
 
 use super::{
     attempts::{Attempt, Attempts},
@@ -26,7 +27,7 @@ use crate::{
 /// Its text has the time in each stage, and the id of a message that may be stored. It includes the cause of each attempt, so it has no source. [`kind`](Self::kind) and
 /// [`attempts`](Self::attempts) return the causes as values.
 #[derive(Clone)]
-pub struct SendError(Arc<SendReport>);
+pub struct SendError(pub(super) Arc<SendReport>);
 
 /// The facts about a failed send.
 #[derive(Clone, Debug)]
@@ -67,6 +68,13 @@ impl SendError {
             budget: part.budget,
             ..SendReport::clone(&self.0)
         }))
+    }
+
+    /// The error after a wait for a late response until `now`.
+    pub(crate) fn extended_to(&self, now: Instant) -> Self {
+        let mut report = SendReport::clone(&self.0);
+        report.clock.stop(now);
+        Self(Arc::new(report))
     }
 
     /// Keeps the submitted message that has failed.

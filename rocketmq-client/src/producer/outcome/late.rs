@@ -8,15 +8,22 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::{Certainty, Code, Excerpt, LateAnswer, RequestDeadline};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use rocketmq_transport::{Certainty, Code, Excerpt, LateAnswer, RequestDeadline, Stage};
+use tokio::time::Instant;
 
 use super::{
-    attempts::Attempt,
-    error::SendError,
+    attempts::{Attempt, AttemptList},
+    error::{SendError, SendReport},
     error_kind::{self, AttemptFailure, SendErrorKind},
     location::MessageLocation,
+    receipt::{ReceiptDetails, SendReceipt},
 };
-use crate::{message::queue::MessageQueue, protocol::produce::send::SendStatus, runtime::time::until};
+use crate::{
+    message::queue::MessageQueue,
+    protocol::produce::send::{ExtraFields, SendStatus},
+    runtime::time::until,
+};
 
 /// The outcome of a send that had ended as [`Certainty::Unknown`], according to late responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +98,35 @@ impl SendError {
             until(deadline.at(), outcome).await.unwrap_or(LateOutcome::NotSettled)
         }
     }
+
+    /// Waits for the first late confirmation, and returns the receipt of a send that had waited for it. `None` once none can come.
+    /// Cancel safe.
+    pub(crate) async fn late_receipt(&self) -> Option<SendReceipt> {
+        let mut receipts: FuturesUnordered<_> =
+            (0..self.attempts().len()).map(|index| late_receipt(&self.0, index)).collect();
+        loop {
+            if let Some(receipt) = receipts.next().await? {
+                return Some(receipt);
+            }
+        }
+    }
+}
+
+/// The receipt, if a late response confirms attempt `index` of a send.
+async fn late_receipt(report: &SendReport, index: usize) -> Option<SendReceipt> {
+    let response = report.attempts.list()[index].transport_error()?.late_answer()?.wait().await?;
+    let (status, stored) = error_kind::read(&response).ok()?;
+    let mut clock = report.clock;
+    clock.enter(Stage::AwaitingResponse, Instant::now());
+    let mut attempts = report.attempts.list().to_vec();
+    let expired = attempts.remove(index);
+    let location = MessageLocation::new(expired.queue.clone(), stored);
+    let elapsed = expired.elapsed + (clock.elapsed() - report.clock.elapsed());
+    // A receipt lists the confirmed attempt last.
+    attempts.push(Attempt { stage: Stage::AwaitingResponse, elapsed, failure: None, ..expired });
+    let attempts = AttemptList::Several(attempts);
+    let sent = ReceiptDetails { message_id: report.message_id, attempts, clock, budget: report.budget };
+    Some(SendReceipt { sent, status, location, extra: Some(Arc::new(ExtraFields::read(&response))) })
 }
 
 /// The attempts whose late responses are pending.

@@ -48,6 +48,8 @@ pub(crate) struct SendState<'p> {
     pub(crate) compressed: i32,
     /// Whether the producer had accepted the message before this send began, so that a shutdown waits for it.
     pub(crate) is_accepted: bool,
+    /// Whether the later messages of its queue wait until it has ended.
+    pub(crate) is_ordered: bool,
     /// Whether it is a batch of messages with different sharding keys.
     pub(crate) has_several_keys: bool,
     /// Whether it is a batch that the producer splits if a broker refuses its size.
@@ -167,6 +169,7 @@ impl<'p> SendState<'p> {
             kind: MessageKind::Single,
             compressed: 0,
             is_accepted: false,
+            is_ordered: false,
             has_several_keys: false,
             may_be_split: false,
             queue: options.queue,

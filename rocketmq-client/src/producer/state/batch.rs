@@ -108,6 +108,8 @@ pub(crate) struct BatchEnd {
     /// The first of the deadlines, at which the request ends.
     pub(crate) deadline: RequestDeadline,
     pub(crate) result: Result<SendReceipt, SendError>,
+    /// Once some messages have ended before the others: the position in the request of each one that is left.
+    pub(crate) left: Option<Vec<usize>>,
 }
 
 /// The place of a message in a batch, where its caller waits for the outcome.
@@ -157,7 +159,13 @@ impl BatchEntry {
 }
 
 impl BatchEnd {
-    /// The result for message `index`, whose body has `bytes` bytes.
+    /// The position in the request of message `index` of those that are left.
+    #[inline]
+    pub(crate) fn position(&self, index: usize) -> usize {
+        self.left.as_ref().map_or(index, |left| left[index])
+    }
+
+    /// The result for that message, whose body has `bytes` bytes.
     #[inline]
     fn of_message(
         &self,
@@ -166,12 +174,18 @@ impl BatchEnd {
         began: Instant,
         deadline: RequestDeadline,
     ) -> Result<SendReceipt, SendError> {
+        let index = self.position(index);
         let (message_id, budget) = (self.keys[index], deadline.budget());
         let part = BatchPart { index, message_id, bytes, budget, began, batch_began: self.began };
         match &self.result {
             Ok(receipt) => Ok(receipt.of_message(&part)),
             Err(error) => Err(error.of_message(&part)),
         }
+    }
+
+    pub(crate) fn was_stored_after_refusal(&self) -> bool {
+        let Ok(receipt) = &self.result else { return false };
+        receipt.attempts().iter().any(|attempt| attempt.certainty() == Some(Certainty::Refused))
     }
 
     /// Whether a broker has refused several messages for their size. The producer's limit is below that size now.
@@ -242,6 +256,11 @@ impl Batch {
     pub(super) fn close(&self) {
         self.gathered.lock().is_complete = true;
         self.is_due.notify_one();
+    }
+
+    /// Whether no message can join.
+    pub(super) fn is_complete(&self) -> bool {
+        self.gathered.lock().is_complete
     }
 
     /// The size of the messages that have joined.

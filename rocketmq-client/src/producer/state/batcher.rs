@@ -5,10 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -22,6 +19,7 @@ use tokio::{
 use super::{
     batch::{Batch, BatchEnd, BatchEntry, BatchSlot, Origin},
     permits::SendPermits,
+    request_times::RequestTimes,
     sharding_keys::{PausedKey, ShardingKeys},
     size_limit::SizeLimit,
     turns::Turns,
@@ -42,16 +40,16 @@ use crate::{
 /// This time counts as [`Stage::Admission`](rocketmq_transport::Stage::Admission).
 ///
 /// Each message has its own id, receipt, deadline and error. A broker stores a batch as a whole or not at all, so the outcome of a
-/// batch is that of each message. If the future of a send is dropped before its batch is complete, the message is not sent.
+/// batch is that of each message that has not expired before. If the future of a send is dropped before its batch is complete, the message is not sent.
 /// Later it is sent with the others, unless the futures of all of them are dropped.
 ///
 /// These messages have a request of their own: those with a delay, a priority, a lite topic, a sharding key or
 /// [`SendOptions`](crate::SendOptions) other than
 /// a deadline, those for retry topics, those that are compressed, and those that are larger than [`max_bytes`](Self::max_bytes) or
 /// expire too soon to wait. [`Producer::submit`](crate::Producer::submit) makes batches with the same limits, also of messages with sharding keys.
-/// Messages without keys share a batch only if their remaining times differ by at most a tenth. It ends at the first of their deadlines. If
-/// it was not sent until then, the others continue alone. So do all messages of a batch that the broker rejects. A batch that exceeds the
-/// broker's `maxMessageSize` is split, and later batches of the producer are smaller.
+/// Messages without keys share a batch only if their remaining times differ by at most a tenth. Its attempts end at the first of their
+/// deadlines. The others then wait for its response, or continue alone if it was not sent. All messages of a batch that the broker rejects
+/// continue alone. A batch that exceeds the broker's `maxMessageSize` is split, and later batches of the producer are smaller.
 ///
 /// [`Producer::resolve_unknown`](crate::Producer::resolve_unknown) finds each message by its id.
 ///
@@ -88,8 +86,6 @@ pub(crate) struct Batcher {
     pub(crate) size_limit: SizeLimit,
     /// The timeout of submitted messages.
     timeout: Duration,
-    /// The duration of the last request with submitted messages that has succeeded, in microseconds. It publishes nothing else.
-    last_request_us: AtomicU64,
     /// The memory for unfinished submitted messages.
     pub(crate) permits: SendPermits,
     /// Has a permit for each batch of submitted messages without keys that may be in flight, so that no limit of the transport refuses them.
@@ -104,6 +100,7 @@ struct BatcherState {
     submitted: Submitted,
     /// The window of the link to the brokers.
     window: SendWindow,
+    request_times: RequestTimes,
 }
 
 /// The batches by topic. Topics that have none are removed whenever the table has doubled.
@@ -181,12 +178,12 @@ impl Batcher {
             topics: TopicTable::default(),
             submitted: Submitted::default(),
             window: SendWindow::new(timeout, 0),
+            request_times: RequestTimes::default(),
         };
         Self {
             limits,
             size_limit: SizeLimit::default(),
             timeout,
-            last_request_us: AtomicU64::new(0),
             permits: SendPermits::new(room),
             requests: Semaphore::new(MAX_SUBMITTED_REQUESTS),
             finished: Notify::new(),
@@ -200,20 +197,9 @@ impl Batcher {
         self.limits.max_bytes.min(self.size_limit.get())
     }
 
-    /// The duration of the last request with submitted messages that has succeeded.
-    pub(crate) fn last_request(&self) -> Duration {
-        Duration::from_micros(self.last_request_us.load(Relaxed))
-    }
-
-    /// For how long a batch with keys gathers messages at least. Its queue has one request in flight, so it only keeps up
-    /// with a slow broker if each batch has the messages of more than one request's time.
-    fn ordered_span(&self) -> Duration {
-        let request_time = self.last_request();
-        if request_time >= self.timeout / 2 {
-            // A message that waits for one request has no time for its own, and would only take younger ones with it.
-            return Duration::ZERO;
-        }
-        (2 * request_time).min(self.timeout / 2)
+    /// The time that a request with submitted messages will need at least.
+    pub(crate) fn expected_request(&self) -> Duration {
+        self.state.lock().request_times.expected()
     }
 
     /// What a submitted message of `size` bytes takes from the windows.
@@ -252,7 +238,7 @@ impl Batcher {
         joining: Joining,
         turns: &HeldTurns,
     ) -> JoinResult {
-        let BatcherState { topics, submitted, window } = &mut *self.state.lock();
+        let BatcherState { topics, submitted, window, .. } = &mut *self.state.lock();
         if let Err(line) = window.admit(entry.charge.link, turns.link.as_ref(), entry.began) {
             return Err(Box::new((entry, NotJoined::Full(FullWindow::Link(line)))));
         }
@@ -311,7 +297,7 @@ impl Batcher {
         joining: Joining,
         turns: &HeldTurns,
     ) -> JoinResult {
-        let BatcherState { topics, submitted, window } = &mut *self.state.lock();
+        let BatcherState { topics, submitted, window, request_times } = &mut *self.state.lock();
         let topic = match topics.by_name.get_mut(queue.topic()) {
             Some(topic) => topic,
             None => topics.add(queue.topic()),
@@ -321,7 +307,12 @@ impl Batcher {
         let mut admit = || {
             topic.keys.refusal(entry.key()).map_or(Ok(()), |paused| Err(NotJoined::Paused(paused)))?;
             if let Some(known) = &mut known {
-                let admitted = known.window.admit(charge.queue, turns.queue.as_ref(), entry.began);
+                let admitted = if request_times.is_too_slow_to_queue(self.timeout) && known.is_busy() {
+                    // Its timeout has not begun while it waits in the line.
+                    Err(known.window.line())
+                } else {
+                    known.window.admit(charge.queue, turns.queue.as_ref(), entry.began)
+                };
                 admitted.map_err(|line| NotJoined::Full(FullWindow::Queue(line)))?;
             }
             if charge.link > 0 {
@@ -346,8 +337,8 @@ impl Batcher {
         };
         window.add(charge.queue);
         let last = batches.back().filter(|_| joining != Joining::SubmittedAlone).cloned();
-        let begin =
-            |first| Batch::begin(submitted.origin(joining), first, &topic.turns, 1, self.ordered_span());
+        let span = request_times.ordered_span(self.timeout);
+        let begin = |first| Batch::begin(submitted.origin(joining), first, &topic.turns, 1, span);
         let slot = self.add(last, entry, joining, begin);
         if slot.number == 0 {
             batches.push_back(Arc::clone(&slot.batch));
@@ -421,14 +412,14 @@ impl Batcher {
         stored: Option<&BatchEnd>,
     ) {
         let now = Instant::now();
-        let request_time = stored.map(|end| now - end.began);
+        // What a broker has taken only after a refusal does not enlarge the windows: they are too large already.
+        let request_time = stored.filter(|end| !end.was_stored_after_refusal()).map(|end| now - end.began);
+        let mut state = self.state.lock();
         // The pauses and failed attempts of an outage that is over say nothing about the next request.
         if let Some(confirmed) = stored.and_then(|end| end.result.as_ref().ok()?.attempts().last()) {
-            let time = confirmed.elapsed();
-            self.last_request_us.store(u64::try_from(time.as_micros()).unwrap_or(u64::MAX), Relaxed);
+            state.request_times.record(confirmed.elapsed(), now);
         }
         let charges = entries.iter().map(|entry| entry.charge);
-        let mut state = self.state.lock();
         state.window.remove(charges.clone().map(|charge| charge.link as usize).sum(), request_time, now);
         if let Some(queue) = queue
             && let Some(topic) = state.topics.by_name.get_mut(queue.topic())
@@ -523,6 +514,13 @@ impl Batcher {
             Some(topic) => change(topic),
             None => change(topics.add(name)),
         }
+    }
+}
+
+impl QueueBatches {
+    /// Whether a further message would wait for the request of another batch.
+    fn is_busy(&self) -> bool {
+        self.batches.front().is_some_and(|first| first.is_complete())
     }
 }
 
