@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use rocketmq_client::{Attempt, SendError, SendErrorKind};
+use rocketmq_client::{Attempt, SendError};
 use rocketmq_transport::Certainty;
 
 use super::{
-    records::{Call, SeenRequest},
+    load::KEYS,
+    records::{Call, SeenRequest, is_paused},
     schedule::{Bottleneck, Kind, Schedule, Trouble},
 };
 use crate::support::network::MS;
@@ -83,10 +84,10 @@ struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    /// The time until which `call` has to wait for a response.
+    /// The time until which `call` has to make attempts.
     fn deadline(&self, call: &Call) -> Duration {
         let Schedule { kind, timeout, .. } = *self.schedule;
-        // A message ends with the first one of its batch. The manual says how much older that may be.
+        // Those of a batch end with its first message. The manual says how much older that may be.
         let span = match kind {
             Kind::SubmitWithKeys => {
                 let confirmed = self.calls.iter().filter(|it| it.result.is_ok() && it.ended <= call.began);
@@ -100,7 +101,17 @@ impl Judge<'_> {
     }
 
     fn misses_confirmation(&self, call: &Call) -> bool {
-        call.result.is_err() && call.confirmed().is_some_and(|at| at + ROUNDING < self.deadline(call))
+        let deadline = call.began + self.schedule.timeout;
+        call.result.is_err()
+            && call.confirmed().is_some_and(|at| at + ROUNDING < deadline)
+            && !self.fails_with_its_key(call)
+    }
+
+    /// Whether `call` has ended together with an older message of its key, which it must not overtake.
+    fn fails_with_its_key(&self, call: &Call) -> bool {
+        let mut of_key = self.calls.iter().filter(|it| it.number % KEYS == call.number % KEYS);
+        self.schedule.kind == Kind::SubmitWithKeys
+            && of_key.any(|it| it.result.is_err() && it.began < call.began && it.ended == call.ended)
     }
 
     fn copies_to_slow_broker(&self, call: &Call) -> bool {
@@ -185,8 +196,8 @@ impl Judge<'_> {
         let recovered = self.schedule.recovered();
         let later = Vec::from_iter(self.calls.iter().filter(|call| call.called >= recovered));
         assert!(!later.is_empty(), "the load outlasts the trouble");
-        // A message with a key waits one round trip for the batch before it.
-        let quick = 250 * MS + 2 * self.schedule.round_trip;
+        // A message with a key waits for the request before its own.
+        let quick = 250 * MS + 2 * self.schedule.healthy_request();
         let slow = Vec::from_iter(
             later.iter().filter(|call| call.confirmed().is_none_or(|at| at > call.called + quick)),
         );
@@ -202,11 +213,6 @@ impl Judge<'_> {
         );
         Some(Violation { rule: Rule::OverloadEnds, text })
     }
-}
-
-/// Whether a message has failed because of an earlier one with its key. The rules apply to that earlier failure.
-fn is_paused(error: &SendError) -> bool {
-    matches!(error.kind(), SendErrorKind::KeyPaused { .. })
 }
 
 fn has_true_certainty(call: &Call) -> bool {

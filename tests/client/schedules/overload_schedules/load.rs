@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use rocketmq_client::{
-    Attempt, AutoBatch, Client, ClientBuilder, Message, MessageQueue, Producer, QueuePosition,
+    Attempt, AutoBatch, Client, ClientBuilder, Message, MessageQueue, PendingSend, Producer, QueuePosition,
     ReceivedMessage, ReplyOptions, RequestError, SendError, SendOptions,
 };
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    records::Call,
+    records::{Call, is_paused},
     schedule::{BODY_BYTES, Kind, Schedule},
 };
 use crate::support::{
@@ -20,6 +20,9 @@ use crate::support::{
 
 /// The queues of `orders` at each broker.
 pub(super) const QUEUES: u32 = 2;
+/// The sharding keys, which calls use in turn. Successive letters have successive hashes, so twelve load the queues of one to
+/// three brokers equally.
+pub(super) const KEYS: usize = 12;
 
 /// Makes the calls of `schedule` with `client`. Replies go to `requester`.
 pub(super) async fn run(schedule: Schedule, client: ClientBuilder, requester: ClientBuilder) -> Vec<Call> {
@@ -70,9 +73,7 @@ impl Load {
         Ok(match self.kind {
             Kind::Send | Kind::AutoBatch => producer.send(message).await?.attempts().to_vec(),
             Kind::Submit | Kind::SubmitWithKeys => {
-                // Otherwise one failure would fail all later messages of its key.
-                producer.resume_all_keys();
-                let pending = producer.submit(message).await?;
+                let pending = submit_and_resume(producer, message).await?;
                 *began = self.start.elapsed();
                 pending.await?.attempts().to_vec()
             }
@@ -101,6 +102,16 @@ impl Load {
                 producer.reply_with(request, body_of(BODY_BYTES as usize), options).await?.attempts().to_vec()
             }
         })
+    }
+}
+
+/// Resumes the key whenever `submit` refuses it, also after a wait for room. Otherwise one failure would fail all later calls.
+async fn submit_and_resume(producer: &Producer, message: Message) -> Result<PendingSend, SendError> {
+    loop {
+        match producer.submit(message.clone()).await {
+            Err(error) if is_paused(&error) => producer.resume_all_keys(),
+            submitted => return submitted,
+        }
     }
 }
 
@@ -136,7 +147,6 @@ fn message(kind: Kind, number: usize) -> Message {
     if kind != Kind::SubmitWithKeys {
         return message;
     }
-    // Successive letters have successive hashes, so twelve keys load the queues of one to three brokers equally.
-    let key = char::from(b'a' + (number % 12) as u8);
+    let key = char::from(b'a' + (number % KEYS) as u8);
     message.with_sharding_key(key.to_string()).expect("a valid key")
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use rocketmq_client::{Attempt, SendError};
+use rocketmq_client::{Attempt, SendError, SendErrorKind};
 use rocketmq_transport::Opaque;
 use tokio::time::Instant;
 
@@ -52,6 +52,11 @@ pub(super) fn add_requests(calls: &mut [Call], exchanges: &[Exchange], start: In
             });
         }
     }
+}
+
+/// Whether a message has failed because of an earlier one with its key. The rules apply to that earlier failure.
+pub(super) fn is_paused(error: &SendError) -> bool {
+    matches!(error.kind(), SendErrorKind::KeyPaused { .. })
 }
 
 impl Call {

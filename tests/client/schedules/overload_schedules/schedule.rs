@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use super::load::QUEUES;
 use crate::{
     schedules::delivery_schedules::seeded::stream,
     support::{network::MS, values::SECOND},
@@ -155,10 +156,15 @@ impl Schedule {
     pub(super) fn recovered(&self) -> Duration {
         let drain = match self.trouble {
             // The excess of the burst is served with the capacity that the normal load leaves.
-            Trouble::Burst(_, factor) => {
-                // `submit` sheds no load, and its windows leave brokers idle for a part of each round trip.
-                let is_submitted = matches!(self.kind, Kind::Submit | Kind::SubmitWithKeys);
-                let capacity = if is_submitted { HEADROOM * 0.85 } else { HEADROOM };
+            Trouble::Burst(bottleneck, factor) => {
+                let utilisation = match (self.kind, bottleneck) {
+                    // Each refusal leaves its whole queue idle for a round trip.
+                    (Kind::SubmitWithKeys, Bottleneck::RefusingBrokers) => 0.8,
+                    // `submit` sheds no load, and its windows leave brokers idle for a part of each round trip.
+                    (Kind::Submit | Kind::SubmitWithKeys, _) => 0.85,
+                    _ => 1.0,
+                };
+                let capacity = HEADROOM * utilisation;
                 self.length.mul_f64((factor - capacity) / (capacity - 1.0))
             }
             Trouble::Slow(delay) => delay,
@@ -176,6 +182,20 @@ impl Schedule {
     /// The time that the client gets to notice the end of a trouble: a backoff, and round trips for a route and for what has waited.
     pub(super) fn time_to_notice(&self) -> Duration {
         SECOND + 4 * self.round_trip
+    }
+
+    /// The time that a request takes under the normal load, without a wait for others.
+    pub(super) fn healthy_request(&self) -> Duration {
+        let are_brokers_limited = matches!(
+            self.trouble,
+            Trouble::Burst(Bottleneck::QueueingBrokers | Bottleneck::RefusingBrokers, _)
+        );
+        if self.kind != Kind::SubmitWithKeys || !are_brokers_limited {
+            return self.round_trip;
+        }
+        // A batch has all messages that came during the last request, and its broker needs this share of that time for them.
+        let share = 1.0 / HEADROOM / f64::from(QUEUES);
+        self.round_trip.div_f64(1.0 - share)
     }
 
     /// When each call begins. Calls have a random time within even slots, so that chance alone overloads nothing.
