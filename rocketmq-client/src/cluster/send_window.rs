@@ -19,6 +19,8 @@ pub(crate) struct SendWindow {
     period_start: Option<Instant>,
     /// What was confirmed in the current period, and in those before it.
     confirmed: [usize; PERIODS as usize],
+    /// `initial` plus all of `confirmed`. Kept, because each message needs it.
+    size: usize,
     unfinished: usize,
     /// Whether a caller has found no room since the window was last idle.
     was_full: bool,
@@ -32,12 +34,14 @@ pub(crate) type WaitingLine = Arc<Mutex<()>>;
 impl SendWindow {
     /// The window for messages with this `timeout`, which begins with at least `min_bytes`.
     pub(crate) fn new(timeout: Duration, min_bytes: usize) -> Self {
+        // The conversion saturates, so a producer without a timeout has no window.
+        let initial = min_bytes.max((timeout.as_secs_f64() * INITIAL_BYTES_PER_SECOND) as usize);
         Self {
-            // The conversion saturates, so a producer without a timeout has no window.
-            initial: min_bytes.max((timeout.as_secs_f64() * INITIAL_BYTES_PER_SECOND) as usize),
+            initial,
             period: timeout / 4 / PERIODS,
             period_start: None,
             confirmed: [0; _],
+            size: initial,
             unfinished: 0,
             was_full: false,
             line: WaitingLine::default(),
@@ -54,7 +58,7 @@ impl SendWindow {
     ) -> Result<(), WaitingLine> {
         let has_waiters = Arc::strong_count(&self.line) > 1;
         let total = self.unfinished + bytes as usize;
-        let has_room = total <= self.initial || self.unfinished == 0 || total <= self.size(now);
+        let has_room = total <= self.initial || self.unfinished == 0 || total <= self.size_at(now);
         self.was_full |= !has_room;
         if has_room && (!has_waiters || is_first(turn, &self.line)) { Ok(()) } else { Err(self.line()) }
     }
@@ -67,7 +71,7 @@ impl SendWindow {
     /// and none during the round trip. A backlog might then never end.
     #[inline]
     pub(crate) fn max_request(&self) -> Option<usize> {
-        if self.was_full { Some(self.last_size() / MIN_REQUESTS) } else { None }
+        if self.was_full { Some(self.size / MIN_REQUESTS) } else { None }
     }
 
     pub(crate) const fn add(&mut self, bytes: u32) {
@@ -86,15 +90,16 @@ impl SendWindow {
         // Of a request that took longer than all periods, only the part counts that falls into them.
         let share = (self.period * PERIODS).div_duration_f64(request_time).min(1.0);
         self.confirmed[0] = self.confirmed[0].saturating_add((bytes as f64 * share) as usize);
+        self.update_size();
     }
 
-    fn size(&mut self, now: Instant) -> usize {
+    fn size_at(&mut self, now: Instant) -> usize {
         self.advance(now);
-        self.last_size()
+        self.size
     }
 
-    fn last_size(&self) -> usize {
-        self.confirmed.into_iter().fold(self.initial, usize::saturating_add)
+    fn update_size(&mut self) {
+        self.size = self.confirmed.into_iter().fold(self.initial, usize::saturating_add);
     }
 
     /// Begins a new period for each one that has ended.
@@ -104,6 +109,7 @@ impl SendWindow {
         {
             self.confirmed.rotate_right(1);
             self.confirmed[0] = 0;
+            self.update_size();
             self.period_start = self.confirmed.iter().any(|bytes| *bytes > 0).then_some(end);
         }
     }

@@ -165,7 +165,7 @@ impl BatchEnd {
         self.left.as_ref().map_or(index, |left| left[index])
     }
 
-    /// The result for that message, whose body has `bytes` bytes.
+    /// The result for message `index` of those that are left, whose body has `bytes` bytes.
     #[inline]
     fn of_message(
         &self,

@@ -40,8 +40,8 @@ use crate::{
 /// This time counts as [`Stage::Admission`](rocketmq_transport::Stage::Admission).
 ///
 /// Each message has its own id, receipt, deadline and error. A broker stores a batch as a whole or not at all, so the outcome of a
-/// batch is that of each message that has not expired before. If the future of a send is dropped before its batch is complete, the message is not sent.
-/// Later it is sent with the others, unless the futures of all of them are dropped.
+/// batch is that of each message that has not expired before. If the future of a send is dropped before its batch is complete,
+/// the message is not sent. Later it is sent with the others, unless the futures of all of them are dropped.
 ///
 /// These messages have a request of their own: those with a delay, a priority, a lite topic, a sharding key or
 /// [`SendOptions`](crate::SendOptions) other than
@@ -337,8 +337,8 @@ impl Batcher {
         };
         window.add(charge.queue);
         let last = batches.back().filter(|_| joining != Joining::SubmittedAlone).cloned();
-        let span = request_times.ordered_span(self.timeout);
-        let begin = |first| Batch::begin(submitted.origin(joining), first, &topic.turns, 1, span);
+        let span = || request_times.ordered_span(self.timeout);
+        let begin = |first| Batch::begin(submitted.origin(joining), first, &topic.turns, 1, span());
         let slot = self.add(last, entry, joining, begin);
         if slot.number == 0 {
             batches.push_back(Arc::clone(&slot.batch));
