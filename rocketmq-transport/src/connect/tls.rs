@@ -80,10 +80,11 @@ impl TlsConnector {
         let server = remote.map_or_else(|| peer.to_string(), |remote| remote.to_string());
         progress.note(format!("{server}: the TLS handshake is not complete"));
         let CurrentTls { tls, files } = self.files.current().await;
-        let encrypted = until(deadline.at(), shake_hands(stream, &tls, name)).await.unwrap_or_else(|| {
-            let limit = format!("the dial may take {} ms", deadline.budget().as_millis());
-            Err(TlsError::new(TlsErrorKind::TimedOut, remote, limit))
-        });
+        let encrypted =
+            until(deadline.at(), shake_hands(stream, &tls, name, deadline)).await.unwrap_or_else(|| {
+                let limit = format!("the dial may take {} ms", deadline.budget().as_millis());
+                Err(TlsError::new(TlsErrorKind::TimedOut, remote, limit))
+            });
         encrypted.map_err(|error| error.with_files(files).into())
     }
 }

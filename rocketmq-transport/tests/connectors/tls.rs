@@ -6,6 +6,7 @@ mod handshakes;
 mod permanent;
 mod proxied;
 mod server;
+mod slow_dial;
 mod unusual_peers;
 
 use std::{sync::Arc, time::Duration};

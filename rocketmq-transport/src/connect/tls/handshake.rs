@@ -17,26 +17,33 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{error::failed_handshake, files::LoadedTls, stream::EncryptedStream};
 use crate::{
+    core::deadline::RequestDeadline,
     error::tls::TlsError,
     io::stream::{Io, Stream, WriteReport},
 };
 
-/// Encrypts `stream`. `name` is the name that the certificate of the server must have.
+/// Encrypts `stream`. `name` is the name that the certificate of the server must have. The caller enforces the `deadline` of the dial.
 pub(super) async fn shake_hands(
     stream: Stream,
     tls: &LoadedTls,
     name: ServerName<'static>,
+    deadline: RequestDeadline,
 ) -> Result<Stream, TlsError> {
     let remote = stream.remote;
     let encrypted = match stream.io {
-        Io::Tcp(io) => encrypt(io, tls, name).await,
-        Io::Other(io) => encrypt(io, tls, name).await,
+        Io::Tcp(io) => encrypt(io, tls, name, deadline).await,
+        Io::Other(io) => encrypt(io, tls, name, deadline).await,
     };
     let encrypted = encrypted.map_err(|error| failed_handshake(&error, remote))?;
     Ok(Stream { remote, ..encrypted })
 }
 
-async fn encrypt<IO>(io: IO, tls: &LoadedTls, name: ServerName<'static>) -> io::Result<Stream>
+async fn encrypt<IO>(
+    io: IO,
+    tls: &LoadedTls,
+    name: ServerName<'static>,
+    deadline: RequestDeadline,
+) -> io::Result<Stream>
 where
     IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
@@ -44,8 +51,8 @@ where
     let connector = TlsConnector::from(tls.config.clone());
     let began = Instant::now();
     let mut stream = connector.connect(name, io).await?;
-    // The result of the check takes a round trip, as the handshake has.
-    let limit = began.elapsed() + MAX_CHECK;
+    // The result of the check takes a round trip, as the handshake has. It may never come, so the wait ends before the dial would fail.
+    let limit = (began.elapsed() + MAX_CHECK).min(deadline.remaining(Instant::now()) / 2);
     let (_, connection) = stream.get_ref();
     // With TLS 1.3 the server checks the certificate of the client after the handshake has ended here.
     if connection.protocol_version() == Some(ProtocolVersion::TLSv1_3)
