@@ -8,6 +8,7 @@ mod handle;
 mod inbound;
 mod keeper_signal;
 mod liveness;
+mod overtime;
 mod reader;
 mod response_writer;
 mod shared;

@@ -78,7 +78,7 @@ pub use self::{
     codec::*,
     config::*,
     connect::*,
-    core::deadline::RequestDeadline,
+    core::deadline::{ExpiryPolicy, RequestDeadline},
     deprecated::*,
     error::*,
     observe::*,

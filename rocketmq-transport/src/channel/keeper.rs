@@ -157,8 +157,8 @@ fn check_liveness(connection: &Connection, now: Instant, due: &mut Earliest) {
             if let Some(checked_at) = shared.table.take_silence_check(last_empty) {
                 // This may run late: what had been received when the response was due counts.
                 let silent_since = checked_at.checked_sub(shared.config.min_silence);
-                let last_response = shared.liveness.last_response();
-                if last_response.is_none_or(|received| Some(received) <= silent_since) {
+                let last_progress = shared.liveness.last_progress();
+                if last_progress.is_none_or(|received| Some(received) <= silent_since) {
                     shared.retire(RetireReason::Silence, now);
                 }
             }

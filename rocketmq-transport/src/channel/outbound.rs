@@ -70,8 +70,17 @@ impl<'a> Outbound<'a> {
         options: &CallOptions,
         now: Instant,
     ) -> Self {
-        let CallOptions { deadline, start_by, overdue_at, connect_within, class, admission, suspend, clock } =
-            *options;
+        let CallOptions {
+            expiry,
+            start_by,
+            overdue_at,
+            connect_within,
+            class,
+            admission,
+            suspend,
+            clock,
+            ..
+        } = *options;
         let clock = match clock {
             Some(mut clock) => {
                 clock.enter(Stage::Admission, now);
@@ -85,7 +94,8 @@ impl<'a> Outbound<'a> {
                 bytes: 0,
                 class,
                 kind,
-                deadline,
+                deadline: options.deadline_from(now),
+                expiry,
                 start_by,
                 overdue_at,
                 suspend,

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use crate::{
     connection::Connection,
     core::{
+        deadline::ExpiryPolicy,
         failure::TransportErrorKind,
         request::{LateResponse, RequestRecord, Terms},
         stage::{Certainty, FrameDelivery, Stage, StageClock},
@@ -89,7 +90,12 @@ fn client_stalled(
 ) -> Option<Duration> {
     let deadline = terms.deadline.at().filter(|_| matches!(kind, TransportErrorKind::DeadlineExpired))?;
     let reader_stalled = awaiting.map_or(Duration::ZERO, |on| on.shared.liveness.reader_stalled(now));
-    let stalled = now.saturating_duration_since(deadline).max(reader_stalled);
+    let stalled = if terms.expiry == ExpiryPolicy::OnSilence && awaiting.is_some() {
+        // Such a request may outlast its deadline on purpose.
+        reader_stalled
+    } else {
+        now.saturating_duration_since(deadline).max(reader_stalled)
+    };
     (stalled >= MIN_STALL).then_some(stalled)
 }
 

@@ -158,6 +158,10 @@ impl Future for ResponseFuture {
             }
             let Some(timer) = &mut future.timer else { return Poll::Pending };
             let (cancellation, now) = ready!(timer.poll_expired(&future.record.terms, cx));
+            if let Some(next) = future.connection.shared.overtime(&future.record, cancellation, now) {
+                *timer = CallerTimer::at(next);
+                continue;
+            }
             // If the frame is being offered, the writer ends the request after its poll, and wakes this task.
             future.connection.shared.cancel(&future.record, cancellation, now);
         }

@@ -6,7 +6,11 @@ use tokio::time::Instant;
 
 use crate::{
     config::parse::ParseSettingError,
-    core::{budget::Class, deadline::RequestDeadline, stage::StageClock},
+    core::{
+        budget::Class,
+        deadline::{ExpiryPolicy, RequestDeadline},
+        stage::StageClock,
+    },
 };
 
 /// The options of a call.
@@ -27,8 +31,10 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct CallOptions {
-    /// The latest end of the call.
+    /// The latest end of the call, unless `expiry` says otherwise.
     pub deadline: RequestDeadline,
+    /// When the call ends without a response. Default: at its deadline.
+    pub expiry: ExpiryPolicy,
     /// When the first byte of the frame must have left. A call that has started continues to its deadline. Default: no such limit.
     pub start_by: Option<Instant>,
     /// When [`PendingResponse::until_overdue`](crate::PendingResponse::until_overdue) stops waiting. The request
@@ -47,10 +53,22 @@ pub struct CallOptions {
     pub clock: Option<StageClock>,
 }
 
+impl CallOptions {
+    /// The deadline of a request that begins at `now`.
+    #[inline]
+    pub(crate) fn deadline_from(&self, now: Instant) -> RequestDeadline {
+        match self.expiry {
+            ExpiryPolicy::AtDeadline => self.deadline,
+            ExpiryPolicy::OnSilence => RequestDeadline::from(now, self.deadline.budget()),
+        }
+    }
+}
+
 impl From<RequestDeadline> for CallOptions {
     fn from(deadline: RequestDeadline) -> Self {
         Self {
             deadline,
+            expiry: ExpiryPolicy::AtDeadline,
             start_by: None,
             overdue_at: None,
             connect_within: Duration::MAX,

@@ -21,6 +21,7 @@ use tokio::{
 use super::liveness::{Liveness, MAX_CATCH_UP};
 use crate::{
     core::{
+        deadline::ExpiryPolicy,
         pending::GenerationTable,
         request::{Cancellation, RequestRecord, Terms},
         stage::Stage,
@@ -57,7 +58,7 @@ impl Deadlines {
     pub(crate) fn caller_timer(&self, terms: &Terms) -> Option<CallerTimer> {
         let limit = terms.first_timer()?;
         let is_outside = self.runtime.is_none() || current_runtime() != self.runtime;
-        is_outside.then(|| CallerTimer(Some(Box::pin(sleep_until(limit)))))
+        is_outside.then(|| CallerTimer::at(limit))
     }
 
     /// The table has a limit before the one that [`run`](Self::run) waits for.
@@ -105,6 +106,10 @@ impl Deadlines {
 }
 
 impl CallerTimer {
+    pub(crate) fn at(limit: Instant) -> Self {
+        Self(Some(Box::pin(sleep_until(limit))))
+    }
+
     /// Ready when a limit of `terms` has come. Pending for ever after the deadline.
     pub(crate) fn poll_expired(
         &mut self,
@@ -135,7 +140,9 @@ impl CallerTimer {
 /// Whether the socket may hold a response that arrived before the deadline of `record`. What had arrived by `caught_up` has been read.
 fn may_have_unread_response(record: &RequestRecord, caught_up: Instant, now: Instant) -> bool {
     let Some(deadline) = record.terms.deadline.at() else { return false };
-    if deadline <= caught_up || now <= deadline {
+    // A request that expires on silence also needs what has arrived after its deadline.
+    let has_read = deadline <= caught_up && record.terms.expiry == ExpiryPolicy::AtDeadline;
+    if has_read || now <= deadline {
         // The reader has had its turn since the deadline, or the timer is not late for it.
         return false;
     }

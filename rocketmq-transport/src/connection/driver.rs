@@ -28,7 +28,13 @@ pub(super) fn drive(
     let shared = Arc::clone(&connection.shared);
     let guard = EndGuard { connection, cause: CloseCause::Aborted };
     async move {
-        let cancel = |record: &Arc<_>, cancellation, now| shared.cancel(record, cancellation, now);
+        let cancel = |record: &Arc<_>, limit, now| match shared.overtime(record, limit, now) {
+            Some(next) => {
+                shared.table.postpone(record, next);
+                shared.deadlines.notify_earlier();
+            }
+            None => shared.cancel(record, limit, now),
+        };
         tokio::select! {
             () = run(guard, reader, writer) => {}
             never = shared.deadlines.run(&shared.table, &shared.liveness, cancel) => match never {},

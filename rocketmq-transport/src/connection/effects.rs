@@ -9,6 +9,7 @@ use crate::{
     codec::Command,
     config::RetirePolicy,
     core::{
+        deadline::ExpiryPolicy,
         failure::RetireReason,
         pending::{Change, Completions, Removal, Unmatched},
         request::{Cancellation, Effect, RequestRecord},
@@ -122,8 +123,12 @@ impl ConnectionShared {
     }
 
     fn add_tombstone(&self, record: &Arc<RequestRecord>, written: Option<Instant>, now: Instant) {
-        let check_at =
+        let mut check_at =
             written.and_then(|written| record.terms.silence_check_at(written, self.config.min_silence));
+        if record.terms.expiry == ExpiryPolicy::OnSilence {
+            // The request may have outlasted its deadline.
+            check_at = check_at.map(|at| at.max(now));
+        }
         let change = self.table.add_tombstone(record, check_at, now);
         // Abandoned requests must not end others: the oldest are forgotten, and the connection stays.
         self.evict(&self.table.evict_beyond(self.config.max_tombstones));

@@ -24,6 +24,10 @@ pub(crate) struct Liveness {
     last_received: AtomicU64,
     /// 0 until a response was received.
     last_response: AtomicU64,
+    /// When a read has last ended within a frame. 0 until one has.
+    last_partial: AtomicU64,
+    /// When frames have last been arriving without a break for some time. 0 until they have.
+    last_congested: AtomicU64,
     /// The highest version of a response. Negative until one was received.
     peer_version: AtomicI32,
     /// When the reader last found the socket empty on request.
@@ -52,6 +56,8 @@ impl Liveness {
             last_used: AtomicU64::new(0),
             last_received: AtomicU64::new(0),
             last_response: AtomicU64::new(0),
+            last_partial: AtomicU64::new(0),
+            last_congested: AtomicU64::new(0),
             peer_version: AtomicI32::new(-1),
             last_empty: AtomicU64::new(0),
             check_requested: AtomicU64::new(0),
@@ -129,6 +135,23 @@ impl Liveness {
 
     pub(crate) fn last_response(&self) -> Option<Instant> {
         self.instant(self.last_response.load(Relaxed))
+    }
+
+    pub(crate) fn mark_partial(&self, now: Instant) {
+        self.last_partial.store(self.since_opened(now).max(1), Relaxed);
+    }
+
+    pub(crate) fn mark_congested(&self, now: Instant) {
+        self.last_congested.store(self.since_opened(now).max(1), Relaxed);
+    }
+
+    pub(crate) fn last_congested(&self) -> Option<Instant> {
+        self.instant(self.last_congested.load(Relaxed))
+    }
+
+    /// When a response has last arrived, or a part of a frame that may be one.
+    pub(crate) fn last_progress(&self) -> Option<Instant> {
+        self.last_response().max(self.instant(self.last_partial.load(Relaxed)))
     }
 
     /// Whether `version` is higher than the one that is recorded.

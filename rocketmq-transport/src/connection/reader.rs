@@ -24,6 +24,8 @@ pub(super) struct Reader {
     completions: Completions,
     /// When the first byte of the incomplete frame in the buffer was read.
     partial_since: Option<Instant>,
+    /// Since when each read has ended within a frame.
+    behind_since: Option<Instant>,
     /// During a socket check, how many checks had been requested when it began.
     check: Option<u64>,
     inbound: Inbound,
@@ -49,6 +51,7 @@ impl Reader {
             responses: Vec::new(),
             completions: Completions::default(),
             partial_since: None,
+            behind_since: None,
             check: None,
             inbound,
         }
@@ -150,7 +153,15 @@ impl Reader {
         self.shared.liveness.mark_received(now);
         let decoded = self.decode(now);
         self.complete(now);
-        self.partial_since = if self.buffer.is_empty() { None } else { self.partial_since.or(Some(now)) };
+        if self.buffer.is_empty() {
+            (self.partial_since, self.behind_since) = (None, None);
+        } else {
+            self.partial_since.get_or_insert(now);
+            self.shared.liveness.mark_partial(now);
+            if now - *self.behind_since.get_or_insert(now) >= self.shared.config.min_silence {
+                self.shared.liveness.mark_congested(now);
+            }
+        }
         decoded.map_err(CloseCause::Malformed)
     }
 

@@ -13,7 +13,7 @@ use crate::{
     },
     core::{
         budget::{Class, Cost, PeerBudget},
-        deadline::RequestDeadline,
+        deadline::{ExpiryPolicy, RequestDeadline},
         request::{Frame, Kind, OVERHEAD, RequestRecord, Terms},
         stage::{Stage, StageClock},
     },
@@ -77,6 +77,7 @@ impl ResponseWriter {
             class: Class::Data,
             kind: Kind::Oneway,
             deadline: RequestDeadline::never(),
+            expiry: ExpiryPolicy::AtDeadline,
             start_by: None,
             overdue_at: None,
             suspend: Duration::ZERO,

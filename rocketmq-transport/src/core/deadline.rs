@@ -27,6 +27,29 @@ pub struct RequestDeadline {
     budget: Duration,
 }
 
+/// When a call ends that has no response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ExpiryPolicy {
+    /// At its deadline.
+    #[default]
+    AtDeadline,
+    /// When its response is no longer on its way. It is for background work, where a repeat would only add to the load.
+    ///
+    /// Only the [budget](RequestDeadline::budget) of the deadline counts, anew for each call. The request has to start within it, and
+    /// the peer has it once more from the last byte of the request on. After that, the call waits while its connection delivers responses:
+    ///
+    /// | the latest request that the peer has answered was made | the call ends |
+    /// |---|---|
+    /// | before this one | when nothing of a response has arrived for the budget, less [`suspend`](crate::CallOptions::suspend) |
+    /// | within the budget | when nothing has for [`min_silence`](crate::TransportConfig::min_silence) |
+    /// | after the budget | within a tenth of the budget |
+    ///
+    /// It then fails with [`DeadlineExpired`](crate::TransportErrorKind::DeadlineExpired). A request that the peer may hold has up to twice
+    /// the budget if responses have filled the link meanwhile, since the peer may have read it late.
+    OnSilence,
+}
+
 impl RequestDeadline {
     /// The instant `budget` from now.
     #[must_use]

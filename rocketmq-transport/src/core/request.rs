@@ -46,6 +46,8 @@ pub(crate) struct RequestRecord {
     lane_slot: AtomicU32,
     /// Set before the waker is taken, and read after it was registered. The lock orders these, hence `Relaxed`.
     is_overdue: AtomicBool,
+    /// How many requests were made from this one on until its budget ended. 0 before that. Only its timer uses it, hence `Relaxed`.
+    requests_in_time: AtomicU32,
     inner: Mutex<Inner>,
 }
 
@@ -66,6 +68,7 @@ impl RequestRecord {
             terms,
             lane_slot: AtomicU32::new(u32::MAX),
             is_overdue: AtomicBool::new(false),
+            requests_in_time: AtomicU32::new(0),
             inner: Mutex::new(inner),
         }
     }
@@ -127,6 +130,11 @@ impl RequestRecord {
     #[inline]
     pub(crate) fn is_overdue(&self) -> bool {
         self.is_overdue.load(Relaxed)
+    }
+
+    /// Keeps the number of requests that were `made` from this one on, at the first call. Returns that number.
+    pub(crate) fn fix_requests_in_time(&self, made: u32) -> u32 {
+        self.requests_in_time.compare_exchange(0, made, Relaxed, Relaxed).err().unwrap_or(made)
     }
 
     /// The clock of the request, up to its last change of stage.

@@ -20,7 +20,7 @@ use crate::{
     connection::{ConnectionShared, KeeperSignal},
     core::{
         budget::{BudgetTree, Class, Cost, PeerBudget, Permit},
-        deadline::RequestDeadline,
+        deadline::{ExpiryPolicy, RequestDeadline},
         failure::RetireReason,
         generation::PendingRequestOwner,
         pending::{PendingRequestTable, Unmatched},
@@ -166,6 +166,7 @@ impl<'a> Generation<'a> {
             class: Class::Data,
             kind: Kind::Call,
             deadline,
+            expiry: ExpiryPolicy::AtDeadline,
             start_by: None,
             overdue_at: None,
             suspend: Duration::ZERO,

@@ -30,7 +30,8 @@ pub(crate) async fn call_with_resend(
             return Ok(success);
         }
         channels.retire(peer, success.generation, RetireReason::GoingAway);
-        if mem::replace(&mut is_resent, true) || options.deadline.is_expired(Instant::now()) {
+        let now = Instant::now();
+        if mem::replace(&mut is_resent, true) || options.deadline_from(now).is_expired(now) {
             return Ok(success);
         }
         options.clock = Some(success.clock);

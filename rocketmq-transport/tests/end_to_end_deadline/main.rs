@@ -25,6 +25,7 @@ mod malformed;
 #[path = "../support/observed_pipe.rs"]
 mod observed_pipe;
 mod overdue;
+mod overtime;
 mod partial_writes;
 mod peer_requests;
 mod queued;

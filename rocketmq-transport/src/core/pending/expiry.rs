@@ -11,6 +11,13 @@ use super::{
 use crate::core::request::RequestRecord;
 
 impl GenerationTable {
+    /// Makes a request that was due come again `at` that time, if it is still pending then.
+    pub(crate) fn postpone(&self, record: &RequestRecord, at: Instant) {
+        let mut guard = self.inner.lock();
+        let Inner { entries, deadlines, .. } = &mut *guard;
+        deadlines.add(at, record.opaque.0, is_pending(entries));
+    }
+
     /// Fills `due`, up to a length of `max`, with the pending requests whose limit has come at `now`. Returns the next limit.
     pub(crate) fn take_due(
         &self,

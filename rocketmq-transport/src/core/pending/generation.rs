@@ -56,6 +56,8 @@ pub(crate) struct Inner {
     pub(super) counts: RequestCounts,
     /// Opaques, so that a request that has ended holds no memory here but its item.
     pub(super) deadlines: DeadlineQueue<i32>,
+    /// The opaque of the latest request that has had a response. At first, the one before the first request.
+    latest_answered: i32,
     lanes: LaneState,
 }
 
@@ -125,6 +127,7 @@ impl GenerationTable {
             tombstones: Tombstones::default(),
             counts: RequestCounts::default(),
             deadlines: DeadlineQueue::default(),
+            latest_answered: first_opaque.wrapping_sub(1),
             lanes: LaneState::new(),
         };
         Self {
@@ -155,6 +158,13 @@ impl GenerationTable {
     /// The opaque that is issued after `before` others.
     const fn nth_opaque(&self, before: u64) -> i32 {
         self.first_opaque.wrapping_add((before as u32).cast_signed())
+    }
+
+    /// Counts the requests from the one with `opaque` on: all that were made, and those up to the latest that was answered.
+    pub(crate) fn requests_from(&self, Opaque(opaque): Opaque) -> (u32, u32) {
+        let count = |end: i32| u32::try_from(end.wrapping_sub(opaque)).unwrap_or(0);
+        let answered = count(self.inner.lock().latest_answered.wrapping_add(1));
+        (count(self.nth_opaque(self.requested.0.load(Relaxed))), answered)
     }
 
     fn was_issued(&self, opaque: i32) -> bool {
@@ -361,6 +371,9 @@ impl Inner {
             self.counts.counters.unsolicited += 1;
             return Some(UNKNOWN_OPAQUE);
         };
+        if opaque.wrapping_sub(self.latest_answered) > 0 {
+            self.latest_answered = opaque;
+        }
         match entry.record.respond(response, now, &mut completions.deferred) {
             Ok(Effect::Late { by }) => {
                 // Counted under this lock, so that whoever holds the late response finds it counted.

@@ -13,7 +13,7 @@ use crate::{
     },
     core::{
         budget::{BudgetTree, Class, Cost, PeerBudget, fixture::uniform_limits},
-        deadline::RequestDeadline,
+        deadline::{ExpiryPolicy, RequestDeadline},
     },
 };
 
@@ -45,6 +45,7 @@ impl Fixture {
             class: Class::Data,
             kind: Kind::Call,
             deadline: RequestDeadline::from(self.start, Duration::from_millis(ms)),
+            expiry: ExpiryPolicy::AtDeadline,
             start_by: None,
             overdue_at: None,
             suspend: Duration::ZERO,

@@ -8,7 +8,7 @@ use crate::{
     codec::{Command, command::Code},
     core::{
         budget::Class,
-        deadline::RequestDeadline,
+        deadline::{ExpiryPolicy, RequestDeadline},
         failure::TransportErrorKind,
         stage::{FrameDelivery, Stage},
     },
@@ -30,6 +30,7 @@ pub(crate) struct Terms {
     pub(crate) class: Class,
     pub(crate) kind: Kind,
     pub(crate) deadline: RequestDeadline,
+    pub(crate) expiry: ExpiryPolicy,
     /// The instant by which the first byte of the frame must have left.
     pub(crate) start_by: Option<Instant>,
     /// The instant at which the caller is told that the request has not ended yet.
