@@ -8,7 +8,7 @@ use crate::{
     cluster::retry::combined,
     cluster::routes::{FailureList, RouteErrorKind},
     error::operation::{OperationError, PeerFailure},
-    message::MessageError,
+    message::{MessageError, queue::MessageQueue},
     protocol::code,
 };
 
@@ -57,6 +57,9 @@ pub enum AdminError {
     /// A request to one broker has failed.
     #[error("{}{}", List(slice::from_ref(.0)), hint(.0))]
     Broker(Box<PeerFailure>),
+    /// A broker before 5.2 has not told the running members of the [reset of this queue](crate::ResetPoint::Offset), so their commits undo it.
+    #[error("the commits of running members undo the reset of {0}: stop the members, and repeat it")]
+    ResetUndone(MessageQueue),
 }
 
 impl AdminError {
@@ -104,7 +107,7 @@ impl AdminError {
             Self::NoMaster(_) => "RMQ-C04",
             Self::NameServers(_) => "RMQ-C05",
             Self::NotNameServer { .. } => "RMQ-C08",
-            Self::Incomplete { .. } => "RMQ-C19",
+            Self::Incomplete { .. } | Self::ResetUndone(_) => "RMQ-C19",
             Self::InvalidGroup | Self::GroupNotFound(_) | Self::InvalidReset(_) => "RMQ-C16",
             Self::Broker(failure) => failure.code_id(),
         }
@@ -118,6 +121,7 @@ impl AdminError {
                 failures.iter().map(PeerFailure::stage).max().unwrap_or(Stage::Route)
             }
             Self::Broker(failure) => failure.stage(),
+            Self::ResetUndone(_) => Stage::AwaitingResponse,
             Self::InvalidTopic(_)
             | Self::InvalidGroup
             | Self::InvalidReset(_)
@@ -138,6 +142,7 @@ impl AdminError {
                 failures.iter().map(PeerFailure::certainty).fold(Certainty::NotSent, combined)
             }
             Self::Broker(failure) => failure.certainty(),
+            Self::ResetUndone(_) => Certainty::Unknown,
             Self::InvalidTopic(_)
             | Self::InvalidGroup
             | Self::InvalidReset(_)

@@ -71,6 +71,29 @@ async fn a_reset_is_repeated_for_a_queue_until_its_owner_follows() {
     assert_eq!(broker.count(222), 3);
 }
 
+/// Java sleeps for 10 s in the reset of each broker, and would follow each repeat later.
+#[tokio::test(start_paused = true)]
+async fn a_reset_is_not_repeated_for_a_member_that_reports_no_resets() {
+    let (network, broker) = cluster(9, |id, since_reset| match (id, since_reset) {
+        ("owner", Some(30..)) => owner(4, ""),
+        ("owner", _) => owner(9, ""),
+        _ => body("{}"),
+    });
+    assert_eq!(check(&network).await.0, ["owner followed"]);
+    assert_eq!(broker.count(222), 1);
+}
+
+/// An old broker passes the committed offset on to the members, which is 2 here whatever the operator commits.
+#[tokio::test(start_paused = true)]
+async fn the_reset_of_one_queue_fails_if_the_commit_of_a_member_has_undone_it() {
+    let (network, broker) = cluster(2, |_, _| body("{}"));
+    let to = ResetPoint::Offset { queue_id: 0, offset: 5 };
+    let reset = network.client().admin().reset_offsets("g", "t", to, &BrokerSelection::All).await;
+    let error = reset.unwrap().remove(0).result.unwrap_err();
+    assert!(error.to_string().contains("stop the members"), "{error}");
+    assert_eq!(broker.count(222), 1);
+}
+
 /// Returns the status of each member, and the seconds that the call has taken.
 async fn check(network: &Network) -> (Vec<String>, u64) {
     let (admin, began) = (network.client().admin(), Instant::now());

@@ -52,7 +52,9 @@ impl Distribution {
     fn launch(&self, class: &str, home: &Path) -> Result<Vec<String>, HarnessError> {
         let machine = jvm::arguments(home, &self.class_path());
         let machine = machine.map_err(HarnessError::io(|| format!("write to {home:?}")))?;
-        Ok(["-Xmx256m".to_owned()]
+        // Java's client has a thread for the requests of brokers for each processor. With two, it would hide what they do to each other.
+        Ok(["-Xmx256m", "-XX:ActiveProcessorCount=8"]
+            .map(str::to_owned)
             .into_iter()
             .chain(machine)
             .chain(["Launch", class].map(str::to_owned))

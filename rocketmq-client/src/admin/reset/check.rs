@@ -20,10 +20,7 @@ use crate::{
         handle::Admin,
         outcome::{BrokerCaller, BrokerOutcome},
     },
-    protocol::admin::{
-        consumer_connections::GetConsumerConnections, group_progress::GetConsumeStats,
-        running_info::GetRunningInfo,
-    },
+    protocol::admin::{group_progress::GetConsumeStats, running_info::GetRunningInfo},
     runtime::futures::join_all,
 };
 
@@ -33,7 +30,8 @@ use crate::{
 pub struct ResetCheckOptions {
     /// The brokers at which the offsets are reset. Default: all.
     pub brokers: BrokerSelection,
-    /// How long members may take to follow. Default: 60 s; an idle Java member needs about 20 s. With zero, no member is asked.
+    /// How long members may take to follow. Default: 60 s; an idle Java member needs about 20 s, and before 5.2 up to 10 s more for each broker.
+    /// With zero, no member is asked.
     pub wait: Duration,
 }
 
@@ -50,8 +48,8 @@ impl Admin {
     /// [`wait`](ResetCheckOptions::wait) is over. The timeout applies to the reset, and to each of these requests. Members that cannot be
     /// asked are [`Unchecked`](crate::ResetStatus::Unchecked), and are not waited for. Consumers that are not registered are not seen.
     ///
-    /// Every 5 s, the reset is repeated for the queues whose owners have certainly missed it. At a broker before 5.2, that can also make
-    /// the other queues repeat messages.
+    /// Every 5 s, the reset is repeated for the queues whose owners report that they have missed it. Only members of this crate do.
+    /// At a broker before 5.2, that can also make the other queues repeat messages.
     ///
     /// # Errors
     ///
@@ -142,7 +140,7 @@ impl Check<'_> {
     }
 
     async fn member_ids(&self) -> Result<Vec<String>, AdminError> {
-        Ok(self.caller().call(&GetConsumerConnections { group: &self.reset.group }).await?.member_ids())
+        self.reset.member_ids(&self.caller()).await
     }
 
     async fn ask(&self, ids: Vec<String>) -> Reports {

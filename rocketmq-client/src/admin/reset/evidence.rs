@@ -108,15 +108,21 @@ impl Evidence {
         }
         // A broker ignores commits while a reset is pending.
         let is_pending = self.old != self.to && stats.is_some_and(|it| it.consumer_offset == self.to);
-        if is_pending || !self.is_owned() || self.is_missed() {
+        if is_pending || !self.is_owned() || self.is_behind() {
             Conclusion::NotFollowed
         } else {
             Conclusion::Inconclusive
         }
     }
 
-    /// Whether the member owns the queue and has certainly not followed, so that another reset repeats nothing twice.
+    /// Whether another reset would repeat nothing twice. Only a member that reports its resets shows that: Java waits 10 s before it
+    /// follows one, and would follow each repeat afterwards.
     pub(super) fn is_missed(&self) -> bool {
+        self.last.is_some_and(|last| last.reports_resets) && self.is_behind()
+    }
+
+    /// Whether the member owns the queue and has certainly not followed so far.
+    fn is_behind(&self) -> bool {
         let Some(last) = self.last else { return false };
         if self.has_followed {
             return false;

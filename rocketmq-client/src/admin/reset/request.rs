@@ -39,7 +39,8 @@ pub enum ResetPoint {
     /// At an offset of one queue, such as the one after a message that cannot be processed. The other queues keep their offsets.
     ///
     /// Exactly one broker of the topic has to be selected. A broker before 5.2 can only tell running members of all its queues, so the
-    /// others go back to their committed offsets, and may repeat the messages since then.
+    /// others go back to their committed offsets, and may repeat the messages since then. A member that commits at that moment makes it
+    /// fail with [`AdminError::ResetUndone`].
     Offset {
         /// The id of the queue at that broker.
         queue_id: u32,
@@ -154,7 +155,7 @@ impl Reset {
         let (group, topic) = (&*self.group, &*self.topic);
         let mut queues = self.plan(broker).await?;
         if matches!(self.to, ResetPoint::Offset { .. }) {
-            self.move_each(broker, &queues).await.map_err(after_a_change)?;
+            self.move_one(broker, &queues).await.map_err(after_a_change)?;
             return Ok(queues);
         }
         let members = broker.call(&GetConsumerConnections { group }).await?;
@@ -197,6 +198,21 @@ impl Reset {
         Ok(queues)
     }
 
+    /// Resets the only one of `queues`. If a commit comes in between, it tries again, unless that would make other clients replay.
+    async fn move_one(&self, broker: &BrokerCaller, queues: &[QueueReset]) -> Result<(), AdminError> {
+        let moved = self.move_each(broker, queues).await;
+        if matches!(moved, Err(AdminError::ResetUndone(_)))
+            && self.member_ids(broker).await?.iter().all(|id| is_ours(id))
+        {
+            return self.move_each(broker, queues).await;
+        }
+        moved
+    }
+
+    pub(super) async fn member_ids(&self, broker: &BrokerCaller) -> Result<Vec<String>, AdminError> {
+        Ok(broker.call(&GetConsumerConnections { group: &self.group }).await?.member_ids())
+    }
+
     /// Resets each of `queues` to its planned offset. No queue skips a message that was stored since the plan.
     pub(super) async fn move_each(
         &self,
@@ -209,11 +225,26 @@ impl Reset {
             let only = Some((queue.id().cast_signed(), *to));
             let request =
                 RequestReset { group: &self.group, topic: &self.topic, timestamp: self.timestamp(), only };
-            match broker.call(&request).await? {
-                ResetResponse::Accepted(offsets) if offsets.len() == 1 => broker.renew(),
-                // The broker has taken the request as one for all queues.
-                _ => break,
+            let told = match broker.call(&request).await? {
+                ResetResponse::Accepted(offsets) => offsets,
+                // The broker tells nobody while another queue has no offset.
+                ResetResponse::NoOffset if !self.member_ids(broker).await?.is_empty() => {
+                    return Err(AdminError::ResetUndone(queue.clone()));
+                }
+                ResetResponse::NoOffset | ResetResponse::NoMembers => break,
+            };
+            let is_undone = |reset: &&QueueReset| {
+                told.iter()
+                    .any(|it| it.queue.queue_id == reset.queue.id().cast_signed() && it.offset != reset.to)
+            };
+            if let Some(undone) = queues.iter().find(is_undone) {
+                return Err(AdminError::ResetUndone(undone.queue.clone()));
             }
+            if told.len() != 1 {
+                // The broker has taken the request as one for all queues.
+                break;
+            }
+            broker.renew();
         }
         Ok(())
     }

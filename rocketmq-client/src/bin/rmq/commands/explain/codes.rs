@@ -246,8 +246,8 @@ pub(crate) const CODES: [CodeText; 39] = [
     },
     CodeText {
         code: "RMQ-C19",
-        meaning: "Not all brokers have confirmed that they created the topic.",
-        developer: "Repeat the call. The error lists the brokers that have the topic, and the failures of the others.",
+        meaning: "Not all brokers have confirmed that they created the topic, or running members have undone the reset of one queue.",
+        developer: "Repeat the call. The error lists the brokers that have the topic, and the failures of the others. Before a reset, stop the members.",
         operator: "Check the listed brokers and the permissions of the access key.",
     },
     CodeText {
