@@ -3,6 +3,7 @@
 //! A client asks the name servers for the route of each topic, and keeps it. A [`RouteError`] is the cause of an operation that had no usable route.
 
 pub(crate) mod broker_windows;
+pub(crate) mod dropped;
 pub(crate) mod key_query;
 pub(crate) mod latency;
 pub(crate) mod log_position;
@@ -16,5 +17,6 @@ pub(crate) mod retry;
 pub(crate) mod retry_queues;
 pub(crate) mod routes;
 pub(crate) mod send_window;
+pub(crate) mod time_limit;
 
 pub use self::routes::{BrokerDefect, RouteError, RouteErrorKind, UnusableBroker};

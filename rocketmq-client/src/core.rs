@@ -30,7 +30,7 @@ use self::{
     trace::MessageTrace,
 };
 pub(crate) use self::{
-    health::probe::control,
+    health::probe::control_options,
     settings::ClientSettings,
     shutdown::{DrainedConsumer, Shutdown},
 };
@@ -38,6 +38,7 @@ use crate::{
     address::identity::Identity,
     cluster::{
         broker_windows::BrokerWindows,
+        dropped::DroppedResponses,
         read_limits::ReadLimits,
         routes::{NameServers, Routes},
     },
@@ -51,6 +52,15 @@ use crate::{
     },
 };
 
+/// What the consumers of a client share, because their requests share its connections.
+#[derive(Debug, Default)]
+pub(crate) struct ConsumerTraffic {
+    pub(crate) copy_windows: BrokerWindows,
+    /// For changes of the invisible time, which is running out and so cannot wait for copies.
+    pub(crate) change_windows: BrokerWindows,
+    pub(crate) dropped: DroppedResponses,
+}
+
 /// The parts of a client that all its producers share. The drop of the last reference ends all tasks and connections.
 #[derive(Debug)]
 pub(crate) struct ClientCore {
@@ -63,7 +73,7 @@ pub(crate) struct ClientCore {
     pub(crate) brokers: HealthMonitor,
     pub(crate) log: FailureLogger,
     pub(crate) reads: ReadLimits,
-    pub(crate) windows: BrokerWindows,
+    pub(crate) for_consumers: ConsumerTraffic,
     pub(crate) trace: Option<Arc<MessageTrace>>,
     pub(crate) propagation: Propagation,
     pub(crate) identity: Identity,
@@ -121,7 +131,7 @@ impl ClientCore {
             routes,
             log,
             reads: ReadLimits::new(max_reads),
-            windows: BrokerWindows::default(),
+            for_consumers: ConsumerTraffic::default(),
             trace,
             propagation,
             identity,

@@ -18,7 +18,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use rocketmq_transport::RequestDeadline;
 use tokio::time::Instant;
 
 use self::{
@@ -26,6 +25,7 @@ use self::{
     fan_out::{CallLimits, run},
     operation::OffsetOperation,
     order::DistinctQueues,
+    read::CommittedTopics,
 };
 pub use self::{
     error::{OffsetError, OffsetStage},
@@ -33,7 +33,7 @@ pub use self::{
     results::{OffsetResults, OffsetsError},
 };
 use crate::{
-    cluster::read_limits::Reader,
+    cluster::{read_limits::Reader, time_limit::TimeLimit},
     core::ClientCore,
     message::{queue::MessageQueue, validate},
     protocol::{
@@ -77,6 +77,8 @@ pub struct Offsets {
     client: Arc<ClientCore>,
     /// The group whose consumers make the calls, if any. It has a limit of reads of its own.
     group: Reader,
+    /// What the calls of one consumer know together. Any other call begins with no such knowledge.
+    committed: Option<CommittedTopics>,
     limits: CallLimits,
     logging: Logging,
 }
@@ -94,22 +96,28 @@ enum Logging {
 impl Offsets {
     pub(crate) const fn new(client: Arc<ClientCore>) -> Self {
         let limits = CallLimits {
-            timeout: DEFAULT_TIMEOUT,
-            silence_grace: Duration::ZERO,
+            time: TimeLimit::Call(DEFAULT_TIMEOUT),
             concurrency: DEFAULT_CONCURRENCY,
             servers: Servers { replicas: false, unlisted: false },
         };
-        Self { client, group: None, limits, logging: Logging::Each }
+        Self { client, group: None, committed: None, limits, logging: Logging::Each }
+    }
+
+    /// For calls that the client makes by itself. They have no deadline, and last while their brokers respond.
+    pub(crate) const fn internal(client: Arc<ClientCore>) -> Self {
+        let mut offsets = Self::new(client);
+        offsets.limits.time = TimeLimit::Silence;
+        offsets
     }
 
     /// For a caller that repeats its calls until they succeed.
-    pub(crate) fn repeated(client: Arc<ClientCore>) -> Self {
-        Self { logging: Logging::Repeated, ..Self::new(client) }
+    pub(crate) fn repeated(self) -> Self {
+        Self { logging: Logging::Repeated, ..self }
     }
 
     /// For a caller that reports failures itself.
-    pub(crate) fn unlogged(client: Arc<ClientCore>) -> Self {
-        Self { logging: Logging::Never, ..Self::new(client) }
+    pub(crate) fn unlogged(self) -> Self {
+        Self { logging: Logging::Never, ..self }
     }
 
     /// Reads from a replica while the master is down. Its offsets may be outdated.
@@ -124,19 +132,13 @@ impl Offsets {
         self.limits.servers.unlisted = true;
         // The group has a limit of its own, so a call need leave none of it to other callers.
         self.limits.concurrency = self.client.reads.max();
-        Self { group: Some(Arc::clone(group)), ..self }
-    }
-
-    /// A request without a response retires its connection only this much later. For a time limit that a healthy broker may miss.
-    pub(crate) const fn with_silence_grace(mut self, grace: Duration) -> Self {
-        self.limits.silence_grace = grace;
-        self
+        Self { group: Some(Arc::clone(group)), committed: Some(Arc::default()), ..self }
     }
 
     /// Sets the time limit of a call, which includes the lookup of routes. Default 5 s. [`Duration::MAX`] means no limit.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
-        self.limits.timeout = timeout;
+        self.limits.time = TimeLimit::Call(timeout);
         self
     }
 
@@ -161,10 +163,9 @@ impl Offsets {
     pub async fn queues(&self, topic: &str) -> Result<Vec<MessageQueue>, OffsetError> {
         validate::existing_topic(topic).map_err(OffsetError::InvalidTopic)?;
         self.client.ensure_running();
-        let deadline = RequestDeadline::after(self.limits.timeout);
         let topic: Arc<str> = topic.into();
         let has_queues = |route: &TopicRoute| !route.queue_datas.is_empty();
-        let route = self.client.routes.whole(&topic, deadline, &has_queues).await;
+        let route = self.client.routes.whole(&topic, self.limits.time, &has_queues).await;
         let route = route.map_err(|error| OffsetError::Route(error.into_route_error(&topic)))?;
         Ok(readable_queues(&topic, &route))
     }
@@ -302,13 +303,20 @@ impl Offsets {
     ) -> OffsetResults<T> {
         let name = operation.name();
         let queues: DistinctQueues = queues.into_iter().collect();
-        let outcomes = run(&self.client, self.group.clone(), self.limits, operation, queues).await;
+        let outcomes = run(
+            &self.client,
+            (self.group.clone(), self.committed.clone().unwrap_or_default()),
+            self.limits,
+            operation,
+            queues,
+        )
+        .await;
         let is_logged = |broker: &str| match self.logging {
             Logging::Each => true,
             Logging::Repeated => self.client.log.is_due(broker),
             Logging::Never => false,
         };
-        let results = OffsetResults::new(self.limits.timeout, outcomes, value);
+        let results = OffsetResults::new(self.limits.time.time(), outcomes, value);
         // After a reset, a broker ignores the commits of a consumer until that consumer has followed. The move gets a line of its own.
         let is_reset = self.group.is_some()
             && results.iter().filter_map(|(_, result)| result.err()).all(OffsetError::is_ignored_commit);

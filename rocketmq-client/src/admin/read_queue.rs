@@ -8,6 +8,7 @@ use rocketmq_transport::RequestDeadline;
 use super::{error::AdminError, handle::Admin, outcome::BrokerCaller};
 use crate::{
     cluster::routes::RouteErrorKind,
+    cluster::time_limit::TimeLimit,
     compatibility::Feature,
     error::operation::OperationError,
     message::{
@@ -54,7 +55,7 @@ impl Admin {
         let (topic, name) = (Arc::from(queue.topic()), Arc::clone(queue.shared_broker()));
         // The route is cached, since a reader calls this for each page.
         let has_master = |_: &TopicRoute| routes.master(&topic, &name).is_some();
-        if let Err(error) = routes.whole(&topic, deadline, &has_master).await {
+        if let Err(error) = routes.whole(&topic, TimeLimit::Call(self.timeout), &has_master).await {
             let error = error.into_route_error(&topic);
             match error.kind() {
                 RouteErrorKind::TopicNotFound => return Err(AdminError::TopicNotFound(topic.to_string())),

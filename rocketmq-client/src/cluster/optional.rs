@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use rocketmq_transport::{CallOptions, RequestDeadline, Stage, TransportErrorKind};
+use rocketmq_transport::{CallOptions, Stage, TransportErrorKind};
 
-use super::retry::call_options;
+use super::time_limit::until_silence;
 use crate::{error::operation::OperationError, protocol::status::StatusClass};
 
-/// The options of such a request that has `timeout` for its response.
-pub(crate) fn optional_call(timeout: Duration) -> CallOptions {
-    may_stay_unanswered(call_options(RequestDeadline::after(timeout)))
+/// The options of such a request.
+pub(crate) fn optional_call() -> CallOptions {
+    may_stay_unanswered(until_silence())
 }
 
 /// Changes `options` so that a missing response does not count as silence. The transport would otherwise retire the connection, and a

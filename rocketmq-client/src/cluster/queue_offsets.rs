@@ -103,8 +103,8 @@ impl<'a> QueueOffsets<'a> {
         })
     }
 
-    /// The same queue for a request that Java's consumers do not make, and that a server may therefore ignore. The request gets half of the
-    /// time that is left. Its missing response neither counts as silence of the server, nor is it awaited later.
+    /// The same queue for a request that Java's consumers do not make, and that a server may therefore ignore. Under a deadline, the request
+    /// gets half of the time that is left. Its missing response neither counts as silence of the server, nor is it awaited later.
     fn optional(&self) -> Self {
         let mut options = may_stay_unanswered(self.options);
         options.deadline = options.deadline.capped(options.deadline.remaining(Instant::now()) / 2);

@@ -10,8 +10,12 @@ use std::{
 };
 
 use rocketmq_transport::Peer;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
+    time::{Instant, sleep_until},
+};
 
+use super::time_limit::MAX_SILENCE;
 use crate::{message::queue::MessageQueue, runtime::sync::Mutex};
 
 /// Limits the reads in flight at each broker. Cheap to clone.
@@ -51,15 +55,31 @@ struct BrokerReads {
     reserved: Mutex<HashSet<Exclusive>>,
     /// Notified when a read ends.
     ended: Notify,
+    /// Its receivers are told when a read ends.
+    activity: watch::Sender<Activity>,
+}
+
+/// Whether the line of reads at a broker moves.
+#[derive(Clone, Copy, Debug, Default)]
+struct Activity {
+    /// The reads that were sent, and whose callers still wait.
+    awaited: usize,
+    answered_at: Option<Instant>,
+}
+
+/// Counts a read as awaited, until it is dropped.
+pub(crate) struct AwaitedRead {
+    broker: Arc<BrokerReads>,
+    is_answered: bool,
 }
 
 /// The permit for one read. Its drop returns it.
 #[derive(Debug)]
 pub(crate) struct ReadPermit {
     _reservations: [Option<Reservation>; 2],
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
     /// Keeps the limit of the permit from being forgotten.
-    _broker: Arc<BrokerReads>,
+    broker: Arc<BrokerReads>,
 }
 
 /// The right to do something [`Exclusive`]. Its drop returns it.
@@ -101,7 +121,38 @@ impl ReadLimits {
         let broker = self.broker(peer, reader);
         let permit =
             Arc::clone(&broker.permits).acquire_owned().await.expect("the semaphore is never closed");
-        ReadPermit { _reservations: reservations, _permit: permit, _broker: broker }
+        ReadPermit { _reservations: reservations, _permit: Some(permit), broker }
+    }
+
+    /// A permit that only keeps `reservations`, and does not count toward the limit.
+    pub(crate) fn beyond_limit(
+        &self,
+        peer: &Peer,
+        reader: &Reader,
+        reservations: [Option<Reservation>; 2],
+    ) -> ReadPermit {
+        ReadPermit { _reservations: reservations, _permit: None, broker: self.broker(peer, reader) }
+    }
+
+    /// Waits until `peer` has answered no read of `reader` for [`MAX_SILENCE`], counted from `since` at the earliest. Cancel safe.
+    pub(crate) async fn silent(&self, peer: &Peer, reader: &Reader, since: Instant) {
+        let broker = self.broker(peer, reader);
+        let mut activity = broker.activity.subscribe();
+        loop {
+            let Activity { awaited, answered_at } = *activity.borrow_and_update();
+            let silent_at = answered_at.map_or(since, |at| at.max(since)) + MAX_SILENCE;
+            if Instant::now() < silent_at {
+                sleep_until(silent_at).await;
+                continue;
+            }
+            if awaited > 0 {
+                // A read can have several requests, or wait behind other responses. So the next one to end decides.
+                activity.changed().await.expect("the broker has the sender");
+            }
+            if activity.borrow().answered_at == answered_at {
+                return;
+            }
+        }
     }
 
     /// A number that grows with each call, from which a call takes its starting point.
@@ -126,14 +177,47 @@ impl ReadLimits {
             return Arc::clone(broker);
         }
         // Brokers that have moved and groups that have ended are not kept.
-        brokers.retain(|_, broker| Arc::strong_count(broker) > 1);
+        brokers.retain(|_, broker| {
+            Arc::strong_count(broker) > 1
+                || broker.activity.borrow().answered_at.is_some_and(|at| at.elapsed() < MAX_SILENCE)
+        });
         let broker = Arc::new(BrokerReads {
             permits: Arc::new(Semaphore::new(self.max.get().min(Semaphore::MAX_PERMITS))),
             reserved: Mutex::default(),
             ended: Notify::new(),
+            activity: watch::Sender::default(),
         });
         brokers.insert(key, Arc::clone(&broker));
         broker
+    }
+}
+
+impl ReadPermit {
+    /// Records that the read is sent now.
+    pub(crate) fn begin(&self) -> AwaitedRead {
+        self.broker.activity.send_if_modified(|activity| {
+            activity.awaited += 1;
+            false
+        });
+        AwaitedRead { broker: Arc::clone(&self.broker), is_answered: false }
+    }
+}
+
+impl AwaitedRead {
+    /// Ends a read that has had a response, of any status.
+    pub(crate) fn answered(mut self) {
+        self.is_answered = true;
+    }
+}
+
+impl Drop for AwaitedRead {
+    fn drop(&mut self) {
+        self.broker.activity.send_modify(|activity| {
+            activity.awaited -= 1;
+            if self.is_answered {
+                activity.answered_at = Some(Instant::now());
+            }
+        });
     }
 }
 

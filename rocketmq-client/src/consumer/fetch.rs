@@ -7,10 +7,10 @@
 //! |---|---|---|
 //! | the state that all other parts share: settings, topics, counters | `fetcher.rs`, `settings.rs`, `statistics.rs` | an `Arc` in each handle, task and delivery |
 //! | the buffer: the messages and offsets of all queues, without tasks or requests | `buffer.rs`, `buffer/` | the fetcher, under the lock of its window |
-//! | one task for each queue, which pulls | `puller.rs`, with `demand.rs`, `request.rs`, `dropped.rs`, `pipeline.rs`, `forecast.rs`, `read.rs` and `filter_check.rs` | the task that has assigned the queue |
+//! | one task for each queue, which pulls | `puller.rs`, with `demand.rs`, `request.rs`, `pipeline.rs`, `forecast.rs`, `read.rs` and `filter_check.rs` | the task that has assigned the queue |
 //! | one task for each broker, which commits | `commit.rs` | the same task |
 //! | the evidence that an operator has reset the offsets, and what follows | `resets.rs` | runs in those tasks |
-//! | the evidence that a broker has lost messages, and what follows | `loss.rs`, `topic_age.rs` | runs in the task of the queue |
+//! | the evidence that a broker has lost messages, and what follows | `loss.rs`, `contact.rs`, `topic_age.rs` | runs in the task of the queue |
 //! | a function of the application for which a queue waits | `hook.rs` | the settings |
 //! | what limits the consumer | `load.rs` | runs beside the main task |
 //! | handing messages out | `receive.rs` | runs in the application's call of `receive` or `run` |
@@ -30,9 +30,9 @@
 
 pub(super) mod buffer;
 pub(super) mod commit;
+mod contact;
 pub(super) mod delivery;
 mod demand;
-mod dropped;
 pub(super) mod fetcher;
 mod filter_check;
 mod forecast;

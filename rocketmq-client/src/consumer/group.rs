@@ -140,8 +140,9 @@ impl GroupConsumer {
     ///
     /// # Errors
     ///
-    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one if it lasts for 10 s, also at only one of the brokers; so does a
-    /// missing topic with `wait_for_topic`. The consumer can be used after an error, and the method can be called again.
+    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one after 10 s, also at only one of the brokers; so does a
+    /// missing topic with `wait_for_topic`. Servers that respond slowly are waited for.
+    /// The consumer can be used after an error, and the method can be called again.
     ///
     /// # Cancel safety
     ///
@@ -149,7 +150,7 @@ impl GroupConsumer {
     pub async fn start(&self) -> Result<(), ReceiveError> {
         let member = self.ensure_running();
         let mut division = member.is_divided.subscribe();
-        let began = Instant::now();
+        let mut listed_at = None;
         let ready = async {
             loop {
                 let is_divided = *division.borrow_and_update();
@@ -160,12 +161,12 @@ impl GroupConsumer {
                     join_all(member.subscribed().map(|topic| topic.start.decide())).await;
                     member.fetcher.monitor().started();
                     return Ok(());
-                } else if began.elapsed() >= 2 * START_TIMEOUT {
+                }
+                // All brokers have responded, but their lists of members may stay incomplete.
+                let waited = listed_at.get_or_insert_with(Instant::now).elapsed();
+                if waited >= 2 * START_TIMEOUT && !*division.borrow() {
                     let broker = self.status().brokers.pop().map(|broker| broker.name).unwrap_or_default();
-                    return Err(ReceiveError::at(
-                        &broker,
-                        OperationError::Silent { elapsed: began.elapsed() },
-                    ));
+                    return Err(ReceiveError::at(&broker, OperationError::Silent { elapsed: waited }));
                 }
                 drop(timeout(MIN_PAUSE, division.changed()).await);
             }

@@ -2,20 +2,23 @@
 
 use std::time::Duration;
 
-use rocketmq_transport::{Admission, CallOptions, Class, RequestDeadline};
+use rocketmq_transport::{CallOptions, Class, RequestDeadline};
 
 use super::{
     error::ReceiveError,
     monitor::SourceMonitor,
     window::{Buffered, Window},
 };
-use crate::runtime::time::Backoff;
+use crate::{
+    cluster::time_limit::{MAX_SILENCE, until_silence},
+    runtime::time::Backoff,
+};
 
 /// The options of a request for messages that a broker may hold for `suspend`.
 pub(super) fn options_with(suspend: Duration) -> CallOptions {
-    let mut options = CallOptions::from(RequestDeadline::after(suspend + POLL_MARGIN));
+    let mut options = until_silence();
+    options.deadline = RequestDeadline::after(suspend + HOLD_INTERVAL + MAX_SILENCE);
     options.class = Class::LongPoll;
-    options.admission = Admission::Wait;
     options.suspend = suspend;
     options
 }
@@ -34,8 +37,8 @@ pub(super) fn report_failure<B: Buffered>(error: ReceiveError, source: &SourceMo
 
 /// The pauses after failed requests.
 pub(super) const POLL_PAUSES: Backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
-/// How long after the poll time a response counts as lost.
-const POLL_MARGIN: Duration = Duration::from_secs(10);
+/// How long after the poll time a broker may respond, because it checks the requests that it holds at intervals.
+pub(super) const HOLD_INTERVAL: Duration = Duration::from_secs(5);
 /// The first pause. A broker that responds at once that it has no message is asked again after the same time.
 pub(super) const MIN_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(3);

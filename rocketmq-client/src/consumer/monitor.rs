@@ -247,7 +247,7 @@ impl Monitor {
         for (name, error) in state.topics.iter().flat_map(|topic| unreadable(&topic.listed)) {
             brokers.entry(name).or_insert_with(|| new(name, None)).error = Some(error);
         }
-        let is_started = state.obstacle().is_none() && state.final_error().is_none();
+        let is_started = state.is_ready() && state.final_error().is_none();
         let reached =
             if is_started || limit == ConsumerState::Closed { limit } else { ConsumerState::NotStarted };
         ConsumerStatus {
@@ -278,15 +278,20 @@ impl Monitor {
         }
     }
 
-    /// Waits until each source has its position, or its broker refuses it. Fails at once if the consumer cannot go on, and after
-    /// [`START_TIMEOUT`] with what is in the way.
+    /// Waits until each source has its position, or its broker refuses it. Fails at once if the consumer cannot go on.
+    ///
+    /// Any other failure ends the wait after [`START_TIMEOUT`]. Without one it has no limit, since each request fails at a silent peer.
     pub(super) async fn ready(&self) -> Result<(), ReceiveError> {
-        let is_decided = |state: &MonitorState| state.obstacle().is_none() || state.final_error().is_some();
+        let is_decided = |state: &MonitorState| state.is_ready() || state.final_error().is_some();
+        let result =
+            |state: &MonitorState| state.final_error().or_else(|| state.obstacle()).map_or(Ok(()), Err);
         let mut changes = self.consumer.state.subscribe();
         // The state that has ended the wait counts: another thread may add a source right after it.
-        let decided = timeout(START_TIMEOUT, changes.wait_for(is_decided)).await;
-        let state = decided.ok().and_then(Result::ok).unwrap_or_else(|| self.consumer.state.borrow());
-        state.final_error().or_else(|| state.obstacle()).map_or(Ok(()), Err)
+        if let Ok(Ok(state)) = timeout(START_TIMEOUT, changes.wait_for(is_decided)).await {
+            return result(&state);
+        }
+        let state = changes.wait_for(|state| is_decided(state) || state.obstacle().is_some()).await;
+        result(&state.expect("the monitor has the sender"))
     }
 
     /// Writes a line a minute for a broker that is down. One that refuses gets a line for each group and topic.
@@ -350,22 +355,28 @@ impl MonitorState {
         })
     }
 
-    /// Why the consumer is not ready, as the error for the end of [`START_TIMEOUT`].
+    fn awaited_sources(&self) -> impl Iterator<Item = &SourceState> {
+        self.active().filter(|source| !source.is_positioned && !source.is_refused())
+    }
+
+    fn is_ready(&self) -> bool {
+        self.required().all(|topic| topic.has_route && unreadable(&topic.listed).next().is_none())
+            && self.awaited_sources().next().is_none()
+    }
+
+    /// A failure that keeps the consumer from being ready. `None` also if it only waits for responses.
     fn obstacle(&self) -> Option<ReceiveError> {
-        if let Some(TopicState { settings, route_error, .. }) = self.required().find(|topic| !topic.has_route)
-        {
-            let silent = || RouteError::new(RouteErrorKind::Unavailable, settings.topic.clone(), Vec::new());
-            return Some(ReceiveError::Route(route_error.clone().unwrap_or_else(silent)));
+        if self.is_ready() {
+            return None;
         }
-        let Some(source) = self.active().find(|source| !source.is_positioned && !source.is_refused()) else {
-            return self
-                .required()
-                .flat_map(|topic| unreadable(&topic.listed))
-                .next()
-                .map(|(_, error)| error);
-        };
-        let silent = || ReceiveError::at(&source.broker, OperationError::Silent { elapsed: START_TIMEOUT });
-        Some(source.error.clone().unwrap_or_else(silent))
+        let route_error = |topic: &TopicState| topic.route_error.clone().map(ReceiveError::Route);
+        self.required()
+            .filter(|topic| !topic.has_route)
+            .find_map(route_error)
+            .or_else(|| self.awaited_sources().find_map(|source| source.error.clone()))
+            .or_else(|| self.required().find_map(|topic| Some(unreadable(&topic.listed).next()?.1)))
+            // Sources do not report that they lack a route.
+            .or_else(|| self.required().find_map(route_error))
     }
 }
 

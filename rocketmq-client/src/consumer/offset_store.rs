@@ -3,7 +3,7 @@
 mod file;
 mod replicas;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use rocketmq_transport::{Certainty, Excerpt, Peer};
 
@@ -52,7 +52,10 @@ impl OffsetStore {
     pub(super) fn new(client: Arc<ClientCore>, group: Arc<str>, file: Option<Arc<OffsetFile>>) -> Self {
         let replicas = Arc::new(ReplicaCopies::new(&client, &group));
         Self {
-            offsets: Offsets::unlogged(Arc::clone(&client)).with_replicas().for_consumers_of(&group),
+            offsets: Offsets::internal(Arc::clone(&client))
+                .unlogged()
+                .with_replicas()
+                .for_consumers_of(&group),
             client,
             group,
             file,
@@ -65,39 +68,17 @@ impl OffsetStore {
         self.file.is_none() && self.client.routes.lacks_master(queue.topic(), queue.broker())
     }
 
-    /// For a call about this number of queues.
-    pub(super) fn offsets_for(&self, queues: usize) -> Offsets {
-        self.offsets.clone().timeout(TIMEOUT + extra_time(queues))
-    }
-
     /// The offset of each of `queues`. For a queue without one, brokers answer as `otherwise` says.
-    pub(super) async fn read(
+    pub(super) fn read(
         &self,
-        otherwise: Uncommitted,
-        queues: Vec<MessageQueue>,
-    ) -> Vec<Result<Option<i64>, OffsetError>> {
-        self.read_with(self.offsets_for(queues.len()), otherwise, queues).await
-    }
-
-    /// The same before a commit, which a silent broker must not delay for long.
-    pub(super) async fn read_briefly(
-        &self,
-        queues: Vec<MessageQueue>,
-    ) -> Vec<Result<Option<i64>, OffsetError>> {
-        let offsets = self.offsets.clone().timeout(BRIEF_TIMEOUT + extra_time(queues.len()));
-        self.read_with(offsets.with_silence_grace(BRIEF_GRACE), Uncommitted::NotFound, queues).await
-    }
-
-    fn read_with(
-        &self,
-        offsets: Offsets,
         otherwise: Uncommitted,
         queues: Vec<MessageQueue>,
     ) -> SyncBoxFuture<'_, Vec<Result<Option<i64>, OffsetError>>> {
         boxed_sync(async move {
             match &self.file {
                 Some(file) => queues.iter().map(|queue| Ok(self.read_file(file, queue))).collect(),
-                None => offsets
+                None => self
+                    .offsets
                     .committed_or(otherwise, &self.group, queues)
                     .await
                     .into_iter()
@@ -148,7 +129,7 @@ impl OffsetStore {
     ///
     /// If the master is gone, a replica may have been elected, and have other messages before the offset.
     pub(super) async fn commit(&self, offsets: Vec<(MessageQueue, i64)>) -> OffsetResults<()> {
-        let calls = Offsets::repeated(Arc::clone(&self.client)).for_consumers_of(&self.group);
+        let calls = self.offsets.clone().repeated();
         let results = calls.commit(&self.group, offsets.clone()).await;
         let confirmed = offsets.into_iter().zip(results.iter()).filter(|(_, (_, result))| result.is_ok());
         self.copy_to_replicas(confirmed.map(|(offset, _)| offset));
@@ -162,9 +143,7 @@ impl OffsetStore {
                 return drop(self.write(offsets).await);
             }
             self.copy_to_replicas(offsets.clone());
-            // Commits follow each other until one is confirmed, so each has the time of several reads.
-            let calls = self.offsets_for(4 * offsets.len());
-            let results = calls.commit(&self.group, offsets.clone()).await;
+            let results = self.offsets.commit(&self.group, offsets.clone()).await;
             let is_unknown = |result: &Result<(), _>| matches!(result, Err(OffsetError::Operation(error)) if is_unknown_group(error));
             let refused = Vec::from_iter(
                 offsets
@@ -177,7 +156,7 @@ impl OffsetStore {
                 let (routes, queue) = (&self.client.routes, &of_broker[0].0);
                 if let Some(master) = routes.master(queue.topic(), queue.broker()) {
                     create_group(&self.client.transport, routes, &master, &self.group, queue).await;
-                    drop(calls.commit(&self.group, of_broker.to_vec()).await);
+                    drop(self.offsets.commit(&self.group, of_broker.to_vec()).await);
                 }
             }
         })
@@ -200,13 +179,3 @@ impl OffsetStore {
         self.replicas.flush().await;
     }
 }
-
-/// The time that further queues add to a call, at a broker far away.
-fn extra_time(queues: usize) -> Duration {
-    Duration::from_millis(10).saturating_mul(u32::try_from(queues / 16 * 16).unwrap_or(u32::MAX))
-}
-
-const TIMEOUT: Duration = Duration::from_secs(5);
-const BRIEF_TIMEOUT: Duration = Duration::from_secs(1);
-/// A member that loses its connection leaves the list of its group. So a brief read retires it no sooner than the other requests do.
-const BRIEF_GRACE: Duration = Duration::from_secs(2);

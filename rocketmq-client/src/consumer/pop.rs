@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | `PopShared`: starts the tasks, and hands messages out | `receive.rs` | the handles; the drop of the last one closes the consumer |
 //! | one task that follows the route, and returns surplus messages | `receive_all.rs` | `PopShared` |
-//! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `polling.rs`, `ordered.rs` | the task that follows the route |
+//! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `polling.rs`, `ordered.rs`, `renewal.rs` | the task that follows the route |
 //! | `Poller`: makes one request | `poll.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs` | a clone in each task |
 //! | what limits the consumer | `load.rs`, `progress.rs` | the task that follows the route |
 //! | the buffer | `buffer.rs` | the pollers, under the lock of their window |
@@ -45,6 +45,7 @@ mod proxy;
 mod pulled;
 mod receive;
 mod receive_all;
+mod renewal;
 mod settle;
 mod source;
 mod start;
@@ -64,7 +65,8 @@ use futures_core::Stream;
 use rocketmq_transport::Excerpt;
 use tokio::{
     sync::Notify,
-    time::{Instant, timeout},
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -103,11 +105,16 @@ use super::{
     window::Window,
 };
 use crate::{
+    cluster::optional::optional_call,
     core::{DrainedConsumer, ShutdownReport},
     error::build::BuildError,
     message::received::ReceivedMessage,
     observe::ConsumerObserver,
-    protocol::{consume::pop::StartPosition, offsets::committed_offset::Uncommitted},
+    protocol::{
+        consume::pop::StartPosition,
+        offsets::committed_offset::Uncommitted,
+        operation::{exchange, probe_request},
+    },
     runtime::{futures::boxed, tasks::RestartableTask},
 };
 
@@ -218,16 +225,21 @@ impl ConsumerBuilder {
         let names = (namespace.qualify(group).into(), namespace.qualify(topic).into());
         Settler {
             observer: ConsumerObserver::new(topic, group, client.propagation.span_level()),
-            acks: Arc::new(ack_queues::AckQueues::new(client.transport.clone(), client.tasks.clone(), names)),
+            acks: Arc::new(ack_queues::AckQueues::new(
+                client.transport.clone(),
+                client.tasks.clone(),
+                names,
+                self.ack_limit,
+            )),
             log: Arc::clone(&context.log),
-            retries: RetrySender::new(Arc::clone(client), Arc::clone(group)).timeout(self.ack_timeout),
+            retries: RetrySender::new(Arc::clone(client), Arc::clone(group)).limit(self.ack_limit),
             tasks: client.tasks.clone(),
             transport: client.transport.clone(),
             routes: client.routes.clone(),
-            windows: client.windows.clone(),
+            windows: client.for_consumers.change_windows.clone(),
             group: Arc::clone(group),
             topic: Arc::clone(topic),
-            timeout: self.ack_timeout,
+            limit: self.ack_limit,
             closing: client.tasks.shutdown_token(),
             state: SettlerState {
                 attempts: AttemptLimit::new(self.retry.clone()),
@@ -252,8 +264,9 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one if it lasts for 10 s, also at only one of the brokers; so does a
-    /// missing topic with `wait_for_topic`. The consumer can be used after an error, and the method can be called again.
+    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one after 10 s, also at only one of the brokers; so does a
+    /// missing topic with `wait_for_topic`. Servers that respond slowly are waited for.
+    /// The consumer can be used after an error, and the method can be called again.
     ///
     /// # Cancel safety
     ///
@@ -466,6 +479,7 @@ impl Consumer {
     /// acked, and buffered messages are returned to their brokers, so that other consumers receive them at once. At the bound, `run` stops
     /// what is still processed, and these messages are returned, too.
     ///
+    /// Responses on their way are awaited, for up to three quarters of `bound`, or 5 s at a silent broker.
     /// Requests that brokers hold are abandoned after half a second, or up to 1.5 s if [`ConsumerBuilder::poll_time`] is at most 1 s. Messages
     /// that arrive for them later are returned as long as the client runs.
     ///
@@ -504,7 +518,22 @@ impl PopShared {
         self.filling.close().into_iter().for_each(|batch| self.put_back(batch.into_deliveries()));
     }
 
-    /// Waits briefly for the responses in flight, so that their messages can be returned. Then closes, and waits for handlers and acks.
+    /// Waits for the responses that the brokers have sent so far. The response to a probe follows them on each connection.
+    async fn responses_arrived(&self) {
+        // In tasks, so that the future of a shutdown stays `Sync`.
+        let mut probes = JoinSet::new();
+        for broker in self.client.routes.brokers(&self.poller.settler.topic) {
+            let bulk = self.client.bulk.clone();
+            if bulk.generation(&broker.peer).is_some() {
+                probes.spawn(async move {
+                    drop(exchange(&bulk, &broker.peer, probe_request(), optional_call()).await)
+                });
+            }
+        }
+        while probes.join_next().await.is_some() {}
+    }
+
+    /// Waits for the responses in flight, so that their messages can be returned. Then closes, and waits for handlers and acks.
     async fn shut_down(&self, bound: Duration) -> ConsumerShutdownReport {
         let Self { poller, handlers, .. } = self;
         poller.closing.cancel();
@@ -513,8 +542,12 @@ impl PopShared {
         let returned = async {
             let short_poll = Some(poller.settings.common.poll_time).filter(|time| *time <= MAX_AWAITED_POLL);
             let wait = RESPONSE_WAIT + short_poll.unwrap_or_default();
-            if timeout(wait.min(bound / 4 * 3), poller.running.wait()).await.is_err() {
-                poller.settler.state.has_abandoned_polls.store(true, Relaxed);
+            let arrived =
+                timeout(bound / 4 * 3, async { tokio::join!(sleep(wait), self.responses_arrived()) });
+            tokio::select! {
+                biased;
+                () = poller.running.wait() => {}
+                _ = arrived => poller.settler.state.has_abandoned_polls.store(true, Relaxed),
             }
             self.close();
         };
@@ -572,7 +605,7 @@ impl fmt::Debug for Consumer {
     }
 }
 
-/// How long a shutdown waits for responses with messages that may be on their way.
+/// How long a shutdown waits for brokers to serve the requests that they have just got.
 const RESPONSE_WAIT: Duration = Duration::from_millis(500);
 /// The longest poll time whose end a shutdown waits for.
 const MAX_AWAITED_POLL: Duration = Duration::from_secs(1);

@@ -136,8 +136,9 @@ impl PullConsumer {
     ///
     /// # Errors
     ///
-    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one if it lasts for 10 s, also at only one of the brokers; so does a
-    /// missing topic with `wait_for_topic`. The consumer can be used after an error, and the method can be called again.
+    /// A [permanent](ReceiveError::is_permanent) error at once. Any other one after 10 s, also at only one of the brokers; so does a
+    /// missing topic with `wait_for_topic`. Servers that respond slowly are waited for.
+    /// The consumer can be used after an error, and the method can be called again.
     ///
     /// # Cancel safety
     ///

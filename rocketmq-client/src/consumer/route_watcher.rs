@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_transport::RequestDeadline;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -12,7 +11,7 @@ use super::{
     window::{Buffered, Window},
 };
 use crate::{
-    cluster::routes::Routes,
+    cluster::{routes::Routes, time_limit::TimeLimit},
     protocol::route::TopicRoute,
     runtime::{
         futures::{SyncBoxFuture, boxed_sync},
@@ -66,7 +65,7 @@ impl<'a> RouteWatcher<'a> {
                 if let Some(due) = self.next_check {
                     sleep_until(due).await;
                 }
-                match self.routes.whole(topic, RequestDeadline::after(LOOKUP_TIMEOUT), &has_queues).await {
+                match self.routes.whole(topic, TimeLimit::Silence, &has_queues).await {
                     Ok(route) => {
                         let failure = self.routes.lookup_failure(topic);
                         if !self.monitor.set_route(&route) || failure.is_some() {
@@ -97,5 +96,3 @@ impl<'a> RouteWatcher<'a> {
 
 /// How often the route is checked for new brokers and queues.
 const ROUTE_INTERVAL: Duration = Duration::from_secs(5);
-/// The time limit for the lookup of a route.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);

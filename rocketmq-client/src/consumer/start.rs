@@ -22,6 +22,7 @@ use super::{
     position::{QueuePosition, single},
 };
 use crate::{
+    cluster::time_limit::MAX_SILENCE,
     message::queue::MessageQueue,
     offsets::{OffsetError, OffsetStage},
     protocol::{offsets::committed_offset::Uncommitted, status::is_rejection},
@@ -128,7 +129,7 @@ impl GroupStart {
         &self,
         queues: Vec<MessageQueue>,
     ) -> Result<Vec<(MessageQueue, i64)>, OffsetError> {
-        let (store, mut used) = (&self.store, Vec::new());
+        let (store, mut used, mut missing) = (&self.store, Vec::new(), Vec::new());
         for (queue, stored) in queues.iter().zip(store.read(Uncommitted::NotFound, queues.clone()).await) {
             match stored? {
                 Some(offset) => {
@@ -137,16 +138,24 @@ impl GroupStart {
                         used.push((queue.clone(), offset));
                     }
                 }
-                None if self.position() == QueuePosition::Latest => {
-                    let start = self.find(queue, self.start_time()).await?;
-                    if !start.is_stored && self.unstored.lock().contains_key(queue) {
-                        single(store.commit(vec![(queue.clone(), start.offset)]).await)?;
-                    }
-                }
+                None if self.position() == QueuePosition::Latest => missing.push(queue),
                 None => {}
             }
         }
-        Ok(used)
+        if !missing.is_empty() && self.decision().await? == Decision::New {
+            // The others have their start, or were added since.
+            missing.retain(|queue| self.unstored.lock().contains_key(queue));
+        }
+        let prepared = join_all(missing.into_iter().map(|queue| self.prepare_missing(queue))).await;
+        prepared.into_iter().collect::<Result<(), _>>().map(|()| used)
+    }
+
+    async fn prepare_missing(&self, queue: &MessageQueue) -> Result<(), OffsetError> {
+        let start = self.find(queue, self.start_time()).await?;
+        if !start.is_stored && self.unstored.lock().contains_key(queue) {
+            single(self.store.commit(vec![(queue.clone(), start.offset)]).await)?;
+        }
+        Ok(())
     }
 
     /// Whether a broker that withholds its offsets may begin at the ends of its queues: not if the group may have run before. The decision
@@ -307,19 +316,21 @@ impl GroupStart {
     async fn store_start(&self, ends: BTreeMap<MessageQueue, Option<i64>>) {
         let mut starts =
             Vec::from_iter(ends.iter().filter_map(|(queue, end)| Some((queue.clone(), (*end)?))));
-        let names =
-            |starts: &[(MessageQueue, i64)]| Vec::from_iter(starts.iter().map(|(queue, _)| queue.clone()));
         if self.rule.young_queues == Uncommitted::Zero {
             let named = self.store.read(Uncommitted::Zero, names(&starts)).await;
             for ((_, start), named) in starts.iter_mut().zip(named) {
                 *start = named.ok().flatten().map_or(*start, |named| named.min(*start));
             }
         }
-        self.log_passed(&starts).await;
         *self.unstored.lock() = ends;
         self.unstored.lock().extend(starts.iter().map(|(queue, start)| (queue.clone(), Some(*start))));
+        let to_store = if self.rule.is_stored { starts.clone() } else { Vec::new() };
+        tokio::join!(self.log_passed(&starts), self.write_starts(to_store));
+    }
+
+    async fn write_starts(&self, mut starts: Vec<(MessageQueue, i64)>) {
         // A broker can lose one of the first two commits of a group if it gets them at the same time, so they are read back.
-        for _ in 0..if self.rule.is_stored { STORE_ATTEMPTS } else { 0 } {
+        for _ in 0..STORE_ATTEMPTS {
             self.store.write_first(starts.clone()).await;
             let stored = self.store.read(Uncommitted::NotFound, names(&starts)).await;
             for ((queue, start), stored) in std::mem::take(&mut starts).into_iter().zip(stored) {
@@ -338,7 +349,7 @@ impl GroupStart {
         let mut missing = self.queues().await.unwrap_or_default();
         let mut before = None;
         loop {
-            let mut stored = self.store.read_briefly(missing.clone()).await.into_iter();
+            let mut stored = self.store.read(Uncommitted::NotFound, missing.clone()).await.into_iter();
             missing.retain(|_| matches!(stored.next(), Some(Ok(None))));
             if missing.is_empty() || before.replace(missing.len()) == Some(missing.len()) {
                 return;
@@ -350,11 +361,7 @@ impl GroupStart {
     /// Logs how many stored messages lie before `starts`.
     async fn log_passed(&self, starts: &[(MessageQueue, i64)]) {
         let starts = Vec::from_iter(starts.iter().filter(|(_, start)| *start > 0));
-        let firsts = self
-            .store
-            .offsets_for(starts.len())
-            .earliest(starts.iter().map(|(queue, _)| queue.clone()))
-            .await;
+        let firsts = self.store.offsets.earliest(starts.iter().map(|(queue, _)| queue.clone())).await;
         // If the first offset is not known, the count is the highest that is possible.
         let counts = starts
             .iter()
@@ -371,6 +378,10 @@ impl GroupStart {
         let has_waited = self.monitor.route_history() != RouteHistory::Found;
         StartTime { at: *self.began.get_or_init(Instant::now), has_waited }
     }
+}
+
+fn names(starts: &[(MessageQueue, i64)]) -> Vec<MessageQueue> {
+    starts.iter().map(|(queue, _)| queue.clone()).collect()
 }
 
 /// The start of a consumer or a seek: the time that [`QueuePosition::Latest`] refers to.
@@ -403,8 +414,9 @@ impl StartTime {
 
     /// The ends that `queues` had at this time. If brokers could not be asked soon after it, they may be earlier.
     async fn ends(self, store: &OffsetStore, queues: Vec<MessageQueue>) -> Vec<Result<i64, OffsetError>> {
-        let offsets = store.offsets_for(queues.len());
-        let ends = if self.has_waited || self.at.elapsed() >= MAX_DELAY {
+        let offsets = &store.offsets;
+        // A broker that is first asked this late is slow, or has failed to respond before.
+        let ends = if self.has_waited || self.at.elapsed() >= MAX_SILENCE {
             offsets.end_before(self.at, &store.group, queues).await
         } else {
             offsets.latest(queues).await
@@ -413,8 +425,6 @@ impl StartTime {
     }
 }
 
-/// The time limit of one read. A broker that is first asked later has failed to respond before.
-const MAX_DELAY: Duration = Duration::from_secs(5);
 /// How long a consumer that is storing a start may make no progress.
 const SECOND_LOOK: Duration = Duration::from_secs(2);
 /// Longer than the restart of a master.

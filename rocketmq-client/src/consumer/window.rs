@@ -28,6 +28,7 @@ use std::{
     time::Duration,
 };
 
+use rocketmq_transport::{Peer, Transport};
 use tokio::{
     sync::{Notify, futures::Notified},
     task::yield_now,
@@ -598,11 +599,16 @@ impl<B: Buffered> Credit<'_, B> {
         Size { messages: self.messages, bytes: self.bytes }
     }
 
-    /// Gives back after [`TRIAL_TIME`] what only a trial reserves, so that a silent broker does not keep it from the others. Never ends.
-    pub(super) async fn lapse(&self) -> Infallible {
+    /// Gives back what only a trial reserves after [`TRIAL_TIME`], so that a silent broker does not keep it from the others. Waits longer
+    /// while the connection to `peer` delivers. Never ends.
+    pub(super) async fn lapse(&self, bulk: &Transport, peer: &Peer) -> Infallible {
         if self.is_trial {
             // Boxed, so that the future of every other request stays small.
             Box::pin(sleep(TRIAL_TIME)).await;
+            // On a full link, further requests would only exceed the limit, and their messages could expire on the way.
+            while bulk.generation(peer).is_some() && !bulk.needs_check(peer, TRIAL_TIME / 2) {
+                Box::pin(sleep(TRIAL_TIME / 2)).await;
+            }
             let mut state = self.window.state();
             state.expected_bytes -= self.trial_bytes.swap(0, Relaxed);
             if state.is_crowded(self.window.limits) {
@@ -648,7 +654,7 @@ impl<B: Buffered> Drop for Credit<'_, B> {
 
 /// The longest message that brokers accept by default (`maxMessageSize`). A response has at least one message, however long it is.
 pub(super) const LONGEST_MESSAGE: usize = 4 << 20;
-/// How long a trial keeps its bytes. The default limit of 16 MiB takes 1.3 s at 100 Mbit/s.
+/// How long a trial keeps its bytes at a silent broker.
 const TRIAL_TIME: Duration = Duration::from_secs(2);
 /// How long a queue that had no messages counts as empty.
 const EMPTY_LIFE: Duration = Duration::from_secs(1);

@@ -38,11 +38,11 @@ use self::{
     desired::Desired,
     kept_topics::Kept,
     members::{ClientMember, ClientMembers},
-    registrar::REQUEST_TIMEOUT,
     subscriptions::Subscriptions,
 };
 pub(crate) use self::{kept_topics::Purpose, other_members::OtherMembers, registrar::Registrar};
 use super::health::{HealthMonitor, ping_proxies};
+use crate::cluster::time_limit::MAX_SILENCE;
 use crate::runtime::{
     futures::{BoxFuture, boxed, join_all},
     sync::{Mutex, MutexGuard},
@@ -188,7 +188,8 @@ impl Registration {
         brokers: Vec<Arc<BrokerHandle>>,
         deadline: RequestDeadline,
     ) -> usize {
-        let limit = deadline.capped(REQUEST_TIMEOUT).at();
+        // A silent broker fails each request of a round in turn. The registration ends with the connection anyway.
+        let limit = deadline.capped(MAX_SILENCE).at();
         let waits = brokers.into_iter().map(|broker| async move {
             let ticket = broker.take_ticket();
             self.wake(&broker);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use rocketmq_transport::{Peer, RequestDeadline};
+use rocketmq_transport::Peer;
 
 use super::{
     error::OffsetError,
@@ -14,7 +14,7 @@ use super::{
     read::QueueOutcome,
 };
 use crate::{
-    cluster::routes::Routes,
+    cluster::{routes::Routes, time_limit::TimeLimit},
     message::{queue::MessageQueue, validate},
     protocol::route::{BrokerData, TopicRoute},
 };
@@ -47,10 +47,10 @@ pub(super) async fn find_brokers(
     routes: &Routes,
     queues: &[MessageQueue],
     servers: Servers,
-    deadline: RequestDeadline,
+    limit: TimeLimit,
     outcomes: &mut [Option<QueueOutcome>],
 ) -> Vec<BrokerQueues> {
-    let look_up = |of_topic: TopicQueues| of_topic.look_up(routes, servers, deadline);
+    let look_up = |of_topic: TopicQueues| of_topic.look_up(routes, servers, limit);
     let mut lookups: FuturesUnordered<_> = by_topic(queues, outcomes).into_iter().map(look_up).collect();
     let mut brokers: BTreeMap<Peer, BrokerQueues> = BTreeMap::new();
     while let Some((TopicQueues { topic, indexes, .. }, route)) = lookups.next().await {
@@ -108,14 +108,14 @@ impl TopicQueues {
         self,
         routes: &Routes,
         servers: Servers,
-        deadline: RequestDeadline,
+        limit: TimeLimit,
     ) -> (Self, Result<Arc<TopicRoute>, OffsetError>) {
         let has_all = |route: &TopicRoute| {
             self.queues
                 .iter()
                 .all(|queue| check(route, queue).is_ok() || servers.unlisted_master(routes, queue).is_some())
         };
-        let route = routes.whole(&self.topic, deadline, &has_all).await;
+        let route = routes.whole(&self.topic, limit, &has_all).await;
         (self, route.map_err(OffsetError::from))
     }
 }

@@ -1,4 +1,4 @@
-//! One operation on many queues, under one deadline.
+//! One operation on many queues, under one time limit.
 
 use std::{
     num::NonZeroUsize,
@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::{Peer, RequestDeadline};
+use rocketmq_transport::Peer;
 use tokio::{
     sync::mpsc,
     task::JoinSet,
@@ -20,11 +20,11 @@ use super::{
     error::{OffsetError, OffsetStage},
     operation::OffsetOperation,
     order::{BrokerQueues, DistinctQueues},
-    read::{QueueOutcome, QueueReader},
+    read::{CommittedTopics, QueueOutcome, QueueReader},
 };
 use crate::{
     address::AnnouncedAddress,
-    cluster::read_limits::Reader,
+    cluster::{read_limits::Reader, time_limit::TimeLimit},
     core::ClientCore,
     message::queue::MessageQueue,
     runtime::{
@@ -37,9 +37,7 @@ use crate::{
 /// The limits of one call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallLimits {
-    pub(super) timeout: Duration,
-    /// How long a missing response does not count as silence of the broker.
-    pub(super) silence_grace: Duration,
+    pub(super) time: TimeLimit,
     /// The number of reads at each broker at the same time.
     pub(super) concurrency: NonZeroUsize,
     pub(super) servers: Servers,
@@ -56,12 +54,12 @@ pub(super) struct Outcomes {
     pub(super) announced: Option<AnnouncedAddress>,
 }
 
-/// Carries out `operation` on `queues`. Ends at the deadline, or earlier if every queue has an outcome.
+/// Carries out `operation` on `queues`. Ends at the time limit, or earlier if every queue has an outcome.
 ///
 /// If the future is dropped, requests that were not started are withdrawn.
 pub(super) fn run(
     client: &Arc<ClientCore>,
-    group: Reader,
+    (group, committed): (Reader, CommittedTopics),
     limits: CallLimits,
     operation: OffsetOperation,
     queues: DistinctQueues,
@@ -69,26 +67,28 @@ pub(super) fn run(
     boxed_sync(async move {
         client.ensure_running();
         let began = Instant::now();
-        let deadline = RequestDeadline::from(began, limits.timeout);
         let DistinctQueues { queues, indexes } = queues;
         let mut outcomes: Vec<Option<QueueOutcome>> =
             queues.iter().map(|queue| operation.check(queue).err().map(Err)).collect();
         let servers = Servers { replicas: limits.servers.replicas && operation.is_read(), ..limits.servers };
-        let brokers = find_brokers(&client.routes, &queues, servers, deadline, &mut outcomes).await;
+        let brokers = find_brokers(&client.routes, &queues, servers, limits.time, &mut outcomes).await;
         let route = began.elapsed();
-        let (client, silence_grace) = (Arc::clone(client), limits.silence_grace);
+        // The time for a broker's silence does not include that of the name server.
+        let since = if limits.time == TimeLimit::Silence { began + route } else { began };
         let reader = QueueReader {
-            client,
+            client: Arc::clone(client),
             group,
             operation,
-            deadline,
-            silence_grace,
+            limit: limits.time,
+            since,
             announced: OnceLock::new(),
-            committed: Mutex::default(),
+            committed,
         };
+        let concurrency =
+            if reader.is_commit_of_consumer() { CONCURRENT_COMMITS } else { limits.concurrency.get() };
         let fan_out =
             Arc::new(FanOut { reader, queues, brokers: brokers.into_iter().map(Mutex::new).collect() });
-        fan_out.run(limits.concurrency.get(), &mut outcomes).await;
+        fan_out.run(concurrency, &mut outcomes).await;
         let not_started = || Err(OffsetError::DeadlineExpired(OffsetStage::NotStarted));
         let outcome = |index: usize| {
             (fan_out.queues[index].clone(), outcomes[index].clone().unwrap_or_else(not_started))
@@ -186,7 +186,7 @@ impl FanOut {
     }
 
     fn next(&self, broker: usize) -> Option<(Peer, usize)> {
-        if self.reader.deadline.is_expired(Instant::now()) {
+        if self.reader.is_over() {
             return None;
         }
         let mut broker = self.brokers[broker].lock();
@@ -197,3 +197,5 @@ impl FanOut {
 
 /// How long a read may take before another queue is read beside it.
 const SLOW: Duration = Duration::from_millis(250);
+/// The commits of a consumer at each broker, besides those that take long.
+const CONCURRENT_COMMITS: usize = 64;

@@ -1,7 +1,7 @@
 //! The operation on one queue, until its outcome is final.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     sync::{Arc, LazyLock, OnceLock},
     time::Duration,
 };
@@ -19,6 +19,7 @@ use crate::{
         queue_offsets::QueueOffsets,
         read_limits::{Exclusive, ReadPermit, Reader},
         retry::{BrokerRetry, call_options},
+        time_limit::TimeLimit,
     },
     core::ClientCore,
     error::operation::OperationError,
@@ -43,31 +44,54 @@ pub(super) struct QueueReader {
     /// Whose limit the requests count toward.
     pub(super) group: Reader,
     pub(super) operation: OffsetOperation,
-    pub(super) deadline: RequestDeadline,
-    /// How long a missing response does not count as silence of the broker.
-    pub(super) silence_grace: Duration,
+    pub(super) limit: TimeLimit,
+    /// From when on the limit counts.
+    pub(super) since: Instant,
     /// The address of a broker that could not be connected to, if the broker should announce another one.
     pub(super) announced: OnceLock<AnnouncedAddress>,
-    /// Queue 0 of each topic and broker at which a commit of this call was confirmed, with the address.
-    pub(super) committed: Mutex<BTreeSet<(Peer, MessageQueue)>>,
+    pub(super) committed: CommittedTopics,
 }
 
+/// Queue 0 of each topic and broker at which a commit of one group was confirmed, with the latest address that has confirmed one.
+pub(super) type CommittedTopics = Arc<Mutex<BTreeMap<MessageQueue, Peer>>>;
+
 impl QueueReader {
+    fn deadline(&self) -> RequestDeadline {
+        RequestDeadline::from(self.since, self.limit.time())
+    }
+
+    /// Whether no further queue may begin.
+    pub(super) fn is_over(&self) -> bool {
+        self.limit != TimeLimit::Silence && self.deadline().is_expired(Instant::now())
+    }
+
+    /// These commits do not count toward the limit of reads. A broker keeps offsets in memory, and the next owner of a queue waits for them.
+    pub(super) const fn is_commit_of_consumer(&self) -> bool {
+        self.group.is_some() && !self.operation.is_read()
+    }
+
     /// Carries out the operation on `queue`, whose broker is at `peer`. Repeats it until the deadline if that cannot do harm, and follows
     /// a broker that moves.
     ///
     /// If the future is dropped, a request that was not started is withdrawn.
     pub(super) async fn run(&self, peer: Peer, queue: &MessageQueue) -> QueueOutcome {
         let (routes, topic) = (&self.client.routes, queue.shared_topic());
-        let mut retry = BrokerRetry::new(routes, topic, queue.broker(), peer, self.deadline);
+        let mut retry = BrokerRetry::new(routes, topic, queue.broker(), peer, self.deadline());
         if !self.operation.is_read() {
             // A repeated commit could replace a later one.
             retry = retry.at_most_once();
         }
         let request = |peer| async move {
-            match until(self.deadline.at(), self.acquire(&peer, queue)).await {
+            match self.acquire_in_time(&peer, queue).await {
                 Some(_) if self.has_lost(queue, &peer) => Ok(Err(OffsetError::NoSuchBroker)),
-                Some(permit) => self.send(&peer, queue, permit).await.map(Ok),
+                Some(permit) => {
+                    let awaited = permit.begin();
+                    let result = self.send(&peer, queue, permit).await;
+                    if !matches!(result, Err(OperationError::Transport(_))) {
+                        awaited.answered();
+                    }
+                    result.map(Ok)
+                }
                 None => Ok(Err(OffsetError::DeadlineExpired(OffsetStage::Queued))),
             }
         };
@@ -77,6 +101,19 @@ impl QueueReader {
             }
             Err(failure.error().clone().into())
         })
+    }
+
+    async fn acquire_in_time(&self, peer: &Peer, queue: &MessageQueue) -> Option<ReadPermit> {
+        let acquire = self.acquire(peer, queue);
+        match self.limit {
+            TimeLimit::Call(_) => until(self.deadline().at(), acquire).await,
+            TimeLimit::Silence => tokio::select! {
+                // Otherwise the queues at a silent broker would time out one after the other.
+                biased;
+                () = self.client.reads.silent(peer, &self.group, self.since) => None,
+                permit = acquire => Some(permit),
+            },
+        }
     }
 
     /// Waits until the request for `queue` may be sent. Cancel safe.
@@ -90,12 +127,15 @@ impl QueueReader {
         let owner = Some(Arc::clone(group));
         let own = reads.reserve(peer, &owner, Exclusive::Commit(queue.clone())).await;
         let topic = queue.clone().with_id(0);
-        let may_be_first = || !self.committed.lock().contains(&(peer.clone(), topic.clone()));
+        let may_be_first = || self.committed.lock().get(&topic) != Some(peer);
         let mut first = None;
         if may_be_first() {
             let reservation = reads.reserve(peer, &owner, Exclusive::FirstCommit(topic.clone())).await;
-            // Another commit of this call may have been confirmed meanwhile.
+            // Another commit may have been confirmed meanwhile.
             first = may_be_first().then_some(reservation);
+        }
+        if self.is_commit_of_consumer() {
+            return reads.beyond_limit(peer, &self.group, [Some(own), first]);
         }
         reads.acquire(peer, &self.group, [Some(own), first]).await
     }
@@ -118,8 +158,7 @@ impl QueueReader {
         let (namespace, sent) = (self.client.routes.namespace(), Instant::now());
         // Only a request without a response shares the permit, so no other allocates for it.
         let permit = LazyLock::new(|| Arc::new(permit));
-        let mut options = call_options(self.deadline);
-        options.suspend = self.silence_grace;
+        let options = self.limit.apply(call_options(self.deadline()));
         let hold = |late| self.hold(Arc::clone(&permit), peer, late, sent);
         let at = QueueOffsets {
             transport: &self.client.transport,
@@ -150,7 +189,7 @@ impl QueueReader {
                 let (group, offset) = (namespace.qualify(group), offsets[queue]);
                 let (topic, queue_id, broker) = (at.topic.into(), at.queue_id, at.broker.into());
                 let confirmed = at.offset(&CommitOffset { group, topic, queue_id, offset, broker }).await?;
-                self.committed.lock().insert((peer.clone(), queue.clone().with_id(0)));
+                self.committed.lock().insert(queue.clone().with_id(0), peer.clone());
                 Ok(confirmed)
             }
         }

@@ -7,6 +7,7 @@ use std::{
 
 use rocketmq_client::{BrokerSelection, Client, DeadLetterFilter, ResetPoint, TimeBoundary};
 use rocketmq_transport::{Command, HeaderEncoding, test_support::LogSink};
+use tokio::time::{Instant, timeout};
 
 use crate::{
     common::versions::V4_9_0,
@@ -188,6 +189,23 @@ async fn a_start_that_may_not_apply_is_warned_of() {
         let consumer = builder(&network.client()).build().unwrap();
         assert_eq!(receive(&consumer).await.queue_offset(), 0);
         assert_eq!(log.lines().iter().filter(|line| line.message.contains("whatever its start")).count(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_guessed_zero_does_not_send_a_read_only_consumer_back() {
+    const NO_OFFSET: &str = r#"{"consumeTimeSpanSet":[{"messageQueue":{"brokerName":"a","queueId":0,"topic":"orders"},
+        "minTimeStamp":1799999999950,"delayTime":1800000000001}]}"#;
+    for later in [Reply::Body(Duration::from_millis(800), NO_OFFSET), Reply::Silence] {
+        let began = Instant::now();
+        let (network, _) = old_broker(V4_9_0, move |request| match request.code().0 {
+            COMMITTED | 31 => Some(Reply::Offset(Duration::ZERO, 0)),
+            30 => Some(Reply::Offset(Duration::ZERO, 203)),
+            303 => Some(if began.elapsed().as_secs() < 1 { body(NO_OFFSET) } else { later }),
+            _ => None,
+        });
+        let consumer = builder(&network.client()).read_only().build().unwrap();
+        timeout(Duration::from_secs(60), consumer.receive()).await.expect_err("no old message");
     }
 }
 

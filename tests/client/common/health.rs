@@ -82,7 +82,7 @@ async fn heartbeats_detect_a_frozen_broker_for_an_idle_or_one_way_producer() {
     assert!(gets_half(&producer, &a).await);
     a.freeze();
     // The interval of heartbeats, and the timeouts of a heartbeat and a probe.
-    sleep(35_000 * MS).await;
+    sleep(37_000 * MS).await;
     for _ in 0..10 {
         assert_eq!(producer.send_oneway(message()).await.unwrap().queue().broker(), "b");
     }

@@ -146,7 +146,7 @@ fn copying_broker(network: &Network, address: &str, reply: Reply) -> Scripted {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_silent_brokers_share_the_time_of_a_copy_and_get_no_send_back() {
+async fn two_silent_brokers_each_have_the_whole_time_for_a_copy_and_get_no_send_back() {
     let network = Network::default();
     network.name_server(TWO_BROKERS);
     let brokers = ["a:1", "b:1"].map(|address| copying_broker(&network, address, Reply::Silence));
@@ -154,7 +154,7 @@ async fn two_silent_brokers_share_the_time_of_a_copy_and_get_no_send_back() {
     let (message, began) = (receive(&consumer).await, Instant::now());
     message.settle(Err(HandlerError::dead_letter("invalid"))).await.unwrap_err();
     let [first, second] = brokers.each_ref().map(|broker| broker.times(SEND)[0] - began);
-    assert_eq!([first, second, began.elapsed()], [Duration::ZERO, 2_500 * MS, 5_000 * MS]);
+    assert_eq!([first, second, began.elapsed()], [Duration::ZERO, 5_000 * MS, 10_000 * MS]);
     assert_eq!(brokers.map(|broker| broker.count(SEND_BACK)), [0, 0]);
 }
 

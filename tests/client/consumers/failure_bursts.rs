@@ -1,6 +1,6 @@
 //! Thousands of messages fail at once. Their requests must neither time out behind each other, nor keep the link from the producers.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use rocketmq_client::{Client, HandlerError, Message, MessageConsumer, MessageQueue, ReceivedMessage};
@@ -86,5 +86,5 @@ async fn copies_that_wait_for_a_silent_broker_go_to_the_next_one_together() {
     let (deliveries, began) = (receive_all(&consumer).await, Instant::now());
     let retried = join_all(deliveries.into_iter().map(|delivery| delivery.retry())).await;
     assert_eq!(retried.iter().flatten().count(), 300);
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    assert_eq!(began.elapsed(), 5 * SECOND);
 }

@@ -12,7 +12,7 @@ use crate::support::{
     group_brokers::VERSION_5_1_3,
     group_network::{Cluster, GROUP, Host, within},
     network::{ACK, BATCH_ACK, MS, POP, lock},
-    values::{HOUR, MINUTE, SECOND, count, number},
+    values::{HOUR, MINUTE, SECOND, count, number, queue},
 };
 
 /// The offset and the attempt of each call.
@@ -53,6 +53,57 @@ async fn messages_behind_a_failed_one_wait_for_it_and_lose_no_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn messages_behind_a_bad_one_lose_no_attempt_at_other_consumers() {
+    let cluster = Cluster::with(8, 0);
+    // Behind offset 30, ten messages fail in their first attempt.
+    let work = |offset, attempt| (!matches!((offset, attempt), (30, _) | (31.., 1))).then_some(MS);
+    let consumers = [(); 3].map(|()| consume(&cluster.distant_host(), work));
+    for messages in [1; 30].into_iter().chain([11]) {
+        sleep(200 * MS).await;
+        (0..8).for_each(|id| cluster.fill(&queue(id), messages));
+    }
+    assert!(within(MINUTE, || (0..8).all(|id| cluster.committed(id) == 41)).await);
+    let calls = Vec::from_iter(consumers.iter().flat_map(|(_, calls)| lock(calls).clone()));
+    let behind = |attempt| calls.iter().filter(|call| call.0 > 30 && call.1 == attempt).count();
+    assert_eq!([1, 2, 3].map(behind), [80, 80, 0]);
+    assert_eq!(cluster.brokers().dead_letters.len(), 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_delivery_has_nearly_its_whole_invisible_time_when_processing_slows_down() {
+    for queues in [1, 12] {
+        let cluster = Cluster::with(queues, 40);
+        let client = cluster.distant_host().client().build().unwrap();
+        let consumer = client.consumer(GROUP, "orders").ordered().build().unwrap();
+        let mut expected = vec![0; queues as usize];
+        for number in 0..20 * queues {
+            let delivery = consumer.receive().await.unwrap();
+            let next = &mut expected[delivery.queue().id() as usize];
+            assert_eq!((delivery.queue_offset(), delivery.attempt()), (*next, 1));
+            assert!(delivery.invisible_for().unwrap() > 50 * SECOND, "{delivery:?}");
+            *next += 1;
+            sleep(if number < 10 * queues { MS } else { 8 * SECOND }).await;
+            delivery.ack().await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_takes_no_messages_spends_no_attempts_and_leaves_its_queue_to_others() {
+    let cluster = Cluster::with(1, 10);
+    let client = cluster.distant_host().client().build().unwrap();
+    let stalled = client.consumer(GROUP, "orders").ordered().build().unwrap();
+    for offset in 0..2 {
+        let delivery = stalled.receive().await.unwrap();
+        assert_eq!((delivery.queue_offset(), delivery.attempt()), (offset, 1));
+        delivery.ack().await.unwrap();
+        sleep(10 * MINUTE).await;
+    }
+    let (_other, calls) = consume(&cluster.distant_host(), |_, _| Some(MS));
+    assert!(within(70 * SECOND, || offsets(&calls).first() == Some(&2)).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_next_consumer_continues_in_order_at_once_after_a_shutdown_and_later_after_a_crash() {
     for (is_crash, limit) in [(false, 5 * SECOND), (true, 2 * MINUTE)] {
         let cluster = Cluster::with(1, 100);
@@ -71,12 +122,12 @@ async fn the_next_consumer_continues_in_order_at_once_after_a_shutdown_and_later
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_expire_behind_a_slow_one_come_again_in_order() {
+async fn messages_behind_a_slow_one_keep_their_order_and_their_attempts() {
     let cluster = Cluster::with(1, 100);
     let (_consumer, calls) =
         consume(&cluster.distant_host(), |offset, _| Some(if offset == 10 { 2 * MINUTE } else { MS }));
     assert!(within(2 * MINUTE + 5 * SECOND, || cluster.committed(0) == 100).await);
-    assert_eq!(offsets(&calls), Vec::from_iter(0..100));
+    assert_eq!(*lock(&calls), Vec::from_iter((0..100).map(|offset| (offset, 1))));
 }
 
 #[tokio::test(start_paused = true)]

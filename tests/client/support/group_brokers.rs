@@ -203,6 +203,8 @@ pub(crate) struct Record {
     pub(crate) stored_ms: i64,
     /// The port of the master that has stored it.
     pub(crate) stored_by: u16,
+    /// A POP consumer has returned the record before it unprocessed.
+    pub(crate) is_returned: bool,
     /// The replica lacked it at an election.
     is_lost: bool,
 }
@@ -223,6 +225,7 @@ impl Record {
             committed_at: None,
             stored_ms: 0,
             stored_by: 0,
+            is_returned: false,
             is_lost: false,
         }
     }
@@ -298,6 +301,7 @@ impl Brokers {
             queue: name,
             stored_ms,
             stored_by,
+            is_returned: false,
             is_lost: false,
             committed_at: None,
             ..record

@@ -74,6 +74,8 @@ pub(crate) struct Path {
     pub(crate) has_stale_routes: bool,
     /// The servers behave as Apache's proxy: routes say so, and a connection drops its responses while it writes one of over 64 KiB.
     pub(crate) is_proxied: bool,
+    /// The proxy was started with larger write buffers, and drops nothing.
+    pub(crate) has_raised_marks: bool,
     /// The name server of each lookup of `orders`.
     pub(crate) name_servers: Vec<String>,
     /// Each request and each response takes a random time up to this number of milliseconds.
@@ -166,6 +168,16 @@ impl Cluster {
     pub(crate) fn host(&self) -> Host {
         let number = self.hosts.fetch_add(1, Ordering::Relaxed) + 1;
         Host { number, cluster: self.clone(), path: Arc::default(), cut: Arc::default() }
+    }
+
+    /// The number of hosts so far.
+    pub(crate) fn hosts(&self) -> usize {
+        self.hosts.load(Ordering::Relaxed)
+    }
+
+    /// The number of connections that all servers have accepted.
+    pub(crate) fn connections(&self) -> usize {
+        self.connections.load(Ordering::Relaxed)
     }
 
     /// Runs the timers of the brokers, at Apache's intervals. Never ends.
@@ -409,7 +421,8 @@ impl Connection {
     fn write(&self, response: &Response) -> bool {
         let (mut writable_at, now) = (lock(&self.writable_at), Instant::now());
         let is_written = now >= *writable_at;
-        if is_written && response.body.len() > 64 << 10 && self.host.path().is_proxied {
+        let path = self.host.path();
+        if is_written && response.body.len() > 64 << 10 && path.is_proxied && !path.has_raised_marks {
             *writable_at = now + Duration::from_nanos(10 * response.body.len() as u64);
         }
         is_written

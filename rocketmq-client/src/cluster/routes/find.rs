@@ -39,6 +39,8 @@ pub(super) enum Caller {
     Sender,
     /// It needs a topic that exists.
     Reader,
+    /// A reader with no deadline of the application. It leaves a slow name server its connection.
+    Background,
 }
 
 /// A route and the name server that has returned it, or the failure of each name server.
@@ -85,6 +87,9 @@ impl Routes {
                     Cached::Pending { stale: None, lookup } => lookup,
                 };
                 lookup.extend(deadline, now);
+                if caller != Caller::Background {
+                    lookup.hurry();
+                }
                 if caller == Caller::Sender {
                     lookup.record_send();
                 }

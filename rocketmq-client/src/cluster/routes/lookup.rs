@@ -7,6 +7,7 @@ use tokio::{
     sync::{Notify, watch},
     time::Instant,
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     error::{RouteError, has_no_route},
@@ -101,6 +102,12 @@ impl Lookup {
         });
     }
 
+    /// Records that a call of the application waits, whose deadline leaves no time for a connection that is dead without a sign.
+    pub(super) fn hurry(&self) {
+        self.progress.urgent.cancel();
+        self.default_progress.urgent.cancel();
+    }
+
     /// Records that a send waits, which can create the topic.
     pub(super) fn record_send(&self) {
         self.progress.send_waits.notify_one();
@@ -129,6 +136,8 @@ pub(super) struct Progress {
     servers: Mutex<Vec<AskedServer>>,
     no_route: Notify,
     send_waits: Notify,
+    /// Cancelled by [`Lookup::hurry`].
+    pub(super) urgent: CancellationToken,
 }
 
 #[derive(Debug)]
@@ -140,7 +149,13 @@ struct AskedServer {
 
 impl Progress {
     fn new(needed_until: watch::Sender<Instant>) -> Self {
-        Self { needed_until, servers: Mutex::default(), no_route: Notify::new(), send_waits: Notify::new() }
+        Self {
+            needed_until,
+            servers: Mutex::default(),
+            no_route: Notify::new(),
+            send_waits: Notify::new(),
+            urgent: CancellationToken::new(),
+        }
     }
 
     /// Records that `peer` is asked from `now` on.

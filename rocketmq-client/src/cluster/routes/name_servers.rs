@@ -15,6 +15,7 @@ use crate::{
     cluster::{
         name_server_list::{NameServerList, NameServerPeers},
         name_server_queries::NameServerQueries,
+        time_limit::MAX_SILENCE,
     },
     error::operation::{OperationError, PeerFailure},
     protocol::{
@@ -206,14 +207,30 @@ struct RouteQuery {
 }
 
 impl RouteQuery {
+    /// A request that times out costs its connection. So the first one has a short time only if a call of the application waits.
+    async fn run(self) -> Result<TopicRoute, OperationError> {
+        let urgent = &self.progress.urgent;
+        if urgent.is_cancelled() {
+            return self.ask(MIN_TIMEOUT).await;
+        }
+        let hurried = async {
+            tokio::join!(urgent.cancelled(), sleep(HEDGE_DELAY));
+            self.ask(MIN_TIMEOUT).await
+        };
+        tokio::select! {
+            biased;
+            route = self.ask(MAX_SILENCE) => route,
+            route = hurried => route,
+        }
+    }
+
     /// Sends requests until the name server responds or fails, or until nobody has waited for [`IDLE_LIMIT`].
     ///
-    /// The first request gets [`MIN_TIMEOUT`], each later one four times as long, up to [`MAX_TIMEOUT`]: a connection can be
+    /// The first request gets `timeout`, each later one four times as long, up to [`MAX_TIMEOUT`]: a connection can be
     /// dead without a sign. A late response to an earlier request counts as well, because the name server may only be
     /// slow. After a lost connection, the next one may lead to another server at the same address.
-    async fn run(self) -> Result<TopicRoute, OperationError> {
+    async fn ask(&self, mut timeout: Duration) -> Result<TopicRoute, OperationError> {
         let mut late = JoinSet::new();
-        let mut timeout = MIN_TIMEOUT;
         // The reason for a back-off that follows.
         let mut first_error = None;
         loop {
@@ -238,10 +255,14 @@ impl RouteQuery {
                 late.spawn(async move { answer.wait().await });
                 timeout = (timeout * 4).min(MAX_TIMEOUT);
             }
+            let was_first = first_error.is_none();
             let first_error = first_error.get_or_insert(error);
             let next = async {
                 sleep(pause).await;
-                self.progress.needed().await;
+                // The connection may have been dead, so a new one is tried in any case.
+                if !was_first {
+                    self.progress.needed().await;
+                }
             };
             tokio::select! {
                 biased;
@@ -273,8 +294,8 @@ fn read(response: &Command) -> Result<TopicRoute, OperationError> {
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
 /// The pause before a name server that has failed is asked again, while the lookup waits for another one.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout of the first request to a name server.
-const MIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of the first request to a name server, if a call of the application waits.
+pub(super) const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a later request. Meanwhile the transport leaves the connection if it is silent.
 const REPLACEMENT_TIME: Duration = Duration::from_millis(50);
 /// The longest timeout of a later request.

@@ -57,6 +57,7 @@ impl Routes {
                 match lookup {
                     Some(lookup) => {
                         lookup.extend(deadline, now);
+                        lookup.hurry();
                         if let Some(Err(error)) = lookup.ended().await {
                             self.dial_again_soon(&error);
                         }
@@ -91,6 +92,7 @@ impl Routes {
             let lookup = self.topics().get(stale.topic).and_then(|cached| cached.in_flight().cloned());
             if let Some(lookup) = lookup {
                 lookup.extend(deadline, Instant::now());
+                lookup.hurry();
                 if until(deadline.at(), lookup.clone().ended()).await.is_none() {
                     return Err(LookupError::DeadlineExpired(lookup.unanswered(Instant::now())));
                 }

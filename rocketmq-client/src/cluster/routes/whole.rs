@@ -1,35 +1,38 @@
 //! The whole route of a topic, for operations other than sends.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use rocketmq_transport::RequestDeadline;
 use tokio::time::Instant;
 
 use super::{
     cache::Routes,
     error::{LookupError, RouteError, RouteErrorKind},
     find::Caller,
+    name_servers::MIN_TIMEOUT,
 };
 use crate::{
+    cluster::time_limit::{MAX_SILENCE, TimeLimit},
     protocol::route::TopicRoute,
     runtime::futures::{SyncBoxFuture, boxed_sync},
 };
 
 impl Routes {
-    /// The route of `topic`, until `deadline`. The topic may be closed for writing.
+    /// The route of `topic`, within `limit`. The topic may be closed for writing.
     ///
     /// If `is_sufficient` rejects the cached route, for example because it lacks a queue, the topic is looked up again. The result
     /// of that lookup is returned in any case.
     pub(crate) fn whole<'a>(
         &'a self,
         topic: &'a Arc<str>,
-        deadline: RequestDeadline,
+        limit: TimeLimit,
         is_sufficient: &'a (dyn Fn(&TopicRoute) -> bool + Sync),
     ) -> SyncBoxFuture<'a, Result<Arc<TopicRoute>, LookupError>> {
         boxed_sync(async move {
+            let deadline = limit.begin();
+            let caller = if limit == TimeLimit::Silence { Caller::Background } else { Caller::Reader };
             let has_queues = |route: &Arc<TopicRoute>| !route.queue_datas.is_empty();
             let was_missing = self.cached_whole(topic).is_some_and(|route| !has_queues(&route));
-            let published = self.publish_for(Caller::Reader, topic, deadline).await;
+            let published = self.publish_for(caller, topic, deadline).await;
             let mut route = self.cached_whole(topic);
             if !route.as_ref().is_some_and(|route| is_sufficient(route)) {
                 if was_missing {
@@ -54,12 +57,12 @@ impl Routes {
         })
     }
 
-    /// Why the cached route of `topic` may be outdated: the last lookup has failed, or the current one has lasted for [`MAX_SILENCE`].
+    /// Why the cached route of `topic` may be outdated: the last lookup has failed, or the current one has no response on a second connection either.
     pub(crate) fn lookup_failure(&self, topic: &Arc<str>) -> Option<RouteError> {
         let (lookup, failure) =
             self.topics().get(topic).map(|cached| (cached.in_flight().cloned(), cached.failure.clone()))?;
         let now = Instant::now();
-        let silent = lookup.filter(|lookup| lookup.began + MAX_SILENCE <= now);
+        let silent = lookup.filter(|lookup| lookup.began + MAX_SILENCE + MIN_TIMEOUT <= now);
         silent
             .map(|lookup| RouteError::new(RouteErrorKind::Unavailable, topic.clone(), lookup.unanswered(now)))
             .or(failure)
@@ -69,6 +72,3 @@ impl Routes {
         self.topics().get(topic)?.route.clone()
     }
 }
-
-/// How long a lookup may last before its name servers count as silent.
-const MAX_SILENCE: Duration = Duration::from_secs(2);

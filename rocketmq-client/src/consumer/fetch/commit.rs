@@ -202,6 +202,7 @@ impl Commit {
                 if state.stored.is_provisional || (may_wait && state.stored.is_unread) {
                     // The commit would replace an offset that the queue has not seen.
                     is_postponed = true;
+                    state.stored.has_failed = true;
                     return None;
                 }
                 state.stored.send(offset);
@@ -237,6 +238,7 @@ impl Commit {
                         state.stored.reject();
                     }
                     state.stored.forget();
+                    state.stored.has_failed = true;
                 }
             });
         }

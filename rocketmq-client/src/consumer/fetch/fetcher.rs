@@ -16,7 +16,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     buffer::{BrokerSignals, Buffer, Phase, QueueId, QueueSignals, QueueState},
-    dropped::DroppedResponses,
+    contact::Contacts,
     settings::FetchSettings,
     statistics::TopicStatistics,
     topic_age::TopicAges,
@@ -58,7 +58,6 @@ pub(crate) struct Fetcher {
     pub(crate) window: Arc<Window<Buffer>>,
     pub(crate) store: Arc<OffsetStore>,
     pub(super) retries: RetrySender,
-    pub(super) dropped: DroppedResponses,
     /// Cancelled when the consumer closes.
     pub(crate) closing: CancellationToken,
     /// Cancelled when a closed member has no more time for the handlers that have outlasted their queues.
@@ -88,6 +87,7 @@ pub(crate) struct Topic {
     pub(crate) context: HandlerContext,
     pub(crate) statistics: TopicStatistics,
     pub(super) ages: TopicAges,
+    pub(super) contacts: Contacts,
 }
 
 /// Where the queues of a consumer come from, and where their offsets are kept.
@@ -115,6 +115,7 @@ impl Topic {
             context: HandlerContext::new(client, &settings),
             statistics: TopicStatistics::new(),
             ages: TopicAges::default(),
+            contacts: Contacts::default(),
             settings,
             monitor,
             start,
@@ -153,7 +154,6 @@ impl Fetcher {
             topics: topics.into_iter().map(topic).collect(),
             window: Arc::new(Window::new(buffer, limits, prefetch)),
             retries: RetrySender::new(Arc::clone(&client), Arc::clone(&group)),
-            dropped: DroppedResponses::default(),
             closing: client.tasks.shutdown_token(),
             stopping: CancellationToken::new(),
             task: RestartableTask::default(),

@@ -1,12 +1,11 @@
 //! Making sure that a broker can read an SQL filter. In a pull, a broker silently ignores an invalid filter and returns every message.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use rocketmq_transport::{Code, Peer, RequestDeadline};
+use rocketmq_transport::{Code, Peer};
 
 use super::{fetcher::Queue, request::PullTarget};
 use crate::{
+    cluster::time_limit::until_silence,
     consumer::filter::MessageFilter,
     error::operation::OperationError,
     protocol::{
@@ -41,7 +40,7 @@ impl FilterState {
 pub(super) async fn check(queue: &Queue, peer: &Peer) -> Result<FilterState, OperationError> {
     let client = &queue.fetcher.client;
     let settings = &queue.topic().settings;
-    let options = RequestDeadline::after(TIMEOUT);
+    let options = until_silence();
     let namespace = client.routes.namespace();
     let (expression_type, expression) = settings.filter.expression();
     let topic = namespace.qualify(&settings.topic);
@@ -80,5 +79,3 @@ pub(super) async fn prove(target: &PullTarget<'_>, offset: i64) -> Result<Filter
         }
     }
 }
-
-const TIMEOUT: Duration = Duration::from_secs(5);

@@ -81,7 +81,7 @@ fn wait_of(queue: &QueueState, fetcher: &Fetcher) -> Option<(Bottleneck, Option<
 /// Each pull tells the end of its queue. But the lag matters most where pulls have stopped, because the queue is paused, full or stuck.
 async fn measure_stalled(fetcher: &Arc<Fetcher>) {
     // Without the right to ask, the lag of such a queue only stays as it is.
-    let offsets = Offsets::unlogged(Arc::clone(&fetcher.client)).with_replicas();
+    let offsets = Offsets::internal(Arc::clone(&fetcher.client)).unlogged().with_replicas();
     let is_stalled = |queue: &QueueState| {
         let max_age = match queue.activity.idle_since {
             Some(_) => INTERVAL / 2,

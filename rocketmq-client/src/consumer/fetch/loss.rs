@@ -20,7 +20,7 @@ mod pop;
 mod search;
 
 use std::{
-    sync::atomic::Ordering::Relaxed,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -28,9 +28,10 @@ use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep};
 
 pub(crate) use self::pop::commit_within_queues;
-use self::search::{Master, Origin, TIMEOUT, first_after_outage, first_new};
+use self::search::{Master, Origin, first_after_outage, first_new};
 use super::{
     buffer::{Content, Epoch, QueueState, StoredMessage},
+    contact::{Contact, MAX_GAP},
     fetcher::Queue,
     request::PullTarget,
     topic_age::TopicAge,
@@ -39,6 +40,7 @@ use crate::{
     cluster::{
         optional::{is_unserved, optional_call},
         queue_offsets::QueueOffsets,
+        time_limit::MAX_SILENCE,
     },
     consumer::{
         error::ReceiveError,
@@ -55,6 +57,7 @@ use crate::{
 pub(super) struct LossWatch<'a> {
     queue: &'a Queue,
     known: Mutex<KnownMessages>,
+    contact: Arc<Contact>,
 }
 
 /// What the pulls have seen of the queue since its last seek.
@@ -76,7 +79,11 @@ struct KnownMessages {
 /// What the pulls report and ask.
 impl<'a> LossWatch<'a> {
     pub(super) fn new(queue: &'a Queue) -> Self {
-        Self { queue, known: Mutex::default() }
+        Self {
+            queue,
+            known: Mutex::default(),
+            contact: queue.topic().contacts.with(queue.name.shared_broker()),
+        }
     }
 
     /// Forgets the known messages if the queue has been moved. Called before the first pull of each epoch.
@@ -94,9 +101,12 @@ impl<'a> LossWatch<'a> {
         server: &Peer,
         response: &PullResponse,
         bounds: Option<(StoredMessage, StoredMessage)>,
+        round_trip: Duration,
     ) {
+        let now = Instant::now();
+        self.contact.record(server, round_trip, now);
         let mut known = self.known.lock();
-        known.contact = Some((server.clone(), Instant::now()));
+        known.contact = Some((server.clone(), now));
         if let Some((first, last)) = bounds {
             known.first_stored_at.get_or_insert(first.stored_at);
             let is_new_queue_possible = response.min_offset == 0 && known.last.is_some();
@@ -113,11 +123,16 @@ impl<'a> LossWatch<'a> {
     /// Records that a request has failed, or that the broker has left the route.
     pub(super) fn lose_contact(&self) {
         self.known.lock().contact = None;
+        self.contact.lose();
     }
 
     /// Whether a pull at `server` would continue the pulls before it without a gap, and so needs no check.
     pub(super) fn has_contact(&self, server: &Peer) -> bool {
-        self.known.lock().contact.as_ref().is_some_and(|(last, at)| last == server && at.elapsed() < MAX_GAP)
+        self.known
+            .lock()
+            .contact
+            .as_ref()
+            .is_some_and(|(last, at)| last == server && self.contact.lasts_since(server, *at))
     }
 
     /// Reads the last message again if the contact was broken. Returns the response if that message is gone.
@@ -300,7 +315,7 @@ async fn is_same_topic(
     known: &KnownMessages,
 ) -> Result<bool, OperationError> {
     let queue = master.queue;
-    let mut shared = queue.topic().ages.lock(queue.name.shared_broker(), TIMEOUT).await;
+    let mut shared = queue.topic().ages.lock(queue.name.shared_broker(), MAX_SILENCE).await;
     if let Some(Some(age)) = shared.as_deref()
         && let Some((_, received_at)) = known.contact
         && age.covers(checked.stored_at, received_at)
@@ -326,7 +341,7 @@ async fn has_older_message(master: &PullTarget<'_>, known: StoredMessage) -> Res
         &fetcher.client.log,
         &master.peer,
         (name, &topic),
-        optional_call(TIMEOUT),
+        optional_call(),
     );
     let stored_ms = known.stored_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let timestamp = i64::try_from(stored_ms + 1).ok();
@@ -357,7 +372,5 @@ async fn read_message(
 }
 
 const FIRST_CHECK: Duration = Duration::from_secs(1);
-/// The interval of the checks, and the longest time without a pull that needs no check. No broker restarts that quickly.
-const MAX_GAP: Duration = Duration::from_secs(5);
 /// How long a queue reads messages again after a search by time was not served. One missing response may be a passing fault.
 const SEARCH_PAUSES: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));

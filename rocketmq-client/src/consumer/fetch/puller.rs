@@ -34,6 +34,7 @@ use crate::{
     offsets::OffsetError,
     protocol::{
         consume::pull::{PullResponse, PullResult, PullStatus},
+        offsets::committed_offset::Uncommitted,
         route::BrokerData,
     },
     runtime::{
@@ -168,7 +169,13 @@ impl<'a> Puller<'a> {
     async fn start(&mut self, epoch: Epoch) -> Result<(), OffsetError> {
         if let Some(position) = self.chosen_start().await {
             // It is only read for the log, so a failure holds up no queue.
-            let stored = self.queue.fetcher.store.read_briefly(vec![self.queue.name.clone()]).await.pop();
+            let stored = self
+                .queue
+                .fetcher
+                .store
+                .read(Uncommitted::NotFound, vec![self.queue.name.clone()])
+                .await
+                .pop();
             self.overruled = stored.and_then(Result::ok).flatten();
             self.queue.update(|state| (state.epoch() == epoch).then(|| state.choose(position)));
             return Ok(());
@@ -242,7 +249,7 @@ impl<'a> Puller<'a> {
         let result = tokio::select! {
             biased;
             result = self.request(&target, asked, may_be_held) => result,
-            never = credit.lapse() => match never {},
+            never = credit.lapse(&queue.fetcher.client.bulk, &target.peer) => match never {},
         };
         drop(in_flight);
         self.pull_ended(&target, asked, credit, result).await;
@@ -472,7 +479,7 @@ impl<'a> Puller<'a> {
             is_current
         });
         if is_current == Some(true) {
-            self.loss.pulled(&target.peer, response, bounds);
+            self.loss.pulled(&target.peer, response, bounds, round_trip);
         }
     }
 }

@@ -3,23 +3,24 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Peer, RequestDeadline};
+use rocketmq_transport::{CallOptions, Peer};
 use tokio::time::Instant;
 
 use super::{
     buffer::{Epoch, QueueState},
-    dropped,
     fetcher::Queue,
     resets,
 };
 use crate::{
-    cluster::retry::call_options,
+    cluster::{dropped, optional::optional_call, queue_offsets::QueueOffsets, time_limit::until_silence},
     consumer::{
         filter::MessageFilter,
         long_poll::{millis, options_with},
     },
+    error::operation::OperationError,
     protocol::{
         consume::pull::{PullRequest, PullResult, PullStatus},
+        offsets::offset::MaxOffset,
         operation::{Operation, exchange},
         route::BrokerData,
     },
@@ -43,8 +44,7 @@ impl<'a> PullTarget<'a> {
     /// The master, for requests beside the pulls. `None` if the queue has none, or was removed.
     pub(super) fn master(queue: &'a Queue) -> Option<Self> {
         let peer = queue.master()?;
-        let (epoch, options) =
-            (queue.read(QueueState::epoch)?, call_options(RequestDeadline::after(READ_TIMEOUT)));
+        let (epoch, options) = (queue.read(QueueState::epoch)?, until_silence());
         Some(Self { queue, epoch, id: BrokerData::MASTER, peer, is_proxy: queue.is_proxied(), options })
     }
 
@@ -55,7 +55,11 @@ impl<'a> PullTarget<'a> {
     /// The most pulls of the queue that may be in flight.
     pub(super) fn max_pulls(&self) -> usize {
         let fetcher = &self.queue.fetcher;
-        if self.is_proxy && fetcher.dropped.are_recent() { 1 } else { fetcher.settings.max_pulls }
+        if self.is_proxy && fetcher.client.for_consumers.dropped.are_recent() {
+            1
+        } else {
+            fetcher.settings.max_pulls
+        }
     }
 
     /// Asks for up to `messages` from `offset` on. The broker holds the request while it has none.
@@ -63,8 +67,14 @@ impl<'a> PullTarget<'a> {
         let mut request = self.request_for(offset, messages);
         request.sys_flag |= PullRequest::SUSPEND;
         request.suspend_ms = millis(self.options.suspend);
-        let check =
-            || dropped::check_held(&self.queue.fetcher.dropped, || self.pull_stored(offset, messages));
+        let probe = || self.probe();
+        let check = || {
+            self.queue.fetcher.client.for_consumers.dropped.check_held(
+                offset,
+                || self.pull_stored(offset, messages),
+                &probe,
+            )
+        };
         tokio::select! {
             biased;
             result = self.send_once(request, self.options) => result,
@@ -73,7 +83,7 @@ impl<'a> PullTarget<'a> {
         }
     }
 
-    /// The same for messages that are already stored, with a deadline of its own. The broker responds at once.
+    /// The same for messages that are already stored. The broker responds at once.
     pub(super) async fn pull_stored(&self, offset: i64, messages: usize) -> PullResult {
         self.send(self.request_for(offset, messages), options_with(Duration::ZERO)).await
     }
@@ -92,9 +102,24 @@ impl<'a> PullTarget<'a> {
     async fn send(&self, request: PullRequest<'_>, options: CallOptions) -> PullResult {
         if self.is_proxy {
             let send = || self.send_once(request.clone(), options);
-            return boxed(dropped::repeat(&self.queue.fetcher.dropped, send, || self.report_drop())).await;
+            return boxed(self.queue.fetcher.client.for_consumers.dropped.repeat(
+                send,
+                &|| self.probe(),
+                || self.report_drop(),
+            ))
+            .await;
         }
         self.send_once(request, options).await
+    }
+
+    /// Asks for the end of the queue, on the connection of the pulls.
+    fn probe(&self) -> BoxFuture<'_, Result<Option<i64>, OperationError>> {
+        boxed(async move {
+            let (client, name) = (&self.queue.fetcher.client, &self.queue.name);
+            let topic = client.routes.namespace().qualify(name.topic());
+            let at = QueueOffsets::of(&client.bulk, &client.log, &self.peer, (name, &topic), optional_call());
+            at.offset::<MaxOffset<'_>>(&at.header()).await
+        })
     }
 
     fn report_drop(&self) {
@@ -113,7 +138,7 @@ impl<'a> PullTarget<'a> {
             self.send_to_replica(request, options).await
         };
         if self.is_proxy {
-            self.queue.fetcher.dropped.record(&result);
+            self.queue.fetcher.client.for_consumers.dropped.record(&result);
         }
         result
     }
@@ -127,7 +152,3 @@ impl<'a> PullTarget<'a> {
         Ok((if has_offset { status } else { PullStatus::OffsetInvalid }, response))
     }
 }
-
-/// The time limit for reading one message beside the pulls. It may have 4 MiB, and wait behind other responses on a slow link. A read that
-/// runs out of time has still used the link, and would be repeated for ever.
-pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);

@@ -18,7 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Certainty, LateAnswer, Peer, RequestDeadline};
+use rocketmq_transport::{CallOptions, Certainty, LateAnswer, Peer};
 use tokio::time::Instant;
 
 use self::verdict::{Evidence, Verdict, decide};
@@ -27,7 +27,7 @@ use super::{
     fetcher::{Fetcher, Queue},
 };
 use crate::{
-    cluster::retry::call_options,
+    cluster::time_limit::until_silence,
     consumer::{
         filter::MessageFilter,
         position::{QueuePosition, log_move},
@@ -37,6 +37,7 @@ use crate::{
     message::queue::MessageQueue,
     protocol::{
         consume::pull::{PullRequest, PullResponse, PullStatus},
+        offsets::committed_offset::Uncommitted,
         operation::{self, Operation},
     },
     runtime::futures::{BoxFuture, boxed, join_all},
@@ -112,7 +113,7 @@ pub(super) async fn ask(queue: &Queue) {
     {
         let request = queue.pull_request(offset, &MessageFilter::All);
         // The regular pulls report a broker that fails.
-        drop(pull(queue, epoch, &master, request, call_options(RequestDeadline::after(TIMEOUT))).await);
+        drop(pull(queue, epoch, &master, request, until_silence()).await);
     }
 }
 
@@ -138,7 +139,8 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
         queues.retain(|queue| store.file.is_none() && !store.lacks_master(&queue.name));
         let epochs = Vec::from_iter(queues.iter().map(|queue| queue.read(QueueState::seek_epoch)));
         let at = Instant::now();
-        let offsets = store.read_briefly(queues.iter().map(|queue| queue.name.clone()).collect()).await;
+        let offsets =
+            store.read(Uncommitted::NotFound, queues.iter().map(|queue| queue.name.clone()).collect()).await;
         let readings = queues.iter().zip(epochs).zip(offsets).filter_map(|((queue, epoch), offset)| {
             if offset.as_ref().is_err_and(|error| error.certainty() == Certainty::NotSent) {
                 return None;
@@ -254,5 +256,3 @@ fn apply(verdict: Verdict, stored: i64, state: &mut QueueState) {
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// After this time without a pull, a queue counts as idle.
 const MIN_IDLE: Duration = Duration::from_secs(1);
-/// The time limit of a pull that asks for a reset.
-const TIMEOUT: Duration = Duration::from_secs(3);

@@ -231,11 +231,15 @@ impl BrokerAssignment {
         let mut pulls = Vec::new();
         self.pending.retain(|name, pending| {
             let is_locked = locked.as_ref().is_ok_and(|locked| locked.contains(name));
+            if locked.is_ok() {
+                pending.in_requests += lease.began.elapsed();
+            }
             let may_take = is_locked || pending.not_locked(member, locked.as_ref().err());
-            if !may_take
-                || member.client.routes.reader(name.topic(), name.broker(), BrokerData::MASTER).is_none()
-            {
-                pending.postpone();
+            if !may_take {
+                return true;
+            }
+            if member.client.routes.reader(name.topic(), name.broker(), BrokerData::MASTER).is_none() {
+                pending.lacks_server();
                 return true;
             }
             let queue = member.fetcher.assign(name.clone(), pending.topic);

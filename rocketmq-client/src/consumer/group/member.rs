@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Excerpt, Peer, RequestDeadline};
+use rocketmq_transport::{Excerpt, Peer};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep_until},
@@ -30,7 +30,7 @@ use crate::{
         offset_store::OffsetFile,
         position::QueuePosition,
     },
-    core::{ClientCore, control},
+    core::{ClientCore, control_options},
     error::{build::BuildError, operation::OperationError},
     message::queue::MessageQueue,
     observe::GroupMetrics,
@@ -265,11 +265,6 @@ impl fmt::Debug for Member {
             .field("id", &self.id)
             .finish_non_exhaustive()
     }
-}
-
-/// The options of a request about members or locks.
-pub(super) fn control_options() -> CallOptions {
-    control(RequestDeadline::after(Duration::from_secs(3)))
 }
 
 /// Makes a last request of a member, whose loss would block queues for a minute or two. The request is repeated once if it fails quickly, as at a busy

@@ -17,10 +17,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use self::differences::Comparison;
-use super::member::{LATE_REQUEST, Member, control_options, with_second_attempt};
+use super::member::{LATE_REQUEST, Member, with_second_attempt};
 use crate::{
     address::identity::takes_a_share,
     consumer::long_poll::{MIN_PAUSE, POLL_PAUSES},
+    core::control_options,
     error::operation::OperationError,
     protocol::{
         heartbeat::{Heartbeat, Unregister},

@@ -72,7 +72,7 @@ impl Member {
                 .filter(|(queue, _)| is_own(queue))
                 .collect();
             for (queue, offset) in
-                Offsets::repeated(Arc::clone(&self.client)).after_resets(&self.group, own).await
+                Offsets::internal(Arc::clone(&self.client)).repeated().after_resets(&self.group, own).await
             {
                 if is_own(&queue) {
                     resets::follow_pushed(&self.fetcher, queue, offset, arrived);

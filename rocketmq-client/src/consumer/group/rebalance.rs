@@ -8,7 +8,7 @@ use std::{
 
 use rocketmq_transport::Peer;
 use tokio::{
-    sync::mpsc,
+    sync::{Notify, mpsc},
     task::JoinSet,
     time::{Instant, sleep},
 };
@@ -41,10 +41,12 @@ pub(super) async fn run(member: Arc<Member>) {
     let mut watchers = JoinSet::new();
     for topic in 0..member.fetcher.topics.len() {
         watchers.spawn(boxed(request_mode::watch(Arc::clone(&member), topic)));
-        watchers.spawn(boxed(store_start(Arc::clone(&member), topic)));
+        let has_route = Arc::new(Notify::new());
+        watchers.spawn(boxed(store_start(Arc::clone(&member), topic, Arc::clone(&has_route))));
         let events = events.clone();
         watchers.spawn(boxed(routes::follow(Arc::clone(&member), topic, move |route| {
-            drop(events.send(Event::Route(topic, route)))
+            has_route.notify_one();
+            drop(events.send(Event::Route(topic, route)));
         })));
     }
     watchers.spawn(boxed(sampling::run(Arc::clone(&member))));
@@ -80,10 +82,10 @@ pub(super) async fn run(member: Arc<Member>) {
 }
 
 /// Stores the start of a new group in the topic with this index, also if the member gets none of its queues, or only later.
-async fn store_start(member: Arc<Member>, topic: usize) {
+async fn store_start(member: Arc<Member>, topic: usize, has_route: Arc<Notify>) {
     let mut pauses = POLL_PAUSES;
-    // Brokers create the group when the member registers.
-    drop(member.is_divided.subscribe().wait_for(|is_divided| *is_divided).await);
+    // The reads run beside the registration. That creates the group at the brokers, usually before the first commit has to.
+    has_route.notified().await;
     // The pulls report a broker that fails.
     while member.fetcher.topics[topic].start.decide().await.is_err() {
         sleep(pauses.next()).await;

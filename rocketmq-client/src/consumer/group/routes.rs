@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_transport::RequestDeadline;
 use tokio::time::sleep;
 
 use super::member::Member;
 use crate::{
+    cluster::time_limit::TimeLimit,
     consumer::{fetch::fetcher::Topic, long_poll::MIN_PAUSE, route_watcher::RouteWatcher},
     protocol::route::TopicRoute,
     runtime::time::Backoff,
@@ -38,7 +38,7 @@ async fn follow_retries(member: &Member, topic: &Topic, report: impl Fn(Arc<Topi
     };
     topic.monitor.sources_added();
     loop {
-        let route = routes.whole(&topic.name, RequestDeadline::after(RETRY_LOOKUP), &is_complete).await.ok();
+        let route = routes.whole(&topic.name, TimeLimit::Silence, &is_complete).await.ok();
         let pause = if route.as_deref().is_some_and(is_complete) { CACHE_CHECK } else { pauses.next() };
         if let Some(route) = route {
             topic.monitor.set_route(&route);

@@ -10,15 +10,16 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{Peer, RequestDeadline, Transport};
+use rocketmq_transport::{Peer, Transport};
 use tokio_util::task::TaskTracker;
 
 use crate::{
-    cluster::{optional::optional_call, queue_offsets::QueueOffsets, retry::call_options, routes::Routes},
+    cluster::{
+        optional::optional_call, queue_offsets::QueueOffsets, routes::Routes, time_limit::until_silence,
+    },
     core::ClientCore,
     error::operation::OperationError,
     message::queue::MessageQueue,
@@ -94,48 +95,61 @@ impl ReplicaCopies {
         copied.extend(confirmed.into_iter().flatten());
     }
 
-    /// Stops at the first failure, since the next commit brings the offsets again.
+    /// Stops at the first failure of the connection, since the next commit brings the offsets again.
     async fn copy_all(
         &self,
         replica: Peer,
         offsets: BTreeMap<MessageQueue, i64>,
     ) -> Vec<((Peer, MessageQueue), i64)> {
         let mut confirmed = Vec::new();
-        for (queue, offset) in offsets {
-            let mut copied = self.copy(&replica, &queue, offset).await;
-            if copied.as_ref().is_err_and(is_unknown_group) {
-                create_group(&self.transport, &self.routes, &replica, &self.group, &queue).await;
-                copied = self.copy(&replica, &queue, offset).await;
-            }
-            match copied {
-                Ok(offset) => confirmed.push(((replica.clone(), queue), offset)),
-                // The replica may be down. Its master does not depend on it, so that is no reason for a warning.
-                Err(error @ OperationError::Transport(_)) => {
-                    tracing::debug!(group = %self.group, %queue, peer = %replica, %error, "an offset was not copied to a replica");
-                    break;
+        let offsets = Vec::from_iter(offsets);
+        // The first copy of each topic goes alone: a broker can lose one of a group's first two commits if it gets them together.
+        let topics = offsets.chunk_by(|(one, _), (other, _)| one.topic() == other.topic());
+        let rounds =
+            Vec::from_iter(topics.flat_map(|all| [&all[..1]].into_iter().chain(all[1..].chunks(MAX_COPIES))));
+        for round in rounds {
+            let copies = round.iter().map(|(queue, offset)| self.copy_with_group(&replica, queue, *offset));
+            for ((queue, _), copied) in round.iter().zip(join_all(copies).await) {
+                match copied {
+                    Ok(offset) => confirmed.push(((replica.clone(), queue.clone()), offset)),
+                    // The replica may be down. Its master does not depend on it, so that is no reason for a warning.
+                    Err(error @ OperationError::Transport(_)) => {
+                        tracing::debug!(group = %self.group, %queue, peer = %replica, %error, "an offset was not copied to a replica");
+                        return confirmed;
+                    }
+                    Err(error)
+                        if self.routes.log().is_first_of("copies", &format!("{} {replica}", self.group)) =>
+                    {
+                        tracing::warn!(group = %self.group, %queue, peer = %replica, %error, "offsets are not copied to a replica: a start without the master may repeat messages");
+                    }
+                    Err(_) => {}
                 }
-                Err(error)
-                    if self.routes.log().is_first_of("copies", &format!("{} {replica}", self.group)) =>
-                {
-                    tracing::warn!(group = %self.group, %queue, peer = %replica, %error, "offsets are not copied to a replica: a start without the master may repeat messages");
-                }
-                Err(_) => {}
             }
         }
         confirmed
+    }
+
+    /// Makes a [copy](Self::copy), and has the replica create the group if it lacks it.
+    async fn copy_with_group(
+        &self,
+        replica: &Peer,
+        queue: &MessageQueue,
+        offset: i64,
+    ) -> Result<i64, OperationError> {
+        let copied = self.copy(replica, queue, offset).await;
+        if !copied.as_ref().is_err_and(is_unknown_group) {
+            return copied;
+        }
+        create_group(&self.transport, &self.routes, replica, &self.group, queue).await;
+        self.copy(replica, queue, offset).await
     }
 
     /// Returns the offset that was stored. It is not past the replica's end: as a master, it would give those offsets to new messages.
     async fn copy(&self, replica: &Peer, queue: &MessageQueue, offset: i64) -> Result<i64, OperationError> {
         let namespace = self.routes.namespace();
         let (group, topic) = (namespace.qualify(&self.group), namespace.qualify(queue.topic()));
-        let at = QueueOffsets::of(
-            &self.transport,
-            self.routes.log(),
-            replica,
-            (queue, &topic),
-            optional_call(TIMEOUT),
-        );
+        let at =
+            QueueOffsets::of(&self.transport, self.routes.log(), replica, (queue, &topic), optional_call());
         let end = match self.end(&at, &group, offset).await {
             Ok(end) => end.max(0),
             // Without a copy, the group could look new after an election and skip its whole backlog.
@@ -148,7 +162,7 @@ impl ReplicaCopies {
             Err(error) => return Err(error),
         };
         let offset = offset.min(end);
-        let at = QueueOffsets { options: call_options(RequestDeadline::after(TIMEOUT)), ..at };
+        let at = QueueOffsets { options: until_silence(), ..at };
         at.offset(&CommitOffset {
             group,
             topic: at.topic.into(),
@@ -170,7 +184,7 @@ impl ReplicaCopies {
         }
         let pull = PullRequest::new(group.into(), at.topic.into(), at.broker, at.queue_id, offset);
         let pull = PullRequest { subscription: UNUSED_TAG.into(), ..pull };
-        let options = optional_call(TIMEOUT);
+        let options = optional_call();
         let response = exchange(&self.transport, at.peer, pull.request(Bytes::new()), options).await;
         let end = response.map_err(OperationError::from).and_then(|it| PullRequest::outcome(&it.response));
         self.pulls_for_ends.store(end.is_ok(), Relaxed);
@@ -193,12 +207,10 @@ pub(super) async fn create_group(
 ) {
     let (group, topic) = (routes.namespace().qualify(group), routes.namespace().qualify(queue.topic()));
     let pull = PullRequest::new(group, topic, queue.broker(), i32::MAX, 0);
-    drop(
-        operation::call(transport, peer, &pull, Bytes::new(), call_options(RequestDeadline::after(TIMEOUT)))
-            .await,
-    );
+    drop(operation::call(transport, peer, &pull, Bytes::new(), until_silence()).await);
 }
 
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// A filter with which a pull returns no message.
 const UNUSED_TAG: &str = "__END_OF_QUEUE";
+/// How many queues are copied to a replica at the same time.
+const MAX_COPIES: usize = 8;

@@ -23,7 +23,10 @@ use tokio::{
 
 use crate::{
     address::broker::BrokerAddress,
-    cluster::retry::{call_options, certainty, retry_after},
+    cluster::{
+        retry::{call_options, certainty, retry_after},
+        time_limit::{MAX_SILENCE, TimeLimit},
+    },
     error::operation::OperationError,
     protocol::{
         consume::{ack::AckMessage, batch_ack::BatchAck, receipt_handle::ReceiptHandle},
@@ -50,6 +53,7 @@ pub(super) struct AckQueues {
     pub(super) group: Arc<str>,
     /// The topic as brokers know it.
     pub(super) topic: Arc<str>,
+    limit: TimeLimit,
     brokers: Mutex<BTreeMap<BrokerAddress, AckQueue>>,
     /// The number of the next ack. A counter without other memory that depends on it, hence `Relaxed`.
     next_number: AtomicU64,
@@ -146,8 +150,17 @@ impl AckQueues {
         transport: Transport,
         tasks: BackgroundTasks,
         (group, topic): (Arc<str>, Arc<str>),
+        limit: TimeLimit,
     ) -> Self {
-        Self { transport, tasks, group, topic, brokers: Mutex::default(), next_number: AtomicU64::new(0) }
+        Self {
+            transport,
+            tasks,
+            group,
+            topic,
+            limit,
+            brokers: Mutex::default(),
+            next_number: AtomicU64::new(0),
+        }
     }
 
     /// Acks a message at `broker`. If the future is dropped before the request is created, the ack is not sent.
@@ -167,8 +180,11 @@ impl AckQueues {
             Some(result) => result.ok(),
             // The transport then reports at which stage the deadline has passed.
             None if self.withdraw(broker, number) => Some(AckResult::Separate(None)),
-            // The request ends at this deadline, or has ended before.
-            None => timeout(MAX_FLUSH_WAIT, result).await.ok().and_then(Result::ok),
+            None => {
+                // A request with a deadline ends now. One that waits for silence can take longer, and so can a runtime that does not run.
+                let wait = if self.limit == TimeLimit::Silence { MAX_SILENCE } else { MAX_FLUSH_WAIT };
+                timeout(wait, result).await.ok().and_then(Result::ok)
+            }
         };
         match result {
             Some(result) => self.complete(broker, handle, deadline, result).await,
@@ -307,7 +323,7 @@ impl AckQueues {
         for handle in handles {
             batch.add(&self.group, &self.topic, handle).expect("it was accepted before it waited");
         }
-        let (body, options) = (batch.to_json(), call_options(deadline));
+        let (body, options) = (batch.to_json(), self.limit.apply(call_options(deadline)));
         operation::call(&self.transport, &broker.peer, &batch, body, options).await
     }
 
@@ -318,7 +334,14 @@ impl AckQueues {
         deadline: RequestDeadline,
     ) -> Result<(), OperationError> {
         let ack = AckMessage::new(&self.group, &self.topic, handle);
-        operation::call(&self.transport, &broker.peer, &ack, Bytes::new(), call_options(deadline)).await
+        operation::call(
+            &self.transport,
+            &broker.peer,
+            &ack,
+            Bytes::new(),
+            self.limit.apply(call_options(deadline)),
+        )
+        .await
     }
 
     fn brokers(&self) -> MutexGuard<'_, BTreeMap<BrokerAddress, AckQueue>> {
@@ -430,7 +453,12 @@ mod tests {
         let transport = Transport::builder(TransportConfig::default()).connector(network.connector());
         let transport = transport.build().expect("valid settings");
         let tasks = BackgroundTasks::new(transport.clone());
-        let queues = Arc::new(AckQueues::new(transport, tasks, ("billing".into(), "orders".into())));
+        let queues = Arc::new(AckQueues::new(
+            transport,
+            tasks,
+            ("billing".into(), "orders".into()),
+            TimeLimit::Silence,
+        ));
         let handle = "0 1700000000000 60000 1 0 a 0 0".parse().expect("a handle");
         for name in ["a", "b"] {
             for port in 1..=100 {

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, mem};
 
 use tokio::time::Instant;
 
-use super::lease::Lease;
+use super::lease::{Lease, LeasedRecord};
 use crate::{
     consumer::{
         error::ReceiveError,
@@ -30,6 +30,8 @@ pub(super) struct LeaseBuffer {
     size: Size,
     pause: Option<Pause>,
     is_closed: bool,
+    /// When a receiver has last taken a message.
+    pub(super) taken_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +90,12 @@ impl LeaseBuffer {
         let Size { messages, bytes } = leased.size();
         self.size = Size { messages: self.size.messages - messages, bytes: self.size.bytes - bytes };
         Some(leased)
+    }
+
+    /// Whether a message of `record` waits here.
+    pub(super) fn has(&self, record: &LeasedRecord) -> bool {
+        let mut all = self.messages.iter().flat_map(|leased| leased.following.iter().chain([leased]));
+        all.any(|leased| leased.lease.record == *record)
     }
 
     /// Takes the messages after the first `limit` that `filter` accepts.
@@ -186,6 +194,7 @@ impl Window<LeaseBuffer> {
         let next = self.take(now, |buffer, is_due| {
             while let Some(leased) = buffer.pop_if(|_| is_due) {
                 if leased.lease.record.has_time_left(now) {
+                    buffer.taken_at = Some(now);
                     return Some(leased);
                 }
                 expired.push(leased);

@@ -7,6 +7,7 @@ use tracing::Span;
 
 use super::{settle::MAX_INVISIBLE_TIME, source::DeliveryOrder};
 use crate::{
+    cluster::time_limit::TimeLimit,
     consumer::{
         filter::MessageFilter,
         retry::{DelayLimit, RetryPolicy},
@@ -31,7 +32,7 @@ pub struct ConsumerBuilder {
     pub(super) start: StartPosition,
     pub(super) order: DeliveryOrder,
     pub(super) invisible_time: Duration,
-    pub(super) ack_timeout: Duration,
+    pub(super) ack_limit: TimeLimit,
     pub(super) retry: RetryPolicy,
     pub(super) on_expired: Option<OnExpired>,
 }
@@ -51,7 +52,7 @@ impl ConsumerBuilder {
             start: StartPosition::Latest,
             order: DeliveryOrder::Any,
             invisible_time: Duration::from_secs(60),
-            ack_timeout: Duration::from_secs(3),
+            ack_limit: TimeLimit::Silence,
             retry,
             on_expired: None,
         }
@@ -77,6 +78,8 @@ impl ConsumerBuilder {
     ///
     /// All consumers of a group must have this setting. Messages that belong together are sent to the same queue with
     /// a [sharding key](crate::Message::with_sharding_key). Those of a batch that its topic stores as one record are delivered together.
+    ///
+    /// A message that waits in the consumer is kept invisible, so its delivery has nearly the whole [invisible time](Self::invisible_time).
     ///
     /// Each queue has a request of its own, for as many messages as the application takes of it in a second, and at most 32. They follow each
     /// other without waiting for the broker to confirm their acks, so a crash can repeat several, in their order. If
@@ -107,9 +110,11 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets the time limit of an ack, and of the other operations on a [`Delivery`](crate::Delivery). Default 3 s.
+    /// Sets the time limit of an ack, and of the other operations on a [`Delivery`](crate::Delivery). A dead letter has it at each broker.
+    ///
+    /// By default they wait for a slow broker, and end when it has been silent for 5 s.
     pub const fn ack_timeout(mut self, timeout: Duration) -> Self {
-        self.ack_timeout = timeout;
+        self.ack_limit = TimeLimit::Call(timeout);
         self
     }
 
@@ -261,7 +266,7 @@ impl ConsumerBuilder {
         let invisible_times = Duration::from_secs(5)..=MAX_INVISIBLE_TIME;
         check("invisible_time", invisible_times.contains(&self.invisible_time), "must be 5 s to 3 days")?;
         self.retry.check()?;
-        check("ack_timeout", !self.ack_timeout.is_zero(), "must be longer than zero")
+        check("ack_timeout", !self.ack_limit.time().is_zero(), "must be longer than zero")
     }
 }
 

@@ -129,7 +129,7 @@ impl Delivery {
         self.settler.state.outcomes.add_success();
         let acks = Arc::clone(&self.settler.acks);
         let record = self.lease.record.clone();
-        let deadline = RequestDeadline::after(self.settler.timeout);
+        let deadline = self.settler.limit.begin();
         let handle = self.lease.is_independent().then(|| record.outcome().0);
         let observed = self.settler.observer.begin(ConsumerOperation::Ack, Some(&self.message)).detach();
         self.settler.state.background_acks.begin(self.body().len());
@@ -166,7 +166,7 @@ impl Delivery {
     ///
     /// # Errors
     ///
-    /// No broker has confirmed the copy within twice the `ack_timeout`, or the ack has failed. The message may then be delivered again after its invisible time.
+    /// No broker has confirmed the copy within the `ack_timeout`, or the ack has failed. The message may then be delivered again after its invisible time.
     /// [`SettleError::certainty`] says whether the broker may have the copy.
     ///
     /// # Cancel safety

@@ -36,7 +36,8 @@ pub(super) struct ResponseLease {
     /// The last part of the invisible time, which is left for a request to reach the broker.
     margin: Duration,
     records: Mutex<Vec<LeaseState>>,
-    /// Held while the invisible time of a record with several messages is extended, because that replaces their handle.
+    /// Held while the invisible time of a record with several messages is changed, because that replaces their handle. Also held
+    /// while waiting records are renewed.
     extension: tokio::sync::Mutex<()>,
     /// Notified when an ordered record is settled, or its invisible time changes.
     changed: Notify,
@@ -174,9 +175,21 @@ impl LeasedRecord {
         &self.response.broker
     }
 
-    /// Waits until no other message of the record is extended.
-    pub(super) async fn lock_extension(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-        if self.state(|state| state.is_batch) { Some(self.response.extension.lock().await) } else { None }
+    /// Waits until no other request changes the invisible time of the record.
+    pub(super) async fn lock_change(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        if self.state(|state| state.is_batch) {
+            return Some(self.response.extension.lock().await);
+        }
+        if self.is_ordered() {
+            // A renewal from its time in the buffer may be in flight. No further one begins.
+            drop(self.lock_renewal().await);
+        }
+        None
+    }
+
+    /// Holds back other changes for the records of an ordered response, while those that wait are renewed.
+    pub(super) async fn lock_renewal(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.response.extension.lock().await
     }
 
     /// The end of the invisible time. `None` if it does not end.
@@ -242,7 +255,10 @@ impl LeasedRecord {
     /// Sets the result of a change of the invisible time. `None` keeps the handle.
     pub(super) fn renew(&self, handle: Option<ReceiptHandle>, valid_until: Option<Instant>) {
         self.change(|state| {
-            state.valid_until = valid_until;
+            // An ack may have overtaken the change.
+            if !state.is_acked {
+                state.valid_until = valid_until;
+            }
             if let Some(handle) = handle {
                 state.handle = handle;
             }
@@ -323,5 +339,5 @@ impl Lease {
     }
 }
 
-/// The default timeout of a request.
+/// Enough for a request to reach a slow broker.
 const MAX_MARGIN: Duration = Duration::from_secs(3);

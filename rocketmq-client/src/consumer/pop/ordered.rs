@@ -3,20 +3,28 @@
 //! A broker delivers nothing more of the queue until each message of its last response is acked or visible again, and then continues at the
 //! first one without an ack. So the messages of a response can follow each other without waiting for their acks to be confirmed: after a lost
 //! ack or a crash, they come again in their order.
+//!
+//! The broker counts an attempt for each message that two responses in a row have. A request with the *attempt id* of the last response is
+//! an exception: it is served at once, replaces that response, and counts nothing (`ConsumerOrderInfoManager`).
 
 use std::{collections::VecDeque, mem, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    buffer::Leased,
+    buffer::{LeaseBuffer, Leased},
     lease::{LeasedRecord, Outcome},
-    poll::Poller,
+    poll::{Poll, Poller, Popped},
     progress::SourceProgress,
+    renewal::Renewal,
 };
 use crate::{
-    consumer::{long_poll::MAX_BATCH, window::Prefetch},
-    runtime::sync::Mutex,
+    consumer::{
+        error::ReceiveError,
+        long_poll::{MAX_BATCH, MIN_PAUSE},
+        window::{Credit, Prefetch},
+    },
+    runtime::{futures::boxed, sync::Mutex, system::random_id},
 };
 
 /// The last response for an ordered queue. Its drop returns the messages that still wait.
@@ -27,11 +35,17 @@ pub(super) struct OrderedQueue<'a> {
     unsettled: Vec<LeasedRecord>,
     /// Those of them that are in the buffer, or with a receiver.
     offered: Vec<LeasedRecord>,
+    /// The number of messages that were offered together.
+    offered_messages: usize,
     /// The messages behind those.
     waiting: VecDeque<Leased>,
     arrived: Instant,
     /// How many messages the application is expected to take in [`PREFETCH_TIME`].
     pace: usize,
+    /// The attempt id of the last response with messages.
+    last_id: String,
+    /// That of the next request. It stays after a failure, so that the messages of a lost response come at once.
+    next_id: String,
 }
 
 impl<'a> OrderedQueue<'a> {
@@ -44,7 +58,14 @@ impl<'a> OrderedQueue<'a> {
             waiting: VecDeque::new(),
             arrived: Instant::now(),
             pace: 1,
+            offered_messages: 0,
+            last_id: String::new(),
+            next_id: new_attempt_id(),
         }
+    }
+
+    pub(super) fn attempt_id(&self) -> String {
+        self.next_id.clone()
     }
 
     /// Whether the broker will deliver nothing, unless the offsets were reset.
@@ -77,12 +98,48 @@ impl<'a> OrderedQueue<'a> {
         self.poller.settings.ordered_messages.load(Relaxed).clamp(1, MAX_BATCH)
     }
 
+    /// Whether the broker has counted an attempt for messages that no receiver gets yet. They were behind a failure at another consumer.
+    pub(super) fn spends_attempts(&self, popped: &Popped) -> bool {
+        popped
+            .messages
+            .iter()
+            .skip(self.receiver_messages())
+            .any(|leased| leased.message.header.attempt() > 1)
+    }
+
+    /// Replaces the response to `poll` by one with only its first messages. The broker then forgets the attempts of the others.
+    pub(super) async fn shorten(
+        &self,
+        popped: Popped,
+        poll: Poll<'_>,
+        credit: &Credit<'_, LeaseBuffer>,
+    ) -> Result<Popped, ReceiveError> {
+        let poll = Poll { messages: self.receiver_messages(), poll_time: Duration::ZERO, ..poll };
+        for _ in 0..SHORTEN_ATTEMPTS {
+            let shorter = self.poller.poll(poll, credit).await?;
+            if shorter.bytes > 0 {
+                return Ok(shorter);
+            }
+            // A broker skips a queue while it looks at it for another request.
+            sleep(MIN_PAUSE).await;
+        }
+        Ok(popped)
+    }
+
     /// Keeps the messages of a response, and puts the first ones into the buffer.
     pub(super) fn take_in(&mut self, messages: Vec<Leased>) {
+        let id = mem::replace(&mut self.next_id, new_attempt_id());
+        if messages.is_empty() {
+            return;
+        }
+        self.last_id = id;
         self.unsettled = messages.iter().map(|leased| leased.lease.record.clone()).collect();
         self.waiting = messages.into();
         self.arrived = Instant::now();
-        self.offer();
+        // A response that was long on its way is renewed first.
+        if self.is_next_fresh() {
+            self.offer();
+        }
     }
 
     /// Puts as many records into the buffer as a receiver takes.
@@ -100,6 +157,7 @@ impl<'a> OrderedQueue<'a> {
             messages.extend(self.waiting.pop_front());
         }
         self.show_progress(messages.first().map(|first| first.message.header.queue_offset()));
+        self.offered_messages = messages.len();
         if wanted > 1 {
             messages[0].following = messages.split_off(1);
         }
@@ -115,7 +173,7 @@ impl<'a> OrderedQueue<'a> {
             !record.is_valid(Instant::now()) || matches!(record.outcome().1, Outcome::Retry(_))
         };
         while let Some(record) = self.unsettled.last() {
-            if timeout(RESET_CHECK, record.ended()).await.is_ok() {
+            if timeout(RECHECK, record.ended()).await.is_ok() {
                 self.unsettled.pop();
             } else if self.unsettled.iter().all(is_with_broker) {
                 return;
@@ -131,27 +189,88 @@ impl<'a> OrderedQueue<'a> {
     }
 
     async fn offer_in_turn(&mut self) {
-        while let Some(record) = self.offered.pop() {
-            if !record.is_passed().await {
-                // The broker counts an attempt for each message that two responses in a row have. So the next one has only this message.
+        while !self.offered.is_empty() || !self.waiting.is_empty() {
+            if let Err(stop) = self.pass_next().await {
                 self.pace = 1;
                 self.offered.clear();
-                return self.poller.release(mem::take(&mut self.waiting));
-            }
-            if !self.offered.is_empty() {
-                continue;
-            }
-            if self.waiting.is_empty() {
+                self.poller.release(mem::take(&mut self.waiting));
+                if stop == Stop::Unseen {
+                    self.next_id = mem::take(&mut self.last_id);
+                    // Other consumers get their chance first.
+                    sleep(RECHECK).await;
+                }
+            } else if self.waiting.is_empty() {
                 let pace =
                     self.unsettled.len() as f64 * PREFETCH_TIME.div_duration_f64(self.arrived.elapsed());
                 self.pace = (pace.ceil() as usize).clamp(1, MAX_BATCH);
                 // The queue stands still until the broker has these acks.
-                self.poller.settler.acks.flush_now(record.broker());
-            } else {
-                self.offer();
+                self.poller.settler.acks.flush_now(self.unsettled[0].broker());
             }
         }
     }
+
+    /// Offers the next records unless some are offered, and waits until others may follow them.
+    async fn pass_next(&mut self) -> Result<(), Stop> {
+        if self.offered.is_empty() {
+            if !self.is_next_fresh() {
+                let next = self.waiting.iter().take(self.receiver_messages());
+                let next = Vec::from_iter(next.map(|leased| leased.lease.record.clone()));
+                if !self.renewal().renew(|| next).await {
+                    return Err(Stop::Unseen);
+                }
+            }
+            self.offer();
+        }
+        let offered_at = Instant::now();
+        while let Some(record) = self.offered.last() {
+            match timeout(self.renewal().interval(), record.is_passed()).await {
+                Ok(true) => drop(self.offered.pop()),
+                Ok(false) => return Err(Stop::Unfinished),
+                Err(_) => boxed(self.keep_offered(offered_at)).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Renews the offered records that are still in the buffer. Returns them to the broker if that fails, or the application has taken no
+    /// message of any queue for a whole invisible time.
+    async fn keep_offered(&self, offered_at: Instant) -> Result<(), Stop> {
+        let Poller { window, settings, .. } = self.poller;
+        let buffered =
+            || window.read(|buffer| self.offered.iter().filter(|it| buffer.has(it)).cloned().collect());
+        let is_renewed = self.renewal().renew(buffered).await;
+        let active_at = window.read(|buffer| buffer.taken_at).map_or(offered_at, |at| at.max(offered_at));
+        if is_renewed && active_at.elapsed() < settings.invisible_time {
+            return Ok(());
+        }
+        let is_offered = |leased: &Leased| self.offered.contains(&leased.lease.record);
+        let untaken = window.update(|buffer| buffer.take_surplus(0, is_offered));
+        let messages: usize = untaken.iter().map(|leased| 1 + leased.following.len()).sum();
+        self.poller.release(untaken);
+        // If a receiver has a message, its outcome decides.
+        if messages == self.offered_messages { Err(Stop::Unseen) } else { Ok(()) }
+    }
+
+    fn is_next_fresh(&self) -> bool {
+        self.waiting.front().is_some_and(|next| self.renewal().is_fresh(&next.lease.record))
+    }
+
+    fn renewal(&self) -> Renewal<'_> {
+        Renewal { poller: self.poller, any: &self.unsettled[0], waiting: &self.waiting }
+    }
+}
+
+/// Why the rest of a response goes back to the broker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    /// A message has failed, was returned, or has expired.
+    Unfinished,
+    /// The application has not seen the first one, so its next delivery is the same attempt.
+    Unseen,
+}
+
+fn new_attempt_id() -> String {
+    format!("{:016x}{:016x}", random_id(), random_id())
 }
 
 impl Drop for OrderedQueue<'_> {
@@ -162,5 +281,7 @@ impl Drop for OrderedQueue<'_> {
 
 /// A response should be processed in this time, which is a fifth of the shortest invisible time.
 const PREFETCH_TIME: Duration = Duration::from_secs(1);
-/// How often the queue is asked while it waits for a retry.
-const RESET_CHECK: Duration = Duration::from_secs(3);
+/// How often the queue is asked while it waits for a retry, or after it was left to others.
+const RECHECK: Duration = Duration::from_secs(3);
+/// After so many empty responses, the long one is used after all.
+const SHORTEN_ATTEMPTS: usize = 3;

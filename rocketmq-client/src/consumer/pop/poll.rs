@@ -28,7 +28,7 @@ use crate::{
     consumer::{
         error::ReceiveError,
         handler::error::FailureAction,
-        long_poll::{MAX_BATCH, millis, options_with},
+        long_poll::{HOLD_INTERVAL, MAX_BATCH, millis, options_with},
         monitor::{Monitor, SourceMonitor},
         settings::ConsumerSettings,
         unreadable,
@@ -83,8 +83,8 @@ pub(super) struct Poll<'a> {
     pub(super) attempt_id: &'a str,
     pub(super) peer: &'a Peer,
     pub(super) poll_time: Duration,
-    /// The number of messages to ask for if the credit has fewer.
-    pub(super) prefetch: usize,
+    /// The number of messages to ask for, if they fit into the credit's share of the bytes.
+    pub(super) messages: usize,
 }
 
 /// The response to a [`Poll`].
@@ -117,14 +117,14 @@ impl Poller {
         credit: &'a Credit<'a, LeaseBuffer>,
     ) -> BoxFuture<'a, Result<Popped, OperationError>> {
         boxed(async move {
-            let Poll { source, attempt_id, peer, poll_time, prefetch, .. } = poll;
+            let Poll { source, attempt_id, peer, poll_time, messages, .. } = poll;
             let broker = &source.broker;
             let acks = &self.settler.acks;
             let transport = &self.settler.transport.bulk();
             let PollSettings { common, invisible_time, batch_size, .. } = &*self.settings;
             let (expression_type, expression) = common.filter.expression();
             let options = options_with(poll_time);
-            let max_messages = credit.messages.max(prefetch).min(batch_size.messages(credit.byte_share));
+            let max_messages = messages.min(batch_size.messages(credit.byte_share));
             let request = PopRequest {
                 group: Cow::Borrowed(&acks.group),
                 topic: Cow::Borrowed(&acks.topic),
@@ -156,7 +156,7 @@ impl Poller {
             batch_size.adapt(&response.body_bytes());
             // The invisible time begins with the delivery, which is just before the response, and never later than a broker holds a request.
             let held = clock.spent(Stage::AwaitingResponse).unwrap_or_default();
-            let delivered = clock.elapsed() - held.saturating_sub(poll_time + MAX_DELAY);
+            let delivered = clock.elapsed() - held.saturating_sub(poll_time + HOLD_INTERVAL);
             let valid_until = began.checked_add(delivered.saturating_add(*invisible_time));
             Ok(popped.map_or_else(Popped::default, |popped| Popped {
                 messages: self.read(&popped, source, peer, valid_until),
@@ -329,7 +329,5 @@ fn unreadable_response(error: rocketmq_transport::FieldError) -> OperationError 
     OperationError::Unreadable { content: "response", reason: Arc::new(error) }
 }
 
-/// How long after the poll time a broker may respond, because it checks the requests that it holds at intervals.
-const MAX_DELAY: Duration = Duration::from_secs(5);
 /// When an unreadable message is delivered again. Another consumer may be able to read it, but waiting does not help.
 const UNREADABLE_DELAY: Duration = Duration::from_secs(1);

@@ -48,7 +48,6 @@ impl Poller {
     pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
         let mut pauses = POLL_PAUSES;
         let mut last_in_route = Instant::now();
-        let mut attempt_id = source.new_attempt_id();
         let progress = self.settings.progress.add(&source);
         let mut ordered = source.is_ordered().then(|| OrderedQueue::new(&self, &progress));
         let mut backlog = BacklogEstimate { progress: Arc::clone(&progress), ..BacklogEstimate::default() };
@@ -65,6 +64,7 @@ impl Poller {
             last_in_route = Instant::now();
             let may_be_held = !ordered.as_ref().is_some_and(OrderedQueue::is_blocked) && !credit.is_trial;
             let usual = if may_be_held { self.settings.common.poll_time } else { Duration::ZERO };
+            let attempt_id = ordered.as_ref().map(OrderedQueue::attempt_id).unwrap_or_default();
             let request = Poll {
                 source: &source,
                 monitor: &monitor,
@@ -72,12 +72,11 @@ impl Poller {
                 attempt_id: &attempt_id,
                 peer: &peer,
                 poll_time: monitor.poll_time(usual),
-                prefetch: ordered.as_ref().map_or(0, OrderedQueue::prefetch),
+                messages: credit.messages.max(ordered.as_ref().map_or(0, OrderedQueue::prefetch)),
             };
             let pause = match self.receive(request, credit, &mut backlog, ordered.as_mut()).await {
                 Ok(interval) => {
                     pauses.reset();
-                    attempt_id = source.new_attempt_id();
                     interval.saturating_sub(last_in_route.elapsed())
                 }
                 Err(error) => {
@@ -117,10 +116,19 @@ impl Poller {
         ordered: Option<&mut OrderedQueue<'_>>,
     ) -> Result<Duration, ReceiveError> {
         let flight = backlog.depth.begin(Instant::now());
+        let request = async {
+            let popped = self.poll(poll, &credit).await?;
+            match &ordered {
+                Some(queue) if queue.spends_attempts(&popped) => {
+                    boxed(queue.shorten(popped, poll, &credit)).await
+                }
+                _ => Ok(popped),
+            }
+        };
         let popped = tokio::select! {
             biased;
-            popped = self.poll(poll, &credit) => popped?,
-            never = credit.lapse() => match never {},
+            popped = request => popped?,
+            never = credit.lapse(&poll.starts.group.store.client.bulk, poll.peer) => match never {},
         };
         poll.monitor.responded();
         self.learn(backlog, flight, &popped);
@@ -160,10 +168,11 @@ impl Poller {
     /// Passes the messages of a response on to the buffer.
     fn take_in(&self, messages: Vec<Leased>, ordered: Option<&mut OrderedQueue<'_>>) {
         if messages.is_empty() {
-            return self.window.update(LeaseBuffer::shrink);
+            self.window.update(LeaseBuffer::shrink);
+        } else {
+            // A failure that lasts is reported again.
+            drop(self.window.take_failure());
         }
-        // A failure that lasts is reported again.
-        drop(self.window.take_failure());
         match ordered {
             Some(queue) => queue.take_in(messages),
             None => self.release(self.window.update(|buffer| buffer.push(messages))),
@@ -174,7 +183,7 @@ impl Poller {
     ///
     /// All requests are awaited, also after a failure, because their messages are lent to this consumer.
     async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut BacklogEstimate) -> Result<(), ReceiveError> {
-        let poll = Poll { poll_time: Duration::ZERO, ..poll };
+        let poll = Poll { poll_time: Duration::ZERO, messages: MAX_BATCH, ..poll };
         let mut in_flight = FuturesUnordered::new();
         let mut result = Ok(());
         loop {

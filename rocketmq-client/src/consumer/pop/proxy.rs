@@ -1,12 +1,11 @@
 //! Recognising Apache's proxy, which does not serve POP.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use rocketmq_transport::{Code, Peer};
 
 use super::settle::Settler;
 use crate::{
+    cluster::optional::optional_call,
     consumer::{error::ReceiveError, monitor::SourceMonitor},
     error::operation::OperationError,
     protocol::{operation, route::RouteRequest},
@@ -27,7 +26,8 @@ pub(super) fn pop_error<'a>(
         let is_proxy = match &error {
             OperationError::Answer { code: Code::SYSTEM_ERROR, remark } if remark.is_empty() => {
                 let request = RouteRequest { topic: settler.routes.namespace().qualify(&settler.topic) };
-                let route = operation::call(&settler.transport, peer, &request, Bytes::new(), TIMEOUT);
+                let route =
+                    operation::call(&settler.transport, peer, &request, Bytes::new(), optional_call());
                 matches!(route.await, Ok(Ok(_)))
             }
             OperationError::Answer { code: Code::SYSTEM_ERROR, remark } => {
@@ -42,5 +42,3 @@ pub(super) fn pop_error<'a>(
         }
     })
 }
-
-const TIMEOUT: Duration = Duration::from_secs(1);

@@ -6,8 +6,6 @@
 //! POP itself leaves the committed offset one response behind, until its next request. The offsets do not tell the two cases apart, so a
 //! start at such a broker can repeat one response of each queue.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use rocketmq_transport::{Code, Excerpt, Peer};
@@ -64,13 +62,8 @@ fn rewind_queue<'a>(
         let (client, group) = (&store.client, &*store.group);
         let namespace = client.routes.namespace();
         let qualified = namespace.qualify(queue.topic());
-        let at = QueueOffsets::of(
-            &client.transport,
-            &client.log,
-            peer,
-            (&queue, &qualified),
-            optional_call(PULL_TIMEOUT),
-        );
+        let at =
+            QueueOffsets::of(&client.transport, &client.log, peer, (&queue, &qualified), optional_call());
         let Err(error) = at.rewind_pulls(&namespace.qualify(group), offset).await else { return Ok(()) };
         if is_unanswered(&error) && !is_known {
             // The broker ignores pulls only if it still responds to another request.
@@ -99,7 +92,7 @@ async fn uncommitted_pulls(
     let namespace = store.client.routes.namespace();
     let (group, topic) = (namespace.qualify(&store.group), namespace.qualify(queue.topic()));
     let request = GetConsumeStats { group: &group, topic: Some(&topic) };
-    let options = optional_call(STATISTICS_TIMEOUT);
+    let options = optional_call();
     let stats = operation::call(&store.client.transport, peer, &request, Bytes::new(), options).await;
     // The list is empty if the group has members that subscribe only to other topics.
     let listed = Some(stats.ok()?.ok()?.offset_table.0).filter(|listed| !listed.is_empty())?;
@@ -136,7 +129,5 @@ fn may_pass(error: &OperationError) -> bool {
     }
 }
 
-const STATISTICS_TIMEOUT: Duration = Duration::from_secs(2);
-const PULL_TIMEOUT: Duration = Duration::from_secs(4);
 /// How many queues are rewound at the same time. Each response has a message.
 const MAX_PULLS: usize = 8;

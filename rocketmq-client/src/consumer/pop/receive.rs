@@ -79,9 +79,9 @@ impl PopShared {
         client.ensure_running();
         client.tasks.ensure_running(&self.polling, || {
             starts.group.begin();
-            let resets = follow_resets(Arc::clone(&self.subscription), Offsets::new(Arc::clone(client)));
+            let resets = follow_resets(Arc::clone(&self.subscription), Offsets::internal(Arc::clone(client)));
             let handlers = self.handlers.handlers().clone();
-            let offsets = Offsets::unlogged(Arc::clone(client));
+            let offsets = Offsets::internal(Arc::clone(client)).unlogged();
             let sampling = boxed(load::run(poller.clone(), handlers, Arc::clone(&self.concurrency), offsets));
             poller.running.track_future(receive_from_all(
                 poller.clone(),

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use rocketmq_transport::{Certainty, Excerpt, RequestDeadline, Transport};
 use tokio::time::{Instant, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -23,8 +24,9 @@ use crate::{
     address::broker::BrokerAddress,
     cluster::{
         broker_windows::BrokerWindows,
-        retry::{BrokerRetry, combined, retry_after},
+        retry::{BrokerRetry, call_options, combined, retry_after},
         routes::Routes,
+        time_limit::TimeLimit,
     },
     consumer::{
         error::SettleError,
@@ -38,6 +40,7 @@ use crate::{
     observe::ConsumerObserver,
     protocol::{
         consume::{ack::AckMessage, invisible_time::ChangeInvisibleTime, receipt_handle::ReceiptHandle},
+        operation,
         status::{is_access_refusal, is_rejection},
     },
     runtime::{
@@ -59,7 +62,7 @@ pub(super) struct Settler {
     pub(super) windows: BrokerWindows,
     pub(super) group: Arc<str>,
     pub(super) topic: Arc<str>,
-    pub(super) timeout: Duration,
+    pub(super) limit: TimeLimit,
     /// Cancelled when the consumer closes.
     pub(super) closing: CancellationToken,
     pub(super) state: SettlerState,
@@ -193,8 +196,8 @@ impl Settler {
             Outcome::DeadLetter(letters) => return self.dead_letter(record, &handle, &letters).await,
             // The broker has taken it back. A change would make it deliver a second copy.
             Outcome::Release if !record.is_valid(Instant::now()) => {}
-            Outcome::Release => self.change(record, self.release_delay(), NextAttempt::Same).await?,
-            Outcome::Retry(delay) => self.change(record, delay, NextAttempt::Higher).await?,
+            Outcome::Release => self.change_in_turn(record, self.release_delay(), NextAttempt::Same).await?,
+            Outcome::Retry(delay) => self.change_in_turn(record, delay, NextAttempt::Higher).await?,
         }
         record.confirm_return(&self.state.counters);
         Ok(())
@@ -261,12 +264,26 @@ impl Settler {
 
     /// Makes a record invisible for `duration` from now on.
     pub(super) async fn extend(&self, record: &LeasedRecord, duration: Duration) -> Result<(), SettleError> {
-        let _extension = record.lock_extension().await;
+        self.change_in_turn(record, duration, NextAttempt::Higher).await
+    }
+
+    /// The same for a caller that has [locked the renewal](LeasedRecord::lock_renewal) of its response.
+    pub(super) async fn renew(&self, record: &LeasedRecord, duration: Duration) -> Result<(), SettleError> {
         self.change(record, duration, NextAttempt::Higher).await
     }
 
+    async fn change_in_turn(
+        &self,
+        record: &LeasedRecord,
+        duration: Duration,
+        next: NextAttempt,
+    ) -> Result<(), SettleError> {
+        let _turn = record.lock_change().await;
+        self.change(record, duration, next).await
+    }
+
     async fn ack(&self, record: &LeasedRecord, handle: &ReceiptHandle) -> Result<(), SettleError> {
-        self.complete_ack(record, handle, RequestDeadline::after(self.timeout), None).await
+        self.complete_ack(record, handle, self.limit.begin(), None).await
     }
 
     /// Sends an ack until its outcome is final. `queued` is its result in the queue, if it has been there. A repeated ack changes nothing.
@@ -330,8 +347,12 @@ impl Settler {
                 invisible_ms: i64::try_from(duration.as_millis()).unwrap_or(i64::MAX),
                 suspend: next == NextAttempt::Same,
             };
-            let deadline = RequestDeadline::after(self.timeout);
-            let changed = self.retry(record, &handle, deadline).call(&self.transport, &request).await;
+            let deadline = self.limit.begin();
+            let (request, options) = (&request, self.limit.apply(call_options(deadline)));
+            let send = |peer| async move {
+                operation::call(&self.transport, &peer, request, Bytes::new(), options).await
+            };
+            let changed = self.retry(record, &handle, deadline).run(send).await;
             permit.end(changed.as_ref().err().map(PeerFailure::error));
             let changed =
                 changed.map_err(|failure| self.settle_error(&handle, &failure))?.map_err(|error| {

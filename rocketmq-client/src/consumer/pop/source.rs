@@ -6,7 +6,6 @@ use crate::{
     compatibility::Feature,
     core::registration::subscriptions::Sharing,
     protocol::{consume::pop::PopRequest, route::TopicRoute},
-    runtime::system::random_id,
 };
 
 /// The order in which messages are received.
@@ -61,12 +60,6 @@ impl Source {
 
     pub(super) const fn is_ordered(&self) -> bool {
         self.queue_id != PopRequest::ALL_QUEUES
-    }
-
-    /// A new id for a request. A repeated request for ordered messages with the id of the first one gets the same messages if the response to
-    /// that was lost. With another id it gets none before their invisible time ends. Empty if messages are not received in order.
-    pub(super) fn new_attempt_id(&self) -> String {
-        if self.is_ordered() { format!("{:016x}{:016x}", random_id(), random_id()) } else { String::new() }
     }
 }
 

@@ -7,11 +7,10 @@ use std::{
     borrow::Cow,
     collections::{HashMap, HashSet},
     sync::Arc,
-    time::Duration,
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Excerpt, Peer, RequestDeadline};
+use rocketmq_transport::{Excerpt, Peer};
 use tokio::{sync::OnceCell, task::JoinSet, time::sleep};
 
 use super::{
@@ -21,7 +20,7 @@ use super::{
     source::{DeliveryOrder, Source},
 };
 use crate::{
-    cluster::retry::call_options,
+    cluster::time_limit::{MAX_SILENCE, until_silence},
     consumer::{
         error::ReceiveError,
         fetch::loss,
@@ -115,7 +114,7 @@ impl BrokerStarts {
         peer: &'a Peer,
     ) -> BoxFuture<'a, Result<StartPosition, ReceiveError>> {
         boxed(async move {
-            let version = operation::server_version(&self.settler.transport, peer, options()).await;
+            let version = operation::server_version(&self.settler.transport, peer, until_silence()).await;
             let version = version.map_err(OperationError::from);
             if let Err(error) = version.and_then(|version| Ok(version.require(self.order.feature())?)) {
                 return Err(pop_error(&self.settler, source, peer, error).await);
@@ -210,7 +209,7 @@ impl BrokerStarts {
             topic: Cow::Borrowed(&acks.topic),
             queue_id: PopRequest::ALL_QUEUES,
             max_messages: 0,
-            invisible_ms: millis(REQUEST_TIMEOUT),
+            invisible_ms: millis(MAX_SILENCE),
             poll_ms: 0,
             born_ms: 0,
             start,
@@ -220,7 +219,7 @@ impl BrokerStarts {
             attempt_id: Cow::Borrowed(""),
             broker: Cow::Borrowed(&source.broker),
         };
-        match operation::call(transport, peer, &request, Bytes::new(), options()).await {
+        match operation::call(transport, peer, &request, Bytes::new(), until_silence()).await {
             Ok(_) => Ok(()),
             Err(error) => Err(pop_error(&self.settler, source, peer, error).await),
         }
@@ -237,9 +236,3 @@ fn is_withheld(error: &OffsetError) -> bool {
         error => matches!(error, OffsetError::Operation(OperationError::Unreadable { .. })),
     }
 }
-
-fn options() -> CallOptions {
-    call_options(RequestDeadline::after(REQUEST_TIMEOUT))
-}
-
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

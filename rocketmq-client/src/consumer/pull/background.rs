@@ -83,7 +83,7 @@ async fn warn_of_dropped(fetcher: &Fetcher) {
 
 /// Moves queues to the offsets that an operator has chosen. The broker has not stored them.
 async fn follow_resets(PullShared { fetcher, subscription, .. }: &PullShared) {
-    let offsets = Offsets::repeated(Arc::clone(&fetcher.client));
+    let offsets = Offsets::internal(Arc::clone(&fetcher.client)).repeated();
     loop {
         let pushed = subscription.next_reset().await;
         let arrived = Instant::now();

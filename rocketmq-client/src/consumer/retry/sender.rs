@@ -10,8 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{Certainty, Excerpt, Peer, RequestDeadline, Transport};
-use tokio::time::Instant;
+use rocketmq_transport::{CallOptions, Certainty, Excerpt, Peer, Transport};
 
 use super::copy_brokers::{copy_brokers, readable_queues};
 use crate::{
@@ -24,6 +23,7 @@ use crate::{
         retry::{BrokerRetry, call_options, combined},
         retry_queues::{RetryQueues, SendBackSafety},
         routes::Routes,
+        time_limit::TimeLimit,
     },
     consumer::error::SettleError,
     core::ClientCore,
@@ -41,7 +41,7 @@ pub(crate) struct RetrySender {
     windows: BrokerWindows,
     group: Arc<str>,
     retry_topic: Arc<str>,
-    timeout: Duration,
+    limit: TimeLimit,
     unchecked_warning: Once,
 }
 
@@ -73,17 +73,17 @@ impl RetrySender {
         Self {
             transport: client.transport.clone(),
             routes: client.routes.clone(),
-            windows: client.windows.clone(),
+            windows: client.for_consumers.copy_windows.clone(),
             retry_topic: format!("{RETRY_PREFIX}{group}").into(),
             unchecked_warning: Once::new(),
-            timeout: DEFAULT_TIMEOUT,
+            limit: TimeLimit::Silence,
             group,
         }
     }
 
-    /// Sets the time for a copy. A send-back after it has the same time again, together with its checks. The wait for the window does not count.
-    pub(crate) fn timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+    /// Sets the time for a copy at each broker. A send-back after it has the same time again, together with its checks. The wait for the window does not count.
+    pub(crate) fn limit(self, limit: TimeLimit) -> Self {
+        Self { limit, ..self }
     }
 
     /// Succeeds once a broker has confirmed a copy that the group will receive, or a dead letter. A lost response can cause a second copy.
@@ -113,8 +113,7 @@ impl RetrySender {
         let broker = message.queue().broker();
         if target != CopyTarget::DeadLetters && self.readable_retry_queues(broker).is_none() {
             // The first heartbeat of the group has only just created the topic. Its route says which brokers can take a retry.
-            let deadline = RequestDeadline::after(self.timeout).capped(MAX_LOOKUP);
-            drop(self.routes.whole(&self.retry_topic, deadline, &|_| false).await);
+            drop(self.routes.whole(&self.retry_topic, self.limit, &|_| false).await);
         }
         let Err(error) = self.copy(message, target).await else { return Ok(()) };
         if MessageCopy::is_possible(message) && !is_refusal(error.error()) {
@@ -129,13 +128,13 @@ impl RetrySender {
         else {
             return Err(error);
         };
-        let deadline = RequestDeadline::after(self.timeout);
-        let is_safe = self.may_send_back(message, target, &master, deadline).await;
+        let options = self.limit.apply(call_options(self.limit.begin()));
+        let is_safe = self.may_send_back(message, target, &master, options).await;
         permit.end(is_safe.as_ref().err());
         if !matches!(is_safe, Ok(true)) {
             return Err(error);
         }
-        let sent = self.send_back(message, to, &master, deadline).await;
+        let sent = self.send_back(message, to, &master, options).await;
         // An earlier broker may have stored the copy.
         sent.map_err(|last| SettleError::new(last.clone(), combined(error.certainty(), last.certainty())))
     }
@@ -148,10 +147,10 @@ impl RetrySender {
         message: &ReceivedMessage,
         target: CopyTarget,
         master: &Peer,
-        deadline: RequestDeadline,
+        options: CallOptions,
     ) -> Result<bool, OperationError> {
         let namespace = self.routes.namespace();
-        let options = may_stay_unanswered(call_options(deadline));
+        let options = may_stay_unanswered(options);
         let group = namespace.qualify(&self.group);
         let broker = message.queue().broker();
         let checked = tokio::try_join!(
@@ -188,7 +187,7 @@ impl RetrySender {
         message: &ReceivedMessage,
         to: Destination,
         master: &Peer,
-        deadline: RequestDeadline,
+        options: CallOptions,
     ) -> Result<(), OperationError> {
         let (delay_level, max_retries) =
             to.retry(message).unwrap_or((SendBack::DEAD_LETTER, JAVA_MAX_RETRIES));
@@ -201,7 +200,7 @@ impl RetrySender {
             topic: self.routes.namespace().qualify(message.topic()),
             broker: message.queue().broker().into(),
         };
-        operation::call(&self.transport, master, &request, Bytes::new(), call_options(deadline)).await
+        operation::call(&self.transport, master, &request, Bytes::new(), options).await
     }
 
     /// Sends a copy to one broker after the other, until one confirms it.
@@ -215,10 +214,7 @@ impl RetrySender {
         }
         let brokers = copy_brokers(&self.routes, message, &self.retry_topic, target);
         let mut failure: Option<SettleError> = None;
-        let mut time_left = self.timeout;
-        for (index, (broker, topic)) in brokers.iter().enumerate() {
-            // A silent broker leaves time for the next one.
-            let time = if index + 1 < brokers.len() { time_left / 2 } else { time_left };
+        for (broker, topic) in &brokers {
             let attempt = async {
                 let permit = self
                     .windows
@@ -228,10 +224,7 @@ impl RetrySender {
                 // Made within the window, since each compression takes a thread.
                 let copy = MessageCopy::new(message, &self.group, self.routes.namespace()).await;
                 let copy = copy.ok_or_else(|| SettleError::not_sent(no_body()))?;
-                let began = Instant::now();
-                let sent =
-                    self.copy_to(&copy, (broker, topic), target, RequestDeadline::from(began, time)).await;
-                time_left = time_left.saturating_sub(began.elapsed());
+                let sent = self.copy_to(&copy, (broker, topic), target).await;
                 permit.end(sent.as_ref().err().map(SettleError::error));
                 sent
             };
@@ -247,11 +240,11 @@ impl RetrySender {
         copy: &MessageCopy<'_>,
         (broker, topic): (&BrokerAddress, &Arc<str>),
         target: CopyTarget,
-        deadline: RequestDeadline,
     ) -> Result<(), SettleError> {
+        let deadline = self.limit.begin();
+        let options = self.limit.apply(call_options(deadline));
         let send = |peer: Peer| async move {
-            let send =
-                |target| copy.send(&self.transport, (&broker.name, &peer), target, call_options(deadline));
+            let send = |target| copy.send(&self.transport, (&broker.name, &peer), target, options);
             match send(target).await {
                 // A retry topic without queues leads to no dead letter either.
                 Err(no_queues @ OperationError::NoRetryQueues { .. })
@@ -287,8 +280,5 @@ fn no_body() -> OperationError {
     OperationError::Unreadable { content: "record", reason: Arc::new(reason) }
 }
 
-/// As for a send-back in Java.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_LOOKUP: Duration = Duration::from_secs(1);
 /// Java's default. A dead letter is made whatever the count.
 const JAVA_MAX_RETRIES: i32 = 16;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use rocketmq_transport::{Admission, CallOptions, Class, Peer, RequestDeadline, Transport, TransportError};
+use rocketmq_transport::{CallOptions, Class, Peer, RequestDeadline, Transport, TransportError};
 
 use crate::{
+    cluster::time_limit::{self, until_silence},
     protocol::operation::probe_request,
     runtime::futures::{BoxFuture, boxed},
 };
@@ -37,15 +38,17 @@ pub(crate) fn check_connection<'a>(
 
 /// The options of a request that does not wait behind messages. It waits for its turn, since a client may have more groups than control
 /// requests at a time.
-pub(crate) fn control(deadline: RequestDeadline) -> CallOptions {
-    let mut options = probe_options(deadline);
-    options.admission = Admission::Wait;
+pub(crate) fn control_options() -> CallOptions {
+    let mut options = until_silence();
+    options.class = Class::Control;
     options
 }
 
 /// The options of a probe. It does not wait for its turn, since that time would count against the broker.
 pub(super) fn probe_options(deadline: RequestDeadline) -> CallOptions {
     let mut options = CallOptions::from(deadline);
+    // A slow broker may miss the short deadline. It keeps its connection, with which members would lose their registration.
+    options.suspend = time_limit::MAX_SILENCE.saturating_sub(deadline.budget());
     options.class = Class::Control;
     options
 }

@@ -7,10 +7,10 @@
 //! So a client that expects replies unregisters under another id, and keeps its connection for replies. To set that connection again, it
 //! unregisters a group that serves nothing else, and registers it anew. Neither replies nor checks of transactions are interrupted.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc};
 
 use bytes::Bytes;
-use rocketmq_transport::{CallOptions, Code, Peer, PendingRequestOwner, RequestDeadline, Transport};
+use rocketmq_transport::{Code, Peer, PendingRequestOwner, Transport};
 
 use super::{
     desired::{ClientGroup, Desired},
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     cluster::routes::Routes,
-    core::health::probe::control,
+    core::health::probe::control_options,
     error::operation::OperationError,
     observe::log::FailureLogger,
     protocol::{
@@ -65,7 +65,7 @@ impl Registrar {
             };
             let registered = async {
                 let request = heartbeat.request(heartbeat.to_json());
-                let completed = exchange(&self.transport, broker, request, options()).await?;
+                let completed = exchange(&self.transport, broker, request, control_options()).await?;
                 operation::read::<Heartbeat>(&completed.response)?;
                 if operation::is_from_proxy(&completed.response) {
                     self.announce_transactions(broker, desired).await;
@@ -82,7 +82,7 @@ impl Registrar {
         let announced = desired.checked.iter().map(|(group, topic)| async move {
             let header =
                 AnnounceTransactions { group: namespace.qualify(group), topic: namespace.qualify(topic) };
-            if let Err(error) = self.transport.call(proxy, header.request(), options()).await {
+            if let Err(error) = self.transport.call(proxy, header.request(), control_options()).await {
                 self.log.record_request(&error);
             }
         });
@@ -94,7 +94,14 @@ impl Registrar {
     /// The proxy fails to list an empty group, so nobody registers there. It would not tell of new members either.
     pub(super) async fn check_members(&self, broker: &Peer, group: &Arc<str>) -> bool {
         let request = ConsumerGroup { group: self.routes.namespace().qualify(group) };
-        let members = match operation::call(&self.transport, broker, &request, Bytes::new(), options()).await
+        let members = match operation::call(
+            &self.transport,
+            broker,
+            &request,
+            Bytes::new(),
+            control_options(),
+        )
+        .await
         {
             Ok(members) => members,
             Err(error) => {
@@ -123,7 +130,8 @@ impl Registrar {
             Cow::Borrowed(&*self.client_id)
         };
         let request = Unregister { client_id, producer_group, consumer_group };
-        let response = operation::call(&self.transport, broker, &request, Bytes::new(), options()).await;
+        let response =
+            operation::call(&self.transport, broker, &request, Bytes::new(), control_options()).await;
         response.inspect_err(|error| self.log_failure(broker, Unregister::CODE, error)).is_ok()
     }
 
@@ -136,12 +144,5 @@ impl Registrar {
     }
 }
 
-/// The options of a request that begins now.
-fn options() -> CallOptions {
-    control(RequestDeadline::after(REQUEST_TIMEOUT))
-}
-
-/// The timeout of a request. Java clients use the same value (`mqClientApiTimeout`).
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The name of [`ClientGroup::Replies`]. Each Java client registers this group, without a namespace, so brokers and hosted services allow it.
 const REPLY_GROUP: &str = "CLIENT_INNER_PRODUCER";

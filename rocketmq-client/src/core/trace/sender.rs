@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_transport::{CallOptions, RequestDeadline, Transport};
+use rocketmq_transport::Transport;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -18,7 +18,7 @@ use tokio::{
 
 use super::record::TraceRecord;
 use crate::{
-    cluster::routes::Routes,
+    cluster::{routes::Routes, time_limit::TimeLimit},
     message::{
         Message, UniqueKeys,
         properties::{KEY_SEPARATOR, WAIT_FOR_STORE},
@@ -169,7 +169,7 @@ impl MessageTrace {
         let body: String = records.iter().map(|record| record.text.as_str()).collect();
         let keys: BTreeSet<_> = records.into_iter().flat_map(|record| record.keys).collect();
         let message = Message::new(Arc::clone(&self.topic), body).with_keys(keys);
-        let deadline = RequestDeadline::after(TIMEOUT);
+        let deadline = TimeLimit::Silence.begin();
         if message.check(usize::MAX).is_err() {
             return false;
         }
@@ -194,12 +194,15 @@ impl MessageTrace {
                 batch: false,
                 broker: (&**broker.name()).into(),
             };
-            let (body, options) = (message.body().clone(), CallOptions::from(deadline));
+            let (body, options) = (message.body().clone(), TimeLimit::Silence.apply(deadline.into()));
             match operation::call(&self.transport, &broker.master, &request, body, options).await {
                 Ok(_) => return true,
                 Err(error) => {
                     tracing::debug!(%error, broker = &**broker.name(), "message traces were not sent")
                 }
+            }
+            if deadline.is_expired(Instant::now()) {
+                break;
             }
         }
         false
@@ -238,7 +241,5 @@ const MAX_KEY_BYTES: usize = 30_000;
 const MAX_DELAY: Duration = Duration::from_secs(1);
 /// The pause after a failed send, and between two log lines.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The time limit for a message, as in Java.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of requests for a message.
 const MAX_ATTEMPTS: usize = 3;

@@ -54,7 +54,9 @@ impl Brokers {
         if offsets.is_empty() || queue.delivery.blocks_until(request).is_some() {
             return status(210, "no new message");
         }
-        let count = |offset| (offset, queue.delivery.counts.get(&offset).map_or(0, |count| count + 1));
+        // A request with the id of the last one is the same attempt.
+        let step = usize::from(queue.delivery.attempt_id != text(request, "attemptId"));
+        let count = |offset| (offset, queue.delivery.counts.get(&offset).map_or(0, |count| count + step));
         queue.delivery = OrderedDelivery {
             attempt_id: text(request, "attemptId"),
             pop_time,
@@ -88,6 +90,9 @@ impl Brokers {
             let end = delivery.counts.keys().last().map(|last| last + 1);
             queue.committed = delivery.unacked.keys().next().copied().or(end);
             queue.arrived.notify_waiters();
+            if let Some(committed) = queue.committed {
+                self.record_commit(name, committed);
+            }
         }
     }
 

@@ -126,7 +126,8 @@ impl Brokers {
             let record = self.log[lease.record].clone();
             if !record.is_lost {
                 let retries = record.retries + i32::from(lease.is_counted);
-                self.store(Record { queue: lease.retry_queue, retries, ..record });
+                self.store(Record { queue: lease.retry_queue, retries, ..record }).is_returned =
+                    !lease.is_counted;
             }
         }
     }

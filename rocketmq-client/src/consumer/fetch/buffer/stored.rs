@@ -19,6 +19,8 @@ pub(crate) struct StoredOffset {
     /// Whether the next regular commit has the offset in any case.
     is_repeat_due: bool,
     in_flight: Option<SentCommit>,
+    /// Whether the last commit has failed, or could not be made.
+    pub(crate) has_failed: bool,
     /// The last offset that the broker has named or confirmed.
     last_known: Option<i64>,
     /// An offset that the broker may have got since: that of a commit without a response, or of a reset.
@@ -79,6 +81,7 @@ impl StoredOffset {
 
     /// Records that the broker has stored the commit of `offset`.
     pub(crate) fn confirm(&mut self, offset: i64) {
+        self.has_failed = false;
         if self.in_flight.take().is_some_and(|commit| commit.is_overtaken) {
             self.expect(offset);
         } else {
@@ -115,7 +118,8 @@ impl StoredOffset {
         self.is_provisional = start.is_provisional;
         self.watch(now);
         // A master that is down holds no pull, and returns with an offset from before the commits at its replica.
-        if !start.is_provisional {
+        // A start that was not stored has nothing to go back to: version 4 may name 0 for a queue without an offset.
+        if start.is_stored && !start.is_provisional {
             self.start = Some((start.offset, now + MAX_HOLD));
         }
     }

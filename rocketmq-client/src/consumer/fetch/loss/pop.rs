@@ -4,14 +4,13 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use rocketmq_transport::{Excerpt, Peer};
 
-use super::search::{Master, Origin, TIMEOUT, first_after_outage};
+use super::search::{Master, Origin, first_after_outage};
 use crate::{
     cluster::{
         optional::{is_unserved, optional_call},
         queue_offsets::QueueOffsets,
     },
     consumer::{
-        fetch::request::READ_TIMEOUT,
         offset_store::OffsetStore,
         position::{log_move, single},
     },
@@ -48,8 +47,7 @@ fn commit_within_queue<'f>(
         let client = &store.client;
         let group = client.routes.namespace().qualify(&store.group);
         let topic = client.routes.namespace().qualify(queue.topic());
-        let at =
-            QueueOffsets::of(&client.transport, &client.log, peer, (&queue, &topic), optional_call(TIMEOUT));
+        let at = QueueOffsets::of(&client.transport, &client.log, peer, (&queue, &topic), optional_call());
         if Some(offset) <= named_end(at).await.map_err(OffsetError::Operation)? {
             return Ok(());
         }
@@ -62,8 +60,7 @@ fn commit_within_queue<'f>(
                 offset,
             );
             async move {
-                let call =
-                    exchange(&client.bulk, peer, pull.request(Bytes::new()), optional_call(READ_TIMEOUT));
+                let call = exchange(&client.bulk, peer, pull.request(Bytes::new()), optional_call());
                 let (status, response) = PullRequest::outcome(&call.await?.response)?;
                 Ok((Origin::of(status, &response, offset), response))
             }

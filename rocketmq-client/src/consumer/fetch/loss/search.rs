@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::Peer;
+use rocketmq_transport::{Peer, RequestDeadline};
 
 use crate::{
     cluster::optional::{is_unanswered, is_unserved, optional_call},
@@ -143,12 +143,13 @@ async fn call_optional<O: Operation>(
     peer: &Peer,
     request: &O,
 ) -> Result<Result<O::Response, OperationError>, OperationError> {
-    let call =
-        |timeout| operation::call(&client.transport, peer, request, Bytes::new(), optional_call(timeout));
-    let mut result = call(TIMEOUT).await;
+    let call = |options| operation::call(&client.transport, peer, request, Bytes::new(), options);
+    let mut options = optional_call();
+    let mut result = call(options).await;
     if result.as_ref().is_err_and(is_unanswered) {
         // One missing response may be a passing fault, and would cost a whole queue of duplicates.
-        result = call(3 * TIMEOUT).await;
+        options.deadline = RequestDeadline::after(3 * options.deadline.budget());
+        result = call(options).await;
     }
     match result {
         Err(error) if !is_unserved(&error) => Err(error),
@@ -162,5 +163,3 @@ fn parse_time(millis: &str) -> Option<SystemTime> {
 
 /// The properties that remain of a message's stay in an internal topic of its broker.
 const OF_MOVED_MESSAGES: [&str; 4] = ["REAL_TOPIC", "TIMER_OUT_MS", PRODUCER_GROUP, RETRY_TOPIC];
-/// The time limit of a request that returns no message.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(5);

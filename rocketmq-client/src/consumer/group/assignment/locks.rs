@@ -18,10 +18,11 @@ use crate::{
         error::ReceiveError,
         fetch::buffer::LOCK_LIFE,
         group::{
-            member::{LATE_REQUEST, Member, control_options, with_second_attempt},
+            member::{LATE_REQUEST, Member, with_second_attempt},
             optional::OptionalRequest,
         },
     },
+    core::control_options,
     error::operation::OperationError,
     message::queue::MessageQueue,
     protocol::{

@@ -201,7 +201,8 @@ impl QueueOwnership {
                 // The unlock must not overtake the commit.
                 return None;
             }
-            if lacks_commit && waited < COMMIT_LIMIT {
+            if lacks_commit && (waited < COMMIT_LIMIT || !state.stored.has_failed) {
+                // At a slow broker, the commit may still wait for earlier requests.
                 return None;
             }
             buffer.remove(self.queue.id);
@@ -231,7 +232,7 @@ impl Drop for QueueOwnership {
 
 /// How long a released queue waits for its stopped handlers, which need one poll to end. A handler that blocks its thread, or a message from `receive`, cannot be stopped.
 const STOP_LIMIT: Duration = Duration::from_millis(100);
-/// How long the last commit is repeated.
+/// How long the last commit is repeated if it fails.
 const COMMIT_LIMIT: Duration = Duration::from_secs(2);
 /// After this time, a message that holds the offset is logged.
 const STUCK: Duration = Duration::from_secs(60);

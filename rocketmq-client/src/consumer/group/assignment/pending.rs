@@ -20,6 +20,8 @@ pub(in crate::consumer::group) struct PendingQueue {
     since: Instant,
     /// When each member has the route by which the queue is in this share. Until then another one may keep the queue.
     agreed_at: Instant,
+    /// How long the broker has taken to answer the requests for its lock.
+    pub(super) in_requests: Duration,
     pub(super) next_attempt: Instant,
     /// `Some` once the lock was refused: the departed members whose advisory lock has been removed.
     pub(super) broken: Option<HashSet<String>>,
@@ -30,7 +32,16 @@ impl PendingQueue {
     pub(in crate::consumer::group) fn new(member: &Member, queue: MessageQueue, topic: usize) -> Self {
         let monitor = member.fetcher.topics[topic].monitor.source(queue.shared_broker());
         let now = Instant::now();
-        Self { queue, topic, since: now, agreed_at: now, next_attempt: now, broken: None, monitor }
+        Self {
+            queue,
+            topic,
+            since: now,
+            agreed_at: now,
+            in_requests: Duration::ZERO,
+            next_attempt: now,
+            broken: None,
+            monitor,
+        }
     }
 
     /// Records when the queues of the topic have last changed. No broker announces that, so the other members only see it at their next lookup.
@@ -42,7 +53,8 @@ impl PendingQueue {
     /// Records that another member has the lock, or that the request has failed with `error`. Returns whether the queue is taken all the same.
     pub(super) fn not_locked(&mut self, member: &Member, error: Option<&ReceiveError>) -> bool {
         let settings = &member.settings;
-        let waited = self.since.elapsed();
+        // A broker that is slow for this member is slow for the previous owner, too, who needs several requests to release the queue.
+        let waited = self.since.elapsed().saturating_sub(self.in_requests);
         self.postpone();
         match error {
             // The broker grants no advisory locks, so there is no release to wait for.
@@ -77,9 +89,15 @@ impl PendingQueue {
         };
         if waited >= limit && error.is_none() && member.client.log.is_due(&format!("claim {}", member.group))
         {
-            tracing::warn!(group = %member.group, queue = %self.queue, waited_ms = waited.as_millis(), "another member has not released a queue: {effect}");
+            tracing::warn!(group = %member.group, queue = %self.queue, waited_ms = self.since.elapsed().as_millis(), "another member has not released a queue: {effect}");
         }
         waited >= limit && !member.needs_locks()
+    }
+
+    /// Records that the route has no address at which the queue could be read.
+    pub(super) fn lacks_server(&mut self) {
+        self.monitor.absent(self.since.elapsed());
+        self.postpone();
     }
 
     /// Whether the lock was refused, and that of the member with this id has not been removed since.
@@ -88,7 +106,7 @@ impl PendingQueue {
     }
 
     /// Sets the time of the next attempt. The pause begins short, as most hand-overs are, and grows because brokers log each refusal.
-    pub(super) fn postpone(&mut self) {
+    fn postpone(&mut self) {
         self.next_attempt = Instant::now()
             + (self.since.elapsed() / 4).clamp(Duration::from_millis(20), Duration::from_secs(1));
     }

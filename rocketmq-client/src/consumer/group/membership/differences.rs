@@ -11,10 +11,8 @@ use rocketmq_transport::{Excerpt, Peer};
 use crate::{
     address::identity::takes_a_share,
     cluster::optional::may_stay_unanswered,
-    consumer::group::{
-        member::{Member, control_options},
-        optional::OptionalRequest,
-    },
+    consumer::group::{member::Member, optional::OptionalRequest},
+    core::control_options,
     error::operation::OperationError,
     message::queue::RETRY_PREFIX,
     protocol::{

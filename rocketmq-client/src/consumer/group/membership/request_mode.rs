@@ -7,10 +7,8 @@ use tokio::time::sleep;
 
 use crate::{
     cluster::optional::may_stay_unanswered,
-    consumer::group::{
-        member::{Member, control_options},
-        optional::OptionalRequest,
-    },
+    consumer::group::{member::Member, optional::OptionalRequest},
+    core::control_options,
     error::operation::OperationError,
     protocol::{
         consume::query_assignment::{QueryAssignment, RequestMode},

@@ -1,0 +1,72 @@
+//! Behind Apache's proxy, a pull is repeated if its response was dropped, and only then.
+
+use rocketmq_client::{MessageFilter, MessageQueue};
+use rocketmq_transport::test_support::LogSink;
+use tokio::time::sleep;
+
+use super::slow_cluster::{Calls, backlog, client_behind_link};
+use crate::support::{
+    group_brokers::body_of,
+    group_network::{Cluster, Host, logged, member, started, within},
+    network::{MS, PULL},
+    values::{MINUTE, SECOND, queue},
+};
+
+fn proxied_host(cluster: &Cluster) -> Host {
+    let host = cluster.distant_host();
+    host.path().is_proxied = true;
+    host
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_messages_cause_no_pulls_of_quiet_queues_at_a_proxy_that_drops_nothing() {
+    let cluster = Cluster::with(128, 0);
+    let host = proxied_host(&cluster);
+    host.path().has_raised_marks = true;
+    let consumer = started(host.member()).await;
+    Calls::default().record(&consumer);
+    sleep(5 * SECOND).await;
+    host.path().seen.clear();
+    for _ in 0..15 {
+        cluster.brokers().send(&queue(0), "").body = body_of(70_000);
+        sleep(SECOND).await;
+    }
+    // One for each queue in the poll time, and up to two for each message.
+    let pulls = host.seen(PULL).len();
+    assert!(pulls <= 129 + 2 * 15, "{pulls}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_messages_cross_a_slow_link_once_at_a_proxy_that_drops_nothing() {
+    let (cluster, calls, log) = (backlog(4, 3, 3_000_000), Calls::default(), LogSink::install());
+    let host = proxied_host(&cluster);
+    host.path().has_raised_marks = true;
+    let consumer = started(member(&client_behind_link(&host, 2_500_000))).await;
+    calls.record(&consumer);
+    sleep(MINUTE).await;
+    assert_eq!((calls.len(), cluster.brokers().served), (12, 12));
+    assert!(!logged(&log, "water.mark"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backlog_of_one_group_does_not_stall_another_group_of_the_client() {
+    // A single queue with one pull at a time loses no response itself.
+    for queues in [8, 1] {
+        let (cluster, calls) = (backlog(queues, 0, 0), Calls::default());
+        let mails = MessageQueue::new("mails", "a", 0);
+        cluster.fill(&mails, 0);
+        let client = proxied_host(&cluster).client().build().unwrap();
+        let busy = started(member(&client)).await;
+        let quiet = started(client.group_consumer("mailer").subscribe("mails", MessageFilter::All)).await;
+        Calls::default().record(&busy);
+        calls.record(&quiet);
+        sleep(2 * SECOND).await;
+        for id in (0..queues).cycle().take(2 * queues as usize) {
+            cluster.brokers().send(&queue(id), "").body = body_of(500_000);
+        }
+        sleep(MS).await;
+        cluster.fill(&mails, 1);
+        assert!(!within(100 * MS, || calls.len() == 1).await, "the response was not dropped");
+        assert!(within(8 * SECOND, || calls.len() == 1).await, "{queues}");
+    }
+}
