@@ -90,6 +90,56 @@ fn pop_consumers_keep_the_guarantees_in_any_schedule() {
     check_seeds(Kind::Pop);
 }
 
+/// The steps of resets and elections read the offsets as unordered consumers keep them at brokers.
+fn check_seeds_without_operators(kind: Kind) {
+    check(seeds(SCHEDULES).map(|seed| {
+        let mut hazards = Hazard::of(seed);
+        hazards.retain(|hazard| !matches!(hazard, Hazard::Reset | Hazard::Election));
+        Schedule::random(kind, seed, &hazards)
+    }));
+}
+
+#[test]
+#[ignore = "long: tests/run has it"]
+fn ordered_pop_consumers_keep_the_guarantees_in_any_schedule() {
+    check_seeds_without_operators(Kind::OrderedPop);
+}
+
+#[test]
+#[ignore = "long: tests/run has it"]
+fn a_broadcasting_member_keeps_the_guarantees_in_any_schedule() {
+    check_seeds_without_operators(Kind::Broadcast);
+}
+
+#[test]
+fn the_judge_finds_a_pop_consumer_without_order() {
+    let schedule = Schedule::scripted(Kind::OrderedPop, &[Step::Send(40)]);
+    let Outcome { violations, .. } = simulate(&Schedule { defect: Some(Defect::NoOrder), ..schedule });
+    assert!(violations.contains_key(&Violation::Order), "{violations:?}");
+}
+
+fn check_slow_cluster(kinds: [Kind; 2]) {
+    check(seeds(SCHEDULES / 4).flat_map(|seed| kinds.map(|kind| Schedule::of_slow_cluster(kind, seed))));
+}
+
+#[test]
+#[ignore = "long: tests/run has it"]
+fn members_waste_nothing_at_any_slow_cluster() {
+    check_slow_cluster([Kind::Group, Kind::OrderedGroup]);
+}
+
+#[test]
+#[ignore = "long: tests/run has it"]
+fn pop_consumers_waste_nothing_at_any_slow_cluster() {
+    check_slow_cluster([Kind::Pop, Kind::OrderedPop]);
+}
+
+#[test]
+#[ignore = "long: tests/run has it"]
+fn consumers_of_all_queues_waste_nothing_at_any_slow_cluster() {
+    check_slow_cluster([Kind::Pull, Kind::Broadcast]);
+}
+
 #[test]
 fn all_consumers_keep_the_guarantees_while_only_members_and_the_network_fail() {
     check(seeds(SCHEDULES / 8).flat_map(|seed| Kind::ALL.map(|kind| Schedule::random(kind, seed, &[]))));

@@ -5,12 +5,15 @@ mod unfinished;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs,
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::Duration,
 };
 
 use fastrand::Rng;
 use rocketmq_client::{HandlerError, MessageQueue, ReceivedMessage};
+use tempfile::{TempDir, tempdir};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -60,6 +63,8 @@ pub(super) struct Application {
     is_blocked: watch::Sender<bool>,
     /// Until then, each handler fails.
     fails_until: Mutex<Instant>,
+    /// For the offsets of broadcasting members.
+    folder: OnceLock<TempDir>,
 }
 
 impl Application {
@@ -76,11 +81,22 @@ impl Application {
             failing: Mutex::default(),
             is_blocked: watch::Sender::new(false),
             fails_until: Mutex::new(Instant::now()),
+            folder: OnceLock::new(),
         })
     }
 
     pub(super) fn judge(&self) -> MutexGuard<'_, Judge> {
         lock(&self.judge)
+    }
+
+    /// The file of a new broadcasting member. It is a copy of the last one, since a simulated crash does not free that file's lock.
+    pub(super) fn offset_file(&self, process: usize) -> PathBuf {
+        let folder = self.folder.get_or_init(|| tempdir().expect("a folder"));
+        let file = |process: usize| folder.path().join(format!("{process}.json"));
+        if let Some(last) = (0..process).map(file).rfind(|file| file.exists()) {
+            fs::copy(last, file(process)).expect("a copy");
+        }
+        file(process)
     }
 
     pub(super) fn set_fate(&self, message: usize, fate: Fate) {
@@ -173,7 +189,7 @@ impl Handler {
         let message = brokers.log[record].message;
         let queue = &brokers.log[record].queue.clone();
         let assignments = lock(&self.assignments).get(queue).copied().unwrap_or(0);
-        let owner = (self.group.kind != Kind::Pop).then_some((self.process, assignments));
+        let owner = (!self.group.kind.is_pop()).then_some((self.process, assignments));
         let mut judge = self.application.judge();
         judge.note(format!("p{} gets m{message}: {queue} at {}", self.process, received.queue_offset()));
         judge.delivered(Delivery { record, owner, at: Instant::now(), is_finished: false }, &brokers);
@@ -182,6 +198,9 @@ impl Handler {
             && !judge.incidents.any(&Place::queue(queue), Instant::now(), |cause| cause == Cause::Operator)
         {
             judge.report(Violation::Duplicate, format!("m{message} is before the application's offset"));
+        }
+        if self.group.kind == Kind::OrderedPop {
+            judge.check_queue_order(&brokers, record);
         }
         // Each delivery needs a commit of its own.
         brokers.reopen(queue, offset as usize..offset as usize + 1);

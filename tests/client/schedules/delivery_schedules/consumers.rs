@@ -32,6 +32,7 @@ pub(super) struct Tuning {
     pub(super) buffered: usize,
     pub(super) span: Option<u32>,
     pub(super) handover_timeout: Duration,
+    pub(super) invisible_time: Duration,
     pub(super) concurrency: usize,
 }
 
@@ -43,11 +44,12 @@ pub(super) fn build(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuni
     let mut member = topics.iter().fold(member, |member, topic| member.subscribe(*topic, filter.clone()));
     let mut pull = client.pull_consumer(name, topics[0]).filter(filter.clone());
     let mut pop = client.consumer(name, topics[0]).filter(filter);
-    if let Some(Tuning { buffered, span, handover_timeout, .. }) = tuning {
+    if let Some(Tuning { buffered, span, handover_timeout, invisible_time, .. }) = tuning {
         member = member.max_buffered(buffered).handover_timeout(handover_timeout);
         member = span.into_iter().fold(member, |member, span| member.max_span(span));
         pull = pull.max_buffered(buffered);
-        pop = pop.max_buffered(buffered).invisible_time(10 * SECOND).retry_delays([SECOND]).max_attempts(3);
+        pop =
+            pop.max_buffered(buffered).invisible_time(invisible_time).retry_delays([SECOND]).max_attempts(3);
     }
     // A topic has no route while its only broker is down.
     if tuning.is_none() {
@@ -68,7 +70,11 @@ pub(super) fn build(client: &Client, handler: &Arc<Handler>, tuning: Option<Tuni
     }
     let member = match kind {
         Kind::Pull => return AnyConsumer::Pull(pull.build().expect("valid settings")),
-        Kind::Pop => return AnyConsumer::Pop(pop.build().expect("valid settings")),
+        Kind::OrderedPop if defect != Some(Defect::NoOrder) => {
+            return AnyConsumer::Pop(pop.ordered().build().expect("valid settings"));
+        }
+        Kind::Pop | Kind::OrderedPop => return AnyConsumer::Pop(pop.build().expect("valid settings")),
+        Kind::Broadcast => member.broadcast(handler.application.offset_file(handler.process)),
         Kind::Group if tuning.is_some() => member.max_attempts(3),
         Kind::Group => member,
         _ if defect == Some(Defect::NoOrder) => member,

@@ -44,6 +44,11 @@ impl History {
         lock(&self.lines).push(line);
     }
 
+    /// The number of lines that have `text`.
+    pub(super) fn count(&self, text: &str) -> usize {
+        lock(&self.lines).iter().filter(|line| line.contains(text)).count()
+    }
+
     /// The seconds since the beginning, as the lines have them.
     fn time(&self, at: Instant) -> String {
         format!("{:.3}", (at - self.began).as_secs_f64())

@@ -83,7 +83,8 @@ struct Message {
     may_be_late: bool,
     /// The last one, unless it has failed.
     delivery: Option<Delivery>,
-    has_failed: bool,
+    /// The number of calls that have failed because of it.
+    failures: usize,
     /// It was processed, or became a dead letter after a failure.
     is_settled: bool,
 }
@@ -151,7 +152,7 @@ impl Judge {
             is_transaction: duty == Duty::Forbidden(Violation::Transaction),
             may_be_late: false,
             delivery: None,
-            has_failed: false,
+            failures: 0,
             is_settled: false,
         };
         self.messages.insert(message, added);
@@ -260,9 +261,36 @@ impl Judge {
     /// Records that a call with the message has failed, so that it has to come again. `is_culprit` is false if another one of its batch is bad.
     pub(super) fn failed(&mut self, message: usize, is_culprit: bool) {
         let known = self.message(message);
-        known.has_failed |= is_culprit;
+        known.failures += usize::from(is_culprit);
         known.may_be_late = true;
         known.delivery = None;
+    }
+
+    /// Checks that the message before `record` in its queue is finished, if the group owes it.
+    pub(super) fn check_queue_order(&mut self, brokers: &Brokers, record: usize) {
+        let Record { message, queue, .. } = &brokers.log[record];
+        let previous = brokers.queues[queue].records.iter().rfind(|it| **it < record);
+        if let Some(previous) = previous.map(|it| &brokers.log[*it])
+            && !previous.is_finished
+            && self.message(previous.message).duty == Duty::Required
+        {
+            self.report(Violation::Order, format!("m{message} overtakes m{}", previous.message));
+        }
+    }
+
+    /// Checks that no message has more retries and dead letters than failures. `copies` has the message of each of them.
+    pub(super) fn check_copies(&mut self, copies: impl Iterator<Item = usize>) {
+        let mut counts = BTreeMap::<usize, usize>::new();
+        copies.for_each(|message| *counts.entry(message).or_default() += 1);
+        for (message, copies) in counts {
+            let failures = self.message(message).failures;
+            if copies > failures {
+                self.report(
+                    Violation::Cost,
+                    format!("m{message} has {copies} copies for {failures} failures"),
+                );
+            }
+        }
     }
 
     pub(super) fn check_deadlines(&mut self) {
@@ -289,7 +317,7 @@ impl Judge {
     }
 
     pub(super) fn dead_letter(&mut self, message: usize) {
-        if !self.message(message).has_failed && !self.violations.contains_key(&Violation::GoodDeadLetter) {
+        if self.message(message).failures == 0 && !self.violations.contains_key(&Violation::GoodDeadLetter) {
             self.report(Violation::GoodDeadLetter, format!("m{message} is a dead letter without a failure"));
         }
         self.message(message).is_settled = true;
@@ -303,7 +331,7 @@ impl Judge {
     /// What the group still owes.
     pub(super) fn debts(&self) -> Vec<(Violation, String)> {
         let open = self.messages.iter().filter(|(_, it)| it.duty == Duty::Required && !it.is_settled);
-        let (failed, missed): (Vec<_>, Vec<_>) = open.partition(|(_, it)| it.has_failed);
+        let (failed, missed): (Vec<_>, Vec<_>) = open.partition(|(_, it)| it.failures > 0);
         let (transactions, missed): (Vec<_>, Vec<_>) =
             missed.into_iter().partition(|(_, it)| it.is_transaction);
         let names = |messages: Vec<(&usize, _)>| messages.into_iter().map(|(name, _)| *name).collect();

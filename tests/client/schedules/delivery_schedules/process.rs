@@ -18,7 +18,7 @@ use crate::support::{group_network::Host, link::Link};
 pub(super) struct Process {
     pub(super) number: usize,
     pub(super) host: Host,
-    /// Only the processes of a service have a link and producers.
+    /// Only the processes of a service have producers. They have a link, as do those at a slow cluster.
     pub(super) link: Option<Link>,
     pub(super) producers: Option<Arc<Producers>>,
     pub(super) client: Client,

@@ -2,6 +2,7 @@
 
 mod members;
 pub(super) mod service;
+mod slow;
 
 use std::time::Duration;
 
@@ -78,18 +79,31 @@ pub(super) enum Kind {
     Pull,
     Pop,
     KeyOrderedGroup,
+    OrderedPop,
+    /// One member at a time, which begins with the file of the one before it.
+    Broadcast,
 }
 
 impl Kind {
     /// The kinds that differ in how they treat brokers.
     pub(super) const ALL: [Self; 4] = [Self::Group, Self::OrderedGroup, Self::Pull, Self::Pop];
 
+    /// Whether a consumer replaces the one that runs. Such a consumer has no dead letters either.
+    pub(super) const fn is_alone(self) -> bool {
+        matches!(self, Self::Pull | Self::Broadcast)
+    }
+
+    pub(super) const fn is_pop(self) -> bool {
+        matches!(self, Self::Pop | Self::OrderedPop)
+    }
+
+    /// Whether members keep an order by locks.
     pub(super) const fn is_ordered(self) -> bool {
         matches!(self, Self::OrderedGroup | Self::KeyOrderedGroup)
     }
 
     pub(super) const fn divides_queues(self) -> bool {
-        !matches!(self, Self::Pull | Self::Pop)
+        !matches!(self, Self::Pull) && !self.is_pop()
     }
 }
 
@@ -102,6 +116,8 @@ pub(super) enum Start {
     Racing,
     /// As `Racing`, with one member and a slow broker.
     Slow,
+    /// Of one member, for which each response takes this time. Nothing fails.
+    Distant(Duration),
 }
 
 /// A planted fault, which the judge has to find.
@@ -143,7 +159,7 @@ pub(super) enum Step {
     Sleep(Duration),
     /// This many messages to random queues. Some fail once or twice, and some always.
     Send(usize),
-    /// A pull consumer replaces the one that runs.
+    /// A pull consumer or a broadcasting member replaces the one that runs.
     Join,
     /// A shutdown with this bound.
     Leave(Duration),
@@ -190,6 +206,12 @@ pub(super) enum Step {
     Hang,
     /// While the handlers of the group wait, the client of a member reads a backlog of another topic. Then that consumer stays, with a full buffer.
     Neighbour,
+    /// Each response takes this time.
+    RoundTrip(Duration),
+    /// The links have this many bytes per second, and a backlog fills them.
+    FullLink(u32),
+    /// Settles, judges the waste, and ends the two steps above.
+    JudgeWaste,
     Service(ServiceStep),
 }
 

@@ -11,6 +11,7 @@ mod neighbours;
 mod processes;
 mod resets;
 mod service;
+mod slow;
 
 use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
 
@@ -103,6 +104,8 @@ struct Simulation<'a> {
     healing: JoinSet<()>,
     /// The bytes per second of each link of a service.
     bandwidth: u32,
+    /// What each response takes in addition.
+    round_trip: Duration,
     period: Period,
     censuses: Vec<Census>,
 }
@@ -126,6 +129,7 @@ impl<'a> Simulation<'a> {
             leaving: JoinSet::new(),
             healing: JoinSet::new(),
             bandwidth: service::FULL_BANDWIDTH,
+            round_trip: Duration::ZERO,
             period: Period::new(0),
             censuses: Vec::new(),
         }
@@ -163,13 +167,14 @@ impl<'a> Simulation<'a> {
         self.join();
         let Schedule { start, kind, .. } = *self.schedule;
         match start {
-            Start::Racing if kind != Kind::Pull => self.join(),
+            Start::Racing if !kind.is_alone() => self.join(),
             Start::Slow => self.fail(ANY, Fault::Delay(1_500 * MS), 12 * SECOND),
+            Start::Distant(round_trip) => self.set_round_trip(round_trip),
             _ => {}
         }
         let (mut has_started, mut pause) = (self.application.has_started.subscribe(), 5 * MS);
         while timeout(pause, has_started.wait_for(|it| *it)).await.is_err() {
-            if pause > 30 * SECOND {
+            if pause > 30 * SECOND + 10 * self.round_trip {
                 return self.application.judge().report(Violation::NoProgress, "no start succeeds".into());
             }
             self.send(usize::from(start != Start::Quiet));
@@ -213,9 +218,9 @@ impl<'a> Simulation<'a> {
         let mut brokers = self.cluster.brokers();
         for &message in &messages {
             brokers.log[message].stored_ms -= 2 * UPTIME_MS;
-            // A start with faults may be in doubt. POP is documented to begin with the last message.
-            let is_last_of_pop = self.schedule.kind == Kind::Pop && messages.last() == Some(&message);
-            if self.schedule.start != Start::Slow && !is_last_of_pop {
+            // A start with faults may be in doubt, and a late one goes back by its delay. POP is documented to begin with the last message.
+            let is_last_of_pop = self.schedule.kind.is_pop() && messages.last() == Some(&message);
+            if matches!(self.schedule.start, Start::Quiet | Start::Racing) && !is_last_of_pop {
                 self.application.judge().set_duty(message, Duty::Forbidden(Violation::Old));
             }
         }
@@ -228,7 +233,7 @@ impl<'a> Simulation<'a> {
         match step {
             Step::Sleep(time) => sleep(time).await,
             Step::Send(count) => self.send(count),
-            Step::Join if self.schedule.kind == Kind::Pull => self.restart_group().await,
+            Step::Join if self.schedule.kind.is_alone() => self.restart_group().await,
             Step::Join => self.join(),
             Step::Leave(_) | Step::Crash(_) | Step::Cut(_) | Step::Fail(..) | Step::Limit(_)
                 if self.processes.is_empty() => {}
@@ -259,6 +264,9 @@ impl<'a> Simulation<'a> {
             Step::Reset(reset) => self.reset(reset).await,
             Step::Hang => self.hang().await,
             Step::Neighbour => self.add_neighbour().await,
+            Step::RoundTrip(time) => self.set_round_trip(time),
+            Step::FullLink(rate) => self.fill_links(rate),
+            Step::JudgeWaste => self.judge_waste().await,
             Step::Service(step) => self.apply_to_service(step).await,
         }
     }
@@ -292,8 +300,7 @@ impl<'a> Simulation<'a> {
         for _ in 0..count {
             let queue = self.any_queue();
             let fate = match self.rng.u8(..10) {
-                // A pull consumer has no dead letters.
-                0 if self.schedule.kind != Kind::Pull => Fate::Poison,
+                0 if !self.schedule.kind.is_alone() => Fate::Poison,
                 0..3 => Fate::Fails(self.rng.u32(1..3)),
                 3 if self.schedule.profile != Profile::Brokers => Fate::Takes(self.rng.u32(..3_000) * MS),
                 _ => Fate::Fails(0),
@@ -386,7 +393,7 @@ impl<'a> Simulation<'a> {
     async fn settle(&mut self) {
         self.end_faults().await;
         let limit = if self.schedule.profile == Profile::Brokers { 180 } else { 120 } * SECOND;
-        within(limit, || self.debts().is_empty()).await;
+        within(limit + 60 * self.round_trip, || self.debts().is_empty()).await;
         self.report_debts();
     }
 
@@ -434,7 +441,10 @@ impl<'a> Simulation<'a> {
                 let owners = assigned.iter().filter(|it| *it == name).count();
                 if group.kind.divides_queues() && owners != 1 {
                     debts.push((Violation::Ownership, format!("{name} has {owners} owners")));
-                } else if !owes_messages && queue.committed.unwrap_or(0) != queue.records.len() {
+                } else if !owes_messages
+                    && group.kind != Kind::Broadcast
+                    && queue.committed.unwrap_or(0) != queue.records.len()
+                {
                     debts.push((Violation::NoProgress, format!("{name} stays at {:?}", queue.committed)));
                 }
             }

@@ -18,10 +18,10 @@ impl Handler {
         }
         match self.group.kind {
             // These repeat the message in place, while later ones overtake it. A closed pull consumer does not wait for that.
-            Kind::Pull => self.report_unfinished(batch, RETRY_PAUSE),
+            Kind::Pull | Kind::Broadcast => self.report_unfinished(batch, RETRY_PAUSE),
             Kind::KeyOrderedGroup => self.holds(batch, RETRY_PAUSE),
             Kind::Group if self.has_no_safe_retry() => self.holds(batch, UNSENT_RETRY_PAUSE),
-            Kind::Group | Kind::OrderedGroup | Kind::Pop => {}
+            Kind::Group | Kind::OrderedGroup | Kind::Pop | Kind::OrderedPop => {}
         }
     }
 
@@ -37,7 +37,7 @@ impl Handler {
         for taken in batch {
             failing.remove(&(self.process, taken.record));
         }
-        if self.group.kind != Kind::Pull {
+        if !self.group.kind.is_alone() {
             return;
         }
         // Once the consumer is closed, a failed message is not repeated, and holds the offset before those that finish later.

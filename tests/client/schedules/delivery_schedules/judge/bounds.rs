@@ -20,7 +20,9 @@ pub(crate) const REQUESTS_IN_FAULTS: f64 = 4.0;
 pub(crate) const REQUESTS_PER_MESSAGE: f64 = 4.0;
 /// How often a message, or a byte of a body, is fetched on average if nothing disturbs the service.
 pub(crate) const FETCHES: f64 = 1.05;
-/// The same for bytes while processes come and go, from 1 MB on.
+/// What a slow cluster adds to that, in bytes. Bodies of ten bytes are fetched again for a start, a hand-over or an ordered retry.
+pub(crate) const SMALL_FETCHED_BYTES: f64 = 10_000.0;
+/// How often a byte is fetched while processes come and go, from 1 MB on.
 /// A new owner fetches the buffer of the old one, and the message before its offset.
 pub(crate) const FETCHES_IN_DEPLOYMENTS: f64 = 5.0;
 

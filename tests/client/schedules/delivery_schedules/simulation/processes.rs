@@ -26,11 +26,13 @@ impl Simulation<'_> {
     pub(super) fn join(&mut self) {
         let host = self.cluster.host();
         let is_service = self.schedule.profile == Profile::Service;
-        let link = is_service.then(|| Link::new(host.clone(), pick(&mut self.rng, [0, 2, 10, 40]) * MS));
+        let has_link = is_service || self.schedule.has_slow_cluster();
+        let link = has_link.then(|| Link::new(host.clone(), pick(&mut self.rng, [0, 2, 10, 40]) * MS));
         match &link {
             Some(link) => link.set_bandwidth(self.bandwidth),
             None => host.path().max_latency = pick(&mut self.rng, [0, 3, 50]),
         }
+        host.path().latency = self.round_trip / 2;
         host.path().keeps_no_history = is_service;
         if let Some(Defect::NoCommits(broker)) = self.schedule.defect {
             host.path().faulty_broker = Some(broker);
@@ -44,7 +46,7 @@ impl Simulation<'_> {
             process.produce(&self.traffic);
         }
         for group in self.schedule.groups() {
-            if group.kind != Kind::Pull || self.processes.is_empty() {
+            if !group.kind.is_alone() || self.processes.is_empty() {
                 process.consume(group, self.tuning());
             }
         }
@@ -60,12 +62,21 @@ impl Simulation<'_> {
                 });
                 let buffered =
                     if needs_full_buffer { SMALL_BUFFER } else { self.schedule.buffered.unwrap_or(1_024) };
-                Some(Tuning { buffered, span: None, handover_timeout: HANDOVER_TIMEOUT, concurrency: 4 })
+                // On a full link, a response can be on its way for longer than the short time.
+                let invisible_time = if self.schedule.has_slow_cluster() { 60 } else { 10 } * SECOND;
+                Some(Tuning {
+                    buffered,
+                    span: None,
+                    handover_timeout: HANDOVER_TIMEOUT,
+                    invisible_time,
+                    concurrency: 4,
+                })
             }
             Profile::Members { is_graceful } => Some(Tuning {
                 buffered: pick(&mut self.rng, [8, 32, 2_048]),
                 span: Some(pick(&mut self.rng, [2, 8, 2_000])),
                 handover_timeout: if is_graceful { 30 } else { 2 } * SECOND,
+                invisible_time: 10 * SECOND,
                 concurrency: self.rng.usize(1..8),
             }),
         }
@@ -150,7 +161,7 @@ impl Simulation<'_> {
     /// Lets all but `count` processes leave, and waits until they have exited.
     pub(super) async fn keep_processes(&mut self, count: usize) {
         while self.processes.len() > count {
-            self.leave(10 * SECOND);
+            self.leave(10 * SECOND + 20 * self.round_trip);
         }
         take(&mut self.leaving).join_all().await;
     }
