@@ -6,6 +6,8 @@ mod lost_messages;
 mod neighbours;
 mod refusing_broker;
 mod resets;
+#[cfg(feature = "slow")]
+mod slow_cluster;
 mod starts;
 mod status;
 mod unlisted_broker;

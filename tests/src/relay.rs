@@ -74,6 +74,19 @@ impl Relay {
         Self::listen((ip, server.port()).into(), server, round_trip, Some(filter))
     }
 
+    /// The same at any `address`, without a delay. The proxy and version 4 take their port on all addresses.
+    ///
+    /// # Errors
+    ///
+    /// The address is in use.
+    pub fn open_at(
+        address: SocketAddr,
+        server: SocketAddr,
+        filter: Arc<dyn FrameFilter>,
+    ) -> io::Result<Self> {
+        Self::listen(address, server, Duration::ZERO, Some(filter))
+    }
+
     fn listen(
         address: SocketAddr,
         broker: SocketAddr,

@@ -160,9 +160,12 @@ impl Node {
         settings: &[(&str, &str)],
     ) -> Result<Self, HarnessError> {
         let class_path = distribution.proxy_class_path()?;
-        let settings = settings.iter().copied().chain([("namesrvAddr", name_servers)]);
+        let (properties, settings): (Vec<_>, Vec<_>) =
+            settings.iter().copied().partition(|(key, _)| key.contains('.'));
+        let settings = settings.into_iter().chain([("namesrvAddr", name_servers)]);
         let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let options = vec![format!("-Drocketmq.namesrv.addr={name_servers}")];
+        let properties = properties.into_iter().chain([("rocketmq.namesrv.addr", name_servers)]);
+        let options = properties.map(|(key, value)| format!("-D{key}={value}")).collect();
         NodeConfig {
             folder,
             settings,

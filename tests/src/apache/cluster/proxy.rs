@@ -37,7 +37,8 @@ impl Cluster {
         self.start_proxy_with(&[])
     }
 
-    /// The same with further `settings`. A proxy with access control is ready when it asks for a user.
+    /// The same with further `settings`. One with a dot in its name is a property of Java.
+    /// A proxy with access control is ready when it asks for a user.
     ///
     /// # Errors
     ///
