@@ -227,12 +227,13 @@ impl BrokerAssignment {
             false => self.locks.lock(queues.collect()).await,
         };
         let member = &self.member;
+        let rounds = (self.pending.len() + self.owned.len()) / member.client.reads.max();
         let mut taken = Vec::new();
         let mut pulls = Vec::new();
         self.pending.retain(|name, pending| {
             let is_locked = locked.as_ref().is_ok_and(|locked| locked.contains(name));
             if locked.is_ok() {
-                pending.in_requests += lease.began.elapsed();
+                pending.answered(lease.began.elapsed(), rounds);
             }
             let may_take = is_locked || pending.not_locked(member, locked.as_ref().err());
             if !may_take {

@@ -21,7 +21,9 @@ pub(in crate::consumer::group) struct PendingQueue {
     /// When each member has the route by which the queue is in this share. Until then another one may keep the queue.
     agreed_at: Instant,
     /// How long the broker has taken to answer the requests for its lock.
-    pub(super) in_requests: Duration,
+    in_requests: Duration,
+    /// How long the previous owner may need for the reads before its last commit.
+    for_reads: Duration,
     pub(super) next_attempt: Instant,
     /// `Some` once the lock was refused: the departed members whose advisory lock has been removed.
     pub(super) broken: Option<HashSet<String>>,
@@ -38,6 +40,7 @@ impl PendingQueue {
             since: now,
             agreed_at: now,
             in_requests: Duration::ZERO,
+            for_reads: Duration::ZERO,
             next_attempt: now,
             broken: None,
             monitor,
@@ -50,11 +53,18 @@ impl PendingQueue {
         self
     }
 
+    /// Records a response about its lock after `round_trip`. This member would read the offsets of its share there in so many `rounds`.
+    pub(super) fn answered(&mut self, round_trip: Duration, rounds: usize) {
+        self.in_requests += round_trip;
+        // The previous owner can have twice the share, and may read it twice: for a regular commit, and for the last one.
+        self.for_reads = round_trip.mul_f64(4.0 * rounds as f64);
+    }
+
     /// Records that another member has the lock, or that the request has failed with `error`. Returns whether the queue is taken all the same.
     pub(super) fn not_locked(&mut self, member: &Member, error: Option<&ReceiveError>) -> bool {
         let settings = &member.settings;
         // A broker that is slow for this member is slow for the previous owner, too, who needs several requests to release the queue.
-        let waited = self.since.elapsed().saturating_sub(self.in_requests);
+        let waited = self.since.elapsed().saturating_sub(self.in_requests + self.for_reads);
         self.postpone();
         match error {
             // The broker grants no advisory locks, so there is no release to wait for.
