@@ -40,7 +40,7 @@ use crate::{
 
 /// A change in the share of a member.
 pub(super) enum Change {
-    Take(PendingQueue),
+    Take(Box<PendingQueue>),
     GiveUp(MessageQueue),
 }
 
@@ -127,7 +127,7 @@ impl BrokerAssignment {
             match change {
                 Change::Take(pending) => match self.owned.get_mut(&pending.queue) {
                     Some(owned) => owned.keep(),
-                    None => drop(self.pending.insert(pending.queue.clone(), pending)),
+                    None => drop(self.pending.insert(pending.queue.clone(), *pending)),
                 },
                 Change::GiveUp(queue) => match self.owned.get_mut(&queue) {
                     Some(owned) => owned.give_up(),

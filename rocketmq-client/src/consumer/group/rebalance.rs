@@ -287,7 +287,7 @@ impl Rebalancer {
             }
             for queue in share.difference(&view.share) {
                 let pending = PendingQueue::new(&member, queue.clone(), index);
-                add(queue, Change::Take(pending.after_route_change(view.queues_changed_at)));
+                add(queue, Change::Take(Box::new(pending.after_route_change(view.queues_changed_at))));
             }
             view.share = share;
             member.metrics[index].rebalanced();
