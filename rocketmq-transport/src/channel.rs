@@ -67,6 +67,7 @@ impl Channel {
             connections: Mutex::new(Connections::default()),
             current: ArcSwapOption::empty(),
             dial_progress: DialProgress::default(),
+            dial_stalls: Arc::default(),
             keeper,
             probe_turn: tokio::sync::Mutex::default(),
             heads: Arc::default(),

@@ -7,7 +7,7 @@ pub(crate) mod excerpt;
 pub(crate) mod late;
 pub(crate) mod tls;
 
-use std::{error::Error, fmt, net::SocketAddr, sync::Arc, time::Duration};
+use std::{error::Error, fmt, net::SocketAddr, ops::Range, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
@@ -50,6 +50,7 @@ pub(crate) struct Report {
     /// The time since the last byte of this request had left, without earlier attempts under the same clock.
     pub(crate) waited: Option<Duration>,
     pub(crate) client_stalled: Option<Duration>,
+    pub(crate) peer_late: Option<Duration>,
     pub(crate) late: Option<LateAnswer>,
     /// Set if a limit passed before the dial that the request waited for had ended.
     pub(crate) dial: Option<UnfinishedDial>,
@@ -71,6 +72,17 @@ impl TransportError {
             && matches!(report.kind, TransportErrorKind::DeadlineExpired | TransportErrorKind::NotStarted)
         {
             report.dial = progress.map(UnfinishedDial);
+        }
+        self
+    }
+
+    /// Adds how long the client has `stalled` during the life of a request that has run out of time.
+    pub(crate) fn with_stall(mut self, stalled: impl FnOnce(&Range<Instant>) -> Option<Duration>) -> Self {
+        if let Some(report) = Arc::get_mut(&mut self.0)
+            && matches!(report.kind, TransportErrorKind::DeadlineExpired | TransportErrorKind::NotStarted)
+            && let Some(began) = report.clock.marked_at().checked_sub(report.clock.elapsed())
+        {
+            report.client_stalled = stalled(&(began..report.clock.marked_at()));
         }
         self
     }
@@ -179,8 +191,16 @@ impl TransportError {
         Some(self.0.last_heard.is_some_and(|heard| heard < waited))
     }
 
-    /// For an expired deadline: how long this process stood still, if that was at least 50 ms. It noticed the deadline that much too late, or
-    /// had not polled the reader of the connection for that long. The response may have been waiting in the socket.
+    /// For a missing response: whether the peer has meanwhile answered an earlier request after its end, on any connection, and how long
+    /// after. Such a peer is slow and not silent, even if [this connection](Self::received_since_written) is too new to show it.
+    #[must_use]
+    pub fn peer_late(&self) -> Option<Duration> {
+        self.0.peer_late
+    }
+
+    /// For a request that has run out of time: how much of that time the runtime of its connection stood still, because code has blocked
+    /// it or the process was not scheduled. Each stall counts up to 50 ms too short, and a sum below 50 ms is `None`. A long poll is
+    /// watched only for its first 50 ms.
     #[must_use]
     pub fn client_stalled(&self) -> Option<Duration> {
         self.0.client_stalled
@@ -216,6 +236,7 @@ impl TransportError {
             peer: probe.peer.clone(),
             opaque: None,
             waited: None,
+            peer_late: None,
             late: None,
             dial: is_silent
                 .then(|| UnfinishedDial("connected, and waiting for the version of the peer".into())),

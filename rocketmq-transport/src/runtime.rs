@@ -3,4 +3,5 @@
 pub(crate) mod close_signal;
 pub(crate) mod jitter;
 pub(crate) mod panic;
+pub(crate) mod stall;
 pub(crate) mod tasks;

@@ -301,6 +301,25 @@ impl Transport {
         }
     }
 
+    /// When anything was last received from `peer`, on any connection. `None` if nothing was, or the peer has not been used for long.
+    #[must_use]
+    pub fn last_received(&self, peer: &Peer) -> Option<Instant> {
+        self.channels.existing(peer)?.last_received()
+    }
+
+    /// How long the runtime of the connections has stood still `since` that time, as in [`TransportError::client_stalled`]. It tells
+    /// whether a timeout of your own is the fault of this process. A stall is noticed only while a dial or a request is in progress, or a
+    /// [task](Self::spawn) waits for its first poll.
+    ///
+    /// It visits every peer, so call it only after a failure.
+    #[must_use]
+    pub fn stalled_since(&self, since: Instant) -> Option<Duration> {
+        let period = since..Instant::now();
+        let of_peers =
+            self.channels.list().iter().filter_map(|channel| channel.stalled_during(&period)).max();
+        of_peers.max(self.channels.deps.tasks.stalled_during(&period))
+    }
+
     /// Checks the connection to `peer`, before a request that must not be lost with it.
     ///
     /// `probe` is sent in two cases. It should be a request that the peer answers at once.

@@ -13,7 +13,7 @@ use rocketmq_transport::{
 };
 use tokio::{
     task::JoinHandle,
-    time::{Instant, advance},
+    time::{Instant, advance, sleep},
 };
 use tokio_rustls::server::TlsStream;
 
@@ -195,7 +195,7 @@ impl<S: Wire> BlockedCall<S> {
         {
             return;
         }
-        advance(Duration::from_millis(200)).await;
+        sleep(Duration::from_millis(200)).await;
         match (row.fault, row.stage) {
             (Fault::Deadline, Stage::AwaitingResponse) => {
                 let other = self.other_call();

@@ -9,7 +9,11 @@ use rocketmq_transport::{
     Peer, RequestDeadline, Response, ServerConfig, Stage, Stream, TransportConfig, WriteReport, serve,
     test_support::{AtLimit, Dialing, Network, Readiness, ScriptedPeer, ScriptedSigner, settle},
 };
-use tokio::{io::AsyncReadExt, task::JoinHandle, time::advance};
+use tokio::{
+    io::AsyncReadExt,
+    task::JoinHandle,
+    time::{advance, sleep},
+};
 
 use crate::{
     responses::GO_AWAY,
@@ -221,7 +225,7 @@ impl BlockedSend {
         if !event || (row.stage, row.fault) == (Stage::Connect, Fault::Lost) {
             return;
         }
-        advance(Duration::from_millis(200)).await;
+        sleep(Duration::from_millis(200)).await;
         let dialing = |kind| self.network.set_dialing(Dialing::Refuse(kind));
         match (row.fault, row.stage) {
             (Fault::Deadline, _) => {

@@ -40,12 +40,13 @@ impl Channel {
         outbound: &mut Outbound<'_>,
         blocked: Blocked,
     ) -> Result<(), TransportError> {
-        match blocked {
+        let waited = match blocked {
             Blocked::Admission(cost) => self.wait_for_admission(outbound, cost).await,
             Blocked::Dialing(dial) => self.wait_for_dial(outbound, dial).await,
             Blocked::Signing => self.sign(outbound).await,
             Blocked::Evicted => Ok(()),
-        }
+        };
+        waited.map_err(|error| error.with_stall(|period| self.stalled_during(period)))
     }
 
     async fn wait_for_admission(

@@ -26,6 +26,9 @@ use crate::{
 pub(super) fn start(channel: &Arc<Channel>, dial: NewDial) {
     let NewDial { result, cancel, alive } = dial;
     let guard = DialGuard { channel: Arc::downgrade(channel), result, cancel: cancel.clone(), _alive: alive };
+    // The watch of an earlier dial is still on if the runtime of that dial stands still.
+    channel.dial_stalls.rest(Instant::now());
+    channel.dial_stalls.watch(Instant::now());
     let until_cancelled = cancel.clone();
     let refused = channel.deps.tasks.spawn(async move {
         until_cancelled.run_until_cancelled(run(guard)).await;
@@ -44,9 +47,14 @@ async fn run(guard: DialGuard) {
     let avoid = channel.connections.lock().backoff.avoid();
     channel.dial_progress.clear();
     let options = DialOptions { deadline, avoid, progress: channel.dial_progress.clone() };
+    let stalls = Arc::clone(&channel.dial_stalls);
     // A dial must not keep alive a channel that nobody uses.
     drop(channel);
-    guard.finish(connect(&*connector, &peer, options).await);
+    tokio::select! {
+        biased;
+        never = stalls.run(|| true) => match never {},
+        dialed = connect(&*connector, &peer, options) => guard.finish(dialed),
+    }
 }
 
 /// Runs the connector, which may panic, and cancels it at the deadline.
@@ -83,6 +91,9 @@ impl DialGuard {
 
 impl Drop for DialGuard {
     fn drop(&mut self) {
+        if let Some(channel) = self.channel.upgrade() {
+            channel.dial_stalls.rest(Instant::now());
+        }
         if self.result.borrow().is_some() {
             return;
         }

@@ -152,7 +152,7 @@ fn check_liveness(connection: &Connection, now: Instant, due: &mut Earliest) {
         } else if last_empty < check_at {
             // A stall of this process is not silence of the peer: first the reader must find the socket empty. It notifies the
             // keeper when it has.
-            shared.liveness.request_socket_check(now);
+            shared.liveness.request_socket_check();
         } else {
             if let Some(checked_at) = shared.table.take_silence_check(last_empty) {
                 // This may run late: what had been received when the response was due counts.

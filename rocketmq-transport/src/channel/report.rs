@@ -2,12 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::Instant;
-
 use crate::{
     connection::Connection,
     core::{
-        deadline::ExpiryPolicy,
         failure::TransportErrorKind,
         request::{LateResponse, RequestRecord, Terms},
         stage::{Certainty, FrameDelivery, Stage, StageClock},
@@ -51,7 +48,6 @@ impl Origin {
         failure: Failure,
     ) -> TransportError {
         let Failure { kind, stage, delivery, clock } = failure;
-        let now = Instant::now();
         let connection = site.map(|(connection, _)| connection);
         let record = site.and_then(|(_, record)| record);
         let awaiting = connection.filter(|_| stage == Stage::AwaitingResponse);
@@ -59,9 +55,12 @@ impl Origin {
         let certainty = kind.certainty(stage, delivery);
         let unknown = record.filter(|_| certainty == Certainty::Unknown);
         let awaited = unknown.filter(|record| !matches!(record.late_response(), LateResponse::Expired));
-        TransportError::new(Report {
+        let waited = clock.spent(Stage::AwaitingResponse).and_then(|all| all.checked_sub(self.waited_before));
+        let written = waited.and_then(|waited| clock.marked_at().checked_sub(waited));
+        let error = TransportError::new(Report {
             certainty,
-            client_stalled: client_stalled(&kind, terms, awaiting, now),
+            client_stalled: None,
+            peer_late: awaiting.and_then(|on| on.shared.keeper.late_since(written?)),
             kind,
             stage,
             clock,
@@ -74,30 +73,10 @@ impl Origin {
             bytes: terms.bytes,
             // Up to the end of the request: the caller may collect its outcome long after.
             last_heard: last_received.map(|at| clock.marked_at().saturating_duration_since(at)),
-            waited: clock.spent(Stage::AwaitingResponse).and_then(|all| all.checked_sub(self.waited_before)),
+            waited,
             dial: None,
             late: awaited.zip(connection).map(|(record, on)| on.shared.late_answer(record)),
-        })
+        });
+        error.with_stall(|period| connection?.shared.stalls.stalled_during(period))
     }
 }
-
-/// How long this process stood still: by how much a deadline was noticed too late, or for how long the reader was not polled.
-fn client_stalled(
-    kind: &TransportErrorKind,
-    terms: &Terms,
-    awaiting: Option<&Connection>,
-    now: Instant,
-) -> Option<Duration> {
-    let deadline = terms.deadline.at().filter(|_| matches!(kind, TransportErrorKind::DeadlineExpired))?;
-    let reader_stalled = awaiting.map_or(Duration::ZERO, |on| on.shared.liveness.reader_stalled(now));
-    let stalled = if terms.expiry == ExpiryPolicy::OnSilence && awaiting.is_some() {
-        // Such a request may outlast its deadline on purpose.
-        reader_stalled
-    } else {
-        now.saturating_duration_since(deadline).max(reader_stalled)
-    };
-    (stalled >= MIN_STALL).then_some(stalled)
-}
-
-/// A delay from which on this process, and not the peer, is to blame.
-const MIN_STALL: Duration = Duration::from_millis(50);

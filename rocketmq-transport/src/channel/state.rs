@@ -16,6 +16,7 @@ use crate::{
     error::TransportError,
     io::{peer::Peer, pool::BufferPool},
     observe::LogThrottle,
+    runtime::stall::StallMeter,
 };
 
 /// The lasting link to one peer, over one connection at a time.
@@ -29,10 +30,11 @@ pub(crate) struct Channel {
     pub(super) current: ArcSwapOption<Connection>,
     /// The progress of the dial in flight.
     pub(super) dial_progress: DialProgress,
+    pub(super) dial_stalls: Arc<StallMeter>,
     pub(super) keeper: Arc<KeeperSignal>,
     /// Held by the request that probes the current connection.
     pub(super) probe_turn: tokio::sync::Mutex<()>,
     pub(super) heads: Arc<BufferPool>,
-    /// By stage, certainty and kind, since a line that stands for several failures has to be true of each.
-    pub(super) failures: LogThrottle<(Stage, Certainty, &'static str), TransportError>,
+    /// By stage, certainty, kind and whether the client has stalled, since a line that stands for several failures has to be true of each.
+    pub(super) failures: LogThrottle<(Stage, Certainty, &'static str, bool), TransportError>,
 }

@@ -1,6 +1,6 @@
 //! What a channel reports of itself: usage, requests in flight, failures.
 
-use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
+use std::{future::poll_fn, ops::Range, sync::Arc, task::Poll, time::Duration};
 
 use tokio::{sync::MutexGuard, time::Instant};
 
@@ -26,13 +26,26 @@ impl Channel {
     /// Adds to the error of a request without a connection when the peer was last heard.
     #[cold]
     pub(super) fn not_connected(&self, error: TransportError) -> TransportError {
-        let last_received = self.connections.lock().last_received();
-        error.last_received(last_received)
+        error.last_received(self.last_received())
+    }
+
+    pub(crate) fn last_received(&self) -> Option<Instant> {
+        self.connections.lock().last_received()
+    }
+
+    /// How much of `period` the runtime of the transport has stood still, as far as the dials and connections have noticed.
+    pub(crate) fn stalled_during(&self, period: &Range<Instant>) -> Option<Duration> {
+        let runtime = self.deps.tasks.runtime();
+        let connections = self.connections.lock();
+        // A runtime that the transport has left may stand still for good, and delays no new request.
+        let in_use = connections.open.iter().filter(|open| open.shared.deadlines.run_in(runtime));
+        let meters = in_use.map(|open| &open.shared.stalls).chain([&*self.dial_stalls]);
+        meters.filter_map(|meter| meter.stalled_during(period)).max()
     }
 
     /// Logs a failed request, or counts it if there are many. True if the keeper has to report the count later.
     pub(crate) fn log_failure(&self, error: &TransportError) -> bool {
-        let key = (error.stage(), error.certainty(), error.code_id());
+        let key = (error.stage(), error.certainty(), error.code_id(), error.client_stalled().is_some());
         match self.failures.record(key, error.clone(), Instant::now()) {
             LogDecision::Write(error) => {
                 request_failed(&error, self.counts().pending);

@@ -15,7 +15,10 @@ use super::{
     reader::{ReadEnd, Reader},
     writer::{WriteEnd, Writer},
 };
-use crate::{core::failure::CloseCause, io::stream::WriteHalf};
+use crate::{
+    core::{budget::Class, failure::CloseCause},
+    io::stream::WriteHalf,
+};
 
 /// Runs reader and writer until one of them ends or the connection is stopped, and then closes it.
 ///
@@ -35,7 +38,10 @@ pub(super) fn drive(
             }
             None => shared.cancel(record, limit, now),
         };
+        // Long polls are pending for as long as a consumer runs, and must not keep an idle process awake.
+        let is_awaited = || shared.table.has_pending(|record| record.terms.class != Class::LongPoll);
         tokio::select! {
+            never = shared.stalls.run(is_awaited) => match never {},
             () = run(guard, reader, writer) => {}
             never = shared.deadlines.run(&shared.table, &shared.liveness, cancel) => match never {},
         }

@@ -25,12 +25,8 @@ impl ConnectionShared {
         let is_response_timeout = cancellation == Cancellation::DeadlineExpired
             && matches!(effect, Effect::Tombstone { written: Some(_) });
         self.apply(record, effect, now);
-        if is_response_timeout {
-            // If the reader is not polled by then, the next missing response is not the peer's fault alone.
-            self.liveness.request_socket_check(now);
-            if self.config.retire == RetirePolicy::OnTimeout {
-                self.retire(RetireReason::Timeout, now);
-            }
+        if is_response_timeout && self.config.retire == RetirePolicy::OnTimeout {
+            self.retire(RetireReason::Timeout, now);
         }
     }
 
@@ -158,7 +154,7 @@ impl ConnectionShared {
 
     fn late_response(&self, opaque: i32, by: Duration) {
         self.late.notify_waiters();
-        self.keeper.metrics.late(by);
+        self.keeper.record_late(by, Instant::now());
         let late_by_ms = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
         tracing::debug!(peer = %self.keeper.peer, opaque, generation = self.owner().get(), late_by_ms, "late response");
     }

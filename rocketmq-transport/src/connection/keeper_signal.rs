@@ -1,10 +1,14 @@
-//! How the connections of a channel notify its keeper.
+//! How the connections of a channel notify its keeper, and what they record together.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::{
+    core::sync::Mutex,
     io::peer::Peer,
     observe::{Metrics, UnsolicitedLog},
 };
@@ -17,6 +21,8 @@ pub(crate) struct KeeperSignal {
     notify: Notify,
     /// Whether as many draining connections as allowed have callers that wait. It publishes nothing else, hence `Relaxed`.
     is_crowded: AtomicBool,
+    /// When the last late response arrived on any of the connections, and how late it was.
+    last_late: Mutex<Option<(Instant, Duration)>>,
     pub(crate) unsolicited: UnsolicitedLog,
     pub(crate) metrics: Metrics,
 }
@@ -24,7 +30,14 @@ pub(crate) struct KeeperSignal {
 impl KeeperSignal {
     pub(crate) fn new(peer: Peer, metrics: Metrics) -> Self {
         let (notify, is_crowded) = (Notify::new(), AtomicBool::new(false));
-        Self { notify, is_crowded, unsolicited: UnsolicitedLog::new(peer.clone()), peer, metrics }
+        Self {
+            notify,
+            is_crowded,
+            last_late: Mutex::new(None),
+            unsolicited: UnsolicitedLog::new(peer.clone()),
+            peer,
+            metrics,
+        }
     }
 
     /// Has the keeper check its connections.
@@ -37,6 +50,18 @@ impl KeeperSignal {
     /// Waits for a notification; an earlier one counts. Cancel safe.
     pub(crate) async fn notified(&self) {
         self.notify.notified().await;
+    }
+
+    /// Records a response that has arrived at `now`, late `by` that time.
+    pub(super) fn record_late(&self, by: Duration, now: Instant) {
+        self.metrics.late(by);
+        *self.last_late.lock() = Some((now, by));
+    }
+
+    /// How late the last late response was, if it has arrived after `since`.
+    pub(crate) fn late_since(&self, since: Instant) -> Option<Duration> {
+        let (arrived, by) = (*self.last_late.lock())?;
+        (arrived > since).then_some(by)
     }
 
     pub(crate) fn set_crowded(&self, is_crowded: bool) {

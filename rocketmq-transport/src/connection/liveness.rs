@@ -1,4 +1,4 @@
-//! When a connection was last used and received something, and whether its reader is polled.
+//! When a connection was last used and received something, and the checks of its socket.
 
 use std::{
     pin::pin,
@@ -32,8 +32,6 @@ pub(crate) struct Liveness {
     peer_version: AtomicI32,
     /// When the reader last found the socket empty on request.
     last_empty: AtomicU64,
-    /// Since when a [check of the socket](Self::request_socket_check) has been requested; 0 if none is.
-    check_requested: AtomicU64,
     check: Notify,
     /// The number of checks requested so far. Instants cannot tell them apart, since the clock may stand still.
     checks_requested: AtomicU64,
@@ -60,7 +58,6 @@ impl Liveness {
             last_congested: AtomicU64::new(0),
             peer_version: AtomicI32::new(-1),
             last_empty: AtomicU64::new(0),
-            check_requested: AtomicU64::new(0),
             check: Notify::new(),
             checks_requested: AtomicU64::new(0),
             checks_done: AtomicU64::new(0),
@@ -119,10 +116,8 @@ impl Liveness {
         self.is_shrunk.load(Relaxed) && self.is_shrunk.swap(false, Relaxed)
     }
 
-    /// Something was received, which shows that the reader is polled.
     pub(crate) fn mark_received(&self, now: Instant) {
         self.last_received.store(self.since_opened(now).max(1), Relaxed);
-        self.check_requested.store(0, Relaxed);
     }
 
     pub(crate) fn last_received(&self) -> Option<Instant> {
@@ -172,7 +167,7 @@ impl Liveness {
     /// Waits until the reader has processed what the socket holds now, or has ended. Gives up after [`MAX_CATCH_UP`], since the reader
     /// may not be polled, and the socket may never run empty. Cancel safe.
     pub(crate) async fn catch_up(&self) {
-        self.request_socket_check(Instant::now());
+        self.request_socket_check();
         let requested = self.checks_requested();
         let mut done = pin!(async {
             loop {
@@ -192,9 +187,7 @@ impl Liveness {
     }
 
     /// Has the reader read until the socket is empty.
-    pub(crate) fn request_socket_check(&self, now: Instant) {
-        // The first request counts: since then the reader was not polled.
-        let _ = self.check_requested.compare_exchange(0, self.since_opened(now).max(1), Relaxed, Relaxed);
+    pub(crate) fn request_socket_check(&self) {
         self.checks_requested.fetch_add(1, Relaxed);
         self.check.notify_one();
     }
@@ -217,18 +210,11 @@ impl Liveness {
 
     pub(crate) fn mark_empty(&self, now: Instant) {
         self.last_empty.store(self.since_opened(now), Relaxed);
-        self.check_requested.store(0, Relaxed);
     }
 
     /// When the reader last found the socket empty on request; when it was opened if it never did.
     pub(crate) fn last_empty(&self) -> Instant {
         self.opened + Duration::from_nanos(self.last_empty.load(Relaxed))
-    }
-
-    /// For how long a requested check has not been made: this process did not poll the reader.
-    pub(crate) fn reader_stalled(&self, now: Instant) -> Duration {
-        let requested = self.instant(self.check_requested.load(Relaxed));
-        requested.map_or(Duration::ZERO, |requested| now.saturating_duration_since(requested))
     }
 
     /// The instant for a value that is 0 while unset.
@@ -266,22 +252,5 @@ mod tests {
         liveness.finish_shrinking(at(1_200));
         liveness.mark_used(at(40_000));
         assert_eq!(liveness.shrink_at(), at(31_200), "it is never quiet");
-    }
-
-    #[test]
-    fn a_reader_that_is_not_polled_is_stalled_since_the_first_requested_check() {
-        let opened = Instant::now();
-        let at = |ms| opened + Duration::from_millis(ms);
-        let liveness = Liveness::new(opened);
-        assert_eq!(liveness.reader_stalled(at(500)), Duration::ZERO, "no check was requested");
-        liveness.request_socket_check(at(100));
-        liveness.request_socket_check(at(150));
-        assert_eq!(liveness.reader_stalled(at(180)), Duration::from_millis(80));
-
-        liveness.mark_empty(at(200));
-        assert_eq!(liveness.reader_stalled(at(500)), Duration::ZERO);
-        liveness.request_socket_check(at(300));
-        liveness.mark_received(at(310));
-        assert_eq!(liveness.reader_stalled(at(500)), Duration::ZERO, "a reader that receives is polled");
     }
 }

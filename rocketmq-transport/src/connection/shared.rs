@@ -19,6 +19,7 @@ use crate::{
         sync::atomic::{AtomicBool, Ordering::Relaxed},
     },
     io::pool::BufferPool,
+    runtime::stall::StallMeter,
 };
 
 /// The state of one connection that its tasks and its callers share.
@@ -29,6 +30,7 @@ pub(crate) struct ConnectionShared {
     pub(crate) lanes: GenerationLanes,
     pub(crate) deadlines: Deadlines,
     pub(crate) liveness: Liveness,
+    pub(crate) stalls: StallMeter,
     pub(crate) heads: Arc<BufferPool>,
     pub(crate) keeper: Arc<KeeperSignal>,
     /// The tables of all connections of the transport.
@@ -55,6 +57,7 @@ impl ConnectionShared {
             table,
             deadlines: Deadlines::new(),
             liveness: Liveness::new(now),
+            stalls: StallMeter::default(),
             heads,
             keeper,
             pending,
@@ -79,6 +82,7 @@ impl ConnectionShared {
         if self.table.submit(record, expiry, now)? == TimerChange::Earlier {
             self.deadlines.notify_earlier();
         }
+        self.stalls.watch(now);
         Ok(timer)
     }
 
@@ -101,7 +105,7 @@ impl ConnectionShared {
         let is_done = self.table.shrink();
         if is_done {
             self.liveness.finish_shrinking(now);
-            self.liveness.request_socket_check(now);
+            self.liveness.request_socket_check();
         } else {
             self.liveness.take_shrunk();
         }
@@ -130,6 +134,7 @@ impl ConnectionShared {
     /// Ends all pending requests, after the writer has stopped and the reader has read what the socket held.
     pub(crate) fn close(&self, cause: &CloseCause, now: Instant) {
         self.has_ended.store(true, Relaxed);
+        self.stalls.rest(now);
         self.close_table(cause);
         self.lanes.close();
         for record in self.table.drain() {

@@ -59,7 +59,9 @@ pub struct FailureLine<'a> {
     pub last_heard: Option<Duration>,
     /// Whether that was after the last byte of the request had left.
     pub received_since_written: Option<bool>,
-    /// How long this process stood still.
+    /// How late the peer has meanwhile answered an earlier request.
+    pub peer_late: Option<Duration>,
+    /// How long the runtime of the client stood still.
     pub client_stalled: Option<Duration>,
     /// The number of similar failures that this line stands for.
     pub folded: Option<u64>,
@@ -89,6 +91,7 @@ impl<'a> FailureLine<'a> {
             admission: None,
             last_heard: None,
             received_since_written: None,
+            peer_late: None,
             client_stalled: None,
             folded: None,
         }
@@ -119,6 +122,7 @@ impl<'a> FailureLine<'a> {
         }
         self.last_heard = error.last_heard();
         self.received_since_written = error.received_since_written();
+        self.peer_late = error.peer_late();
         self.client_stalled = error.client_stalled();
         self
     }
@@ -169,6 +173,7 @@ macro_rules! log_failure {
             admission = line.admission.map(::tracing::field::display),
             last_heard_ms = line.last_heard.map(millis),
             received_since_written = line.received_since_written,
+            peer_late_ms = line.peer_late.map(millis),
             client_stalled_ms = line.client_stalled.map(millis),
             $($name = $value,)*
             folded = line.folded,

@@ -38,6 +38,7 @@ use crate::core::sync::{Mutex, MutexGuard};
 /// # }
 /// ```
 pub struct LogThrottle<K, S> {
+    first_window: Duration,
     windows: Mutex<Windows<K, S>>,
 }
 
@@ -97,7 +98,15 @@ impl<K: Clone + Eq + Hash, S> LogThrottle<K, S> {
     /// A throttle without any events.
     #[must_use]
     pub fn new() -> Self {
-        Self { windows: Mutex::new(Windows { by_key: HashMap::default(), trim_at: MIN_WINDOWS }) }
+        let windows = Mutex::new(Windows { by_key: HashMap::default(), trim_at: MIN_WINDOWS });
+        Self { first_window: Self::WINDOW, windows }
+    }
+
+    /// A throttle whose windows all have the length [`MAX_WINDOW`](Self::MAX_WINDOW). It also folds events that recur only once in a few
+    /// seconds.
+    #[must_use]
+    pub fn with_max_window() -> Self {
+        Self { first_window: Self::MAX_WINDOW, ..Self::new() }
     }
 
     /// Records an event that happened at `now`.
@@ -106,7 +115,7 @@ impl<K: Clone + Eq + Hash, S> LogThrottle<K, S> {
         let _expired;
         let mut windows = self.windows();
         _expired = windows.trim(now);
-        let fresh = || Window::new(now + Self::WINDOW, Self::WINDOW, 0);
+        let fresh = || Window::new(now + self.first_window, self.first_window, 0);
         let recurs = |last: &Window<S>| last.length > Self::WINDOW && now < last.ends + Self::MAX_WINDOW;
         let window = windows.by_key.entry(key).or_insert_with(fresh);
         // A window with suppressed events stays until `take_due` has returned them.

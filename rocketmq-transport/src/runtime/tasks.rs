@@ -1,6 +1,6 @@
 //! The runtime in which the tasks of a transport run, and their number.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, ops::Range, sync::Arc, time::Duration};
 
 use tokio::{
     runtime::{self, Handle},
@@ -8,6 +8,7 @@ use tokio::{
 };
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
+use super::stall::StallMeter;
 use crate::core::sync::Mutex;
 
 /// Starts the tasks of a transport, all in the same runtime. Cheap to clone.
@@ -24,8 +25,8 @@ pub(crate) struct Tasks {
 #[derive(Debug)]
 struct TaskRuntime {
     handle: Handle,
-    /// Since when a started task has waited for its first poll.
-    unpolled_since: Mutex<Option<Instant>>,
+    /// How long started tasks wait for their first poll.
+    first_polls: StallMeter,
 }
 
 impl Tasks {
@@ -67,7 +68,7 @@ impl Tasks {
             && caller.as_ref().is_some_and(|caller| !runtime.is(caller))
         {
             let now = Instant::now();
-            let has_unpolled = runtime.unpolled_since.lock().is_some();
+            let has_unpolled = runtime.first_polls.due().is_some();
             let has_shut_down = !has_unpolled && runtime.spawn(async {}, now).is_err();
             if has_shut_down || runtime.is_stalled(now) {
                 self.replace(&runtime, caller.as_ref());
@@ -78,6 +79,11 @@ impl Tasks {
     /// The runtime in which the next task is started, if it is known.
     pub(crate) fn runtime(&self) -> Option<runtime::Id> {
         self.runtime_or(Handle::try_current().ok().as_ref()).map(|runtime| runtime.handle.id())
+    }
+
+    /// How much of `period` started tasks have waited for the present runtime.
+    pub(crate) fn stalled_during(&self, period: &Range<Instant>) -> Option<Duration> {
+        self.runtime_or(None)?.first_polls.stalled_during(period)
     }
 
     /// Counts as a running task until it is dropped.
@@ -116,7 +122,7 @@ impl Tasks {
 
 impl TaskRuntime {
     fn new(handle: Handle) -> Self {
-        Self { handle, unpolled_since: Mutex::new(None) }
+        Self { handle, first_polls: StallMeter::default() }
     }
 
     fn is(&self, other: &Handle) -> bool {
@@ -128,11 +134,11 @@ impl TaskRuntime {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.unpolled_since.lock().get_or_insert(now);
+        self.first_polls.watch(now);
         let slot = Arc::new(Mutex::new(Some(task)));
         let (runtime, task_slot) = (Arc::clone(self), Arc::clone(&slot));
         let spawned = self.handle.spawn(async move {
-            runtime.unpolled_since.lock().take();
+            runtime.first_polls.rest(Instant::now());
             let task = task_slot.lock().take();
             drop((runtime, task_slot));
             if let Some(task) = task {
@@ -146,7 +152,7 @@ impl TaskRuntime {
 
     /// Whether a task has waited for its first poll for longer than in any runtime that is driven.
     fn is_stalled(&self, now: Instant) -> bool {
-        self.unpolled_since.lock().is_some_and(|since| now.saturating_duration_since(since) >= MAX_POLL_DELAY)
+        self.first_polls.due().is_some_and(|since| now.saturating_duration_since(since) >= MAX_POLL_DELAY)
     }
 }
 

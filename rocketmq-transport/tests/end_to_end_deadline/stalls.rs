@@ -51,7 +51,7 @@ async fn a_late_timer_ends_only_the_requests_without_a_response_in_the_socket() 
         call.succeeds().await;
     }
     let error = unanswered.fails().await;
-    assert_eq!((error.elapsed(), error.client_stalled()), (4 * SECOND, Some(SECOND)));
+    assert_eq!((error.elapsed(), error.client_stalled()), (4 * SECOND, Some(ms(3_950))));
     assert_only_tombstones(&client, 1);
 }
 

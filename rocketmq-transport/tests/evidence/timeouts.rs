@@ -4,7 +4,7 @@ use std::{future::poll_fn, pin::pin, task::Poll};
 
 use rocketmq_transport::{
     Opaque, RequestDeadline, Stage,
-    test_support::{LogSink, settle},
+    test_support::{Dialing, LogSink, settle},
 };
 use tokio::time::sleep;
 
@@ -64,16 +64,55 @@ async fn the_error_of_a_request_that_was_not_written_has_no_time_of_the_last_rec
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_error_says_that_our_process_stalled_beyond_the_deadline() {
-    for (late, said) in [(400, Some(ms(400))), (50, Some(ms(50))), (49, None)] {
+async fn the_error_has_the_length_of_a_stall_wherever_it_lies_in_the_budget() {
+    // The connection checks in every 50 ms, so each of these stalls is noticed that much after its start.
+    for (before, stall, said) in
+        [(0, 3_300, Some(3_250)), (1_000, 1_500, Some(1_450)), (0, 100, Some(50)), (0, 99, None)]
+    {
         let (transport, mut network) = setup(|_| {});
         let mut peer = connected(&transport, &mut network).await;
-        let call = spawn(&transport, ms(100));
+        // An earlier stall, without a request.
+        elapse(ms(5_000)).await;
+        let call = spawn(&transport, ms(3_000));
         peer.expect().await;
+        sleep(ms(before)).await;
+        settle().await;
         // No task is polled in between.
-        elapse(ms(100 + late)).await;
-        assert_eq!(call.await.unwrap().unwrap_err().client_stalled(), said);
+        elapse(ms(stall)).await;
+        assert_eq!(call.await.unwrap().unwrap_err().client_stalled(), said.map(ms));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_during_a_dial_is_measured_too() {
+    let (transport, network) = setup(|_| {});
+    network.set_dialing(Dialing::Hold);
+    let call = spawn(&transport, ms(1_000));
+    settle().await;
+    elapse(ms(1_100)).await;
+    let error = call.await.unwrap().unwrap_err();
+    assert_eq!((error.stage(), error.client_stalled()), (Stage::Connect, Some(ms(1_050))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_response_on_an_earlier_connection_shows_that_the_peer_is_slow() {
+    let (transport, mut network) = setup(|_| {});
+    let mut retired = connected(&transport, &mut network).await;
+    let (first, request) = timed_out(&transport, &mut retired, ms(3_000)).await;
+    assert_eq!(first.peer_late(), None);
+    sleep(ms(100)).await;
+    let second = spawn(&transport, ms(500));
+    let mut current = network.accept().await;
+    current.expect().await;
+    sleep(ms(300)).await;
+    retired.respond(&request).await;
+    let second = second.await.unwrap().unwrap_err();
+    assert_eq!((second.received_since_written(), second.peer_late()), (Some(false), Some(ms(400))));
+    assert_eq!(
+        timed_out(&transport, &mut current, ms(100)).await.0.peer_late(),
+        None,
+        "that was before this one"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -97,7 +136,7 @@ async fn the_failure_line_leaves_out_unknown_fields() {
         ("elapsed_ms", "350"),
         ("awaiting_response_ms", "350"),
         ("last_heard_ms", "350"),
-        ("client_stalled_ms", "250"),
+        ("client_stalled_ms", "305"),
         ("in_flight", "1"),
     ] {
         assert_eq!(field(name), Some(value), "{name} in {:?}", lines[0]);
@@ -117,7 +156,7 @@ async fn a_response_that_waited_in_the_socket_while_our_process_stalled_is_a_lat
     settle().await;
     let error = poll_fn(|cx| Poll::Ready(call.as_mut().poll(cx))).await;
     let Poll::Ready(Err(error)) = error else { panic!("its deadline has come: {error:?}") };
-    assert_eq!(error.client_stalled(), Some(ms(400)));
+    assert_eq!(error.client_stalled(), Some(ms(450)));
     peer.respond(&request).await;
     let late = error.late_answer().expect("a late response may come").wait().await;
     assert_eq!(late.map(|response| response.opaque()), error.opaque());

@@ -47,7 +47,7 @@ async fn a_stalled_client_is_reported() {
     sleep(21 * MS).await;
     advance(279 * MS).await;
     let error = sending.await.unwrap();
-    let expected = "(deadline expired, silent since written, client stalled for 80 ms) 280 ms";
+    let expected = "(deadline expired, silent since written, client stalled for 250 ms) 280 ms";
     assert!(error.attempts()[0].to_string().ends_with(expected), "{error}");
 }
 

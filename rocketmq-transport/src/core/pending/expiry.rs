@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::{
     generation::{GenerationTable, Inner, is_pending},
-    tombstones::Entry,
+    tombstones::{Entry, Status},
 };
 use crate::core::request::RequestRecord;
 
@@ -16,6 +16,13 @@ impl GenerationTable {
         let mut guard = self.inner.lock();
         let Inner { entries, deadlines, .. } = &mut *guard;
         deadlines.add(at, record.opaque.0, is_pending(entries));
+    }
+
+    /// Whether a pending request `matches`.
+    pub(crate) fn has_pending(&self, matches: impl Fn(&RequestRecord) -> bool) -> bool {
+        let inner = self.inner.lock();
+        inner.pending() > 0
+            && inner.entries.values().any(|entry| entry.status == Status::Pending && matches(&entry.record))
     }
 
     /// Fills `due`, up to a length of `max`, with the pending requests whose limit has come at `now`. Returns the next limit.
