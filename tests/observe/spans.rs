@@ -47,7 +47,8 @@ async fn a_send_has_one_span_with_an_event_for_each_attempt() {
         assert_eq!(span.fields.get(name).map(String::as_str), Some(value), "{name}");
     }
     assert!(!span.fields.contains_key("error.type"));
-    let codes: Vec<_> = span.events.iter().map(|event| event.get("code_id").map(String::as_str)).collect();
+    let attempts = span.events.iter().filter(|event| event.contains_key("attempt"));
+    let codes: Vec<_> = attempts.map(|event| event.get("code_id").map(String::as_str)).collect();
     assert_eq!(codes, [Some("RMQ-C08"), None]);
 
     producer.send(Message::new("orders", "")).await.expect_err("it is empty");

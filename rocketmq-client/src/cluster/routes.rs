@@ -7,6 +7,7 @@ mod cache;
 mod error;
 mod find;
 mod lookup;
+mod moved_keys;
 mod name_servers;
 mod outage;
 mod publish;

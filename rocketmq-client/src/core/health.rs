@@ -1,6 +1,8 @@
 //! The health of brokers, as sends, heartbeats and probes show it.
 
 mod evidence;
+mod incidents;
+mod log;
 mod monitor;
 mod ping;
 pub(crate) mod probe;
@@ -8,6 +10,8 @@ mod table;
 
 pub(crate) use self::{
     evidence::Evidence,
+    incidents::Trouble,
+    log::Witness,
     monitor::{HealthMonitor, RouteHealth},
     ping::ping_proxies,
     table::Health,

@@ -36,8 +36,8 @@ struct LoggerState {
     tasks: BackgroundTasks,
 }
 
-/// The peer, the stage, the certainty and the code id of a failure. A shared line has to be true of each failure.
-type Key = (Option<Peer>, Stage, Certainty, &'static str);
+/// The peer, the stage, the certainty and the code id of a failure, and whether the client has stalled. A shared line has to be true of each failure.
+type Key = (Option<Peer>, Stage, Certainty, &'static str, bool);
 
 /// A failed operation. Its `Display` text is the reason.
 pub(crate) trait FailedOperation: fmt::Display + fmt::Debug + Send + Sync {
@@ -81,7 +81,8 @@ impl FailureLogger {
     /// Logs a failed operation.
     pub(crate) fn record(&self, failed: impl FailedOperation + 'static) {
         let line = failed.line();
-        let key = (line.peer.cloned(), line.stage, line.certainty, line.code_id);
+        let key =
+            (line.peer.cloned(), line.stage, line.certainty, line.code_id, line.client_stalled.is_some());
         match self.0.throttle.record(key, Box::new(failed), Instant::now()) {
             LogDecision::Write(failed) => {
                 let in_flight = self.0.in_flight(failed.line().peer);

@@ -9,6 +9,7 @@ mod attempt_end;
 mod attempt_loop;
 mod connection;
 mod exchange;
+mod health_log;
 mod next_attempt;
 pub(super) mod observed;
 mod open_attempt;

@@ -15,11 +15,14 @@ use tracing::Level;
 
 use crate::support::network::{MS, Network, ONE_BROKER, Reply, TWO_BROKERS, answer};
 
-/// The lines at `warn` and above that are written during `work`.
+/// The lines at `warn` and above that are written during `work`, but for the state of a broker, which `incidents` tests.
 async fn lines_of(work: impl Future<Output = ()>) -> Vec<LogLine> {
     let sink = LogSink::install();
     work.await;
-    sink.lines().into_iter().filter(|line| line.level <= Level::WARN).collect()
+    let warnings = sink.lines().into_iter().filter(|line| line.level <= Level::WARN);
+    let (states, others): (Vec<_>, _) = warnings.partition(|line| line.message == "a broker is unhealthy");
+    assert!(!format!("{states:?}").contains("secret"), "{states:?}");
+    others
 }
 
 /// A message that is marked wherever it must not be logged.
@@ -223,7 +226,7 @@ async fn a_failed_query_for_a_message_writes_one_line() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_send_that_succeeds_after_a_retry_writes_no_line() {
+async fn a_send_that_succeeds_after_a_retry_writes_no_line_of_a_failure() {
     let network = Network::default();
     network.name_server(ONE_BROKER);
     network.peer("a:1", |_, number| if number == 0 { answer(2, "busy") } else { Reply::Stored(MS, 0) });

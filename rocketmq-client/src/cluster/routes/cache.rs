@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use rocketmq_transport::Peer;
@@ -138,6 +139,19 @@ impl Routes {
         self.topics().get(topic)?.unlisted.get(broker, &self.0.servers.transport)
     }
 
+    /// Whether the name server lacks a broker that still answers, as it does after its own restart.
+    pub(crate) fn runs_unlisted(&self, topic: &str, broker: &str) -> bool {
+        let Some(master) = self.unlisted_master(topic, broker) else { return false };
+        self.0.servers.transport.last_received(&master).is_some_and(|at| at.elapsed() < HEARD_WITHIN)
+    }
+
+    /// Whether the cached route lacks the broker of `queue` with all its replicas. The queues of a static topic only move to another one.
+    pub(crate) fn lacks_broker(&self, queue: &MessageQueue) -> bool {
+        let Some(route) = self.cached_whole(queue.topic()) else { return false };
+        route.topic_queue_mapping_by_broker.is_empty()
+            && !route.queue_datas.iter().any(|queues| queues.broker_name == queue.broker())
+    }
+
     /// The broker to read `topic` from: that with `id` among those named `broker`, else the master, else any replica. Returns its id, too.
     pub(crate) fn reader(&self, topic: &str, broker: &str, id: i64) -> Option<(i64, Peer)> {
         let route = self.topics().get(topic)?.route.clone()?;
@@ -224,3 +238,6 @@ impl Routes {
         self.0.topics.lock()
     }
 }
+
+/// A running broker answers a heartbeat every 30 s, and name servers give up a silent one after 120 s.
+const HEARD_WITHIN: Duration = Duration::from_secs(60);

@@ -240,6 +240,7 @@ impl Routes {
     fn settle(&self, topic: &Arc<str>, task: &LookupTask, mut outcome: LookupOutcome) -> LookupOutcome {
         let mut topics = self.topics();
         let mut has_changed = false;
+        let old = topics.get(topic).and_then(|cached| cached.publish.clone());
         if let Some(cached) = topics.get_mut(topic) {
             if let (Some(old), Ok(found)) = (&cached.route, &outcome) {
                 cached.unlisted.update(old, &found.route, &self.0.servers.transport);
@@ -250,6 +251,9 @@ impl Routes {
             }
         }
         drop(topics);
+        if let (Some(old), Ok(FoundRoute { publish: Ok(new), source, .. })) = (&old, &outcome) {
+            self.check_keys(topic, old, new, source);
+        }
         if let Ok(found) = &outcome
             && task.is_requested
             && !has_changed

@@ -43,6 +43,8 @@ pub(crate) struct PublishRoute {
     turns: TurnCounter,
     /// Relaxed: a send that reads an old value is refused and repeated.
     refuses_sharding_keys: AtomicBool,
+    /// Whether a key has selected a queue of this route or an earlier one. Relaxed: it only decides about a warning.
+    has_keys: AtomicBool,
 }
 
 /// The round-robin counter of a topic. All versions of its route share it.
@@ -210,6 +212,29 @@ impl PublishRoute {
         Some(self.queue_list.get_or_init(|| (0..count).map(|index| self.queue_of_hash(index)).collect()))
     }
 
+    /// Records that a key selects a queue.
+    #[inline]
+    pub(crate) fn record_key(&self) {
+        // A write for each message would make the threads contend for the route.
+        if !self.has_keys() {
+            self.has_keys.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        self.has_keys.load(Ordering::Relaxed)
+    }
+
+    /// Whether each key selects the same queue here as in `other`. The addresses of the brokers do not matter.
+    pub(super) fn selects_like(&self, other: &Self) -> bool {
+        if self.static_queues.is_some() {
+            return self.static_queues == other.static_queues;
+        }
+        let [own, others] =
+            [self, other].map(|route| route.brokers.iter().map(|broker| (broker.name(), &broker.queues)));
+        own.eq(others)
+    }
+
     /// Whether a proxy has refused the property of a sharding key for this topic.
     pub(crate) fn refuses_sharding_keys(&self) -> bool {
         self.refuses_sharding_keys.load(Ordering::Relaxed)
@@ -273,6 +298,7 @@ impl PublishRoute {
             unusable: unusable.into(),
             turns,
             refuses_sharding_keys: AtomicBool::new(false),
+            has_keys: AtomicBool::new(false),
         })
     }
 }

@@ -9,11 +9,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use rocketmq_transport::{Code, Excerpt, LateAnswer, Peer, RequestDeadline, Transport};
+use rocketmq_transport::{Code, ErrorChain, LateAnswer, Peer, RequestDeadline, Transport};
 use tokio::time::{Instant, sleep};
 
 use super::{
     evidence::Evidence,
+    incidents::Trouble,
+    log::{HealthLog, Witness},
     probe::{probe, probe_options},
     table::{Health, HealthTable, ProbeTarget},
 };
@@ -48,6 +50,7 @@ struct MonitorState {
     /// Lets sends skip the lock of `table`. Relaxed: a send that reads an old value only uses another order of brokers.
     is_all_healthy: AtomicBool,
     table: Mutex<HealthTable>,
+    log: HealthLog,
     sends: LatencyTable,
     /// A broker answers a reply only after the requester has confirmed it, so replies are compared among themselves.
     replies: LatencyTable,
@@ -99,12 +102,18 @@ impl HealthMonitor {
         Self(Arc::new(MonitorState {
             is_all_healthy,
             table,
+            log: HealthLog::new(transport.clone()),
             sends: LatencyTable::default(),
             replies: LatencyTable::default(),
             transport,
             routes,
             tasks,
         }))
+    }
+
+    #[inline]
+    pub(crate) fn log(&self) -> &HealthLog {
+        &self.0.log
     }
 
     /// How long the brokers take for sends.
@@ -203,7 +212,7 @@ impl HealthMonitor {
     /// Probes a broker until it responds, its cool-down is over, or it is in no route any more.
     async fn probe_until_healthy(self, target: ProbeTarget, mut late: Option<LateAnswer>) {
         let broker = &target.broker;
-        let mut is_reported = false;
+        let mut has_failed = false;
         loop {
             let wait = self.0.table.lock().until_probe(broker, Instant::now());
             match wait {
@@ -216,11 +225,7 @@ impl HealthMonitor {
                     if let OperationError::Transport(error) = &error {
                         late = error.late_answer().cloned().or(late);
                     }
-                    if !is_reported {
-                        let (name, peer) = (Excerpt::name(&broker.name), &broker.peer);
-                        tracing::info!(broker = %name, %peer, %error, "the broker does not respond; others are preferred");
-                        is_reported = true;
-                    }
+                    has_failed = true;
                 }
                 Some(wait) => tokio::select! {
                     Some(_) = self.late_response(broker, late.as_ref()) => self.update(broker, Evidence::Responded, None),
@@ -228,14 +233,12 @@ impl HealthMonitor {
                 },
             }
         }
-        if is_reported {
+        if has_failed {
             self.0.sends.entry(broker.clone()).lock().record_recovery();
-            let (name, peer) = (Excerpt::name(&broker.name), &broker.peer);
-            tracing::info!(broker = %name, %peer, "the broker is used as before");
         }
     }
 
-    /// Probes a broker once. The failure is not logged, because there may be many.
+    /// Probes a broker once.
     async fn probe(&self, broker: &BrokerAddress) -> Result<(), OperationError> {
         let started = Instant::now();
         let deadline = RequestDeadline::from(started, PROBE_TIMEOUT);
@@ -262,7 +265,25 @@ impl HealthMonitor {
         if let Some(evidence) = evidence {
             self.update(broker, evidence, None);
         }
+        if let (Some(Evidence::Unreachable), Err(error)) = (evidence, &probed) {
+            self.log_failed_probe(broker, error);
+        }
         probed
+    }
+
+    fn log_failed_probe(&self, broker: &BrokerAddress, error: &OperationError) {
+        let (trouble, outcome) = match error {
+            OperationError::Transport(error) => (Trouble::of(error), ErrorChain::new(error)),
+            // A proxy has answered in the place of the broker.
+            _ => (Some(Trouble::Unresponsive), ErrorChain::new(error)),
+        };
+        if let Some(trouble) = trouble {
+            self.0.log.trouble(
+                broker,
+                trouble,
+                Witness { topic: None, stage: Some(error.stage()), outcome: &outcome },
+            );
+        }
     }
 
     /// Asks for the latest offset of `queue`. A proxy passes that on to the broker, unlike a heartbeat.

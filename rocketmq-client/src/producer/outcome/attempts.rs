@@ -242,20 +242,23 @@ impl fmt::Display for Attempt {
     }
 }
 
-/// Details of an expired deadline: whether anything was received from the broker after the request was written, and how
+/// Details of a timeout: whether anything was received from the broker after the request was written, and how
 /// long the client stood still.
 struct TimeoutDetails<'a>(&'a TransportError);
 
 impl fmt::Display for TimeoutDetails<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(error) = self;
-        if !matches!(error.kind(), TransportErrorKind::DeadlineExpired) {
+        if !matches!(error.kind(), TransportErrorKind::DeadlineExpired | TransportErrorKind::NotStarted) {
             return Ok(());
         }
         match (error.received_since_written(), error.last_heard()) {
             (Some(true), Some(heard)) => write!(f, ", heard {} ms before", heard.as_millis())?,
-            (Some(_), _) => f.write_str(", silent since written")?,
-            (None, _) => {}
+            (Some(_), _) if error.peer_late().is_none() => f.write_str(", silent since written")?,
+            _ => {}
+        }
+        if let Some(late) = error.peer_late() {
+            write!(f, ", an earlier response came {} ms late", late.as_millis())?;
         }
         match error.client_stalled() {
             Some(stalled) => write!(f, ", client stalled for {} ms", stalled.as_millis()),

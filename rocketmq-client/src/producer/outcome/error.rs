@@ -249,7 +249,11 @@ impl Error for SendError {}
 
 /// A failed send in the log. Its text is the reason.
 #[derive(Debug)]
-pub(crate) struct FailedSend(pub(crate) SendError);
+pub(crate) struct FailedSend {
+    pub(crate) error: SendError,
+    /// How long the client has stood still during a send whose time ran out before its first attempt.
+    pub(crate) client_stalled: Option<Duration>,
+}
 
 impl FailedOperation for FailedSend {
     fn name(&self) -> &'static str {
@@ -258,9 +262,10 @@ impl FailedOperation for FailedSend {
 
     /// The whole send, with the connection of its last attempt.
     fn line(&self) -> FailureLine<'_> {
-        let Self(error) = self;
+        let error = &self.error;
         let (stage, certainty) = (error.stage(), error.certainty());
         let mut line = FailureLine::new(error.code_id(), stage, certainty, error.stage_clock());
+        line.client_stalled = self.client_stalled;
         if let Some(last) = error.attempts().last() {
             if let Some(failure) = last.transport_error() {
                 line = line.caused_by(failure);
@@ -279,24 +284,24 @@ impl FailedOperation for FailedSend {
     }
 
     fn client_fields(&self) -> ClientFields<'_> {
-        let last = self.0.attempts().last();
+        let last = self.error.attempts().last();
         ClientFields {
             broker: last.map(Attempt::broker),
-            topic: Some(self.0.topic()),
+            topic: Some(self.error.topic()),
             queue_id: last.map(|last| last.queue().id()),
             attempt: last.map(Attempt::number),
-            message_id: (self.0.certainty() == Certainty::Unknown).then(|| self.0.message_id()),
+            message_id: (self.error.certainty() == Certainty::Unknown).then(|| self.error.message_id()),
         }
     }
 }
 
 impl fmt::Display for FailedSend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.kind() {
+        match self.error.kind() {
             // The text of the kind includes the name servers.
             kind @ SendErrorKind::Route(_) => kind.fmt(f)?,
-            kind => write!(f, "{kind}{}", self.0.route_failures())?,
+            kind => write!(f, "{kind}{}", self.error.route_failures())?,
         }
-        self.0.announced().map_or(Ok(()), |announced| announced.fmt(f))
+        self.error.announced().map_or(Ok(()), |announced| announced.fmt(f))
     }
 }

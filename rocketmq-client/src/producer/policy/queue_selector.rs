@@ -69,6 +69,7 @@ impl KeyRouting {
     }
 
     fn queue_of_key(&self, route: &PublishRoute, key: &str) -> Result<MessageQueue, MessageError> {
+        route.record_key();
         let hash_code = match self {
             Self::Function(select) => return call(&**select, route, key),
             Self::Selector(QueueSelector::Go) => return Ok(route.queue_of_hash_as_listed(fnv_1a(key))),

@@ -56,9 +56,9 @@ impl SendState<'_> {
         self.record_latency(&wait, &exchange, elapsed);
         let broker = &wait.latency.broker;
         // A healthy broker that responds remains healthy. The outcome of a reply depends on the requester, too.
-        if (exchange.outcome.is_err() || health != Health::Healthy) && self.kind != MessageKind::Reply {
-            self.record_health(&wait, &exchange, elapsed);
-        }
+        let is_evidence =
+            (exchange.outcome.is_err() || health != Health::Healthy) && self.kind != MessageKind::Reply;
+        let evidence = if is_evidence { self.record_health(&wait, &exchange, elapsed) } else { None };
         let Exchange { outcome, clock, carrier, stage } = exchange;
         self.clock = clock;
         let mut decision = None;
@@ -83,8 +83,12 @@ impl SendState<'_> {
         if span::is_enabled() {
             self.attempts.last().into_iter().for_each(Attempt::add_to_span);
         }
-        if let Some(decision) = decision {
-            self.record_decision(broker, decision, outgoing);
+        match decision {
+            Some(decision) => {
+                self.log_failed_attempt(&wait, evidence);
+                self.record_decision(broker, decision, outgoing);
+            }
+            None => self.log_stored(broker),
         }
     }
 
@@ -140,9 +144,14 @@ impl SendState<'_> {
         }
     }
 
-    /// Records the evidence of an attempt for the health of its broker.
+    /// Records and returns the evidence of an attempt for the health of its broker.
     #[cold]
-    fn record_health(&self, wait: &BrokerWait<'_>, exchange: &Exchange, elapsed: Duration) {
+    fn record_health(
+        &self,
+        wait: &BrokerWait<'_>,
+        exchange: &Exchange,
+        elapsed: Duration,
+    ) -> Option<Evidence> {
         let evidence = match &exchange.outcome {
             Ok(Some(_)) => Some(Evidence::Responded),
             // A one-way message has no response.
@@ -169,6 +178,7 @@ impl SendState<'_> {
             let late = exchange.transport_error().and_then(TransportError::late_answer);
             self.producer.client.brokers.record(&wait.latency.broker, evidence, late);
         }
+        evidence
     }
 }
 

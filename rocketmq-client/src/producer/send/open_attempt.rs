@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use crate::{
     cluster::latency::BrokerLatency,
-    core::health::{Health, HealthMonitor},
+    core::health::{Health, HealthMonitor, Witness},
     message::queue::MessageQueue,
     producer::policy::plan::{Alternative, AttemptPlan},
 };
@@ -52,14 +52,23 @@ impl<'p> BrokerWait<'p> {
     pub(super) const fn disarm(&mut self) {
         self.brokers = None;
     }
+
+    #[cold]
+    fn record_dropped(&self, brokers: &HealthMonitor) {
+        let now = Instant::now();
+        self.latency.lock().record_no_answer(self.began, now);
+        brokers.record_dropped(&self.latency.broker);
+        let waited_ms = self.elapsed(now).as_millis();
+        let outcome = &format!("the application has dropped a send after {waited_ms} ms without an answer");
+        brokers.log().unanswered(&self.latency, self.began, Witness { topic: None, stage: None, outcome });
+    }
 }
 
 impl Drop for BrokerWait<'_> {
     #[inline]
     fn drop(&mut self) {
         if let Some(brokers) = self.brokers {
-            self.latency.lock().record_no_answer(self.began, Instant::now());
-            brokers.record_dropped(&self.latency.broker);
+            self.record_dropped(brokers);
         }
     }
 }

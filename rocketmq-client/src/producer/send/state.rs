@@ -311,7 +311,12 @@ impl<'p> SendState<'p> {
         }
         // Such a batch has only found out the type of its topic, and is repeated key by key.
         if !(self.has_several_keys && error.kind().requires_key() == Some(true)) {
-            self.producer.client.log.record(FailedSend(error.clone()));
+            let client = &self.producer.client;
+            let client_stalled = match error.kind() {
+                SendErrorKind::DeadlineExpired => client.transport.stalled_since(now - error.elapsed()),
+                _ => None,
+            };
+            client.log.record(FailedSend { error: error.clone(), client_stalled });
         }
         error
     }

@@ -1,0 +1,36 @@
+//! The warning that a new route sends sharding keys to other queues. Later messages of such a key can overtake earlier ones.
+
+use rocketmq_transport::{Excerpt, Peer};
+
+use super::{cache::Routes, publish::PublishRoute};
+
+impl Routes {
+    /// Warns if keys have selected queues of the `old` route of `topic`, and select others in the `new` one from `name_server`.
+    pub(super) fn check_keys(&self, topic: &str, old: &PublishRoute, new: &PublishRoute, name_server: &Peer) {
+        if !old.has_keys() {
+            return;
+        }
+        new.record_key();
+        if new.selects_like(old) || !self.0.log.is_due(&format!("keys {topic}")) {
+            return;
+        }
+        let left = old.brokers().iter().find(|broker| new.named(broker.name()).is_none());
+        let joined = new.brokers().iter().find(|broker| old.named(broker.name()).is_none());
+        let cause = match (left, joined) {
+            (Some(left), _) if self.runs_unlisted(topic, left.name()) => "unlisted",
+            (Some(_), _) => "broker-left",
+            (None, Some(_)) => "broker-joined",
+            (None, None) => "queues-changed",
+        };
+        let broker = left.or(joined).map(|broker| Excerpt::name(&**broker.name()).into_cow());
+        tracing::warn!(
+            topic,
+            broker = broker.as_deref(),
+            %name_server,
+            cause,
+            queues_before = old.selectable_queues(),
+            queues = new.selectable_queues(),
+            "sharding keys move to other queues, so their order may be broken"
+        );
+    }
+}
