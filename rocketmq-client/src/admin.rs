@@ -32,7 +32,8 @@ pub use self::{
     error::AdminError,
     find_messages::FoundMessages,
     group_description::{
-        GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription, MemberReport,
+        DeadLetterCount, GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription,
+        MemberReport,
     },
     group_flow::GroupFlow,
     group_options::{GroupChange, GroupOptions},

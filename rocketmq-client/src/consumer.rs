@@ -41,7 +41,7 @@ mod waiting_batches;
 mod window;
 
 pub use crate::{
-    observe::load::{Bottleneck, ConsumerLoad, MessagePosition},
+    observe::load::{Bottleneck, ConsumerLoad, MessagePosition, MissingBroker},
     protocol::consume::pop::StartPosition,
 };
 

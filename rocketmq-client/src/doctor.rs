@@ -17,9 +17,10 @@ use futures_util::{StreamExt as _, stream};
 use self::probe::Probe;
 pub use self::{
     check::{Check, CheckStatus},
+    group::NO_MEMBERS_REMEDY,
     probe::DoctorOptions,
 };
-use crate::{client::ClientBuilder, error::build::BuildError, message::validate};
+use crate::{client::ClientBuilder, error::build::BuildError, message::validate, observe::command::fill_all};
 
 /// Goes the way of a request of `client`, and returns the checks in that order. A server gets no further checks once it cannot be used.
 ///
@@ -53,13 +54,19 @@ pub async fn diagnose_with_producers(
     }
     let probe = Probe::new(client.0, options)?;
     let (mut checks, servers) = name_servers::check(&probe).await;
-    let brokers = stream::iter(&servers).map(|server| broker::check(&probe, server));
+    let brokers = stream::iter(&servers).map(|server| broker::check(&probe, server, &servers));
     checks.extend(brokers.buffered(MAX_BROKERS_AT_ONCE).concat().await);
     if let Some(name) = producer_group {
         checks.extend(producers::check(&probe, name, &servers, MAX_BROKERS_AT_ONCE).await);
     }
     if let Some(name) = &probe.options.group {
         checks.extend(group::check(&probe, name, &servers).await);
+    }
+    let names = [("TOPIC", probe.options.topic.as_deref()), ("GROUP", probe.options.group.as_deref())];
+    for check in &mut checks {
+        if let CheckStatus::Finding { remedy, .. } = &mut check.status {
+            *remedy = fill_all(remedy, &names);
+        }
     }
     Ok(checks)
 }

@@ -1,5 +1,6 @@
 //! What operators see of the operations of producers and consumers: spans, metrics, the log, and the load of a consumer.
 
+pub(crate) mod command;
 mod consumer_observer;
 pub(crate) mod load;
 pub(crate) mod load_report;
@@ -13,6 +14,7 @@ mod no_propagation;
 mod operation;
 #[cfg(feature = "opentelemetry")]
 mod propagation;
+pub(crate) mod remedy;
 pub(crate) mod span;
 
 #[cfg(feature = "metrics")]

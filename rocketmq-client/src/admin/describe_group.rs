@@ -13,7 +13,8 @@ use super::{
     brokers::BrokerSelection,
     error::AdminError,
     group_description::{
-        GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription, MemberReport,
+        DeadLetterCount, GroupAtBroker, GroupDescription, GroupQueue, GroupSubscription, MemberDescription,
+        MemberReport,
     },
     group_options::GroupOptions,
     handle::Admin,
@@ -21,7 +22,7 @@ use super::{
     topic_broker::TopicBroker,
 };
 use crate::{
-    message::queue::MessageQueue,
+    message::queue::{DEAD_LETTER_PREFIX, MessageQueue},
     observe::load::ConsumerLoad,
     protocol::{
         admin::{
@@ -29,13 +30,18 @@ use crate::{
             group_config::GetAllGroups,
             group_progress::{ConsumeStats, GetConsumeStats, GetTimeSpans, QueueStats},
             running_info::{GetRunningInfo, RunningInfo},
+            topic_stats::{GetTopicStats, QueueOffsets},
         },
         heartbeat::SubscriptionData,
         json::QueueName,
         offsets::committed_offset::Uncommitted,
         queue_map::QueueMap,
     },
-    runtime::{futures::join_all, sync::Mutex, system::wall_clock},
+    runtime::{
+        futures::join_all,
+        sync::Mutex,
+        system::{unix_time, wall_clock},
+    },
 };
 
 impl Admin {
@@ -94,11 +100,13 @@ impl Admin {
             info.subscription_set.iter().map(|data| self.subscription(data)).collect();
         subscriptions.sort();
         let owned = info.mq_table.0.iter().filter(|(_, progress)| !progress.dropped);
+        let is_ordered = info.get("PROP_CONSUMEORDERLY").and_then(|value| value.parse().ok());
         MemberReport {
             subscriptions,
             message_model: info.get("messageModel").map(str::to_ascii_uppercase),
             consume_type: info.get("PROP_CONSUME_TYPE").map(Into::into),
-            is_ordered: info.get("PROP_CONSUMEORDERLY").and_then(|value| value.parse().ok()),
+            is_ordered,
+            keeps_queue_order: is_ordered == Some(true) && info.get("orderedBy") != Some("key"),
             queues: owned.map(|(queue, _)| self.queue(queue)).collect(),
             awaited_queues: info.awaited_queues().map(|queue| self.queue(&queue)).collect(),
             load: ConsumerLoad::reported_in(info),
@@ -129,8 +137,12 @@ impl GroupReader {
         let connections = broker.call(&GetConsumerConnections { group }).await?;
         let members = join_all(connections.connection_set.iter().map(|member| self.ask(&broker, member)));
         // The request for the settings of one group would create it.
-        let (groups, queues, _) =
-            tokio::join!(broker.call(&GetAllGroups), self.queues(&broker, &connections), members);
+        let (groups, queues, dead_letters, _) = tokio::join!(
+            broker.call(&GetAllGroups),
+            self.queues(&broker, &connections),
+            broker.count_dead_letters(group),
+            members
+        );
         let (options, (queues, delivered_per_second)) = (groups?.get(group).map(GroupOptions::of), queues?);
         Ok(GroupAtBroker {
             options,
@@ -144,6 +156,7 @@ impl GroupReader {
             consume_type: Some(connections.consume_type).filter(|kind| !kind.is_empty()),
             queues,
             delivered_per_second,
+            dead_letters,
         })
     }
 
@@ -229,6 +242,20 @@ impl GroupReader {
 impl BrokerCaller {
     async fn consume_stats(&self, group: &str, topic: Option<&str>) -> Result<ConsumeStats, AdminError> {
         self.read("list of offsets", &GetConsumeStats { group, topic }).await
+    }
+
+    /// A failure is none of the description, since a user who may describe the group may lack the right on this topic.
+    async fn count_dead_letters(&self, group: &str) -> Option<DeadLetterCount> {
+        let topic = &format!("{DEAD_LETTER_PREFIX}{group}");
+        let queues = self.read("list of offsets", &GetTopicStats { topic }).await.ok()?.offset_table.0;
+        let of_queue = |offsets: &QueueOffsets| {
+            let count = offsets.max_offset.saturating_sub(offsets.min_offset).try_into().unwrap_or(0);
+            let stored_ms =
+                u64::try_from(offsets.last_update_timestamp).ok().filter(|ms| *ms > 0 && count > 0);
+            let newest_age = stored_ms.map(|ms| unix_time().saturating_sub(Duration::from_millis(ms)));
+            DeadLetterCount { count, newest_age }
+        };
+        Some(queues.values().map(of_queue).fold(DeadLetterCount::default(), DeadLetterCount::merge))
     }
 
     /// A broker has the times only of the queues for sending. In the others, the next message is read.

@@ -1,6 +1,6 @@
 //! The state of a consumer group.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use super::{error::AdminError, group_options::GroupOptions, outcome::BrokerOutcome};
 use crate::{message::queue::MessageQueue, observe::load::ConsumerLoad};
@@ -27,6 +27,33 @@ impl GroupDescription {
     pub fn subscribed_queues(&self) -> impl Iterator<Item = &GroupQueue> {
         let topics = self.subscribed_topics();
         self.queues().filter(move |it| topics.is_empty() || topics.contains(it.queue.topic()))
+    }
+
+    /// The dead letters at the brokers that have told. `None` if none has.
+    #[must_use]
+    pub fn dead_letters(&self) -> Option<DeadLetterCount> {
+        let brokers = self.brokers.iter().flat_map(|outcome| &outcome.result);
+        brokers.filter_map(|broker| broker.dead_letters).reduce(DeadLetterCount::merge)
+    }
+
+    /// The place of the member with this id in [`members`](Self::members), from 1. `rmq` prints it in place of the long id.
+    #[must_use]
+    pub fn member_number(&self, id: &str) -> Option<usize> {
+        Some(self.members.iter().position(|member| member.id == id)? + 1)
+    }
+
+    /// Whether `queue` has an owner, and that one [keeps its order](MemberReport::keeps_queue_order).
+    #[must_use]
+    pub fn is_read_in_order(&self, queue: &MessageQueue) -> bool {
+        let mut reports = self.members.iter().flat_map(|member| &member.report);
+        reports.any(|report| report.keeps_queue_order && report.queues.contains(queue))
+    }
+
+    /// The id and the load of each member that reports one.
+    pub fn loads(&self) -> impl Iterator<Item = (&str, &ConsumerLoad)> {
+        self.members
+            .iter()
+            .filter_map(|member| Some((&*member.id, member.report.as_ref().ok()?.load.as_ref()?)))
     }
 
     pub(crate) fn subscribed_topics(&self) -> BTreeSet<&str> {
@@ -56,6 +83,33 @@ pub struct GroupAtBroker {
     pub queues: Vec<GroupQueue>,
     /// The messages per second that the broker has delivered to the group, over the last minute. It is updated every 10 s.
     pub delivered_per_second: f64,
+    /// The dead letters that it stores for the group. `None` if it does not tell, for example because the user may not ask.
+    pub dead_letters: Option<DeadLetterCount>,
+}
+
+/// The stored dead letters of a consumer group, including those that were resent. `Display` gives one line.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetterCount {
+    /// Their number.
+    pub count: u64,
+    /// The age of the newest, by the local clock. `None` without any.
+    pub newest_age: Option<Duration>,
+}
+
+impl fmt::Display for DeadLetterCount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.count)?;
+        let Some(age) = self.newest_age else { return Ok(()) };
+        write!(f, ", the newest {} old", humantime::format_duration(Duration::from_secs(age.as_secs())))
+    }
+}
+
+impl DeadLetterCount {
+    pub(super) fn merge(self, other: Self) -> Self {
+        let newest_age = self.newest_age.into_iter().chain(other.newest_age).min();
+        Self { count: self.count.saturating_add(other.count), newest_age }
+    }
 }
 
 impl GroupAtBroker {
@@ -117,6 +171,8 @@ pub struct MemberReport {
     pub consume_type: Option<String>,
     /// Whether it processes each queue in order, if it reports that.
     pub is_ordered: Option<bool>,
+    /// Whether it reports that no message of a queue overtakes another. An order by key allows that.
+    pub keeps_queue_order: bool,
     /// The queues that it owns.
     pub queues: Vec<MessageQueue>,
     /// The queues of its share whose lock it has not got yet. Only a [`GroupConsumer`](crate::GroupConsumer) reports them.

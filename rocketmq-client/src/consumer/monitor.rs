@@ -263,6 +263,16 @@ impl Monitor {
         &self.consumer.load
     }
 
+    /// The brokers at which the last request of a source has failed.
+    pub(super) fn failing_brokers(&self) -> BTreeSet<Arc<str>> {
+        let state = self.consumer.state.borrow();
+        state
+            .active()
+            .filter(|source| source.error.is_some())
+            .map(|source| Arc::clone(&source.broker))
+            .collect()
+    }
+
     /// What keeps a queue from being read at the moment: a hook, or a server.
     pub(super) fn hindrance(&self) -> Option<Bottleneck> {
         let state = self.consumer.state.borrow();

@@ -42,13 +42,19 @@ impl fmt::Display for AnnouncedServer {
     }
 }
 
-pub(super) async fn check(probe: &Probe, server: &AnnouncedServer) -> Vec<Check> {
+/// Checks `server`, which is one of `all`.
+pub(super) async fn check(probe: &Probe, server: &AnnouncedServer, all: &[AnnouncedServer]) -> Vec<Check> {
     let mut list = Checklist::new(server);
-    run(probe, &mut list, server).await;
+    run(probe, &mut list, server, all).await;
     list.checks
 }
 
-async fn run(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer) -> Option<()> {
+async fn run(
+    probe: &Probe,
+    list: &mut Checklist,
+    server: &AnnouncedServer,
+    all: &[AnnouncedServer],
+) -> Option<()> {
     let setting = if server.is_proxy { "remotingAccessAddr at the proxy" } else { "brokerIP1 at the broker" };
     let Some(peer) = probe.client.routes.addresses().reachable(&server.address) else {
         list.finding("resolve", "unresolved", "the address is not host:port", &format!("Correct {setting}."));
@@ -74,6 +80,8 @@ async fn run(probe: &Probe, list: &mut Checklist, server: &AnnouncedServer) -> O
     let settings = check_settings(probe, list, &peer, server).await;
     check_disk(list, &response, &settings);
     if !server.is_replica {
+        let replicas = all.iter().filter(|other| other.is_replica && other.broker == server.broker).count();
+        check_replicas(list, replicas, &settings);
         check_pop(probe, list, server, version, &settings);
     }
     if probe.has_credentials && !server.is_replica && !server.is_proxy && !version.lacks(Feature::POP) {
@@ -165,7 +173,12 @@ async fn check_settings(
             Ok(groups) if groups.contains_key(&group) => {}
             Ok(_) => {
                 let detail = "the broker lacks the group, and autoCreateSubscriptionGroup is false";
-                list.finding("settings", "no-group", detail, "Create it with `rmq group create`.");
+                list.finding(
+                    "settings",
+                    "no-group",
+                    detail,
+                    "Create it with `rmq group create --group GROUP`.",
+                );
             }
             Err(error) => {
                 list.skipped("settings", format_args!("it is unknown whether the group exists: {error}"))
@@ -191,6 +204,24 @@ fn check_disk(list: &mut Checklist, runtime_info: &Command, settings: &Settings)
         list.finding("disk", "disk-full", detail, "Free or add disk space, or lower fileReservedTime.");
     } else {
         list.ok("disk", detail);
+    }
+}
+
+/// Only a synchronous master promises that a stored message has a copy.
+fn check_replicas(list: &mut Checklist, replicas: usize, settings: &Settings) {
+    if settings.get("brokerRole").is_none_or(|role| role != "SYNC_MASTER") {
+        return;
+    }
+    if replicas == 0 {
+        let detail = "brokerRole is SYNC_MASTER, and no replica is registered: new messages have no copy";
+        list.finding(
+            "replicas",
+            "no-replica",
+            detail,
+            "Start the replica, and check its brokerName and name servers.",
+        );
+    } else {
+        list.ok("replicas", format_args!("{replicas} registered"));
     }
 }
 

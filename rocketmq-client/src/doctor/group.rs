@@ -3,6 +3,7 @@
 //! A group that rebalances or catches up looks broken for a moment. So a symptom is a finding only if a second look has it too. Members may
 //! restart in between, so a symptom is recognised by its queue or setting, and never by their ids.
 
+mod finding;
 mod lag;
 mod problem;
 
@@ -14,9 +15,13 @@ use std::{
 use rocketmq_transport::{Code, RequestDeadline, TransportErrorKind};
 use tokio::time::{Instant, sleep};
 
-use self::problem::{
-    DISABLED, DISAGREE, FAILING, LOCKED, NO_MEMBERS, NOT_SUBSCRIBED, Problem, RESTARTING, RETRY_QUEUES,
-    SHARED, SILENT, STUCK, UNOWNED, UNOWNED_IN_ORDER,
+pub use self::problem::NO_MEMBERS_REMEDY;
+use self::{
+    finding::{Finding, add_findings},
+    problem::{
+        DISABLED, DISAGREE, FAILING, LOCKED, MISSING, NO_MEMBERS, NOT_SUBSCRIBED, Problem, RESTARTING,
+        RETRY_QUEUES, SHARED, SILENT, STUCK, UNOWNED, UNOWNED_IN_ORDER,
+    },
 };
 use super::{
     access,
@@ -27,12 +32,15 @@ use super::{
 use crate::{
     address::identity::{hands_over, takes_a_share},
     admin::{
-        Admin, AdminError, GroupAtBroker, GroupDescription, GroupFlow, GroupQueue, MemberDescription,
-        MemberReport,
+        Admin, AdminError, DeadLetterCount, GroupAtBroker, GroupDescription, GroupFlow, GroupQueue,
+        MemberDescription, MemberReport,
     },
     error::operation::OperationError,
     message::queue::{MessageQueue, RETRY_PREFIX},
-    observe::load::{Bottleneck, ConsumerLoad},
+    observe::{
+        load::{Bottleneck, ConsumerLoad, MessagePosition},
+        remedy::{BLOCKING_MESSAGE, fill_remedy},
+    },
     protocol::{code, heartbeat::filter_meaning},
 };
 
@@ -43,8 +51,10 @@ pub(super) async fn check(probe: &Probe, name: &str, servers: &[AnnouncedServer]
         return list.checks;
     }
     match watch(probe, name).await {
-        Ok((group, symptoms)) => {
-            report(&mut list, &Look { group: &group, options: &probe.options }, &symptoms)
+        Ok((group, findings)) => {
+            report(&mut list, name, &Look { group: &group, options: &probe.options }, &findings);
+            note_dead_letters(&mut list, name, &group);
+            note_member_ids(&mut list, &group);
         }
         Err(AdminError::GroupNotFound(_)) => {
             list.note("group", "no broker has the group: it is new, or misspelled")
@@ -55,7 +65,7 @@ pub(super) async fn check(probe: &Probe, name: &str, servers: &[AnnouncedServer]
 }
 
 /// The last description, and the findings for the symptoms that have lasted.
-async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Findings), AdminError> {
+async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Vec<Finding>), AdminError> {
     let options = &probe.options;
     let admin = &Admin::new(Arc::clone(&probe.client)).timeout(options.timeout);
     let look = async || {
@@ -82,14 +92,18 @@ async fn watch(probe: &Probe, name: &str) -> Result<(GroupDescription, Findings)
     }
     let look = Look { group: &group, options };
     let findings = lasting.iter().filter_map(|(symptom, case)| match symptom {
-        Symptom::Waiting(queue, _) => look.why_waiting(queue, case, has_changed, &lasting),
+        Symptom::Waiting(queue, offset) => {
+            let message = Some(MessagePosition { queue: queue.clone(), offset: *offset, overtaken: None });
+            Some(Finding { message, ..look.why_waiting(queue, case, has_changed, &lasting)? })
+        }
         Symptom::Unowned(queue) => Some(look.why_unowned(queue)),
         Symptom::Behind => None,
-        Symptom::Other(problem, _) => Some((*problem, case.clone())),
+        Symptom::Other(problem, _) => Some(Finding::new(*problem, case)),
     });
-    let mut findings: Findings = findings.collect();
+    let mut findings: Vec<_> = findings.collect();
     // A queue that is stuck or has no owner explains a growing lag already.
-    if lasting.contains_key(&Symptom::Behind) && findings.iter().all(|(problem, _)| problem.step == "members")
+    if lasting.contains_key(&Symptom::Behind)
+        && findings.iter().all(|it| matches!(it.problem.step, "group" | "members"))
     {
         let flow = GroupFlow::between(first.queues(), look.queues(), began.elapsed());
         findings.extend(lag::findings(flow, look.loads()));
@@ -123,7 +137,7 @@ async fn retry_queues(
     look.brokers().filter_map(case).map(|case| symptom(RETRY_QUEUES, case)).collect()
 }
 
-fn report(list: &mut Checklist, look: &Look<'_>, findings: &Findings) {
+fn report(list: &mut Checklist, name: &str, look: &Look<'_>, findings: &[Finding]) {
     let group = look.group;
     group
         .brokers
@@ -138,45 +152,48 @@ fn report(list: &mut Checklist, look: &Look<'_>, findings: &Findings) {
         "group",
         format_args!("members: {}, queues: {}, lag: {lag}", group.members.len(), look.queues().count()),
     );
-    add_findings(list, findings, "members");
+    add_findings(list, name, findings, "group");
+    add_findings(list, name, findings, "members");
     if group.members.is_empty() {
-        add_findings(list, findings, "offsets");
+        add_findings(list, name, findings, "offsets");
         return list.note("members", "none is connected to a broker; those behind a proxy cannot be seen");
     }
     if look.reports().count() < group.members.len() {
         let silent = group.members.iter().filter(|member| member.report.is_err()).map(|member| &member.id);
-        list.skipped("members", format_args!("these do not report their state: {}", listed(silent)));
+        list.skipped("members", format_args!("these do not report their state: {}", look.names(silent)));
     }
     list.otherwise_ok("members", "they agree");
     if look.is_broadcast() {
         return list
             .skipped("offsets", "in a broadcast, each member reads all queues and keeps its own offsets");
     }
-    add_findings(list, findings, "owners");
+    add_findings(list, name, findings, "owners");
     let unknown = &look.topics() - &look.divided_topics();
     if unknown.iter().any(|topic| !topic.starts_with(RETRY_PREFIX)) {
         let reason = "unknown with POP, static topics, or members that do not report";
         list.skipped("owners", format_args!("{reason}: {}", listed(unknown)));
     }
     list.otherwise_ok("owners", "no queue stays without an owner, or with several");
-    add_findings(list, findings, "offsets");
-    let has_cause = |(problem, _): &(Problem, String)| problem.step == "owners" && *problem != SHARED;
-    list.otherwise_ok(
-        "offsets",
-        if findings.iter().any(has_cause) {
-            "none is stuck in a queue with an owner"
-        } else {
-            "none is stuck"
-        },
-    );
+    add_findings(list, name, findings, "offsets");
+    let has_cause = |it: &Finding| it.problem.step == "owners" && it.problem != SHARED;
+    let limit = if findings.iter().any(has_cause) { " in a queue with an owner" } else { "" };
+    list.otherwise_ok("offsets", format_args!("none is stuck{limit}"));
 }
 
-fn add_findings(list: &mut Checklist, findings: &Findings, step: &'static str) {
-    let of_step: Vec<_> = findings.iter().filter(|(problem, _)| problem.step == step).collect();
-    for cases in of_step.chunk_by(|one, next| one.0 == next.0) {
-        let Problem { name, summary, remedy, .. } = cases[0].0;
-        let cases = listed(cases.iter().map(|(_, case)| case));
-        list.finding(step, name, format_args!("{summary}: {cases}"), remedy);
+/// Dead letters stay after they were dealt with, so they are no finding.
+fn note_dead_letters(list: &mut Checklist, name: &str, group: &GroupDescription) {
+    if let Some(letters @ DeadLetterCount { count: 1.., .. }) = group.dead_letters() {
+        let next = fill_remedy("`rmq dlq list --group GROUP` lists them", name, None);
+        list.note("dlq", format_args!("dead letters: {letters}; {next}"));
+    }
+}
+
+/// Says which member each number in the checks stands for.
+fn note_member_ids(list: &mut Checklist, group: &GroupDescription) {
+    let words = list.checks.iter().flat_map(|check| check.detail.split([' ', '(', ')', ',', ':']));
+    let named: BTreeSet<usize> = words.filter_map(|word| word.strip_prefix('#')?.parse().ok()).collect();
+    for (number, member) in (1..).zip(&group.members).filter(|(number, _)| named.contains(number)) {
+        list.note("member", format_args!("#{number} is {}", member.id));
     }
 }
 
@@ -195,9 +212,6 @@ fn unreadable(list: &mut Checklist, error: &AdminError) {
         ),
     }
 }
-
-/// Problems with their cases.
-type Findings = BTreeSet<(Problem, String)>;
 
 /// What seems wrong at one moment, with the text of each case.
 type Symptoms = BTreeMap<Symptom, String>;
@@ -238,11 +252,7 @@ impl Look<'_> {
         let disabled =
             self.brokers().filter(|(_, broker)| broker.options.is_some_and(|options| !options.is_enabled));
         found.extend(disabled.map(|(name, _)| symptom(DISABLED, name.to_owned())));
-        let failing = self.loads().filter(|(_, load)| load.bottleneck == Bottleneck::Failures);
-        let failing = Vec::from_iter(failing.map(|(id, load)| format!("{id} ({load})")));
-        if !failing.is_empty() {
-            found.insert(Symptom::Other(FAILING, String::new()), listed(failing));
-        }
+        found.extend(self.symptoms_of_loads());
         if self.is_broadcast() {
             return found;
         }
@@ -261,7 +271,7 @@ impl Look<'_> {
             if owners.len() > 1 {
                 found.insert(
                     Symptom::Other(SHARED, queue.to_string()),
-                    format!("{queue} ({})", listed(owners)),
+                    format!("{queue} ({})", self.names(owners)),
                 );
             } else if owners.is_empty() && needs_owner && is_divided {
                 found.insert(Symptom::Unowned(queue.clone()), queue.to_string());
@@ -275,6 +285,19 @@ impl Look<'_> {
         found
     }
 
+    fn symptoms_of_loads(&self) -> impl Iterator<Item = (Symptom, String)> {
+        let mut cases = BTreeMap::<_, Vec<_>>::new();
+        for (member, load) in self.loads() {
+            if load.bottleneck == Bottleneck::Failures {
+                cases.entry(FAILING).or_default().push(format!("{member} ({load})"));
+            }
+            for broker in load.missing_brokers.iter().filter(|broker| self.is_checked(&broker.topic)) {
+                cases.entry(MISSING).or_default().push(format!("{broker} ({member})"));
+            }
+        }
+        cases.into_iter().map(|(problem, cases)| (Symptom::Other(problem, String::new()), listed(cases)))
+    }
+
     /// The finding for a queue whose offset has not moved, while the members have changed or not. `None` if another one covers it.
     fn why_waiting(
         &self,
@@ -282,7 +305,7 @@ impl Look<'_> {
         case: &str,
         has_changed: bool,
         lasting: &Symptoms,
-    ) -> Option<(Problem, String)> {
+    ) -> Option<Finding> {
         let owner = self
             .queues()
             .find(|progress| progress.queue == *queue)
@@ -293,29 +316,38 @@ impl Look<'_> {
         let problem = match owner {
             _ if has_changed => RESTARTING,
             _ if self.group.members.is_empty() => NO_MEMBERS,
-            None if !silent.is_empty() => return Some((SILENT, format!("{case} ({})", listed(silent)))),
+            None if !silent.is_empty() => {
+                return Some(Finding::new(SILENT, case).of_members(self.names(silent)));
+            }
             None if lasting.contains_key(&Symptom::Unowned(queue.clone())) => return None,
             _ => {
                 // A consumer that owns no queues serves all of them.
-                let mut loads =
-                    self.loads().filter(|(id, _)| owner.map_or(!takes_a_share(id), |owner| owner == id));
+                let mut loads = self
+                    .group
+                    .loads()
+                    .filter(|(id, _)| owner.map_or(!takes_a_share(id), |owner| owner == id));
                 if let Some((id, load)) = loads.find(|(_, load)| load.bottleneck.is_cause()) {
-                    return Some((lag::why_stuck(load)?, format!("{case} ({id}: {load})")));
+                    let finding = Finding::new(lag::why_stuck(queue, load)?, case);
+                    return Some(finding.of_members(format!("{}: {load}", self.names([id]))));
                 }
-                STUCK
+                if self.group.is_read_in_order(queue) {
+                    Problem { remedy: BLOCKING_MESSAGE, ..STUCK }
+                } else {
+                    STUCK
+                }
             }
         };
-        Some((problem, owner.map_or_else(|| case.to_owned(), |owner| format!("{case} ({owner})"))))
+        Some(Finding { members: owner.map(|owner| self.names([owner])), ..Finding::new(problem, case) })
     }
 
-    fn why_unowned(&self, queue: &MessageQueue) -> (Problem, String) {
+    fn why_unowned(&self, queue: &MessageQueue) -> Finding {
         // Members of other clients do not say what they wait for.
         let may_wait =
             |(id, report): (&str, &MemberReport)| report.is_ordered == Some(true) && !hands_over(id);
         match self.waiting_for(queue) {
-            Some(id) => (LOCKED, format!("{queue} ({id})")),
-            None if self.reports().any(may_wait) => (UNOWNED_IN_ORDER, queue.to_string()),
-            None => (UNOWNED, queue.to_string()),
+            Some(id) => Finding::new(LOCKED, queue).of_members(self.names([id])),
+            None if self.reports().any(may_wait) => Finding::new(UNOWNED_IN_ORDER, queue),
+            None => Finding::new(UNOWNED, queue),
         }
     }
 
@@ -342,7 +374,7 @@ impl Look<'_> {
                 members.clear();
             }
             members.into_iter().map(|(value, ids)| {
-                (Symptom::Other(DISAGREE, value.clone()), format!("{value} ({})", listed(ids)))
+                (Symptom::Other(DISAGREE, value.clone()), format!("{value} ({})", self.names(ids)))
             })
         })
     }
@@ -364,11 +396,11 @@ impl Look<'_> {
 
     /// The queues to check.
     fn queues(&self) -> impl Iterator<Item = &GroupQueue> {
-        let only = self.options.topic.as_deref();
-        self.group.subscribed_queues().filter(move |progress| {
-            let topic = progress.queue.topic();
-            only.is_none_or(|only| only == topic) || topic.starts_with(RETRY_PREFIX)
-        })
+        self.group.subscribed_queues().filter(|progress| self.is_checked(progress.queue.topic()))
+    }
+
+    fn is_checked(&self, topic: &str) -> bool {
+        self.options.topic.as_deref().is_none_or(|only| only == topic) || topic.starts_with(RETRY_PREFIX)
     }
 
     fn topics(&self) -> BTreeSet<&str> {
@@ -393,8 +425,18 @@ impl Look<'_> {
             .filter_map(|member| Some((member.id.as_str(), member.report.as_ref().ok()?)))
     }
 
-    fn loads(&self) -> impl Iterator<Item = (&str, &ConsumerLoad)> {
-        self.reports().filter_map(|(id, report)| Some((id, report.load.as_ref()?)))
+    /// The name and the load of each member that reports one.
+    fn loads(&self) -> impl Iterator<Item = (String, &ConsumerLoad)> {
+        self.group.loads().map(|(id, load)| (self.names([id]), load))
+    }
+
+    /// The members with these ids, as `#1, #3`.
+    fn names(&self, ids: impl IntoIterator<Item: AsRef<str>>) -> String {
+        listed(
+            ids.into_iter()
+                .filter_map(|id| self.group.member_number(id.as_ref()))
+                .map(|number| format!("#{number}")),
+        )
     }
 }
 

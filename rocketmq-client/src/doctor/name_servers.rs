@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     error::operation::OperationError,
+    observe::command::fill_all,
     protocol::{
         admin::cluster_info::ListBrokers,
         code,
@@ -51,12 +52,10 @@ pub(super) async fn check(probe: &Probe) -> (Vec<Check>, Vec<AnnouncedServer>) {
         if topic.is_some() {
             check_queues(&mut list, &views);
         }
-    } else if let Some(topic) = topic.filter(|_| !views.is_empty()) {
-        let remedy = format!(
-            "Check the name and --namespace with `rmq topic list`, or run `rmq topic create --topic {topic}`. \
-             Brokers with autoCreateTopicEnable=true create it at the first send."
-        );
-        list.finding("route", "no-topic", "no running broker has the topic", &remedy);
+    } else if topic.is_some() && !views.is_empty() {
+        let remedy = "Check the name and --namespace with `rmq topic list`, or run `rmq topic create --topic TOPIC`. \
+             Brokers with autoCreateTopicEnable=true create it at the first send.";
+        list.finding("route", "no-topic", "no running broker has the topic", remedy);
     }
     checks.extend(list.checks);
     (checks, servers.into_iter().collect())
@@ -202,7 +201,8 @@ fn check_masters(list: &mut Checklist, servers: &BTreeSet<AnnouncedServer>) {
 fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
     let all = views.iter().flat_map(|view| &view.route.queue_datas);
     let distinct: BTreeMap<_, _> = all.map(|queues| (describe(queues), queues)).collect();
-    let remedy = "Unless the broker is being drained, set the queues and the permission again with `rmq topic create --update`. \
+    let remedy = "Unless the broker is being drained, set the permission again with \
+                  `rmq topic create --topic TOPIC --update --permission read-write`, and --queues if it has none. \
                   brokerPermission, mqadmin wipeWritePerm and a replica that acts as master also take permissions away.";
     for (broker, queues) in distinct {
         if queues.perm & TopicRoute::PERM_WRITE == 0 || queues.write_queue_nums <= 0 {
@@ -218,9 +218,10 @@ fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
         } else if queues.write_queue_nums > queues.read_queue_nums {
             let detail = format!("{broker} stores messages in queues that no consumer reads");
             let remedy = format!(
-                "Run `rmq topic create --update` for this broker with --queues {}.",
+                "Run `rmq topic create --topic TOPIC --broker BROKER --update --queues {}`.",
                 queues.write_queue_nums
             );
+            let remedy = fill_all(&remedy, &[("BROKER", Some(&queues.broker_name))]);
             list.finding("permissions", "unread-queues", detail, &remedy);
         }
     }

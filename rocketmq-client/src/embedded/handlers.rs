@@ -190,6 +190,10 @@ fn runtime_info() -> Response {
 }
 
 fn unsupported(request: &Command) -> RequestRefusal {
+    if request.code() == code::GET_CONSUMER_RUNNING_INFO {
+        // `rmq group describe` asks this of each broker, and the usual status would make it suspect a proxy.
+        return RequestRefusal::new(Code::SYSTEM_ERROR, "the embedded broker does not ask members");
+    }
     let remark = format!("request type {} not supported", request.code());
     RequestRefusal::new(Code::REQUEST_CODE_NOT_SUPPORTED, remark)
 }

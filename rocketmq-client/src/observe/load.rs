@@ -18,7 +18,7 @@ use crate::{message::queue::MessageQueue, runtime::sync::Mutex};
 /// # fn doc(consumer: rocketmq_client::GroupConsumer) {
 /// let load = consumer.status().load;
 /// if load.is_falling_behind {
-///     println!("{load}. {}", load.bottleneck.remedy());
+///     println!("{load}. {}", load.remedy("billing"));
 /// }
 /// # }
 /// ```
@@ -51,6 +51,21 @@ pub struct ConsumerLoad {
     pub max_rate: Option<NonZeroU32>,
     /// A message that hangs or keeps failing. If the bottleneck is an order, one of the queue or key in which most messages wait.
     pub message: Option<MessagePosition>,
+    /// The brokers that have left the route with messages of this consumer. They stay here, and in the lag, until they are back. Meanwhile
+    /// the bottleneck is [`Broker`](Bottleneck::Broker), unless something else limits the other queues.
+    pub missing_brokers: Vec<MissingBroker>,
+}
+
+/// A broker that has left the route of a topic, with all its replicas, while messages were waiting there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MissingBroker {
+    /// The name of the broker.
+    pub name: String,
+    /// The topic.
+    pub topic: String,
+    /// The messages that the consumer knows of there, and has not finished. There may be later ones.
+    pub lag: u64,
 }
 
 /// Where a message is stored. `rmq message get` prints the message.
@@ -61,6 +76,9 @@ pub struct MessagePosition {
     pub queue: MessageQueue,
     /// Its offset in that queue.
     pub offset: i64,
+    /// For a message that hangs or keeps failing: how many later offsets of its queue have overtaken it. A reset or a restart repeats their
+    /// messages. `None` if that is not known.
+    pub overtaken: Option<u64>,
 }
 
 /// What the messages of a consumer wait for.
@@ -72,7 +90,7 @@ pub enum Bottleneck {
     Unknown,
     /// The consumer keeps up, or is idle.
     Nothing,
-    /// All handlers are busy.
+    /// All handlers are busy, or hang.
     Handlers,
     /// `max_rate` allows no more.
     RateLimit,
@@ -91,7 +109,7 @@ pub enum Bottleneck {
     Hook,
     /// A queue is on its way to or from another member.
     HandOver,
-    /// A broker fails, or it and the link deliver a backlog more slowly than the application could take it.
+    /// A broker fails or is [missing](ConsumerLoad::missing_brokers), or it and the link deliver a backlog more slowly than the application could take it.
     Broker,
     /// Messages are ready, and the application does not ask for them.
     Application,
@@ -137,43 +155,6 @@ impl Bottleneck {
         }
     }
 
-    /// What an operator can do about it.
-    #[must_use]
-    pub const fn remedy(self) -> &'static str {
-        match self {
-            Self::Unknown => {
-                "Compare the members with `rmq group describe`, and read their logs and their use of the CPU."
-            }
-            Self::Nothing => "None is needed.",
-            Self::Handlers => "Raise the concurrency, add members, or make the handler faster.",
-            Self::RateLimit => "Raise max_rate, or add members.",
-            Self::Pause => "Find out why the application has paused, and let it resume.",
-            Self::QueueOrder => {
-                "Make the handler faster, use batches or more queues, or order by key. More handlers do not help."
-            }
-            Self::Key => {
-                "Make the handler faster, use batches, or split the key. More handlers or members do not help."
-            }
-            Self::Message => {
-                "Print it with `rmq message get`. Repair the handler, set process_timeout and max_attempts, or pass it with \
-                 `rmq group reset --queue --offset`."
-            }
-            Self::Failures => {
-                "Read the handler's errors in the log, and repair what it depends on. Then look at `rmq dlq list`."
-            }
-            Self::Hook => "Repair choose_start or before_release: the log has the error.",
-            Self::HandOver => {
-                "Wait for the deployment to end. If it lasts, `rmq doctor` names the queues that are locked."
-            }
-            Self::Broker => {
-                "Run `rmq doctor`, and check the load of the brokers and the bandwidth of the link."
-            }
-            Self::Application => {
-                "Call `receive` more often, or use `spawn` with several handlers. Check that no task has ended or blocks."
-            }
-        }
-    }
-
     /// Whether it names a cause.
     pub(crate) const fn is_cause(self) -> bool {
         !matches!(self, Self::Unknown | Self::Nothing)
@@ -184,6 +165,21 @@ impl ConsumerLoad {
     /// The attempts that have ended in the period.
     pub(crate) const fn ended(&self) -> u64 {
         self.succeeded.saturating_add(self.failed)
+    }
+
+    /// The part of the lag in `topic` that is at missing brokers.
+    pub(crate) fn missing_lag(&self, topic: &str) -> u64 {
+        let of_topic = self.missing_brokers.iter().filter(|broker| broker.topic == topic);
+        of_topic.map(|broker| broker.lag).fold(0, u64::saturating_add)
+    }
+
+    /// Whether messages wait for handlers of which none has ended in the period.
+    pub(crate) const fn handlers_hang(&self) -> bool {
+        // An order can leave handlers free. If several hang all the same, no single message is at fault.
+        let is_in_order =
+            matches!(self.bottleneck, Bottleneck::Message | Bottleneck::QueueOrder | Bottleneck::Key);
+        self.ended() == 0
+            && (matches!(self.bottleneck, Bottleneck::Handlers) || (is_in_order && self.busy_handlers > 1))
     }
 
     /// `count` for each second of the period.
@@ -199,9 +195,7 @@ impl ConsumerLoad {
 
     fn write_handlers(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {} handlers busy", self.busy_handlers, self.max_handlers)?;
-        let Some(time) = self.processing_time else {
-            return write!(f, ", and none has ended in {} s", self.period.as_secs());
-        };
+        let Some(time) = self.processing_time else { return Ok(()) };
         match time.as_millis() {
             0 => f.write_str(", under 1 ms each")?,
             millis @ 1..1_000 => write!(f, ", {millis} ms each")?,
@@ -227,7 +221,17 @@ impl ConsumerLoad {
 impl fmt::Display for ConsumerLoad {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.bottleneck {
+            _ if self.handlers_hang() => write!(
+                f,
+                "{} of {} handlers hang: none has ended in {} s",
+                self.busy_handlers,
+                self.max_handlers,
+                self.period.as_secs()
+            ),
             Bottleneck::Unknown => f.write_str("the cause is not known"),
+            Bottleneck::Nothing if self.failed > 0 => {
+                write!(f, "no message waits, but {} of {} attempts have failed", self.failed, self.ended())
+            }
             Bottleneck::Nothing => f.write_str("it keeps up"),
             Bottleneck::Handlers => self.write_handlers(f),
             Bottleneck::RateLimit => self.write_rate(f),
@@ -243,12 +247,26 @@ impl fmt::Display for ConsumerLoad {
                 f.write_str("messages are ready, and the application does not receive them")
             }
         }?;
-        match &self.message {
-            Some(MessagePosition { queue, offset }) => {
-                write!(f, "; see offset {offset} of {}", Excerpt::text(queue))
+        if let Some(MessagePosition { queue, offset, overtaken }) = &self.message {
+            write!(f, "; see offset {offset} of {}", Excerpt::text(queue))?;
+            if let Some(overtaken @ 1..) = overtaken
+                && !self.handlers_hang()
+            {
+                write!(
+                    f,
+                    "; up to {overtaken} messages have overtaken it, and a reset or a restart repeats them"
+                )?;
             }
-            None => Ok(()),
         }
+        self.missing_brokers.iter().try_for_each(|broker| write!(f, "; {broker}"))
+    }
+}
+
+impl fmt::Display for MissingBroker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = Excerpt::name(&self.name);
+        let topic = Excerpt::name(&self.topic);
+        write!(f, "{name} has left the route of {topic} with {} messages", self.lag)
     }
 }
 

@@ -4,7 +4,7 @@ use std::{num::NonZeroU32, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::load::{Bottleneck, ConsumerLoad, MessagePosition};
+use super::load::{Bottleneck, ConsumerLoad, MessagePosition, MissingBroker};
 use crate::{
     message::queue::MessageQueue,
     protocol::admin::running_info::{RunningInfo, TopicRates},
@@ -27,12 +27,15 @@ struct LoadReport {
     max_rate: Option<NonZeroU32>,
     /// The topic, the broker, the queue id and the offset.
     message: Option<(String, String, u32, i64)>,
+    overtaken: Option<u64>,
+    /// The topic, the broker and the lag.
+    missing_brokers: Vec<(String, String, u64)>,
 }
 
 impl ConsumerLoad {
     /// Adds this load to `info`: for our tools, and as text for people who read the output of `mqadmin`.
     pub(crate) fn add_to(&self, info: &mut RunningInfo) {
-        let position = |MessagePosition { queue, offset }: &MessagePosition| {
+        let position = |MessagePosition { queue, offset, .. }: &MessagePosition| {
             (queue.topic().to_owned(), queue.broker().to_owned(), queue.id(), *offset)
         };
         let report = LoadReport {
@@ -48,6 +51,12 @@ impl ConsumerLoad {
             processing_us: self.processing_time.and_then(|time| time.as_micros().try_into().ok()),
             max_rate: self.max_rate,
             message: self.message.as_ref().map(position),
+            overtaken: self.message.as_ref().and_then(|message| message.overtaken),
+            missing_brokers: self
+                .missing_brokers
+                .iter()
+                .map(|it| (it.topic.clone(), it.name.clone(), it.lag))
+                .collect(),
         };
         let json = serde_json::to_string(&report).expect("it has no map");
         info.set(LOAD, json);
@@ -73,7 +82,9 @@ impl ConsumerLoad {
         let position = |(topic, broker, id, offset): (String, String, u32, i64)| MessagePosition {
             queue: MessageQueue::new(topic, broker, id),
             offset,
+            overtaken: report.overtaken,
         };
+        let missing = |(topic, name, lag)| MissingBroker { name, topic, lag };
         // A later version may know further causes.
         let bottleneck = Bottleneck::ALL.into_iter().find(|known| known.as_str() == report.bottleneck);
         Some(Self {
@@ -89,6 +100,7 @@ impl ConsumerLoad {
             processing_time: report.processing_us.map(Duration::from_micros),
             max_rate: report.max_rate,
             message: report.message.map(position),
+            missing_brokers: report.missing_brokers.into_iter().map(missing).collect(),
         })
     }
 
@@ -151,7 +163,12 @@ mod tests {
             max_handlers: 6,
             processing_time: Some(Duration::from_micros(7)),
             max_rate: NonZeroU32::new(8),
-            message: Some(MessagePosition { queue: MessageQueue::new("orders", "a", 9), offset: 10 }),
+            message: Some(MessagePosition {
+                queue: MessageQueue::new("orders", "a", 9),
+                offset: 10,
+                overtaken: Some(11),
+            }),
+            missing_brokers: vec![MissingBroker { name: "b".into(), topic: "orders".into(), lag: 12 }],
         };
         let mut info = RunningInfo::default();
         assert_eq!(ConsumerLoad::reported_in(&info), None);

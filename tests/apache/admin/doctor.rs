@@ -95,6 +95,14 @@ async fn a_java_member_agrees_with_ours_until_filters_and_strategies_differ() {
     }
 }
 
+/// The number that stands for `member` in `report`.
+fn number<'a>(report: &'a Value, member: &GroupConsumer) -> &'a str {
+    let mut steps = report["steps"].as_array().expect("a list").iter();
+    let number = steps
+        .find_map(|step| step["detail"].as_str()?.strip_suffix(member.member_id())?.strip_suffix(" is "));
+    number.unwrap_or_else(|| panic!("{report}"))
+}
+
 /// For the clusters of `access`: two brokers that create no groups. `alice` may use the topic `open` and the group `fenced`.
 pub(crate) async fn assert_access_findings(
     cluster: &Cluster,
@@ -168,7 +176,10 @@ async fn members(cluster: &Cluster) {
     doctor.comes_to_find(&format!("{name} -t doctor-healthy"), &["not-subscribed"]).await;
     let odd = joined(member(cluster, name, "c")).await;
     let report = doctor.comes_to_find(name, &["members-disagree"]).await;
-    assert!(report.to_string().contains(&format!("TAG `c` of {name} ({})", odd.member_id())), "{report}");
+    assert!(
+        report.to_string().contains(&format!("TAG `c` of {name} ({})", number(&report, &odd))),
+        "{report}"
+    );
 }
 
 async fn owners(cluster: &Cluster) {
@@ -189,7 +200,7 @@ async fn offsets(cluster: &Cluster) {
     let held = next(&member).await;
     let impatient = format!("{name} --stuck-after 1ms");
     let report = doctor.comes_to_find(&impatient, &["stuck-offsets"]).await;
-    assert!(report.to_string().contains(&format!("at offset 0 ({})", member.member_id())), "{report}");
+    assert!(report.to_string().contains(&format!("at offset 0 ({})", number(&report, &member))), "{report}");
     doctor.finds(&format!("-g {name} --stuck-after 1h"), &[]).await;
     held.ack();
     doctor.comes_to_find(&impatient, &[]).await;
@@ -260,7 +271,7 @@ async fn locked(cluster: &Cluster) {
     cluster.request(0, LOCK_BATCH_MQ, &[], &lock.to_string()).expect("a running broker");
     let member = joined(member(cluster, name, "a").ordered()).await;
     let report = doctor.comes_to_find(name, &["locked-queues"]).await;
-    assert!(step(&report, "owners")["detail"].to_string().contains(member.member_id()), "{report}");
+    assert!(step(&report, "owners")["detail"].to_string().contains(number(&report, &member)), "{report}");
 }
 
 async fn pop_group(cluster: &Cluster) {

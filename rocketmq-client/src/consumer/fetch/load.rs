@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     buffer::{Buffer, Phase, QueueState},
     fetcher::Fetcher,
+    settings::Order,
 };
 use crate::{
     consumer::load::{self, Observation, QueueObservation},
@@ -29,15 +30,16 @@ pub(crate) async fn run(fetcher: &Arc<Fetcher>, awaits_queue: impl Fn() -> bool)
         fetcher.window.read(|buffer| add_queues(&mut observation, fetcher, buffer));
         observation
     };
-    tokio::join!(load::run(fetcher.monitor(), observe), measure_stalled(fetcher));
+    tokio::join!(load::run(fetcher.monitor(), &fetcher.client.routes, observe), measure_stalled(fetcher));
 }
 
 fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer) {
     observation.is_paused = buffer.is_all_paused();
     for queue in buffer.queues() {
-        if let Some(lag) = queue.lag() {
+        if let Some(lag) = listed_lag(queue, fetcher) {
             observation.lag = Some(lag.saturating_add(observation.lag.unwrap_or(0)));
         }
+        observation.backlogs.extend(queue.known_backlog().map(|messages| (queue.name.clone(), messages)));
         if queue.phase() != Phase::Active {
             observation.awaited = Some(Bottleneck::HandOver);
             continue;
@@ -49,14 +51,26 @@ fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer)
         let wait = wait_of(queue, fetcher);
         if first_unfinished.is_some() || wait.is_some() {
             let lag = queue.lag().unwrap_or(0);
+            let overtaken = match (&fetcher.settings.order, first_unfinished) {
+                // The later messages of its batch have begun with it, and are no further.
+                (Order::Queue, _) | (_, None) => 0,
+                (_, Some(offset)) => queue.begun_after(offset),
+            };
             observation.queues.push(QueueObservation {
                 name: queue.name.clone(),
                 lag,
                 first_unfinished,
+                overtaken,
                 wait,
             });
         }
     }
+}
+
+/// The lag of `queue`. That of a broker which has left the route is counted apart, and is zero here.
+pub(crate) fn listed_lag(queue: &QueueState, fetcher: &Fetcher) -> Option<u64> {
+    let lag = queue.lag()?;
+    Some(if lag > 0 && fetcher.client.routes.lacks_broker(&queue.name) { 0 } else { lag })
 }
 
 /// What the next messages of an active queue wait for, unless there is none or they only need a receiver.

@@ -17,11 +17,16 @@ use crate::{
 /// Logs the failed messages of a consumer. After the first few, those with the same text share a line that counts them.
 #[derive(Debug)]
 pub(crate) struct MessageLog {
-    throttle: LogThrottle<&'static str, Warning>,
+    /// For the first attempts of messages.
+    throttle: Throttle,
+    /// For later ones. An ordered message fails once a second, which the other throttle would never fold.
+    repeats: Throttle,
     group: Arc<str>,
     topic: Arc<str>,
     tasks: BackgroundTasks,
 }
+
+type Throttle = LogThrottle<&'static str, Warning>;
 
 /// The fields of one log line.
 struct Warning {
@@ -45,7 +50,13 @@ impl Warning {
 
 impl MessageLog {
     pub(crate) fn new(group: Arc<str>, topic: Arc<str>, tasks: BackgroundTasks) -> Arc<Self> {
-        Arc::new(Self { throttle: LogThrottle::new(), group, topic, tasks })
+        Arc::new(Self {
+            throttle: Throttle::new(),
+            repeats: Throttle::with_max_window(),
+            group,
+            topic,
+            tasks,
+        })
     }
 
     pub(crate) fn warn(self: &Arc<Self>, text: &'static str, message: Option<&ReceivedMessage>, error: &str) {
@@ -58,7 +69,8 @@ impl MessageLog {
     }
 
     fn record(self: &Arc<Self>, text: &'static str, warning: Warning) {
-        match self.throttle.record(text, warning, Instant::now()) {
+        let throttle = if warning.attempt > Some(FIRST_ATTEMPTS) { &self.repeats } else { &self.throttle };
+        match throttle.record(text, warning, Instant::now()) {
             LogDecision::Write(warning) => self.write(text, &warning, None),
             LogDecision::Suppress { report_at: Some(due) } => {
                 let report = PendingLines { log: Arc::clone(self), due };
@@ -92,7 +104,8 @@ struct PendingLines {
 
 impl Drop for PendingLines {
     fn drop(&mut self) {
-        for Suppressed { key, count, sample, .. } in self.log.throttle.take_due(self.due).0 {
+        let due = [&self.log.throttle, &self.log.repeats].map(|throttle| throttle.take_due(self.due).0);
+        for Suppressed { key, count, sample, .. } in due.into_iter().flatten() {
             self.log.write(key, &sample, (count > 1).then_some(count));
         }
     }
@@ -122,3 +135,5 @@ pub(super) fn as_error(error: &dyn Any) -> Option<&dyn Error> {
         Some(error.downcast_ref::<io::Error>()?)
     }
 }
+
+const FIRST_ATTEMPTS: u32 = 3;

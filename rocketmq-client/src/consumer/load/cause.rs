@@ -80,7 +80,8 @@ impl QueueWatch {
             if before?.has_waited { Some((queue, (*wait)?)) } else { None }
         });
         let (queue, (bottleneck, offset)) = causes.max_by_key(|(queue, _)| queue.lag)?;
-        let message = offset.map(|offset| MessagePosition { queue: queue.name.clone(), offset });
+        let overtaken = (bottleneck == Bottleneck::Message).then_some(queue.overtaken);
+        let message = offset.map(|offset| MessagePosition { queue: queue.name.clone(), offset, overtaken });
         Some(Cause { bottleneck, message })
     }
 }

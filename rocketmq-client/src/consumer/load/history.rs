@@ -66,6 +66,7 @@ impl History {
             processing_time: Duration::try_from_secs_f64(seconds).ok().filter(|_| max_handlers > 0),
             max_rate,
             message,
+            missing_brokers: Vec::new(),
         };
         self.lowest_lag = match bottleneck {
             Bottleneck::Nothing => lag,

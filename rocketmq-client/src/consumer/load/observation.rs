@@ -27,7 +27,10 @@ pub(crate) struct Observation {
     pub(crate) queues: Vec<QueueObservation>,
     /// What the consumer waits for apart from those queues.
     pub(crate) awaited: Option<Bottleneck>,
+    /// Without the queues whose brokers have left the route.
     pub(crate) lag: Option<u64>,
+    /// Each queue that is read, with the messages that are known to be left.
+    pub(crate) backlogs: Vec<(MessageQueue, u64)>,
     pub(crate) outcomes: OutcomeCounts,
 }
 
@@ -38,6 +41,8 @@ pub(crate) struct QueueObservation {
     pub(crate) lag: u64,
     /// The offset of its first message that has begun and is not finished.
     pub(crate) first_unfinished: Option<i64>,
+    /// How many later offsets have begun without waiting for that one.
+    pub(crate) overtaken: u64,
     /// What its next messages wait for, other than a receiver. For an order, also the offset of a message that is part of it.
     pub(crate) wait: Option<(Bottleneck, Option<i64>)>,
 }

@@ -53,11 +53,14 @@ pub(super) async fn run(
             *lag.lock() = measured;
         }
     };
-    tokio::join!(load::run(&poller.monitor, observe), measure);
+    tokio::join!(load::run(&poller.monitor, &poller.settler.routes, observe), measure);
 }
 
 fn add_source(observation: &mut Observation, topic: &Arc<str>, source: &Source, progress: SourceProgress) {
     let SourceProgress { rest, first_unfinished, waiting } = progress;
+    let name =
+        MessageQueue::new(Arc::clone(topic), Arc::clone(&source.broker), source.queue_id.cast_unsigned());
+    observation.backlogs.extend(rest.map(|(_, rest)| (name.clone(), rest as u64)));
     let rest = match rest {
         // Other members may have taken the rest meanwhile, unless this one blocks the queue.
         Some((at, rest)) if first_unfinished.is_some() || at.elapsed() < REST_LIFE => rest,
@@ -73,9 +76,7 @@ fn add_source(observation: &mut Observation, topic: &Arc<str>, source: &Source, 
     if lag > 0 || first_unfinished.is_some() {
         // Between two responses the queue waits for the broker. That is a cost of its order, too, which allows only one request.
         let wait = (lag > 0).then_some((Bottleneck::QueueOrder, first_unfinished));
-        let name =
-            MessageQueue::new(Arc::clone(topic), Arc::clone(&source.broker), source.queue_id.cast_unsigned());
-        observation.queues.push(QueueObservation { name, lag, first_unfinished, wait });
+        observation.queues.push(QueueObservation { name, lag, first_unfinished, overtaken: 0, wait });
     }
 }
 

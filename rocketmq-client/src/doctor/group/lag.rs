@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use super::problem::{GROWING, Problem, STUCK};
+use super::{
+    finding::Finding,
+    problem::{GROWING, Problem, STUCK},
+};
 use crate::{
     admin::{GroupFlow, GroupQueue},
+    message::queue::MessageQueue,
     observe::load::{Bottleneck, ConsumerLoad},
 };
 
-/// Whether the group is worth a second look. `loads` are those of its members, by id.
+/// Whether the group is worth a second look. `loads` are those of its members, with their names.
 pub(super) fn is_behind<'a>(
     mut queues: impl Iterator<Item = &'a GroupQueue>,
-    mut loads: impl Iterator<Item = (&'a str, &'a ConsumerLoad)>,
+    mut loads: impl Iterator<Item = (String, &'a ConsumerLoad)>,
     stuck_after: Duration,
 ) -> bool {
     let min_age = stuck_after.min(2 * COMMIT_INTERVAL);
@@ -22,30 +26,38 @@ pub(super) fn is_behind<'a>(
 /// The findings for a group that has been behind during `flow`: none if it keeps pace or catches up.
 pub(super) fn findings<'a>(
     flow: GroupFlow,
-    loads: impl Iterator<Item = (&'a str, &'a ConsumerLoad)>,
-) -> Vec<(Problem, String)> {
+    loads: impl Iterator<Item = (String, &'a ConsumerLoad)>,
+) -> Vec<Finding> {
     // The offsets of the second look may trail by a commit more than those of the first.
     let noise = MIN_GROWTH.max((flow.rate_out() * COMMIT_INTERVAL.as_secs_f64()) as u64);
     let has_grown = flow.arrived.saturating_sub(flow.passed) > noise;
     // A member has watched for a minute, so it notices a slower growth, and one that the progress of other members hides.
     let behind =
         loads.filter(|(_, load)| load.is_falling_behind || (has_grown && load.bottleneck.is_cause()));
-    let finding = |(id, load): (&str, &ConsumerLoad)| {
-        (Problem { remedy: load.bottleneck.remedy(), ..GROWING }, format!("{flow} ({id}: {load})"))
+    let finding = |(member, load): (String, &ConsumerLoad)| Finding {
+        problem: Problem { remedy: load.remedy_template(), ..GROWING },
+        case: flow.to_string(),
+        members: Some(format!("{member}: {load}")),
+        message: load.message.clone(),
     };
     let findings = Vec::from_iter(behind.map(finding));
-    if findings.is_empty() && has_grown { vec![(GROWING, flow.to_string())] } else { findings }
+    if findings.is_empty() && has_grown { vec![Finding::new(GROWING, flow)] } else { findings }
 }
 
-/// The problem of a queue whose offset has not moved, by the `load` of its owner. `None` if the queue only waits for its turn.
-pub(super) fn why_stuck(load: &ConsumerLoad) -> Option<Problem> {
+/// The problem of a `queue` whose offset has not moved, by the `load` of its owner. `None` if the queue only waits for its turn.
+pub(super) fn why_stuck(queue: &MessageQueue, load: &ConsumerLoad) -> Option<Problem> {
+    let explained = Some(Problem { remedy: load.remedy_template(), ..STUCK });
     match load.bottleneck {
+        _ if load.handlers_hang() => explained,
         Bottleneck::Handlers | Bottleneck::RateLimit if load.ended() > 0 && load.message.is_none() => None,
+        Bottleneck::Message if load.message.as_ref().is_some_and(|message| message.queue == *queue) => {
+            explained
+        }
         Bottleneck::Pause
         | Bottleneck::Failures
         | Bottleneck::Hook
         | Bottleneck::Broker
-        | Bottleneck::Application => Some(Problem { remedy: load.bottleneck.remedy(), ..STUCK }),
+        | Bottleneck::Application => explained,
         Bottleneck::Unknown
         | Bottleneck::Nothing
         | Bottleneck::Handlers
@@ -82,7 +94,7 @@ mod tests {
                 is_falling_behind,
                 ..ConsumerLoad::default()
             };
-            assert_eq!(findings(flow, [("one", &load)].into_iter()).len(), expected, "{flow}");
+            assert_eq!(findings(flow, [("#1".into(), &load)].into_iter()).len(), expected, "{flow}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The findings about a consumer group, with their remedies.
 
-use crate::observe::load::Bottleneck;
+use crate::observe::{load::Bottleneck, remedy::MISSING_BROKER};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Problem {
@@ -26,20 +26,29 @@ pub(super) const DISABLED: Problem = Problem {
     step: "members",
     name: "group-disabled",
     summary: "the group gets no messages from these brokers",
-    remedy: "Enable it again (consumeEnable) with `rmq group create --update --enabled`.",
+    remedy: "Enable it again (consumeEnable) with `rmq group create --group GROUP --update --enabled`.",
 };
 pub(super) const RETRY_QUEUES: Problem = Problem {
     step: "members",
     name: "retry-queues",
     summary: "messages that Java's consumers send back to these brokers may never come again",
-    remedy: "Run `rmq group create --update --retry-queues N`. N is its retryQueueNums, or 1 in place of 0. \
+    remedy: "Run `rmq group create --group GROUP --update --retry-queues N`. N is its retryQueueNums, or 1 in place of 0. \
              That enlarges the retry topic, and the retries that wait in its new queues are delivered.",
 };
 pub(super) const NO_MEMBERS: Problem = Problem {
     step: "members",
     name: "no-members",
     summary: "messages wait, and nobody consumes them",
-    remedy: "Start the consumers. If they run, check their group, namespace and name servers. Brokers do not list those behind a proxy.",
+    remedy: NO_MEMBERS_REMEDY,
+};
+/// What to do about a group that has waiting messages and no members.
+pub const NO_MEMBERS_REMEDY: &str =
+    "Start the consumers. If they run, check their group, namespace and name servers.";
+pub(super) const MISSING: Problem = Problem {
+    step: "group",
+    name: "missing-broker",
+    summary: "the lag lacks messages that cannot be read",
+    remedy: MISSING_BROKER,
 };
 pub(super) const UNOWNED: Problem = Problem {
     step: "owners",
@@ -57,8 +66,9 @@ pub(super) const STUCK: Problem = Problem {
     step: "offsets",
     name: "stuck-offsets",
     summary: "messages wait, and these offsets do not move",
-    remedy: "Look for a handler that hangs, fails again and again, or does not ack. `rmq message get` prints the message at the \
-             offset. With process_timeout and max_attempts it becomes a dead letter. `rmq group reset --queue --offset` passes it.",
+    remedy: "Look for a handler that hangs, fails again and again, or does not ack. \
+             `rmq message get --topic TOPIC --broker BROKER --queue QUEUE --offset OFFSET` prints the first of these messages. With \
+             process_timeout and max_attempts it becomes a dead letter.",
 };
 pub(super) const GROWING: Problem = Problem {
     step: "offsets",
@@ -76,8 +86,9 @@ pub(super) const RESTARTING: Problem = Problem {
     step: "offsets",
     name: "stuck-offsets",
     summary: "members have restarted, left or joined, and these offsets do not move",
-    remedy: "The message at the offset may kill its process, for example by its size: `rmq message get` prints it. Read why the \
-             member has ended. `rmq group reset --queue --offset` passes the message.",
+    remedy: "Read why the member has ended. The message at the offset may kill its process, for example by its size: \
+             `rmq message get --topic TOPIC --broker BROKER --queue QUEUE --offset OFFSET` prints it. If it does, skip it with \
+             `rmq group reset --group GROUP --topic TOPIC --broker BROKER --queue QUEUE --offset NEXT`.",
 };
 pub(super) const SILENT: Problem = Problem {
     step: "offsets",
@@ -99,4 +110,4 @@ pub(super) const UNOWNED_IN_ORDER: Problem = Problem {
     ..UNOWNED
 };
 const DIVIDE: &str = "All members need the same topics, the same allocation strategy, and client ids of their own. \
-                      `rmq group describe` lists them.";
+                      `rmq group describe --group GROUP` lists them.";

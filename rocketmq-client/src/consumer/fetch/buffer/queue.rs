@@ -134,14 +134,21 @@ pub(crate) struct Activity {
     pub(crate) server: Option<Peer>,
     /// The offset that the next message will have, and when the broker said so.
     pub(crate) end: Option<(i64, Instant)>,
-    /// The lag when the end of the queue was last learned, from a pull or otherwise, and that time.
-    lag: Option<(u64, Instant)>,
+    lag: Option<MeasuredLag>,
     /// The length of the longest message in the last response with any. At least 1, and the maximum before the first.
     pub(super) message_bytes: usize,
     /// When a message has begun.
     pub(crate) begun: Instant,
     /// When the buffer was last empty.
     buffered_since: Instant,
+}
+
+/// The lag when the end of the queue was last learned, from a pull or otherwise.
+#[derive(Clone, Copy, Debug)]
+struct MeasuredLag {
+    messages: u64,
+    end: i64,
+    at: Instant,
 }
 
 /// The response to a pull.
@@ -594,20 +601,30 @@ impl QueueState {
 impl QueueState {
     /// The messages from the first unfinished one on.
     pub(crate) fn lag(&self) -> Option<u64> {
-        let (measured, at) = self.activity.lag?;
+        let MeasuredLag { messages, at, .. } = self.activity.lag?;
         match self.activity.end {
             // The pull in flight would have brought a later message.
             Some((end, _)) if self.activity.idle_since.is_none() && at <= self.activity.responded => {
                 self.lag_to(end)
             }
             // With the present offset and an old end, a queue that falls behind would seem to catch up.
-            _ => Some(measured),
+            _ => Some(messages),
         }
+    }
+
+    /// The part of the lag that is certain even if the broker has not answered for long.
+    pub(crate) fn known_backlog(&self) -> Option<u64> {
+        self.lag_to(self.activity.lag?.end)
+    }
+
+    /// The number of offsets after `offset` that have begun.
+    pub(crate) fn begun_after(&self, offset: i64) -> u64 {
+        self.begun_to.saturating_sub(offset).saturating_sub(1).try_into().unwrap_or(0)
     }
 
     /// Records the lag of a queue that ends at `end` now.
     pub(crate) fn measure_lag(&mut self, end: i64, now: Instant) {
-        self.activity.lag = self.lag_to(end).map(|lag| (lag, now));
+        self.activity.lag = self.lag_to(end).map(|messages| MeasuredLag { messages, end, at: now });
     }
 
     fn lag_to(&self, end: i64) -> Option<u64> {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 use crate::consumer::{
-    fetch::{self, buffer::QueueState},
+    fetch::{self, load::listed_lag},
     group::member::Member,
 };
 
@@ -21,9 +21,12 @@ async fn sample_topics(member: &Member) {
         sleep(INTERVAL).await;
         for (index, (topic, gauge)) in member.fetcher.topics.iter().zip(&mut gauges).enumerate() {
             topic.statistics.sample();
+            let missing = member.fetcher.monitor().load().lock().missing_lag(&topic.name);
             gauge.set(member.fetcher.window.read(|buffer| {
                 let of_topic = buffer.queues().filter(|queue| queue.id.topic == index);
-                of_topic.filter_map(QueueState::lag).fold(0, u64::saturating_add)
+                of_topic
+                    .filter_map(|queue| listed_lag(queue, &member.fetcher))
+                    .fold(missing, u64::saturating_add)
             }));
         }
     }

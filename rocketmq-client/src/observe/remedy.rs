@@ -1,0 +1,90 @@
+//! What an operator can do about the load of a consumer. The log, `rmq group describe` and `rmq doctor` all give this advice.
+
+use super::{
+    command::fill_all,
+    load::{Bottleneck, ConsumerLoad, MessagePosition},
+};
+
+impl ConsumerLoad {
+    /// What an operator can do about this load of a consumer of `group`. Its commands need only the options for the connection.
+    #[must_use]
+    pub fn remedy(&self, group: &str) -> String {
+        fill_remedy(self.remedy_template(), group, self.message.as_ref())
+    }
+
+    pub(crate) fn remedy_template(&self) -> &'static str {
+        let overtaken = self.message.as_ref().and_then(|message| message.overtaken);
+        match self.bottleneck {
+            _ if self.handlers_hang() => HANDLERS_HANG,
+            Bottleneck::Broker if !self.missing_brokers.is_empty() => MISSING_BROKER,
+            // Otherwise the queue goes on without a reset, which would only repeat the messages that have overtaken this one.
+            Bottleneck::Message if overtaken == Some(0) => BLOCKING_MESSAGE,
+            bottleneck => bottleneck.remedy(),
+        }
+    }
+}
+
+impl Bottleneck {
+    /// What an operator can do about it in general. Its commands have placeholders in capitals. [`ConsumerLoad::remedy`] fills them, and
+    /// knows the case.
+    #[must_use]
+    pub const fn remedy(self) -> &'static str {
+        match self {
+            Self::Unknown => {
+                "Compare the members with `rmq group describe --group GROUP`, and read their logs and their use of the CPU."
+            }
+            Self::Nothing => "None is needed.",
+            Self::Handlers => "Raise the concurrency, add members, or make the handler faster.",
+            Self::RateLimit => "Raise max_rate, or add members.",
+            Self::Pause => "Find out why the application has paused, and let it resume.",
+            Self::QueueOrder => {
+                "Make the handler faster, use batches or more queues, or order by key. More handlers do not help."
+            }
+            Self::Key => {
+                "Make the handler faster, use batches, or split the key. More handlers or members do not help."
+            }
+            Self::Message => {
+                "Print it with `rmq message get --topic TOPIC --broker BROKER --queue QUEUE --offset OFFSET`, and repair or unblock its \
+                 handler. With process_timeout and max_attempts such a message becomes a dead letter."
+            }
+            Self::Failures => {
+                "Read the handler's errors in the log, and repair what it depends on. Then look at `rmq dlq list --group GROUP`."
+            }
+            Self::Hook => "Repair choose_start or before_release: the log has the error.",
+            Self::HandOver => {
+                "Wait for the deployment to end. If it lasts, `rmq doctor --group GROUP` names the queues that are locked."
+            }
+            Self::Broker => {
+                "Run `rmq doctor --group GROUP`, and check the load of the brokers and the bandwidth of the link."
+            }
+            Self::Application => {
+                "Call `receive` more often, or use `spawn` with several handlers. Check that no task has ended or blocks."
+            }
+        }
+    }
+}
+
+/// Fills the commands of `remedy` with `group`, and with the position of the `message` that it is about.
+pub(crate) fn fill_remedy(remedy: &str, group: &str, message: Option<&MessagePosition>) -> String {
+    let remedy = fill_all(remedy, &[("GROUP", Some(group))]);
+    let Some(MessagePosition { queue, offset, .. }) = message else { return remedy };
+    fill_all(
+        &remedy,
+        &[
+            ("TOPIC", Some(queue.topic())),
+            ("BROKER", Some(queue.broker())),
+            ("QUEUE", Some(&queue.id().to_string())),
+            ("OFFSET", Some(&offset.to_string())),
+            ("NEXT", Some(&offset.saturating_add(1).to_string())),
+        ],
+    )
+}
+
+const HANDLERS_HANG: &str = "Find out what the handlers wait for, such as a locked database, and set process_timeout. More handlers or \
+                             members help only if a message is meant to take that long.";
+pub(crate) const MISSING_BROKER: &str = "Start that broker with its store: no other one has these messages. `rmq cluster` shows whether \
+                                         it is back. If it is gone for good, they are lost, and a restart of the members ends this report.";
+/// For a message that no other one has overtaken.
+pub(crate) const BLOCKING_MESSAGE: &str = "Print it with `rmq message get --topic TOPIC --broker BROKER --queue QUEUE --offset OFFSET`, \
+    and repair or unblock its handler. If it can never be processed, skip it with \
+    `rmq group reset --group GROUP --topic TOPIC --broker BROKER --queue QUEUE --offset NEXT`.";
