@@ -16,7 +16,7 @@
     seen.all = one("#total").textContent;
     seen.lanes = all("#lanes .row").map((row) => row.textContent);
     seen.notes = one("#notes").textContent;
-    seen.warnings = [one("#warnings:not([hidden]) summary").textContent, one("#warnings [open] dd").textContent];
+    seen.warnings = [one("#warnings:not([hidden]) summary").textContent, one("#warnings [open] dd:nth-of-type(2)").textContent];
     seen.isSmall = all("*").length < 2000;
     const filters = { broker: "broker-b", stage: "Connect", certainty: "Unknown", topic: "orders", cause: "peer-silent" };
     for (const [id, value] of Object.entries(filters)) seen[id] = choose({ [id]: value });
@@ -25,7 +25,7 @@
     seen.both = choose({ broker: "broker-b", cause: "peer-silent" });
     const markup = all("#broker option").at(-1).value;
     choose({ broker: markup });
-    seen.markup = [one("summary span").textContent, one("[open] dd").textContent.includes(markup), all("img").length, document.title];
+    seen.markup = [one("summary span").textContent, one("[open] dl").textContent.includes(markup), all("img").length, document.title];
     choose({});
     all(".lane > div")[10].dispatchEvent(new MouseEvent("mousedown"));
     all(".lane > div")[19].dispatchEvent(new MouseEvent("mouseup"));

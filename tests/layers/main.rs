@@ -16,7 +16,7 @@ fn every_file_uses_only_lower_layers() {
     let blocks = text.split("\n```text ").skip(1);
     let orders: BTreeMap<_, _> =
         blocks.filter_map(|block| block.split("\n```").next()?.split_once('\n')).collect();
-    for folder in ["rocketmq-client/src", "rocketmq-transport/src"] {
+    for folder in ["rocketmq-client/src", "rocketmq-client/src/bin/rmq", "rocketmq-transport/src"] {
         assert!(orders.contains_key(folder), "{folder} has no order in docs/maintainers/architecture.md");
     }
     for (folder, order) in orders {
@@ -37,10 +37,19 @@ fn add_folder(sources: &mut Sources, module: &str, folder: &Path) -> io::Result<
         if path.is_dir() {
             add_folder(sources, &module, &path)?;
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            sources.insert(module, fs::read_to_string(&path)?);
+            let text = fs::read_to_string(&path)?;
+            for (file, name) in included_modules(&text) {
+                sources.insert(format!("{module}::{name}"), fs::read_to_string(folder.join(file))?);
+            }
+            sources.insert(module, text);
         }
     }
     Ok(())
+}
+
+/// The file and the name of each module that `text` declares with a `path`.
+fn included_modules(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.split("\n#[path = \"").skip(1).filter_map(|rest| rest.split(';').next()?.split_once("\"]\nmod "))
 }
 
 const ALLOWED: &[(&str, &str)] = &[

@@ -1,10 +1,6 @@
 //! Explained log lines for each stage.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-};
-
+use rocketmq_tests::log_text::LogText;
 use rocketmq_transport::{Stage, test_support::LogSink};
 
 use crate::{
@@ -94,17 +90,16 @@ pub(crate) const EXAMPLES: [Example; 10] = [
 
 /// The log line of `row` as it is printed, without the time.
 pub(crate) async fn line(row: &Row) -> String {
-    let printed = Arc::new(Mutex::new(Vec::new()));
-    let writer = Arc::clone(&printed);
+    let printed = LogText::default();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).without_time();
-    let subscriber = subscriber.with_writer(move || Printed(Arc::clone(&writer))).finish();
+    let subscriber = subscriber.with_writer(printed.clone()).finish();
     // With a second dispatcher, tracing asks the one of each thread whether a line is enabled, instead of the first one.
     let _second = LogSink::install();
     let guard = tracing::subscriber::set_default(subscriber);
     let ended = run(row, BrokerSetup::One).await.ended;
     drop(guard);
     assert!(ended.is_some_and(|ended| ended.is_err()), "{}", row.name());
-    let printed = String::from_utf8(printed.lock().unwrap_or_else(PoisonError::into_inner).clone()).unwrap();
+    let printed = printed.text();
     let mut of_sends = printed.lines().filter(|line| line.contains("rocketmq::request: send failed"));
     let line = of_sends.next().unwrap_or_else(|| panic!("{}: {printed}", row.name()));
     assert_eq!(of_sends.next(), None, "{}", row.name());
@@ -116,16 +111,4 @@ pub(crate) async fn line(row: &Row) -> String {
     )
     .trim()
     .to_owned()
-}
-
-pub(crate) struct Printed(pub(crate) Arc<Mutex<Vec<u8>>>);
-
-impl io::Write for Printed {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }

@@ -1,22 +1,16 @@
 //! `rmq explain` names the fault of each row, from the log alone and from the error alone.
 
-use std::{
-    io::Write as _,
-    process::{Command, Stdio},
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 
+use rocketmq_tests::log_text::{LogText, explain_json};
 use rocketmq_transport::{
     Certainty, Stage,
     test_support::{LogSink, PipeEnd},
 };
-use serde_json::Value;
 use tracing_subscriber::{fmt::layer, layer::SubscriberExt as _};
 
 use crate::{
     calls,
-    examples::Printed,
     retries::{possible_with_one_broker, reaches_a_send},
     row::{Fault, Next, Row, Script, Tested},
     sends::{self, BrokerSetup},
@@ -104,9 +98,8 @@ async fn check_send(row: &Row, cause: &str) {
 
 /// Checks the group of the row's request. A request that only prepares the row may fail in another stage.
 fn check(row: &Row, cause: &str, log: &str) {
-    let mut groups = explain(log);
+    let (mut groups, _) = explain_json(env!("CARGO_BIN_EXE_rmq-under-test"), log);
     let name = format!("{}:\n{log}\n{groups:#?}", row.name());
-    assert_eq!(groups.pop().unwrap()["unreadable_lines"], 0, "{name}");
     groups.retain(|group| {
         group["stage"] == row.stage.as_str() && group["example"].as_str().unwrap().starts_with("A send")
     });
@@ -126,8 +119,8 @@ fn check(row: &Row, cause: &str, log: &str) {
 
 /// Runs `future`, and returns its log at all levels in four formats.
 async fn logged<T>(future: impl Future<Output = T>) -> (T, [String; 4]) {
-    let logs: [Arc<Mutex<Vec<u8>>>; 4] = Default::default();
-    let [full, compact, json, flat] = logs.clone().map(|log| move || Printed(Arc::clone(&log)));
+    let logs: [LogText; 4] = Default::default();
+    let [full, compact, json, flat] = logs.clone();
     let subscriber = tracing_subscriber::registry()
         .with(layer().with_writer(full))
         .with(layer().compact().with_writer(compact))
@@ -136,15 +129,5 @@ async fn logged<T>(future: impl Future<Output = T>) -> (T, [String; 4]) {
     // With a second dispatcher, tracing asks the one of each thread whether a line is enabled.
     let _second = LogSink::install();
     let _guard = tracing::subscriber::set_default(subscriber);
-    (future.await, logs.map(|log| String::from_utf8(log.lock().unwrap().clone()).unwrap()))
-}
-
-fn explain(log: &str) -> Vec<Value> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rmq-under-test"));
-    command.args(["explain", "--output", "json"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut child = command.spawn().expect("the program starts");
-    child.stdin.take().unwrap().write_all(log.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
-    assert!(output.status.success());
-    serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(Result::unwrap).collect()
+    (future.await, logs.map(|log| log.text()))
 }

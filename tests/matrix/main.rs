@@ -12,6 +12,9 @@ mod examples;
 #[cfg(test)]
 mod explain;
 mod page;
+#[path = "../../rocketmq-client/src/bin/rmq/commands/explain/party.rs"]
+#[expect(dead_code, reason = "each cause has a known party")]
+mod party;
 mod responses;
 #[cfg(test)]
 mod retries;

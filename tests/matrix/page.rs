@@ -138,17 +138,23 @@ fn write_cause(page: &mut String, cause: &Cause) -> Result {
     fn any(items: &[impl ToString], or: &str) -> String {
         items.iter().map(ToString::to_string).collect::<Vec<_>>().join(or)
     }
-    let Cause { id, codes, signs, text, candidates, remedy, command } = cause;
+    let Cause { id, party, codes, signs, text, candidates, remedy, command } = cause;
     assert!(codes.iter().all(|code| CODES.iter().any(|text| text.code == *code)), "{id}");
     let signs = signs.iter().map(|sign| match sign {
         Sign::Text(texts) => format!("; `{}`", any(texts, "` or `")),
         Sign::Status(codes) => format!("; response {}", any(codes, " or ")),
         Sign::WaitedIn(stages) => format!("; time in {}", any(stages, " or ")),
         Sign::Received(value) => format!("; `received_since_written={value}`"),
+        Sign::PeerLate => "; `peer_late_ms`".to_owned(),
         Sign::Stalled => "; `client_stalled_ms` is a quarter of `elapsed_ms` or more".to_owned(),
     });
     let signs = codes.join(", ").replace("RMQ-", "") + &signs.collect::<String>();
-    writeln!(page, "| `{id}` | {signs} | {text} | {} | {remedy} `{command}` |", candidates.join("; "))
+    let party = party.in_words();
+    writeln!(
+        page,
+        "| `{id}` | {party} | {signs} | {text} | {} | {remedy} `{command}` |",
+        candidates.join("; ")
+    )
 }
 
 fn write_row(page: &mut String, row: &Row) -> Result {
@@ -195,7 +201,7 @@ const TOMBSTONE: &str = "one tombstone, until the late response or the end of `l
 const CAUSES_HEAD: &str = "\n## Causes\n
 `rmq explain` names the first cause whose code and signs a line has, or else its code. Texts match in any case. The time is in the
 last stage, unless another took more than twice as long.\n
-| cause | codes and signs | meaning | the log cannot tell apart | remedy and next command |\n|---|---|---|---|---|\n";
+| cause | party | codes and signs | meaning | the log cannot tell apart | remedy and next command |\n|---|---|---|---|---|---|\n";
 const RESPONSES_HEAD: &str = "\n## The responses of a broker to a send\n
 0, 10, 11 and 12 mean that the message is stored. After 10 to 12 it is not flushed or replicated yet, which is the status in
 the receipt. The first row that matches applies.\n

@@ -5,5 +5,6 @@ pub mod apache;
 pub mod audit;
 #[cfg(any(test, doctest))]
 mod documents;
+pub mod log_text;
 pub mod member;
 pub mod relay;

@@ -105,7 +105,13 @@ async fn groups_count_folded_failures_and_every_line_is_accounted_for() {
         "warnings": [{
             "warning": "a queue was removed", "count": 1, "first": null, "last": null, "sample": "a queue was removed",
             "next": "Add the queue again until its messages are consumed.",
+            "party": "broker", "group": null, "broker": null, "cause": null, "lag": null,
         }],
+        "findings": [
+            { "finding": "peer-silent", "party": "broker", "broker": "broker-a", "group": null, "affected": 41 },
+            { "finding": "peer-silent", "party": "broker", "broker": "broker-b", "group": null, "affected": 1 },
+            { "finding": "a queue was removed", "party": "broker", "broker": null, "group": null, "affected": 1 },
+        ],
     });
     assert_eq!(summary, expected);
 }
@@ -116,6 +122,7 @@ async fn the_cause_follows_the_time_and_the_text() {
     let json = json!({ "target": "rocketmq_client", "fields": { "error": "a:1 answered 2: busy" } });
     for (line, cause) in [
         (format!("{LINE} client_stalled_ms=60"), "peer-silent"),
+        (format!("{LINE} peer_late_ms=900"), "peer-slow"),
         (format!("{LINE} client_stalled_ms=2000"), "client-stalled"),
         (LINE.replace("=750", "=2990").replace("=2250", "=10"), "dial-slow"),
         (format!("{warning} error=broker a: answered 16: pulling message is forbidden"), "not-readable"),
@@ -205,7 +212,7 @@ async fn a_code_is_explained_and_bad_input_is_named() {
     assert!(
         rmq("explain RMQ-C03 --output json").await.out.starts_with(r#"{"event":"code","code_id":"RMQ-C03""#)
     );
-    assert!(rmq("explain").await.out.contains("the program dropped its future"));
+    assert!(rmq("explain").await.out.contains("No failure found, and no warning"));
     for (line, text) in [
         ("explain RMQ-T99", "is no code"),
         ("explain missing.log", "missing.log cannot be read"),

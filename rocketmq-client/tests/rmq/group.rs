@@ -131,12 +131,11 @@ async fn resets_and_deletions_can_be_rehearsed_at_the_embedded_broker() {
     }
     let described = run(&broker, "group describe -g pulling", 0).await.out;
     let deleted = run(&broker, "group delete -g pulling --cluster DefaultCluster --yes", 0).await.out;
-    for out in [described, deleted] {
-        assert!(
-            out.contains("those behind a proxy, and consumers without heartbeats, cannot be seen"),
-            "{out}"
-        );
-    }
+    assert!(described.contains("consumers that do not register there cannot be seen"), "{described}");
+    assert!(
+        deleted.contains("those behind a proxy, and consumers without heartbeats, cannot be seen"),
+        "{deleted}"
+    );
     assert!(run(&broker, "group describe -g pulling", 1).await.err.contains("not found"));
     assert!(
         run(&broker, "topic delete -t t --cluster other --yes", 1).await.err.contains("t in cluster other")

@@ -100,3 +100,34 @@ async fn a_reset_of_one_queue_moves_no_other_and_a_wrong_one_changes_nothing() {
     let committed = offsets.committed("g", queues).await.into_complete().unwrap();
     assert_eq!(Vec::from_iter(committed.into_iter().flat_map(|(_, offset)| offset)), [1, 1, 1, 2]);
 }
+
+#[tokio::test]
+async fn the_plan_counts_what_a_member_may_repeat_and_a_group_without_one_gets_that_as_its_cause() {
+    let broker = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
+    run(&broker, "produce -t t --count 51").await;
+    let member = client(&broker).group_consumer("g").subscribe("t", MessageFilter::All);
+    let member = member.start(QueuePosition::Earliest).build().unwrap();
+    let hung = member.receive().await.unwrap();
+    for _ in 0..50 {
+        member.receive().await.unwrap().ack();
+    }
+    client(&broker).offsets().commit("g", [(hung.queue().clone(), 0)]).await.into_complete().unwrap();
+    let reset = "group reset -g g -t t --broker broker-0 --queue 0 --offset 1";
+    let plan = run(&broker, reset).await.out;
+    assert!(plan.contains("skips 1; may repeat up to 50 later ones\n"), "{plan}");
+    let plan: Value = run(&broker, &format!("{reset} --output json")).await.out.parse().unwrap();
+    assert_eq!(plan["queues"][0]["may_repeat"], 50);
+    let with_member = run(&broker, "group describe -g g --interval 0").await;
+    assert!(with_member.out.contains(&format!("#1      {}\n", member.member_id())), "{with_member:?}");
+
+    member.shutdown(Duration::from_secs(2)).await;
+    let without = run(&broker, "group describe -g g --interval 100ms").await;
+    assert!(
+        without.out.contains("not shrink at these rates\ncause: the group has no members\n"),
+        "{without:?}"
+    );
+    assert!(!format!("{with_member:?}{without:?}").contains("proxy"), "{with_member:?}{without:?}");
+    run(&broker, "group reset -g g -t t --to latest --yes").await;
+    let idle = run(&broker, "group describe -g g --interval 100ms").await.out;
+    assert!(idle.ends_with("time to catch up: it has caught up\n"), "{idle}");
+}

@@ -239,3 +239,19 @@ async fn arguments_that_name_no_message_are_refused() {
         brokers.run(line, code, error).await;
     }
 }
+
+#[tokio::test]
+async fn dead_letters_are_counted_by_describe_and_the_doctor_with_a_command_that_lists_them() {
+    let brokers = Brokers::start().await;
+    let ids = brokers.dead_letters(&[0, 1, 1]).await;
+    for line in ["group describe -g g --interval 0", "doctor -g g --watch 1"] {
+        let out = brokers.run(line, 0, "").await.out;
+        assert!(out.contains("dead letters: 3, the newest "), "{out}");
+        assert!(out.lines().all(|line| line.chars().count() <= 100), "{out}");
+        let command = out.split('`').find_map(|part| part.strip_prefix("rmq ")).expect(&out);
+        assert!(rmq(command).await.out.contains(&ids[2]), "{command}");
+    }
+    let described: Value = brokers.run("group describe -g g --output json", 0, "").await.out.parse().unwrap();
+    assert_eq!([&described, &described["brokers"][1]].map(|it| &it["dead_letters"]["count"]), [3, 2]);
+    assert!(described["dead_letters"]["newest_age_ms"].as_u64().unwrap() < 600_000, "{described}");
+}

@@ -82,7 +82,11 @@ mod output {
 
     pub(crate) mod json;
     pub(crate) mod table;
+    pub(crate) mod wrap;
 }
+
+#[path = "../../../rocketmq-client/src/observe/command.rs"]
+mod placeholders;
 
 #[path = "../../../rocketmq-transport/src/io"]
 mod io {

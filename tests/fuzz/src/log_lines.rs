@@ -23,10 +23,16 @@ mod explanation;
 mod failure;
 #[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/fields.rs"]
 mod fields;
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/finding.rs"]
+mod finding;
 #[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/html.rs"]
 mod html;
 #[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/line.rs"]
 mod line;
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/party.rs"]
+mod party;
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/request_line.rs"]
+mod request_line;
 #[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/text.rs"]
 mod text;
 #[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/time.rs"]
@@ -35,6 +41,8 @@ mod time;
 mod timeline;
 #[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/warning.rs"]
 mod warning;
+#[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/warning_groups.rs"]
+mod warning_groups;
 #[path = "../../../rocketmq-client/src/bin/rmq/commands/explain/warning_kinds.rs"]
 mod warning_kinds;
 
@@ -44,7 +52,7 @@ pub fn check(input: &[u8]) {
     let (mut analysis, mut lines, mut failures) = (Analysis::with_timeline(), 0, 0);
     for text in log.split(['\n', '\r']).take(4) {
         let line = line::parse(text);
-        if let Line::Failure(failure) = &line {
+        if let Line::Failure(failure, _) = &line {
             failures += u64::from(failure.count);
             check_wrapped(text, failure);
         }
@@ -75,7 +83,7 @@ fn check_wrapped(text: &str, failure: &failure::Failure) {
     if text.contains(['{', '#']) {
         return;
     }
-    let Line::Failure(wrapped) = line::parse(&json!({ "log": text }).to_string()) else {
+    let Line::Failure(wrapped, _) = line::parse(&json!({ "log": text }).to_string()) else {
         panic!("no failure in JSON: {text:?}");
     };
     let facts =
@@ -104,7 +112,10 @@ pub fn seeds() -> Vec<Vec<u8>> {
     forms.chain(LINES.chunks(3).map(|lines| lines.join("\n"))).map(Vec::from).collect()
 }
 
-const LINES: [&str; 8] = [
+const LINES: [&str; 10] = [
+    "WARN rocketmq_client: a broker is unhealthy broker=\"a\" cause=\"refusing\" error=a a:1 AwaitingResponse Refused RMQ-C08 (the broker \
+     answered 2: busy) 7 ms",
+    "WARN rocketmq_client: a consumer falls behind group=g queue=t@a:1 lag=9 cause=\"broker\" remedy=\"Run `rmq doctor --group GROUP`.\"",
     "RMQ-T01 deadline expired: message to t ended in AwaitingResponse (Unknown) after 5 ms of 5 ms; attempts: a a:1 \
      AwaitingResponse Unknown RMQ-T01 (deadline expired, heard 2 ms ago, client stalled for 3 ms) 5 ms; message id 0A",
     "RMQ-T09 connection lost: request 310 to a:1 ended in Writing (NotSent) after 5 ms of no limit",

@@ -177,7 +177,7 @@ impl Subcommand {
         match self {
             Self::Broker(args) => broker::run(args).await,
             Self::Cluster(args) => cluster::run(args).await,
-            Self::Completions { shell } => completions::run(shell),
+            Self::Completions { shell } => completions::run(shell, command()),
             Self::Consume(args) => consume::run(*args).await,
             Self::Group(command) => group::run(command).await,
             Self::Doctor(args) => doctor::run(args).await,

@@ -4,6 +4,7 @@ mod access;
 pub(crate) mod args;
 mod config;
 mod network;
+mod remedy;
 mod tls;
 
 use rocketmq_client::{Admin, BuildError, Client, ClientBuilder};

@@ -6,6 +6,3 @@ pub(crate) mod lines;
 mod pacer;
 pub(crate) mod time;
 pub(crate) mod values;
-
-/// The default limit of brokers for a body.
-pub(crate) const MAX_BODY_BYTES: usize = 4 << 20;

@@ -3,21 +3,15 @@
 //! Exit codes: 0 if everything was done, 1 if part of it was not, 2 for invalid arguments, 130 if a second interrupt
 //! ended the program.
 //!
-//! Each module uses only those below it:
-//!
-//! | module | purpose |
-//! |---|---|
-//! | `commands` | one module for each command, with its arguments |
-//! | `connect` | a client with the name servers, keys, certificates and proxies of the arguments |
-//! | `input` | values with units, times, and the bodies to be sent |
-//! | `output` | tables, JSON, plans, outcomes and the log |
-//! | `signals`, `error`, `sync` | interrupts; errors and exit codes; the library's mutex |
+//! `docs/maintainers/architecture.md` has the order of the modules.
 
 mod commands;
 mod connect;
 mod error;
 mod input;
 mod output;
+#[path = "../../observe/command.rs"]
+mod placeholders;
 mod signals;
 #[path = "../../runtime/sync.rs"]
 mod sync;

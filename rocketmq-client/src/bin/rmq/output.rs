@@ -1,5 +1,6 @@
 //! What users read: results on standard output, and remarks and the log on standard error.
 
+mod format;
 pub(crate) mod json;
 pub(crate) mod log;
 pub(crate) mod message;
@@ -9,17 +10,6 @@ pub(crate) mod progress;
 pub(crate) mod stderr;
 pub(crate) mod stdout;
 pub(crate) mod table;
+pub(crate) mod wrap;
 
-use clap::ValueEnum;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum OutputFormat {
-    Text,
-    Json,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum BodyFormat {
-    Text,
-    Base64,
-}
+pub(crate) use self::format::{BodyFormat, OutputFormat};

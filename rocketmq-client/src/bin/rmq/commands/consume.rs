@@ -6,14 +6,14 @@ mod group;
 mod output;
 mod pop;
 mod pull;
+mod settings;
 mod settlement;
 mod source;
 mod watch;
 
 use std::{num::NonZeroUsize, process::ExitCode, time::Duration};
 
-use rocketmq_client::{CorruptMessage, CorruptMessageKind, MessageFilter, QueuePosition, ReceiveError};
-use rocketmq_transport::ErrorChain;
+use rocketmq_client::ReceiveError;
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -28,7 +28,6 @@ use self::{
 };
 use crate::{
     error::{CommandError, INCOMPLETE},
-    input::time::OffsetPoint,
     output::{message::LineFormat, stderr},
     signals,
 };
@@ -68,32 +67,6 @@ async fn consume(
     ended?;
     let is_complete = args.count.is_none_or(|count| run.written == count) && report.is_complete();
     Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
-}
-
-/// The filter in the notation of the Java client. `*` stands for all messages.
-fn filter(args: &ConsumeArgs) -> MessageFilter {
-    if let Some(expression) = &args.sql {
-        return MessageFilter::Sql(expression.trim().to_owned());
-    }
-    let tags = args.filter.as_deref().map_or("*", str::trim);
-    // mqadmin compares the members of a group by the exact text.
-    if args.mode == ModeArg::Group {
-        return MessageFilter::TagExpression(tags.into());
-    }
-    MessageFilter::TagExpression(Vec::from_iter(tags.split("||").map(str::trim)).join(" || "))
-}
-
-const fn position(from: OffsetPoint) -> QueuePosition {
-    match from {
-        OffsetPoint::Earliest => QueuePosition::Earliest,
-        OffsetPoint::Latest => QueuePosition::Latest,
-        OffsetPoint::Time(time) => QueuePosition::Time(time),
-    }
-}
-
-fn warn_of_unreadable(error: &CorruptMessage, consequence: &str) {
-    let remedy = if error.kind() == CorruptMessageKind::TooLarge { " (see --max-body-bytes)" } else { "" };
-    stderr::print(&format!("warning: {}{remedy}; {consequence}", ErrorChain::new(error)));
 }
 
 struct ConsumeRun<S> {
@@ -183,9 +156,5 @@ impl<S: MessageSource> ConsumeRun<S> {
 
 /// The most messages that are written together.
 const MAX_BATCH: u64 = 256;
-/// How long a broker without messages holds a request. The end of a run waits for the last request.
-const POLL_TIME: Duration = Duration::from_secs(1);
 /// How long name servers may fail at the start.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The limit for returning the messages that were received in advance.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -17,6 +17,7 @@ use crate::{
         OutputFormat,
         json::{self, micros},
         stdout,
+        wrap::hanging,
     },
 };
 
@@ -78,26 +79,29 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, CommandError> {
     let count = |status| steps.iter().filter(|step| step.status == status).count();
     let report = DoctorReport { findings: count("finding"), skipped: count("skipped"), steps };
     stdout::print(&match output {
-        OutputFormat::Text => text(&report).into_bytes(),
+        OutputFormat::Text => text(&report, &connect).into_bytes(),
         OutputFormat::Json => json::line(&report),
     })?;
     Ok(if report.findings == 0 { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
 }
 
-fn text(report: &DoctorReport<'_>) -> String {
+fn text(report: &DoctorReport<'_>, connect: &ConnectArgs) -> String {
     let mut lines = Vec::new();
     for steps in report.steps.chunk_by(|one, next| one.subject == next.subject) {
-        lines.push(steps[0].subject.to_owned());
+        lines.push(format!("{}\n", steps[0].subject));
         for StepReport { step, status, elapsed_us, detail, finding, remedy, .. } in steps {
             let ms = Duration::from_micros(*elapsed_us).as_secs_f64() * 1_000.0;
             let (status, name) =
                 finding.map_or((*status, String::new()), |name| ("FINDING", format!("{name}: ")));
-            lines.push(format!("  {status:7}  {step:11} {ms:7.1} ms  {name}{detail}"));
-            lines.extend(remedy.map(|remedy| format!("           remedy: {remedy}")));
+            let detail = name + &connect.add_to_commands(detail);
+            lines.push(hanging(&format!("  {status:7}  {step:11} {ms:7.1} ms  "), &detail));
+            lines.extend(
+                remedy.map(|remedy| hanging("           remedy: ", &connect.add_to_commands(remedy))),
+            );
         }
     }
     let DoctorReport { findings, skipped, steps } = report;
-    format!("{}\n\nsteps: {}, skipped: {skipped}, findings: {findings}\n", lines.join("\n"), steps.len())
+    format!("{}\nsteps: {}, skipped: {skipped}, findings: {findings}\n", lines.concat(), steps.len())
 }
 
 #[derive(Serialize)]

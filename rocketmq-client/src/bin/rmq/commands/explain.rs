@@ -5,12 +5,14 @@
 //! | file | purpose |
 //! |---|---|
 //! | `text`, `html` | the report for a terminal, and as a page |
-//! | `explanation` | what a report says of a group |
-//! | `analysis`, `timeline` | the counts of a log, in bounded memory |
+//! | `finding`, `explanation` | failures and warnings in one order; what a report says of a group of failures |
+//! | `analysis`, `timeline`, `warning_groups` | the counts of a log, in bounded memory |
+//! | `source`, `records`, `line` | from bytes to lines and indented objects, and what each of them is |
+//! | `warning`, `warning_kinds` | a warning of the client, its party and its next step |
 //! | `diagnosis` | the cause of a failure |
-//! | `source`, `records`; `line`, `error_text`, `fields`, `time` | from bytes to lines and indented objects; from a line to a failure |
-//! | `failure`; `causes`, `codes` | the facts of a failure; the tables behind `docs/errors.md` |
-//! | `warning`, `warning_kinds` | the other warnings of the client, and the next step for each |
+//! | `request_line`, `error_text` | a failure from the fields of its line, or from its text |
+//! | `failure`, `fields`, `time` | the facts of a failure; the parts of any line |
+//! | `causes`, `codes`, `party` | the tables behind `docs/errors.md` |
 
 mod analysis;
 mod causes;
@@ -20,17 +22,22 @@ mod error_text;
 mod explanation;
 mod failure;
 mod fields;
+mod finding;
 mod html;
 mod line;
+mod party;
 mod records;
+mod request_line;
 mod source;
 mod text;
 mod time;
 mod timeline;
 mod warning;
+mod warning_groups;
 mod warning_kinds;
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     io::{self, IsTerminal as _},
     mem,
@@ -50,6 +57,7 @@ use self::{
     explanation::{CodeExplanation, Explanation},
     records::Records,
     source::{LogLines, STDIN},
+    warning_groups::WarningGroup,
 };
 use crate::{
     error::{CommandError, INCOMPLETE},
@@ -156,7 +164,7 @@ async fn read_until_interrupted(
     });
     let interrupt = signal::ctrl_c();
     tokio::pin!(interrupt);
-    let mut announced = 0;
+    let mut announced = BTreeSet::new();
     let code = loop {
         tokio::select! {
             code = &mut reader => break code.map_err(CommandError::failed)?,
@@ -165,16 +173,23 @@ async fn read_until_interrupted(
                 stderr::print("interrupted: the report has the lines so far");
                 break if follows { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) };
             }
-            () = sleep(Duration::from_secs(1)), if follows => {
-                for group in lock(&analysis).groups.iter().take(text::MAX_GROUPS).skip(announced) {
-                    stderr::print(&format!("found {}", text::title(&Explanation::new(group))));
-                    announced += 1;
-                }
-            }
+            () = sleep(Duration::from_secs(1)), if follows => announce(&lock(&analysis), &mut announced),
         }
     };
     let analysis = mem::take(&mut *lock(&analysis));
     Ok((analysis, code))
+}
+
+/// Names each of the first findings that is not `announced` yet.
+fn announce(analysis: &Analysis, announced: &mut BTreeSet<String>) {
+    let failures = analysis.groups.iter().take(text::MAX_GROUPS).map(|group| Explanation::new(group).title());
+    let warnings = analysis.warnings.iter().take(text::MAX_GROUPS).map(WarningGroup::title);
+    for title in failures.chain(warnings) {
+        if !announced.contains(&title) {
+            stderr::print(&format!("found {title}"));
+            announced.insert(title);
+        }
+    }
 }
 
 fn read(input: &Path, analysis: &Mutex<Analysis>) -> io::Result<()> {
@@ -198,7 +213,7 @@ fn print(analysis: &Analysis, output: OutputFormat) -> Result<(), CommandError> 
             for group in analysis.largest_first() {
                 stdout::print(&json::line(&Explanation::new(group)))?;
             }
-            stdout::print(&json::line(&analysis.summary()))
+            stdout::print(&json::line(&finding::Conclusion::new(analysis)))
         }
     }
 }

@@ -3,27 +3,30 @@
 pub(super) mod args;
 mod describe;
 mod load;
+mod output;
 mod reset;
+mod reset_plan;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::ExitCode,
 };
 
-use rocketmq_client::{
-    Admin, AdminError, BrokerOutcome, BrokerSelection, GroupAtBroker, GroupChange, GroupOptions, GroupQueue,
-};
+use rocketmq_client::{Admin, AdminError, BrokerSelection, GroupChange, GroupOptions, GroupQueue};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use self::args::{ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs};
+use self::{
+    args::{ChangeGroupArgs, CreateGroupArgs, GroupArgs, GroupCommand, ListGroupsArgs},
+    output::{NO_MEMBERS, settings, warn_of_unseen_members},
+};
 use crate::{
     connect::admin,
     error::CommandError,
     output::{
         OutputFormat, json,
         outcomes::{print_changes, print_updates, require_all, require_plan, successes},
-        stderr, stdout,
+        stdout,
         table::{cell, list_cell, table},
     },
 };
@@ -108,29 +111,6 @@ fn change(args: &CreateGroupArgs) -> GroupChange {
     change
 }
 
-fn settings(options: GroupOptions) -> Value {
-    json!({
-        "enabled": options.is_enabled,
-        "broadcast": options.allows_broadcast,
-        "ordered": options.is_ordered,
-        "retry_queues": options.retry_queues,
-        "max_retries": options.max_retries,
-    })
-}
-
-/// Warns if brokers that list no member deliver messages to the group.
-fn warn_of_unseen_members(brokers: &[BrokerOutcome<GroupAtBroker>]) {
-    let is_read =
-        |(_, group): &(&str, &GroupAtBroker)| group.member_ids.is_empty() && group.delivered_per_second > 0.0;
-    let names = Vec::from_iter(successes(brokers).filter(is_read).map(|(broker, _)| broker));
-    if !names.is_empty() {
-        stderr::print(&format!(
-            "warning: the group has received messages from {} in the last minute; consumers that cannot be seen may still run",
-            list_cell(names)
-        ));
-    }
-}
-
 async fn delete(args: ChangeGroupArgs) -> Result<(), CommandError> {
     let GroupArgs { name, admin: common } = &args.group;
     let admin = admin(&common.client)?;
@@ -194,6 +174,3 @@ async fn names_of(admin: &Admin, brokers: BrokerSelection) -> Result<Option<Vec<
         Ok(Some(names))
     }
 }
-
-const NO_MEMBERS: &str =
-    "no members found at the brokers; those behind a proxy, and consumers without heartbeats, cannot be seen";

@@ -27,7 +27,13 @@ pub(crate) struct AdminArgs {
 #[derive(Debug, Args)]
 pub(crate) struct BrokerSelectionArgs {
     /// Only at these brokers, separated by commas
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', conflicts_with = "cluster")]
+    #[arg(
+        long,
+        visible_alias = "broker",
+        value_name = "NAMES",
+        value_delimiter = ',',
+        conflicts_with = "cluster"
+    )]
     brokers: Vec<String>,
 
     /// Only at the brokers of this cluster

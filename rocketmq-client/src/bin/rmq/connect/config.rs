@@ -25,11 +25,11 @@ pub(crate) struct ConfigArgs {
     /// Reads the connection from the settings of a service: a .toml, .yaml or .json file of up to 1 MiB with the keys of ClientConfig. The
     /// other options win over it
     #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
 
     /// The section of --config, such as app.rocketmq; `.` is the whole file [default: the one with `namesrv` or `namesrv_url`]
     #[arg(long, value_name = "KEYS", requires = "config")]
-    config_section: Option<String>,
+    pub(super) config_section: Option<String>,
 }
 
 /// The settings in the file. They are empty without one.

@@ -13,8 +13,7 @@ use tokio::sync::{Mutex, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    MAX_BODY_BYTES,
-    lines::{self, InputLine, LineFormat},
+    lines::{self, InputLine, LineFormat, MAX_BODY_BYTES},
     pacer::Pacer,
     values,
 };

@@ -14,10 +14,7 @@ use bytes::{Bytes, BytesMut};
 use rocketmq_transport::{Excerpt, text};
 use tokio::sync::mpsc;
 
-use super::{
-    MAX_BODY_BYTES,
-    json::{self, IgnoredMembers, InputMessage},
-};
+use super::json::{self, IgnoredMembers, InputMessage};
 use crate::{error::CommandError, output::stderr};
 
 /// One line without its line feed.
@@ -196,6 +193,9 @@ const LINE_OVERHEAD: u64 = 1 << 20;
 /// Lines that are read ahead of the sends.
 const LINES_AHEAD: usize = 8;
 const READ_BYTES: usize = 64 << 10;
+
+/// The default limit of brokers for a body.
+pub(crate) const MAX_BODY_BYTES: usize = 4 << 20;
 
 #[cfg(test)]
 mod tests {

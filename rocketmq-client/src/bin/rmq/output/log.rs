@@ -110,8 +110,8 @@ Targets:
   rocketmq::span      the spans of sends and other operations, and their attempts (debug)
   rocketmq_transport  connections: dialled, retired, closed (info), late responses
                       (debug), unsolicited responses (warn); the embedded broker's too
-  rocketmq_client     failed route lookups (debug), changes in the health of brokers
-                      (info), refused heartbeats (warn)";
+  rocketmq_client     failed route lookups (debug), unhealthy brokers and refused
+                      heartbeats (warn), brokers that have recovered (info)";
 
 const VARIABLE: &str = "RUST_LOG";
 

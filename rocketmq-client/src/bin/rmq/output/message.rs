@@ -6,7 +6,10 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use rocketmq_client::ReceivedMessage;
 use serde::Serialize;
 
-use super::{BodyFormat, OutputFormat, json};
+use super::{
+    format::{BodyFormat, OutputFormat},
+    json,
+};
 
 /// The format of the output.
 #[derive(Clone, Copy, Debug)]

@@ -7,7 +7,7 @@ use rocketmq_transport::{Certainty, Excerpt};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{OutputFormat, json, stdout};
+use super::{format::OutputFormat, json, stdout};
 use crate::error::CommandError;
 
 /// The brokers that have succeeded, with their results.

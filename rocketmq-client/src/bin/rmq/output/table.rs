@@ -4,8 +4,22 @@ use std::{fmt::Display, iter};
 
 use rocketmq_transport::Excerpt;
 
+use super::wrap::hanging;
+
 /// Lines with aligned columns, two spaces apart. A row may have more cells than the header.
 pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    padded(header, rows).iter().map(|cells| format!("{}\n", cells.concat().trim_end())).collect()
+}
+
+/// The same for a last column with long texts, which continue on further lines.
+pub(crate) fn wrapped_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let rows = padded(header, rows);
+    let rows = rows.iter().filter_map(|cells| cells.split_last());
+    rows.map(|(last, others)| hanging(&others.concat(), last.trim_end())).collect()
+}
+
+/// The cells of the header and the rows, each filled up to the next column.
+fn padded(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Vec<Vec<String>> {
     let header = header.iter().map(ToString::to_string).collect();
     let rows: Vec<Vec<String>> = iter::once(header).chain(rows).collect();
     let width = |column: usize| {
@@ -14,15 +28,9 @@ pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) ->
     };
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widths: Vec<_> = (0..columns).map(width).collect();
-    let line = |row: &Vec<String>| {
-        // The formatter panics at a width above 65,535.
-        let cells = row
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.chars().count()));
-        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
-    };
-    rows.iter().map(line).collect()
+    // The formatter panics at a width above 65,535.
+    let pad = |(cell, width): (&String, &usize)| cell.clone() + &" ".repeat(width + 2 - cell.chars().count());
+    rows.iter().map(|row| row.iter().zip(&widths).map(pad).collect()).collect()
 }
 
 /// A value that may come from a peer, on one line and without control characters.

@@ -6,11 +6,9 @@ use rocketmq_client::{BuildError, GroupConsumer, GroupDelivery, GroupShutdownRep
 use rocketmq_transport::ErrorChain;
 
 use super::{
-    POLL_TIME, SHUTDOWN_TIMEOUT,
     args::ConsumeArgs,
-    filter, position,
+    settings::{POLL_TIME, SHUTDOWN_TIMEOUT, filter, position, warn_of_unreadable},
     source::{MessageSource, OffsetCounts, SourceReport},
-    warn_of_unreadable,
     watch::StatusWatch,
 };
 use crate::{connect::client, error::CommandError};

@@ -7,13 +7,11 @@ use rocketmq_transport::ErrorChain;
 use tokio::time::timeout;
 
 use super::{
-    POLL_TIME, SHUTDOWN_TIMEOUT,
     ack_line::AckWriter,
     args::ConsumeArgs,
-    filter,
+    settings::{POLL_TIME, SHUTDOWN_TIMEOUT, filter, warn_of_unreadable},
     settlement::Settlement,
     source::{MessageSource, SourceReport},
-    warn_of_unreadable,
     watch::StatusWatch,
 };
 use crate::{connect::client, error::CommandError, input::time::OffsetPoint};

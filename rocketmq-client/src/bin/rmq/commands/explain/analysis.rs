@@ -1,4 +1,4 @@
-//! The failures of a log, grouped by cause, broker and stage, and its other warnings, grouped by kind.
+//! The failures of a log, grouped by cause, broker and stage, and its other warnings.
 
 use std::{cmp::Reverse, collections::HashMap};
 
@@ -12,7 +12,7 @@ use super::{
     failure::{Failure, Origin, TIMES},
     line::Line,
     timeline::Timeline,
-    warning::WarningGroup,
+    warning_groups::{WarningGroup, WarningGroups},
 };
 
 #[derive(Debug, Default)]
@@ -21,6 +21,7 @@ pub(super) struct Analysis {
     pub(super) groups: Vec<Group>,
     pub(super) timeline: Option<Timeline>,
     indices: HashMap<GroupKey, usize>,
+    pub(super) warnings: WarningGroups,
     summary: LogSummary,
 }
 
@@ -82,16 +83,16 @@ impl Analysis {
             Line::Other => self.summary.other_lines += 1,
             Line::Warning(warning) => {
                 self.summary.warning_lines += 1;
-                warning.add_to(&mut self.summary.warnings);
+                self.warnings.add(*warning);
             }
             Line::Unreadable => {
                 self.summary.unreadable_lines += 1;
                 self.summary.first_unreadable.get_or_insert_with(position);
             }
-            Line::Failure(mut failure) => {
+            Line::Failure(failure, warning) => {
                 self.summary.failure_lines += 1;
-                if let Some(warning) = failure.warning.take() {
-                    warning.add_to(&mut self.summary.warnings);
+                if let Some(warning) = warning {
+                    self.warnings.add(*warning);
                 }
                 let index = self.index(&failure);
                 if let Some(timeline) = &mut self.timeline {
@@ -134,9 +135,8 @@ impl Analysis {
 
     pub(super) fn summary(&self) -> LogSummary {
         let failures = self.groups.iter().map(Group::count).sum();
-        let mut summary = LogSummary { failures, groups: self.groups.len(), ..self.summary.clone() };
-        summary.warnings.sort_by_key(|group| Reverse(group.count));
-        summary
+        let warnings = self.warnings.largest_first();
+        LogSummary { failures, groups: self.groups.len(), warnings, ..self.summary.clone() }
     }
 }
 

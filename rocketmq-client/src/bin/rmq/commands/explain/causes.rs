@@ -2,12 +2,14 @@
 
 use rocketmq_transport::Stage;
 
-use self::Sign::{Received, Stalled, Status, Text, WaitedIn};
+use self::Sign::{PeerLate, Received, Stalled, Status, Text, WaitedIn};
+use super::party::Party::{self, Application, Broker, Client, NameServer, Network};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cause {
     /// The name in reports. Scripts depend on it.
     pub(crate) id: &'static str,
+    pub(crate) party: Party,
     /// A failure has one of these codes, and all of the signs.
     pub(crate) codes: &'static [&'static str],
     pub(crate) signs: &'static [Sign],
@@ -30,6 +32,8 @@ pub(crate) enum Sign {
     WaitedIn(&'static [Stage]),
     /// The value of `received_since_written`.
     Received(bool),
+    /// It has `peer_late_ms`.
+    PeerLate,
     /// `client_stalled_ms` is at least a quarter of `elapsed_ms`.
     Stalled,
 }
@@ -38,15 +42,20 @@ pub(crate) enum Sign {
 pub(crate) const CAUSES: &[Cause] = &[
     Cause {
         id: "client-stalled",
-        codes: &["RMQ-T01"],
+        party: Client,
+        codes: &["RMQ-T01", "RMQ-T02", "RMQ-C02"],
         signs: &[Stalled],
-        text: "The process of the client stood still.",
-        candidates: &["code blocks the runtime", "the process was throttled or suspended"],
+        text: "The runtime of the client stood still.",
+        candidates: &[
+            "code of the application blocks it, or no thread drives it",
+            "the process was throttled or suspended",
+        ],
         remedy: "Move blocking code off the runtime, and check the CPU limit of the client.",
         command: EXPLAIN,
     },
     Cause {
         id: "shutdown",
+        party: Application,
         codes: &["RMQ-T10", "RMQ-C10"],
         signs: &[],
         text: "The client was shut down before the request ended.",
@@ -56,6 +65,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "too-large",
+        party: Application,
         codes: &["RMQ-T04", "RMQ-T05"],
         signs: &[],
         text: "The request is larger than a limit of the client.",
@@ -65,6 +75,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "client-limit",
+        party: Client,
         codes: &["RMQ-T03", "RMQ-C05"],
         signs: &[Text(&["is saturated in"])],
         text: "A limit of the client for requests or bytes in flight is reached.",
@@ -74,6 +85,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "admission-wait",
+        party: Client,
         codes: &["RMQ-T01", "RMQ-T02", "RMQ-C02"],
         signs: &[WaitedIn(&[Stage::Admission])],
         text: "The request waited for room under a limit of the client.",
@@ -83,6 +95,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "key-paused",
+        party: Application,
         codes: &["RMQ-C23"],
         signs: &[],
         text: "An earlier message with the same sharding key has failed.",
@@ -92,6 +105,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "unsupported",
+        party: Broker,
         codes: &["RMQ-C24"],
         signs: &[],
         text: "The server lacks a feature that the operation needs.",
@@ -101,6 +115,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "local-proxy",
+        party: Application,
         codes: &["RMQ-C05"],
         signs: &[Text(&["proxy in local mode"])],
         text: "The address of the name server is that of a proxy in local mode, whose routes lead to its gRPC port.",
@@ -110,6 +125,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "retained-limit",
+        party: Client,
         codes: &["RMQ-C07"],
         signs: &[],
         text: "The client has no room to keep the body for a retry.",
@@ -119,6 +135,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "invalid-message",
+        party: Application,
         codes: &["RMQ-C01"],
         signs: &[],
         text: "The message or its topic is not valid.",
@@ -128,6 +145,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "signer-failed",
+        party: Application,
         codes: &["RMQ-T08"],
         signs: &[],
         text: "The signer of the client failed.",
@@ -137,6 +155,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "signer-slow",
+        party: Application,
         codes: &["RMQ-T01", "RMQ-T02"],
         signs: &[WaitedIn(&[Stage::Signing])],
         text: "The signer of the client is slow.",
@@ -146,6 +165,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "read-only",
+        party: Broker,
         codes: &["RMQ-C04", "RMQ-C08"],
         signs: &[Text(&["sending message is forbidden", "may not be written"])],
         text: "The broker or the topic is read-only.",
@@ -155,6 +175,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "not-readable",
+        party: Broker,
         codes: &["RMQ-C04", "RMQ-C08"],
         signs: &[Text(&[
             "message is forbidden",
@@ -169,6 +190,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "credentials",
+        party: Application,
         codes: &["RMQ-C05", "RMQ-C08", "RMQ-C19", "RMQ-C20"],
         signs: &[
             Status(&[1, 16]),
@@ -186,6 +208,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "unknown-user",
+        party: Application,
         codes: &["RMQ-C05", "RMQ-C08", "RMQ-C19", "RMQ-C20"],
         signs: &[Status(&[1, 16]), Text(&["user:"]), Text(&["is not found", "is disabled"])],
         text: "The peer refuses the credentials: it has no such user, or has disabled it.",
@@ -195,6 +218,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "no-permission",
+        party: Broker,
         codes: &["RMQ-C05", "RMQ-C08", "RMQ-C19", "RMQ-C20"],
         signs: &[
             Status(&[1, 16]),
@@ -207,6 +231,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "not-authorised",
+        party: Broker,
         codes: &["RMQ-C05", "RMQ-C08", "RMQ-C19", "RMQ-C20"],
         signs: &[Status(&[1, 16]), Text(&["answered 16", "aclexception"])],
         text: "The peer does not authorise the request.",
@@ -216,6 +241,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "broker-busy",
+        party: Broker,
         codes: &["RMQ-C08"],
         signs: &[Status(&[2])],
         text: "The broker is overloaded and sheds requests.",
@@ -225,6 +251,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "store-unavailable",
+        party: Broker,
         codes: &["RMQ-C08"],
         signs: &[Status(&[14])],
         text: "The store of the broker accepts no messages.",
@@ -234,6 +261,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "broker-leaving",
+        party: Broker,
         codes: &["RMQ-C08"],
         signs: &[Status(&[1500])],
         text: "The broker is shutting down.",
@@ -243,6 +271,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "topic-not-at-broker",
+        party: Broker,
         codes: &["RMQ-C08"],
         signs: &[Status(&[17])],
         text: "The peer does not have the topic.",
@@ -252,6 +281,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "request-rejected",
+        party: Application,
         codes: &["RMQ-C08"],
         signs: &[Status(&[3, 13, 15, 29, 604])],
         text: "The broker finds the request invalid, or does not support it.",
@@ -261,6 +291,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "unreadable-response",
+        party: Broker,
         codes: &["RMQ-C09"],
         signs: &[],
         text: "The response cannot be read.",
@@ -270,6 +301,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "topic-not-found",
+        party: NameServer,
         codes: &["RMQ-C03"],
         signs: &[],
         text: "The name servers have no route for the topic.",
@@ -283,6 +315,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "no-master",
+        party: Broker,
         codes: &["RMQ-C04"],
         signs: &[Text(&["no master", "no running master"])],
         text: "A broker of the topic has no master.",
@@ -292,6 +325,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "no-such-queue",
+        party: Broker,
         codes: &["RMQ-C06"],
         signs: &[],
         text: "The route has no such writable queue.",
@@ -305,6 +339,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "socks5",
+        party: Network,
         codes: &["RMQ-T01", "RMQ-T02", "RMQ-T06", "RMQ-T07", "RMQ-C05"],
         signs: &[Text(&["the socks5 proxy"])],
         text: "The SOCKS5 proxy gives no connection to the peer.",
@@ -314,6 +349,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "handshake-unanswered",
+        party: Broker,
         codes: &["RMQ-T01", "RMQ-T02", "RMQ-T06", "RMQ-T07", "RMQ-C05"],
         signs: &[Text(&["handshake is not complete", "the peer did not respond in time"])],
         text: "The peer accepts the connection, but does not finish the TLS handshake.",
@@ -323,6 +359,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "tls",
+        party: Network,
         codes: &["RMQ-T06", "RMQ-T07", "RMQ-C05"],
         signs: &[Text(&["the tls handshake"])],
         text: "The TLS handshake fails.",
@@ -332,6 +369,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "dns",
+        party: Network,
         codes: &["RMQ-T01", "RMQ-T02", "RMQ-T06", "RMQ-T07", "RMQ-C05"],
         signs: &[Text(&["could not be resolved", "has no address", "is being resolved"])],
         text: "The host name is not resolved.",
@@ -341,6 +379,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "no-local-port",
+        party: Client,
         codes: &["RMQ-T06", "RMQ-T07", "RMQ-C05"],
         signs: &[Text(&["address not available", "assign requested address"])],
         text: "The machine of the client has no local port or address for the connection.",
@@ -350,6 +389,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "name-server-refused",
+        party: NameServer,
         codes: &["RMQ-C05"],
         signs: &[Text(&["connection refused", "actively refused"])],
         text: "Nothing listens at the address of a name server.",
@@ -359,6 +399,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "name-server-lost",
+        party: NameServer,
         codes: &["RMQ-C05"],
         signs: &[Text(&["connection lost", "the peer closed", "the socket failed"])],
         text: "A name server closes the connection.",
@@ -371,6 +412,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "name-server-silent",
+        party: NameServer,
         codes: &["RMQ-C02", "RMQ-C05"],
         signs: &[Text(&["silent for", "rmq-t01", "no answer within", "no connection within"])],
         text: "A name server does not respond in time.",
@@ -380,6 +422,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "route-slow",
+        party: NameServer,
         codes: &["RMQ-T01", "RMQ-T02", "RMQ-C02"],
         signs: &[WaitedIn(&[Stage::Route])],
         text: "The route lookup used up the time.",
@@ -389,6 +432,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "connection-refused",
+        party: Broker,
         codes: &["RMQ-T06", "RMQ-T07"],
         signs: &[Text(&["connection refused", "actively refused"])],
         text: "Nothing listens at the address of the peer.",
@@ -398,6 +442,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "unreachable",
+        party: Network,
         codes: &["RMQ-T06", "RMQ-T07"],
         signs: &[Text(&["no answer within", "no connection within", "unreachable", "no route to host"])],
         text: "The dial gets no response.",
@@ -411,6 +456,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "dial-slow",
+        party: Network,
         codes: &["RMQ-T01", "RMQ-T02"],
         signs: &[WaitedIn(&[Stage::Connect])],
         text: "The dial takes longer than the request can wait.",
@@ -424,6 +470,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "closed-at-once",
+        party: Broker,
         codes: &["RMQ-T07", "RMQ-T09"],
         signs: &[Text(&[
             "before it had sent anything",
@@ -437,6 +484,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "wrong-protocol",
+        party: Broker,
         codes: &["RMQ-T07", "RMQ-T09"],
         signs: &[Text(&["malformed frame"])],
         text: "The peer does not speak the protocol of RocketMQ.",
@@ -446,6 +494,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "write-stalled",
+        party: Broker,
         codes: &["RMQ-T07", "RMQ-T09"],
         signs: &[Text(&["accepted nothing for", "ms to write"])],
         text: "The peer has stopped reading from its socket.",
@@ -455,6 +504,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "connection-lost",
+        party: Broker,
         codes: &["RMQ-T09"],
         signs: &[Text(&["the peer closed", "the socket failed"])],
         text: "The other side ended the connection.",
@@ -464,6 +514,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "connection-silent",
+        party: Broker,
         codes: &["RMQ-T07", "RMQ-T09"],
         signs: &[Text(&["no response was ever read", "(silent)", "(response timeout)", "stayed incomplete"])],
         text: "The connection was given up, because the peer sent nothing.",
@@ -473,6 +524,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "write-slow",
+        party: Broker,
         codes: &["RMQ-T01", "RMQ-T02"],
         signs: &[WaitedIn(&[Stage::BeforeWrite, Stage::Writing])],
         text: "The peer reads more slowly than the client writes.",
@@ -481,7 +533,18 @@ pub(crate) const CAUSES: &[Cause] = &[
         command: DOCTOR,
     },
     Cause {
+        id: "peer-slow",
+        party: Broker,
+        codes: &["RMQ-T01"],
+        signs: &[PeerLate],
+        text: "The peer responds, but later than requests can wait.",
+        candidates: &["the peer is overloaded", "the network delays its responses"],
+        remedy: "Check the load of the peer and of the link, or raise the timeout by more than `peer_late_ms`.",
+        command: CLUSTER,
+    },
+    Cause {
         id: "request-slow",
+        party: Broker,
         codes: &["RMQ-T01"],
         signs: &[Received(true)],
         text: "The peer responds to other requests, but this one is slow.",
@@ -491,6 +554,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "peer-silent",
+        party: Broker,
         codes: &["RMQ-T01"],
         signs: &[Received(false)],
         text: "The peer has sent nothing since the request.",
@@ -504,6 +568,7 @@ pub(crate) const CAUSES: &[Cause] = &[
     },
     Cause {
         id: "no-response",
+        party: Broker,
         codes: &["RMQ-T01"],
         signs: &[WaitedIn(&[Stage::AwaitingResponse])],
         text: "No response came in time.",
@@ -511,11 +576,22 @@ pub(crate) const CAUSES: &[Cause] = &[
         remedy: "The line with the target `rocketmq::request` says more: see `received_since_written`.",
         command: DOCTOR,
     },
+    // For a text without a stage. As for each failure without signs, the name is the code.
+    Cause {
+        id: "RMQ-T01",
+        party: Broker,
+        codes: &["RMQ-T01"],
+        signs: &[],
+        text: "The request has timed out.",
+        candidates: &["the peer is slow", "the peer is frozen", PACKETS_DROPPED],
+        remedy: "Check the load and the process of the peer, then the network.",
+        command: DOCTOR,
+    },
 ];
 
 const PACKETS_DROPPED: &str = "a firewall or the network drops the packets";
 const PEER_ENDED: &str = "the peer was killed, stopped or restarted";
 const CLUSTER: &str = "rmq cluster";
-pub(crate) const DOCTOR: &str = "rmq doctor --topic TOPIC";
+const DOCTOR: &str = "rmq doctor --topic TOPIC";
 pub(crate) const EXPLAIN: &str = "rmq explain CODE";
 const ROUTE: &str = "rmq route --topic TOPIC";

@@ -22,7 +22,7 @@ pub(crate) const CODES: [CodeText; 39] = [
                    `before_write_ms`, `writing_ms`: the peer reads too slowly. `awaiting_response_ms`: with \
                    `received_since_written=true`, the peer works but this request is slow (disk, store lock, \
                    threads); with `false`, the peer has sent nothing since, and may be frozen or disconnected. With \
-                   `client_stalled_ms`, our own process was stalled.",
+                   `peer_late_ms`, it responds, but too late. With `client_stalled_ms`, our own runtime stood still.",
     },
     CodeText {
         code: "RMQ-T02",

@@ -5,6 +5,7 @@ use rocketmq_transport::Stage;
 use super::{
     causes::{CAUSES, Cause, EXPLAIN, Sign},
     failure::{Failure, TIMES},
+    party::Party,
 };
 
 pub(super) fn cause(failure: &Failure) -> Cause {
@@ -14,6 +15,7 @@ pub(super) fn cause(failure: &Failure) -> Cause {
         Sign::Status(codes) => status(&reason).is_some_and(|status| codes.contains(&status)),
         Sign::WaitedIn(stages) => waited_in(failure).is_some_and(|stage| stages.contains(&stage)),
         Sign::Received(value) => failure.received_since_written == Some(value),
+        Sign::PeerLate => failure.peer_late_ms.is_some(),
         Sign::Stalled => {
             failure.client_stalled_ms.is_some_and(|ms| ms >= failure.elapsed_ms.unwrap_or(0) / 4)
         }
@@ -21,6 +23,7 @@ pub(super) fn cause(failure: &Failure) -> Cause {
     let found = CAUSES.iter().find(|cause| cause.codes.contains(&code.code) && cause.signs.iter().all(holds));
     found.copied().unwrap_or(Cause {
         id: code.code,
+        party: party_of_code(code.code),
         codes: &[],
         signs: &[],
         text: code.meaning,
@@ -28,6 +31,16 @@ pub(super) fn cause(failure: &Failure) -> Cause {
         remedy: code.operator,
         command: EXPLAIN,
     })
+}
+
+/// The party of a failure that has the signs of no cause.
+fn party_of_code(code: &str) -> Party {
+    match code.trim_start_matches("RMQ-") {
+        "T11" | "T13" | "C11" | "C13" | "C14" | "C15" | "C16" | "C22" | "C25" => Party::Application,
+        "C04" | "C08" | "C12" | "C17" | "C19" | "C20" | "C21" | "C26" => Party::Broker,
+        "C05" => Party::NameServer,
+        _ => Party::Unknown,
+    }
 }
 
 /// The parts of the line that have led to `cause`, and those that qualify it.
@@ -49,6 +62,10 @@ pub(super) fn evidence(cause: &Cause, failure: &Failure) -> Vec<String> {
             Sign::Received(value) => {
                 shown.extend([spent(Stage::AwaitingResponse), format!("received_since_written={value}")]);
                 shown.extend(field("last_heard_ms", failure.last_heard_ms));
+            }
+            Sign::PeerLate => {
+                shown.push(spent(Stage::AwaitingResponse));
+                shown.extend(field("peer_late_ms", failure.peer_late_ms));
             }
             Sign::Stalled => shown.extend(field("elapsed_ms", failure.elapsed_ms)),
         }

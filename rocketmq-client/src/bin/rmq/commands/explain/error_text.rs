@@ -31,6 +31,14 @@ pub(super) fn parse(line: &str) -> Option<(Failure, &str)> {
     Some((failure, before))
 }
 
+/// The failure in the field `error` of a warning, which may also be a single attempt of a send.
+pub(super) fn of_field(error: &str) -> Option<Failure> {
+    let attempt =
+        find(error).filter(|_| !error.contains(" ended in ")).and_then(|(_, code)| last_attempt(code, error));
+    // Some texts are recognised only next to our name.
+    attempt.or_else(|| Some(parse(&format!("rocketmq: {error}"))?.0))
+}
+
 /// The start and the code of the first error.
 fn find(line: &str) -> Option<(usize, &'static CodeText)> {
     let coded = line.match_indices("RMQ-").find_map(|(at, _)| {
@@ -61,7 +69,7 @@ fn of_request(code: &'static CodeText, text: &str) -> Option<Failure> {
     let (budget, details) =
         rest.strip_prefix("no limit").map(|rest| ("", rest)).or_else(|| rest.split_once(" ms"))?;
     let (times, details) = times(details);
-    let attempt = last_attempt(code, details);
+    let attempt = details.split_once("; attempts: ").and_then(|(_, attempts)| last_attempt(code, attempts));
     let mut failure = Failure {
         stage: Some(failure::stage(stage)?),
         certainty: Some(failure::certainty(certainty)?),
@@ -104,19 +112,21 @@ fn without_id(details: &str) -> &str {
 }
 
 /// Reads the last `BROKER PEER STAGE CERTAINTY CODE (REASON) N ms` with this code.
-fn last_attempt(code: &'static CodeText, details: &str) -> Option<Failure> {
-    let (_, attempts) = details.split_once("; attempts: ")?;
+fn last_attempt(code: &'static CodeText, attempts: &str) -> Option<Failure> {
     let (before, rest) = attempts.rsplit_once(&format!(" {} (", code.code))?;
     let mut ends = rest.rmatch_indices(") ").map(|(at, _)| at);
     let reason = &rest[..ends.find(|at| rest[at + 2..].starts_with(|c: char| c.is_ascii_digit()))?];
-    let mut names = before.rsplit(' ').skip(2).map(failure::name);
+    let mut names = before.rsplit(' ').skip(1).map(failure::name);
     let last_heard_ms = number_after(reason, ", heard ");
     let is_silent = reason.contains(", silent since written");
     Some(Failure {
+        stage: failure::stage(&names.next()?),
         peer: names.next(),
         broker: names.next(),
         last_heard_ms,
         received_since_written: (is_silent || last_heard_ms.is_some()).then_some(!is_silent),
+        elapsed_ms: number_after(&rest[reason.len()..], ") "),
+        peer_late_ms: number_after(reason, ", an earlier response came "),
         client_stalled_ms: number_after(reason, ", client stalled for "),
         ..Failure::new(Origin::ErrorText, code, reason)
     })

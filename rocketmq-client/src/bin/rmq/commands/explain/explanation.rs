@@ -5,12 +5,13 @@ use serde::Serialize;
 
 use super::{
     analysis::Group,
-    causes::{CAUSES, Cause, DOCTOR},
+    causes::{CAUSES, Cause},
     codes::CodeText,
     diagnosis,
     failure::Failure,
+    party::Party,
 };
-use crate::output::json::in_order;
+use crate::{output::json::in_order, placeholders::fill};
 
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename = "group")]
@@ -41,6 +42,7 @@ pub(super) struct Explanation<'a> {
 pub(super) struct CauseExplanation {
     #[serde(rename = "cause")]
     pub(super) id: &'static str,
+    pub(super) party: Party,
     pub(super) description: &'static str,
     pub(super) cannot_tell_apart: &'static [&'static str],
     pub(super) remedy: &'static str,
@@ -80,12 +82,24 @@ impl<'a> Explanation<'a> {
             next: [cause.command].into_iter().chain(lookup).map(|next| command(next, example)).collect(),
         }
     }
+
+    /// The cause, the broker and the stage.
+    pub(super) fn title(&self) -> String {
+        let broker = match (self.broker, self.peer) {
+            (Some(broker), Some(peer)) => format!(" at {broker} ({peer})"),
+            (Some(name), None) | (None, Some(name)) => format!(" at {name}"),
+            (None, None) => String::new(),
+        };
+        let stage = self.stage.map(|stage| format!(" in {stage}")).unwrap_or_default();
+        format!("{}{broker}{stage}", self.cause.id)
+    }
 }
 
 impl From<&Cause> for CauseExplanation {
     fn from(cause: &Cause) -> Self {
         Self {
             id: cause.id,
+            party: cause.party,
             description: cause.text,
             cannot_tell_apart: cause.candidates,
             remedy: cause.remedy,
@@ -142,26 +156,9 @@ fn outcome(example: &Failure, unknown: u64, count: u64) -> String {
     }
 }
 
-/// Fills the placeholders. People paste commands into a shell, so a value from the log has to be a valid name.
 fn command(template: &str, failure: &Failure) -> String {
-    if template == DOCTOR && failure.topic.is_none() {
-        return "rmq doctor".to_owned();
-    }
-    let safe = |value: &Option<String>| {
-        let is_valid = |c: char| c.is_ascii_alphanumeric() || "%|_-".contains(c);
-        let value = value
-            .as_deref()
-            .filter(|value| value.starts_with(|c| c != '-') && value.chars().all(is_valid))?;
-        Some(if value.contains('|') { format!("'{value}'") } else { value.to_owned() })
-    };
-    let value = |word| match word {
-        "TOPIC" => safe(&failure.topic),
-        "ID" => safe(&failure.message_id),
-        "CODE" => Some(failure.code.code.to_owned()),
-        _ => None,
-    };
-    let words = template.split(' ').map(|word| value(word).unwrap_or_else(|| word.to_owned()));
-    words.collect::<Vec<_>>().join(" ")
+    let Failure { topic, message_id, code, .. } = failure;
+    fill(template, &[("TOPIC", topic.as_deref()), ("ID", message_id.as_deref()), ("CODE", Some(code.code))])
 }
 
 /// The command that settles whether a message is stored.

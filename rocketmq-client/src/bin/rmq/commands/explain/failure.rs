@@ -3,10 +3,7 @@
 use jiff::Timestamp;
 use rocketmq_transport::{Certainty, Excerpt, Stage};
 
-use super::{
-    codes::{CODES, CodeText},
-    warning::Warning,
-};
+use super::codes::{CODES, CodeText};
 
 /// The facts of a failure. Its texts are excerpts: bounded, and without control characters.
 #[derive(Clone, Debug)]
@@ -32,8 +29,7 @@ pub(super) struct Failure {
     pub(super) last_heard_ms: Option<u64>,
     pub(super) received_since_written: Option<bool>,
     pub(super) client_stalled_ms: Option<u64>,
-    /// The warning of the client whose error this is.
-    pub(super) warning: Option<Warning>,
+    pub(super) peer_late_ms: Option<u64>,
 }
 
 /// The kind of line. A log may have both for one failure.
@@ -67,7 +63,7 @@ impl Failure {
             last_heard_ms: None,
             received_since_written: None,
             client_stalled_ms: None,
-            warning: None,
+            peer_late_ms: None,
         }
     }
 

@@ -9,18 +9,19 @@ use super::{
     error_text,
     failure::{Failure, TIMES},
     fields::Fields,
-    time,
+    request_line, time,
     warning::Warning,
 };
 
 /// What a line of a log is.
 #[derive(Debug)]
 pub(super) enum Line {
-    Failure(Box<Failure>),
+    /// With the warning of the client whose error it is, if there is one.
+    Failure(Box<Failure>, Option<Box<Warning>>),
     /// It looks like a failure but cannot be parsed, or it is too long.
     Unreadable,
     /// A warning of the client that names no failed request.
-    Warning(Warning),
+    Warning(Box<Warning>),
     Other,
 }
 
@@ -75,7 +76,7 @@ fn of_text(line: &str) -> Line {
         return Line::Other;
     }
     if let Some(failure) = refused_notice(line) {
-        return Line::Failure(Box::new(failure));
+        return Line::from(failure);
     }
     // The fields follow the message, which may quote a peer. Quotes inside fields are escaped.
     let starts = [(" code_id=\"RMQ-", '='), (", code_id: \"RMQ-", ':')];
@@ -85,10 +86,10 @@ fn of_text(line: &str) -> Line {
         && let (head, fields) = line.split_at(at)
         // Fields inside an error text are the remark of a peer.
         && (head.contains(REQUEST_TARGET) || !line.contains(" ended in "))
-        && let Some(failure) = Fields::of_text(fields, separator).and_then(|fields| fields.failure(head))
+        && let Some(failure) = Fields::of_text(fields, separator).and_then(|fields| request_line::parse(&fields, head))
     {
         let prefix = head.split_once(" failed").map_or(head, |(prefix, _)| prefix);
-        return Line::Failure(Box::new(Failure { time: time::find(prefix), ..failure }));
+        return Line::from(Failure { time: time::find(prefix), ..failure });
     }
     if (line.contains("rocketmq::request:") && !line.contains(OFFSETS_FAILED))
         || line.contains("\"code_id\":")
@@ -99,9 +100,9 @@ fn of_text(line: &str) -> Line {
     let found = match error_text::parse(line) {
         Some((mut failure, prefix)) => {
             if let Some(fields) = Fields::of_text(prefix, '=') {
-                fields.add_names(&mut failure);
+                request_line::add_names(&fields, &mut failure);
             }
-            Line::Failure(Box::new(Failure { time: time::find(prefix), ..failure }))
+            Line::from(Failure { time: time::find(prefix), ..failure })
         }
         None if line.contains("RMQ-") => Line::Unreadable,
         None => Line::Other,
@@ -115,7 +116,10 @@ fn refused_notice(line: &str) -> Option<Failure> {
         line.split_once(REFUSED_NOTICE).filter(|(prefix, _)| !error_text::is_possible(prefix))?;
     let (fields, remark) = fields.split_once(" remark")?;
     let fields = Fields::of_text(fields, remark.chars().next()?)?;
-    Some(Failure { time: time::find(prefix), ..fields.refusal(remark.get(1..)?.trim_start())? })
+    Some(Failure {
+        time: time::find(prefix),
+        ..request_line::refusal(&fields, remark.get(1..)?.trim_start())?
+    })
 }
 
 fn of_json(object: &Map<String, Value>, depth: usize) -> Line {
@@ -128,20 +132,20 @@ fn of_json(object: &Map<String, Value>, depth: usize) -> Line {
     let fields = Fields::of_json(event);
     let message = fields.get("message").or_else(|| fields.get("msg"));
     let failure = message.and_then(|message| match message {
-        REFUSED_NOTICE => fields.refusal(fields.get("remark")?),
-        _ => fields.failure(message),
+        REFUSED_NOTICE => request_line::refusal(&fields, fields.get("remark")?),
+        _ => request_line::parse(&fields, message),
     });
     let is_request =
         target == Some(REQUEST_TARGET) && !message.is_some_and(|it| it.starts_with(OFFSETS_FAILED));
     let line = match failure {
-        Some(failure) => Line::Failure(Box::new(failure)),
+        Some(failure) => Line::from(failure),
         None if is_request || depth == MAX_DEPTH => Line::Unreadable,
         None => {
             let found = match of_values(event, depth + 1) {
                 // Some error texts are recognised only next to the target.
                 Line::Other if is_ours => {
                     match fields.get("error").map(|error| of_text(&format!("rocketmq: {error}"))) {
-                        Some(line @ Line::Failure(_)) => line,
+                        Some(line @ Line::Failure(..)) => line,
                         _ => Line::Other,
                     }
                 }
@@ -154,7 +158,7 @@ fn of_json(object: &Map<String, Value>, depth: usize) -> Line {
         }
     };
     line.at(|| time::of_json(object)).with(|failure| {
-        fields.add_names(failure);
+        request_line::add_names(&fields, failure);
         // The report of `rmq produce`.
         if let Some(stages) = object.get("stages_us") {
             let micros = |name| if name == "Pause" { object.get("pause_us") } else { stages.get(name) };
@@ -179,7 +183,7 @@ fn of_values(object: &Map<String, Value>, depth: usize) -> Line {
             _ => Line::Other,
         };
         match line {
-            Line::Failure(_) => return line,
+            Line::Failure(..) => return line,
             Line::Unreadable | Line::Warning(_) => found = line,
             Line::Other => {}
         }
@@ -190,7 +194,7 @@ fn of_values(object: &Map<String, Value>, depth: usize) -> Line {
 /// The only failure among the objects of a list. A line with several is unreadable, since it counts once.
 fn of_items(items: &[Value], depth: usize) -> Line {
     let lines = items.iter().filter_map(Value::as_object).map(|item| of_json(item, depth));
-    let mut lines = lines.filter(|line| matches!(line, Line::Failure(_) | Line::Unreadable));
+    let mut lines = lines.filter(|line| matches!(line, Line::Failure(..) | Line::Unreadable));
     match (lines.next(), lines.next()) {
         (Some(only), None) => only,
         (Some(_), Some(_)) => Line::Unreadable,
@@ -198,9 +202,15 @@ fn of_items(items: &[Value], depth: usize) -> Line {
     }
 }
 
+impl From<Failure> for Line {
+    fn from(failure: Failure) -> Self {
+        Self::Failure(Box::new(failure), None)
+    }
+}
+
 impl Line {
     fn with(mut self, change: impl FnOnce(&mut Failure)) -> Self {
-        if let Self::Failure(failure) = &mut self {
+        if let Self::Failure(failure, _) = &mut self {
             change(failure);
         }
         self
@@ -208,23 +218,22 @@ impl Line {
 
     /// Adds the `warning` of the client that the line is, if it is one.
     fn with_warning(self, warning: Option<Warning>) -> Self {
-        let Some(warning) = warning else { return self };
+        let Some(warning) = warning.map(Box::new) else { return self };
         match self {
-            Self::Failure(_) => {
-                self.with(|failure| failure.warning = Some(warning).filter(Warning::is_known))
-            }
+            Self::Failure(failure, _) if !warning.is_known() => Self::Failure(failure, None),
+            Self::Failure(failure, _) if warning.may_report_failure => Self::Failure(failure, Some(warning)),
             // What looks like a broken failure in a known warning is the text of a handler or a peer.
             Self::Unreadable if !warning.is_known() => self,
-            Self::Unreadable | Self::Warning(_) | Self::Other => Self::Warning(warning),
+            Self::Failure(..) | Self::Unreadable | Self::Warning(_) | Self::Other => Self::Warning(warning),
         }
     }
 
     /// Gives the line a time if it has none.
     fn at(mut self, time: impl Fn() -> Option<Timestamp>) -> Self {
         let warning = match &mut self {
-            Self::Failure(failure) => {
+            Self::Failure(failure, warning) => {
                 failure.time = failure.time.or_else(&time);
-                failure.warning.as_mut()
+                warning.as_mut()
             }
             Self::Warning(warning) => Some(warning),
             Self::Unreadable | Self::Other => None,

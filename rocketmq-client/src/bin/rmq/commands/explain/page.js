@@ -178,6 +178,7 @@ function groupRow(group, count, selected) {
 
 function explanation(group, { first, last }) {
   const entries = [
+    ["Party", group.party],
     ["Example", group.example],
     ["When", first <= last && `${instant(first)} to ${instant(last)} UTC`],
     ["Outcome", group.outcome],
@@ -190,10 +191,11 @@ function explanation(group, { first, last }) {
   return definitions(entries);
 }
 
-function warningRow({ warning, count, first, last, sample, next }, index) {
-  const summary = element("summary", "", element("b", "count", number(count)), element("b", "", warning));
+function warningRow({ warning, party, group, broker, cause, count, first, last, sample, next }, index) {
+  const title = [warning, cause && `(${cause})`, broker && `at ${broker}`, group && `of group ${group}`].filter(Boolean).join(" ");
+  const summary = element("summary", "", element("b", "count", number(count)), element("b", "", title));
   const when = first && `${instant(first)} to ${instant(last)} UTC`;
-  const node = element("details", "", summary, definitions([["Sample", sample], ["When", when], ["Next", next]]));
+  const node = element("details", "", summary, definitions([["Party", party], ["Sample", sample], ["When", when], ["Next", next]]));
   node.open = index === 0;
   return node;
 }

@@ -1,33 +1,56 @@
 //! The report for a terminal.
 
+use std::collections::BTreeMap;
+
 use super::{
     analysis::{Analysis, LogSummary},
     explanation::{CodeExplanation, Explanation},
-    warning::WarningGroup,
+    finding::Finding,
+    warning_groups::WarningGroup,
 };
-use crate::output::table::table;
+use crate::output::{
+    table::wrapped_table,
+    wrap::{hanging, wrap},
+};
 
 pub(super) fn report(analysis: &Analysis) -> String {
-    let groups: Vec<_> =
-        analysis.largest_first().into_iter().take(MAX_GROUPS).map(Explanation::new).collect();
-    let mut parts = Vec::from_iter(unreadable(&analysis.summary()).map(|warning| warning + "\n"));
-    let warnings = analysis.summary().warnings;
-    match groups.len() {
-        0 if !parts.is_empty() || !warnings.is_empty() => {}
-        0 => parts.push(format!("{NO_FAILURE}\n")),
-        1 => {}
+    let log = analysis.summary();
+    let findings = largest(Finding::ranked(analysis, &log));
+    let mut parts = Vec::from_iter(unreadable(&log).map(|warning| warning + "\n"));
+    match findings.len() {
+        0 if parts.is_empty() => parts.push(format!("{NO_FAILURE}\n")),
+        0 | 1 => {}
         _ => {
-            parts.push(table(&["COUNT", "CAUSE", "BROKER", "STAGE", "FIRST", "LAST"], groups.iter().map(row)))
+            let row =
+                |it: &Finding<'_>| vec![it.size().to_string(), it.party().in_words().to_owned(), it.title()];
+            parts.push(wrapped_table(&["AFFECTED", "PARTY", "FINDING"], findings.iter().map(row)));
         }
     }
-    parts.extend(groups.iter().map(details));
-    if analysis.groups.len() > MAX_GROUPS {
-        parts
-            .push(format!("These are the {MAX_GROUPS} largest groups; --output json and --html have all.\n"));
+    parts.extend(findings.iter().map(|finding| match finding {
+        Finding::Failures(group) => details(group),
+        Finding::Warnings(group) => warning(group),
+    }));
+    if findings.len() < log.groups + log.warnings.len() {
+        parts.push(format!(
+            "These are the {} largest groups; --output json and --html have all.\n",
+            findings.len()
+        ));
     }
-    parts.extend(warnings.iter().map(warning));
-    parts.push(summary(&analysis.summary()) + "\n");
+    parts.push(summary(&log) + "\n");
     parts.join("\n")
+}
+
+/// The findings that are explained. Each kind of warning is among them, since a single line can tell of a loss.
+fn largest(mut ranked: Vec<Finding<'_>>) -> Vec<Finding<'_>> {
+    let mut counts = BTreeMap::new();
+    ranked.retain(|finding| {
+        let (kind, limit) = match finding {
+            Finding::Failures(_) => (None, MAX_GROUPS),
+            Finding::Warnings(group) => (Some(group.warning), MAX_OF_A_KIND),
+        };
+        *counts.entry(kind).and_modify(|count| *count += 1).or_insert(1) <= limit
+    });
+    ranked
 }
 
 /// The warning that the report is incomplete, if it is.
@@ -47,13 +70,6 @@ pub(super) fn code(code: &CodeExplanation) -> String {
     text
 }
 
-/// The cause, the broker and the stage.
-pub(super) fn title(group: &Explanation<'_>) -> String {
-    let broker = broker(group).map(|broker| format!(" at {broker}")).unwrap_or_default();
-    let stage = group.stage.map(|stage| format!(" in {stage}")).unwrap_or_default();
-    format!("{}{broker}{stage}", group.cause.id)
-}
-
 pub(super) fn summary(summary: &LogSummary) -> String {
     let LogSummary { failure_lines, warning_lines, other_lines, unreadable_lines, .. } = summary;
     let first = summary.first_unreadable.as_ref().map(|at| format!(" (first: {at})")).unwrap_or_default();
@@ -66,22 +82,10 @@ pub(super) fn summary(summary: &LogSummary) -> String {
     )
 }
 
-fn row(group: &Explanation<'_>) -> Vec<String> {
-    let (count, broker) = (group.count.to_string(), broker(group));
-    let cells = [
-        Some(&*count),
-        Some(group.cause.id),
-        broker.as_deref(),
-        group.stage,
-        group.first.as_deref(),
-        group.last.as_deref(),
-    ];
-    cells.map(|cell| cell.unwrap_or("-").to_owned()).into()
-}
-
 fn details(group: &Explanation<'_>) -> String {
     let Explanation { cause, count, in_request_lines, in_error_texts, .. } = group;
-    let mut text = format!("{}: {}\n", title(group), counted(*count, "failure"));
+    let mut text = hanging("", &format!("{}: {}", group.title(), counted(*count, "failure")));
+    text += &paragraph("Party", cause.party.in_words());
     text += &paragraph(if *count == 1 { "What" } else { "Example" }, &group.example);
     text += &when(group.first.clone(), group.last.clone());
     if *in_request_lines > 0 && *in_error_texts > 0 {
@@ -101,10 +105,11 @@ fn details(group: &Explanation<'_>) -> String {
 }
 
 fn warning(group: &WarningGroup) -> String {
-    let mut text = format!("{}: {}\n", group.warning, counted(group.count, "warning"));
+    let mut text = hanging("", &format!("{}: {}", group.title(), counted(group.count, "warning")));
+    text += &paragraph("Party", group.party.in_words());
     text += &paragraph("Sample", &group.sample);
     text += &when(group.first.map(|time| format!("{time:.3}")), group.last.map(|time| format!("{time:.3}")));
-    text + &paragraph("Next", group.next)
+    text + &paragraph("Next", &group.next)
 }
 
 fn when(first: Option<String>, last: Option<String>) -> String {
@@ -127,24 +132,8 @@ fn bars(stages: &[(&str, u64)]) -> Vec<String> {
     bars.collect()
 }
 
-fn broker(group: &Explanation<'_>) -> Option<String> {
-    match (group.broker, group.peer) {
-        (Some(broker), Some(peer)) => Some(format!("{broker} ({peer})")),
-        (broker, peer) => broker.or(peer).map(str::to_owned),
-    }
-}
-
 fn paragraph(label: &str, text: &str) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + word.chars().count() < TEXT_COLUMNS => {
-                line.extend([" ", word])
-            }
-            _ => lines.push(word.to_owned()),
-        }
-    }
-    labelled(label, lines)
+    labelled(label, wrap(text, TEXT_COLUMNS))
 }
 
 fn labelled(label: &str, lines: impl IntoIterator<Item = String>) -> String {
@@ -156,11 +145,12 @@ fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The number of groups that are explained.
+/// The number of groups of failures that are explained, and of those of one kind of warning.
 pub(super) const MAX_GROUPS: usize = 20;
+const MAX_OF_A_KIND: usize = 10;
 const BAR_COLUMNS: usize = 40;
 /// With its label, a line fits a terminal of 100 columns.
 const TEXT_COLUMNS: usize = 86;
 const NO_FAILURE: &str = "\
-No failure found. The log cannot tell apart: nothing failed; a request succeeded on another attempt
-or connection; the program dropped its future; the target rocketmq::request is not logged at WARN.";
+No failure found, and no warning of the client. That is also so if the log lacks the level WARN for
+the targets that begin with rocketmq.";

@@ -1,37 +1,41 @@
-//! What a line says of a warning of the client, and the groups of such lines.
+//! What a line says of a warning of the client.
 
 use jiff::Timestamp;
 use rocketmq_transport::Excerpt;
-use serde::{Serialize, Serializer};
 
 use super::{
+    causes::Cause,
+    diagnosis, error_text,
+    failure::name,
     fields::Fields,
+    party::Party,
     time,
-    warning_kinds::{OTHER, WARNING_KINDS, WarningKind},
+    warning_kinds::{self, FALLS_BEHIND, OTHER, UNHEALTHY, WARNING_KINDS, WarningKind},
 };
+use crate::placeholders::fill_all;
 
+/// Its texts are excerpts: bounded, and without control characters.
 #[derive(Clone, Debug)]
 pub(super) struct Warning {
-    kind: WarningKind,
-    /// The message with its fields, as an excerpt: bounded, and without control characters.
-    text: String,
+    /// The words that its message begins with.
+    pub(super) kind: &'static str,
+    pub(super) party: Party,
+    pub(super) group: Option<String>,
+    pub(super) broker: Option<String>,
+    /// The cause that the line names, or else that of its error, or else the text of that error without its numbers.
+    pub(super) cause: Option<String>,
+    /// The cause of its error, if that is one of ours.
+    pub(super) diagnosis: Option<&'static str>,
+    /// False if what looks like a failed call in its text is only one attempt, or an error of the application.
+    pub(super) may_report_failure: bool,
+    /// The message with its fields.
+    pub(super) text: String,
+    pub(super) next: String,
     /// The number of events that the line stands for.
-    count: u32,
+    pub(super) count: u32,
+    /// The number of messages that wait because of it, if it says so.
+    pub(super) lag: Option<u64>,
     pub(super) time: Option<Timestamp>,
-}
-
-/// The warnings of one kind. This is also their object in `--output json`.
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct WarningGroup {
-    pub(super) warning: &'static str,
-    pub(super) count: u64,
-    #[serde(serialize_with = "in_millis")]
-    pub(super) first: Option<Timestamp>,
-    #[serde(serialize_with = "in_millis")]
-    pub(super) last: Option<Timestamp>,
-    /// The first line.
-    pub(super) sample: String,
-    pub(super) next: &'static str,
 }
 
 impl Warning {
@@ -39,11 +43,18 @@ impl Warning {
     pub(super) fn of_text(line: &str) -> Self {
         // The error in a field may quote another warning.
         let (at, kind) = find(line).unwrap_or((0, OTHER));
-        let folded = [" folded=", " folded: "].into_iter().find_map(|name| line.rsplit_once(name));
+        let text = &line[at..];
+        let folded = [" folded=", ", folded: "].into_iter().find_map(|name| text.rsplit_once(name));
         let count = folded.and_then(|(_, rest)| rest.split([' ', ',', '"']).next());
+        let unfolded = folded.map_or(text, |(before, _)| before);
+        // An error has blanks and no quotes, so it takes the rest of the line.
+        let splits = [" error=", " reason=", ", error: ", ", reason: "].map(|name| unfolded.split_once(name));
+        let (head, error) = splits.into_iter().flatten().min_by_key(|(head, _)| head.len()).unzip();
+        let head = head.unwrap_or(unfolded);
+        let fields = Fields::of_text(head, if head.contains('=') { '=' } else { ':' }).unwrap_or_default();
         Self {
             time: time::find(if at > 0 { &line[..at] } else { line }),
-            ..Self::new(kind, &line[at..], count)
+            ..Self::new(kind, text, &fields, error.map(|error| error.trim_matches('"')), count)
         }
     }
 
@@ -53,30 +64,47 @@ impl Warning {
             .iter()
             .filter(|(name, _)| !["message", "msg", "timestamp", "level", "target"].contains(name));
         let text = others.fold(message.to_owned(), |text, (name, value)| format!("{text} {name}={value}"));
-        Self::new(find(message).map_or(OTHER, |(_, kind)| kind), &text, fields.get("folded"))
+        let error = fields.get("error").or_else(|| fields.get("reason"));
+        Self::new(find(message).map_or(OTHER, |(_, kind)| kind), &text, fields, error, fields.get("folded"))
     }
 
-    fn new(kind: WarningKind, text: &str, folded: Option<&str>) -> Self {
-        let count = folded.and_then(|count| count.parse().ok()).unwrap_or(1).max(1);
-        Self { kind, text: Excerpt::message(text).into_cow().into_owned(), count, time: None }
+    fn new(
+        kind: WarningKind,
+        text: &str,
+        fields: &Fields<'_>,
+        error: Option<&str>,
+        folded: Option<&str>,
+    ) -> Self {
+        let (words, usual_party, _) = kind;
+        // The other services of an application also "answer 503". Only a code shows that its error is one of ours.
+        let may_be_ours = usual_party != Party::Application || text.contains("RMQ-");
+        let failure = error.filter(|_| may_be_ours).and_then(error_text::of_field);
+        let diagnosis = failure.as_ref().map(diagnosis::cause);
+        let named_cause = fields.get("cause");
+        let party = match diagnosis {
+            Some(cause) if cause.party != Party::Unknown => cause.party,
+            _ => named_cause.and_then(warning_kinds::party_of_cause).unwrap_or(usual_party),
+        };
+        let next = fill_all(&next_step(kind, fields, diagnosis), &[("CODE", failure.map(|it| it.code.code))]);
+        let diagnosis = diagnosis.map(|cause| cause.id);
+        Self {
+            kind: words,
+            party,
+            group: fields.get("group").map(name),
+            broker: fields.get("broker").map(name),
+            cause: named_cause.or(diagnosis).or(error).map(without_numbers),
+            diagnosis,
+            may_report_failure: may_be_ours && words != UNHEALTHY,
+            text: Excerpt::message(text).into_cow().into_owned(),
+            next,
+            count: folded.and_then(|count| count.parse().ok()).unwrap_or(1).max(1),
+            lag: fields.get("lag").and_then(|lag| lag.parse().ok()),
+            time: None,
+        }
     }
 
     pub(super) fn is_known(&self) -> bool {
-        self.kind != OTHER
-    }
-
-    /// Counts it in its group, which is added if it is new.
-    pub(super) fn add_to(self, groups: &mut Vec<WarningGroup>) {
-        let Self { kind: (warning, next), text, count, time } = self;
-        let count = u64::from(count);
-        match groups.iter_mut().find(|group| group.warning == warning) {
-            Some(group) => {
-                group.count += count;
-                group.first = group.first.into_iter().chain(time).min();
-                group.last = group.last.max(time);
-            }
-            None => groups.push(WarningGroup { warning, count, first: time, last: time, sample: text, next }),
-        }
+        self.kind != OTHER.0
     }
 }
 
@@ -85,6 +113,62 @@ fn find(text: &str) -> Option<(usize, WarningKind)> {
     WARNING_KINDS.iter().filter_map(|kind| Some((text.find(kind.0)?, *kind))).min_by_key(|(at, _)| *at)
 }
 
-fn in_millis<S: Serializer>(time: &Option<Timestamp>, serializer: S) -> Result<S::Ok, S::Error> {
-    time.map(|time| format!("{time:.3}")).serialize(serializer)
+/// What to do about a warning with `fields`, whose error has the cause `diagnosis`.
+fn next_step((words, _, usual): WarningKind, fields: &Fields<'_>, diagnosis: Option<Cause>) -> String {
+    let step = match (diagnosis, fields.get("remedy")) {
+        (Some(Cause { text, remedy, command, .. }), _) if warning_kinds::depends_on_error(usual) => {
+            format!("{text} {remedy} `{command}`")
+        }
+        // The consumer knows its case best. A log can be forged, so its commands must be as plain as ours.
+        (_, Some(remedy)) if words == FALLS_BEHIND && has_plain_commands(remedy) => {
+            Excerpt::message(remedy).to_string()
+        }
+        _ => usual.to_owned(),
+    };
+    // A queue is written as `topic@broker:id`.
+    let (topic, place) = fields.get("queue").and_then(|queue| queue.split_once('@')).unzip();
+    let (broker, id) = place.and_then(|place| place.rsplit_once(':')).unzip();
+    fill_all(
+        &step,
+        &[
+            ("GROUP", fields.get("group")),
+            ("TOPIC", topic.or_else(|| fields.get("topic"))),
+            ("BROKER", broker),
+            ("QUEUE", id),
+            ("OFFSET", fields.get("offset").or_else(|| fields.get("queue_offset"))),
+            ("ID", fields.get("message_id")),
+        ],
+    )
+}
+
+/// Whether nothing in backticks has shell syntax, or confirms a plan.
+fn has_plain_commands(remedy: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || " %_-".contains(c);
+    let mut quoted = remedy.split('`').skip(1).step_by(2);
+    quoted.all(|text| {
+        let is_ours = text.starts_with("rmq ") || !text.contains(' ');
+        is_ours && text.chars().all(is_plain) && !text.contains(" -y") && !text.contains(" --yes")
+    })
+}
+
+/// Replaces numbers and ids, so that errors which differ only in them have one cause. Not each language has blanks around them.
+fn without_numbers(text: &str) -> String {
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
+    let parts = text.split_inclusive(is_separator).flat_map(|part| {
+        let (word, separator) = part.split_at(part.find(is_separator).unwrap_or(part.len()));
+        let is_constant = word.starts_with("RMQ-") || !word.contains(|c: char| c.is_ascii_digit());
+        [if is_constant { word } else { "#" }, separator]
+    });
+    name(String::from_iter(parts))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cause_keeps_its_words_and_codes() {
+        assert_eq!(without_numbers("订单17不存在"), "订单#不存在");
+        assert_eq!(without_numbers("RMQ-C03 at id=9f-ab-c1, 5 ms"), "RMQ-C03 at id=#, # ms");
+    }
 }

@@ -15,10 +15,9 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    NO_MEMBERS,
     args::{DescribeGroupArgs, GroupArgs},
     load::{self, age},
-    settings, warn_of_unseen_members,
+    output::{member_cell, settings, warn_of_unseen_members},
 };
 use crate::{
     connect::admin,
@@ -27,7 +26,7 @@ use crate::{
         OutputFormat, json,
         outcomes::{Failure, require_all, successes},
         stderr, stdout,
-        table::{cell, list_cell, optional_cell, table},
+        table::{cell, list_cell, optional_cell, table, wrapped_table},
     },
     signals::interrupts,
 };
@@ -118,15 +117,17 @@ fn report(group: &GroupDescription, flow: Option<GroupFlow>, args: &GroupArgs) -
     match args.admin.output {
         OutputFormat::Text => {
             let parts =
-                [brokers_text(group), members_text(group), queues_text(group), load::text(group, flow)];
+                [brokers_text(group), members_text(group), queues_text(group), load::text(group, flow, args)];
             Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join("\n").into_bytes()
         }
         OutputFormat::Json => json::line(&json!({
             "group": args.name,
             "brokers": Value::from_iter(group.brokers.iter().map(broker_json)),
-            "members": Value::from_iter(group.members.iter().map(member_json)),
+            "members": Value::from_iter(group.members.iter().map(|member| member_json(member, &args.name))),
             "queues": Value::from_iter(group.queues().map(queue_json)),
             "flow": flow.map(load::flow_json),
+            "cause": load::lacks_members(group).then_some("no-members"),
+            "dead_letters": group.dead_letters().map(load::dead_letters_json),
         })),
     }
 }
@@ -136,7 +137,7 @@ fn warn(group: &GroupDescription) {
         if let Err(error) = &member.report {
             stderr::print(&format!(
                 "warning: member {} has not reported its queues: {error}",
-                cell(&member.id)
+                member_cell(group, &member.id)
             ));
         }
     }
@@ -154,24 +155,30 @@ fn brokers_text(group: &GroupDescription) -> String {
             subscriptions_text(&it.subscriptions),
         ]
     });
-    table(&["BROKER", "ENABLED", "MAX RETRIES", "MEMBERS", "MODEL", "SUBSCRIPTIONS"], rows)
+    wrapped_table(&["BROKER", "ENABLED", "MAX RETRIES", "MEMBERS", "MODEL", "SUBSCRIPTIONS"], rows)
 }
 
 fn members_text(group: &GroupDescription) -> String {
     if group.members.is_empty() {
-        return format!("{NO_MEMBERS}\n");
+        return "no members found at the brokers; consumers that do not register there cannot be seen\n"
+            .into();
     }
     let rows = group.members.iter().map(|member| {
         let report = member.report.as_ref().ok();
         vec![
-            cell(&member.id),
+            member_cell(group, &member.id),
             cell(&member.address),
             cell(&member.language),
             optional_cell(report.map(|report| report.queues.len())),
             subscriptions_text(report.map_or(&[], |report| &report.subscriptions)),
         ]
     });
-    table(&["MEMBER", "ADDRESS", "LANGUAGE", "QUEUES", "SUBSCRIPTIONS"], rows)
+    let ids = group.members.iter().map(|member| vec![member_cell(group, &member.id), cell(&member.id)]);
+    [
+        table(&["MEMBER", "ID"], ids),
+        wrapped_table(&["MEMBER", "ADDRESS", "LANGUAGE", "QUEUES", "SUBSCRIPTIONS"], rows),
+    ]
+    .join("\n")
 }
 
 fn subscriptions_text(subscriptions: &[GroupSubscription]) -> String {
@@ -193,12 +200,14 @@ fn queues_text(group: &GroupDescription) -> String {
             cell(it.latest),
             optional_cell(it.lag()),
             optional_cell(it.lag_time.map(age)),
-            list_cell(&it.owners),
+            list_cell(it.owners.iter().map(|id| member_cell(group, id))),
         ]
     });
-    let table = table(&["TOPIC", "BROKER", "QUEUE", "COMMITTED", "LATEST", "LAG", "LAG TIME", "OWNER"], rows);
+    let table =
+        wrapped_table(&["TOPIC", "BROKER", "QUEUE", "COMMITTED", "LATEST", "LAG", "LAG TIME", "OWNER"], rows);
     let total = group.queues().filter_map(GroupQueue::lag).fold(0, i64::saturating_add);
     let is_partial = group.brokers.iter().any(|it| it.result.is_err())
+        || load::misses_a_broker(group)
         || queues.iter().any(|it| it.committed.is_none() && it.latest > 0);
     format!("{table}total lag: {}{total}\n", if is_partial { "at least " } else { "" })
 }
@@ -208,6 +217,7 @@ fn broker_json(outcome: &BrokerOutcome<GroupAtBroker>) -> Value {
         Ok(group) => json!({
             "settings": group.options.map(settings),
             "delivered_per_second": group.delivered_per_second,
+            "dead_letters": group.dead_letters.map(load::dead_letters_json),
             "members": group.member_ids,
             "message_model": group.message_model,
             "consume_type": group.consume_type,
@@ -219,13 +229,13 @@ fn broker_json(outcome: &BrokerOutcome<GroupAtBroker>) -> Value {
     object
 }
 
-fn member_json(member: &MemberDescription) -> Value {
+fn member_json(member: &MemberDescription, group: &str) -> Value {
     let mut object = match &member.report {
         Ok(report) => json!({
             "message_model": report.message_model,
             "consume_type": report.consume_type,
             "ordered": report.is_ordered,
-            "load": report.load.as_ref().map(load::member_json),
+            "load": report.load.as_ref().map(|load| load::member_json(load, group)),
             "subscriptions": subscriptions_json(&report.subscriptions),
         }),
         Err(error) => json!(Failure::from(error)),

@@ -3,50 +3,89 @@
 use std::time::Duration;
 
 use jiff::SignedDuration;
-use rocketmq_client::{Bottleneck, ConsumerLoad, GroupDescription, GroupFlow};
+use rocketmq_client::{
+    Bottleneck, ConsumerLoad, DeadLetterCount, GroupDescription, GroupFlow, doctor::NO_MEMBERS_REMEDY,
+};
 use serde_json::{Value, json};
 
-use crate::output::{
-    json::micros,
-    table::{cell, table},
+use super::{args::GroupArgs, output::member_cell};
+use crate::{
+    output::{
+        json::micros,
+        table::{cell, wrapped_table},
+        wrap::hanging,
+    },
+    placeholders::fill_all,
 };
 
-pub(super) fn text(group: &GroupDescription, flow: Option<GroupFlow>) -> String {
+pub(super) fn text(group: &GroupDescription, flow: Option<GroupFlow>, args: &GroupArgs) -> String {
+    let with_commands =
+        |head: &str, text: &str| hanging(head, &args.admin.client.connect.add_to_commands(text));
     let mut lines = Vec::new();
+    if let Some(letters) = group.dead_letters().filter(|letters| letters.count > 0) {
+        let next = fill_all("`rmq dlq list --group GROUP` lists them", &[("GROUP", Some(&args.name))]);
+        lines.push(with_commands("dead letters: ", &format!("{letters}; {next}")));
+    }
     let behind = group.subscribed_queues().filter(|queue| queue.lag() > Some(0));
     let oldest = behind.filter_map(|queue| queue.lag_time).max();
     lines.extend(oldest.map(|oldest| format!("oldest waiting message: {}\n", age(oldest))));
     if let Some(flow) = flow {
-        let outlook = match flow.time_to_catch_up() {
-            // Such a lag only waits for the next commit, and its rates differ by chance.
-            _ if flow.lag == 0 || oldest.is_some_and(|oldest| oldest < COMMIT_DELAY) => "none".to_owned(),
-            Some(time) => format!("about {}", age(time)),
-            None => "the lag does not shrink at these rates".to_owned(),
-        };
+        let outlook = outlook(group, flow, oldest);
         lines.push(format!("rates: {flow}, over {}\ntime to catch up: {outlook}\n", age(flow.period)));
     }
-    let loads = group.members.iter().filter_map(|it| Some((&it.id, it.report.as_ref().ok()?.load.as_ref()?)));
-    let loads = Vec::from_iter(loads);
-    if !loads.is_empty() {
-        let rows = loads.iter().map(|(id, load)| {
-            let rate = |count: u64| format!("{:.1}", count as f64 / load.period.as_secs_f64().max(1.0));
-            vec![
-                cell(id),
-                rate(load.succeeded),
-                rate(load.failed),
-                cell(load.bottleneck.as_str()),
-                cell(load),
-            ]
-        });
-        lines.push(table(&["MEMBER", "ACKED/S", "FAILED/S", "LIMITED BY", "DETAIL"], rows));
+    if lacks_members(group) {
+        lines.push(format!("cause: the group has no members\nremedy: {NO_MEMBERS_REMEDY}\n"));
     }
-    for bottleneck in loads.iter().map(|(_, load)| load.bottleneck) {
-        let remedy = format!("remedy for {}: {}\n", bottleneck.as_str(), bottleneck.remedy());
-        if !matches!(bottleneck, Bottleneck::Nothing | Bottleneck::Unknown) && !lines.contains(&remedy) {
+    if group.loads().next().is_some() {
+        lines.push(members_table(group));
+    }
+    for (_, load) in group.loads() {
+        let remedy =
+            with_commands(&format!("remedy for {}: ", load.bottleneck.as_str()), &load.remedy(&args.name));
+        if !matches!(load.bottleneck, Bottleneck::Nothing | Bottleneck::Unknown) && !lines.contains(&remedy) {
             lines.push(remedy);
         }
     }
     lines.concat()
+}
+
+/// When the group will have caught up. Its `oldest` waiting message has that age.
+fn outlook(group: &GroupDescription, flow: GroupFlow, oldest: Option<Duration>) -> String {
+    // Such a lag only waits for the next commit, and its rates differ by chance.
+    let is_uncommitted = !group.members.is_empty() && oldest.is_some_and(|oldest| oldest < COMMIT_DELAY);
+    match flow.time_to_catch_up() {
+        _ if misses_a_broker(group) => "not before the missing broker is back".to_owned(),
+        _ if flow.lag == 0 || is_uncommitted => "it has caught up".to_owned(),
+        Some(time) => format!("about {}", age(time)),
+        None => "the lag does not shrink at these rates".to_owned(),
+    }
+}
+
+fn members_table(group: &GroupDescription) -> String {
+    let rows = group.loads().map(|(id, load)| {
+        let rate = |count: u64| format!("{:.1}", count as f64 / load.period.as_secs_f64().max(1.0));
+        vec![
+            member_cell(group, id),
+            rate(load.succeeded),
+            rate(load.failed),
+            cell(load.bottleneck.as_str()),
+            cell(load),
+        ]
+    });
+    wrapped_table(&["MEMBER", "ACKED/S", "FAILED/S", "LIMITED BY", "DETAIL"], rows)
+}
+
+/// Whether messages wait for a group of which no broker knows a member.
+pub(super) fn lacks_members(group: &GroupDescription) -> bool {
+    group.members.is_empty() && group.queues().any(|queue| queue.lag() > Some(0))
+}
+
+pub(super) fn misses_a_broker(group: &GroupDescription) -> bool {
+    group.loads().any(|(_, load)| !load.missing_brokers.is_empty())
+}
+
+pub(super) fn dead_letters_json(letters: DeadLetterCount) -> Value {
+    json!({ "count": letters.count, "newest_age_ms": letters.newest_age.map(|age| micros(age) / 1000) })
 }
 
 pub(super) fn flow_json(flow: GroupFlow) -> Value {
@@ -58,15 +97,23 @@ pub(super) fn flow_json(flow: GroupFlow) -> Value {
     })
 }
 
-pub(super) fn member_json(load: &ConsumerLoad) -> Value {
+pub(super) fn member_json(load: &ConsumerLoad, group: &str) -> Value {
     let message = load.message.as_ref().map(|message| {
         let queue = &message.queue;
-        json!({ "topic": queue.topic(), "broker": queue.broker(), "queue_id": queue.id(), "offset": message.offset })
+        json!({
+            "topic": queue.topic(),
+            "broker": queue.broker(),
+            "queue_id": queue.id(),
+            "offset": message.offset,
+            "overtaken": message.overtaken,
+        })
     });
+    let missing =
+        load.missing_brokers.iter().map(|it| json!({ "broker": it.name, "topic": it.topic, "lag": it.lag }));
     json!({
         "bottleneck": load.bottleneck.as_str(),
         "detail": load.to_string(),
-        "remedy": load.bottleneck.remedy(),
+        "remedy": load.remedy(group),
         "falling_behind": load.is_falling_behind,
         "period_ms": micros(load.period) / 1000,
         "succeeded": load.succeeded,
@@ -78,6 +125,7 @@ pub(super) fn member_json(load: &ConsumerLoad) -> Value {
         "processing_us": load.processing_time.map(micros),
         "max_rate": load.max_rate,
         "message": message,
+        "missing_brokers": Value::from_iter(missing),
     })
 }
 

@@ -4,15 +4,16 @@ use std::{collections::BTreeSet, pin::pin, slice, time::Duration};
 
 use humantime::format_duration;
 use rocketmq_client::{
-    BrokerOutcome, CheckedReset, MemberReset, MessageQueue, QueueReset, ResetCheckOptions, ResetPoint,
-    ResetStatus,
+    Admin, BrokerOutcome, CheckedReset, GroupDescription, MemberReset, MessageQueue, QueueReset,
+    ResetCheckOptions, ResetPoint, ResetStatus,
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{
-    NO_MEMBERS,
     args::{ChangeGroupArgs, ResetGroupArgs},
+    output::NO_MEMBERS,
+    reset_plan::{REPEATS, objects, text},
 };
 use crate::{
     connect::admin,
@@ -22,7 +23,7 @@ use crate::{
         OutputFormat, json,
         outcomes::{Change, print_changes, require_none, require_plan, successes},
         stderr, stdout,
-        table::{cell, list_cell, optional_cell, table},
+        table::{cell, list_cell, wrapped_table},
     },
 };
 
@@ -46,13 +47,16 @@ pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
     };
     let plan = admin.plan_reset(&group, &topic, to, &brokers).await?;
     require_plan(&plan)?;
+    // No message follows the end of a queue, so none can be repeated.
+    let state = if to == ResetPoint::Latest { None } else { describe(&admin, &group).await };
     let lines = successes(&plan).flat_map(|(broker, queues)| {
-        json::line(&json!({ "plan": "reset", "group": group, "topic": topic, "broker": broker, "queues": objects(queues) }))
+        json::line(&json!({ "plan": "reset", "group": group, "topic": topic, "broker": broker, "queues": objects(queues, state.as_ref()) }))
     });
     confirm.confirm(&match output {
         OutputFormat::Text => {
             let queues = successes(&plan).flat_map(|(_, queues)| queues);
-            format!("plan: reset group {group} in topic {topic}\n{}", text(queues)).into_bytes()
+            format!("plan: reset group {group} in topic {topic}\n{}", text(queues, state.as_ref()))
+                .into_bytes()
         }
         OutputFormat::Json => lines.collect(),
     })?;
@@ -64,6 +68,19 @@ pub(super) async fn run(args: ResetGroupArgs) -> Result<(), CommandError> {
         OutputFormat::Json => stdout::print(&outcomes.iter().flat_map(json_line).collect::<Vec<_>>())?,
     }
     require_followed(&outcomes, wait)
+}
+
+/// The state of the group, for the plan. A user may have the right to reset without the rights to read all of that.
+async fn describe(admin: &Admin, group: &str) -> Option<GroupDescription> {
+    let described = admin.describe_group(group).await;
+    let error = match &described {
+        Ok(group) => group.brokers.iter().find_map(|broker| broker.result.as_ref().err()),
+        Err(error) => Some(error),
+    };
+    if let Some(error) = error {
+        stderr::print(&format!("warning: {REPEATS} The plan may lack their number: {error}"));
+    }
+    described.ok()
 }
 
 /// Awaits `reset`, and says what it waits for if that takes long.
@@ -92,7 +109,9 @@ fn print_text(
     }
     let done = || successes(outcomes).map(|(_, reset)| &reset.queues);
     if done().any(|done| !successes(plan).any(|(_, planned)| planned == done)) {
-        stdout::print(format!("offsets have moved since the plan:\n{}", text(done().flatten())).as_bytes())?;
+        stdout::print(
+            format!("offsets have moved since the plan:\n{}", text(done().flatten(), None)).as_bytes(),
+        )?;
     }
     let members =
         successes(outcomes).flat_map(|(broker, reset)| reset.members.iter().map(move |it| (broker, it)));
@@ -102,7 +121,7 @@ fn print_text(
     } else if rows.is_empty() {
         return Ok(());
     }
-    stdout::print(table(&["BROKER", "MEMBER", "QUEUES", "FOLLOWED"], rows.into_iter()).as_bytes())
+    stdout::print(wrapped_table(&["BROKER", "MEMBER", "QUEUES", "FOLLOWED"], rows.into_iter()).as_bytes())
 }
 
 fn member_row(broker: &str, MemberReset { id, status, queues, .. }: &MemberReset) -> Vec<String> {
@@ -119,7 +138,7 @@ fn json_line(outcome: &BrokerOutcome<CheckedReset>) -> Vec<u8> {
     if is_behind(outcome) {
         change["outcome"] = "not_followed".into();
     }
-    change["queues"] = reset.map_or(Value::Null, |reset| objects(&reset.queues));
+    change["queues"] = reset.map_or(Value::Null, |reset| objects(&reset.queues, None));
     change["members"] = reset.map_or(Value::Null, |reset| reset.members.iter().map(member_object).collect());
     json::line(&change)
 }
@@ -148,23 +167,6 @@ fn require_followed(outcomes: &[BrokerOutcome<CheckedReset>], wait: Duration) ->
     });
     let failures = outcomes.iter().filter_map(|outcome| outcome.result.as_ref().err());
     require_none(failures.map(ToString::to_string).chain(behind))
-}
-
-fn objects(queues: &[QueueReset]) -> Value {
-    queues.iter().map(|it| json!({ "queue_id": it.queue.id(), "from": it.from, "to": it.to })).collect()
-}
-
-fn text<'a>(queues: impl Iterator<Item = &'a QueueReset>) -> String {
-    let row = |QueueReset { queue, from, to, .. }: &QueueReset| {
-        let effect = match from.map(|from| to.saturating_sub(from)) {
-            None => "first offset".to_owned(),
-            Some(0) => "none".to_owned(),
-            Some(count @ 1..) => format!("skips {count}"),
-            Some(count) => format!("repeats {}", count.unsigned_abs()),
-        };
-        vec![cell(queue.broker()), cell(queue.id()), optional_cell(*from), cell(to), effect]
-    };
-    table(&["BROKER", "QUEUE", "FROM", "TO", "EFFECT"], queues.map(row))
 }
 
 const NOTICE_AFTER: Duration = Duration::from_secs(2);

@@ -13,7 +13,7 @@ use super::{
     args::{CompressArg, DuplicatesArg, HeaderArg, ProduceArgs, QueueArg, TransactionArg, UnreachableArg},
     report::stats::SendMode,
 };
-use crate::{connect, error::CommandError, input::MAX_BODY_BYTES};
+use crate::{connect, error::CommandError, input::lines::MAX_BODY_BYTES};
 
 /// The settings of a run.
 pub(super) struct ProduceSettings {

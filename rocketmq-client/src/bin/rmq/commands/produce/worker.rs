@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use rocketmq_client::{Message, MessageQueue, Producer, SendError, SendOptions, SendReceipt};
+use rocketmq_client::{Message, MessageQueue, Producer, SendError, SendOptions, SendReceipt, SendStatus};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -82,7 +82,9 @@ impl Worker {
 
     pub(super) fn report_send(&self, seq: u64, bytes: usize, ended: &Result<SendReceipt, SendError>) {
         match ended {
-            Ok(receipt) if !self.report.lists_all() => self.report.add_success(bytes, receipt.elapsed()),
+            Ok(receipt) if !self.report.lists_all() && receipt.status() == SendStatus::Stored => {
+                self.report.add_success(bytes, receipt.elapsed())
+            }
             ended => self.report.add(&SendEvent::new(seq, ended), bytes),
         }
     }

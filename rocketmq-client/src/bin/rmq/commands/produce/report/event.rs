@@ -7,7 +7,7 @@ use rocketmq_transport::{Certainty, ErrorChain, Stage, StageClock, TransportErro
 use serde::{Serialize, Serializer};
 
 use crate::{
-    input::MAX_BODY_BYTES,
+    input::lines::MAX_BODY_BYTES,
     output::json::{in_order, micros},
 };
 
@@ -47,7 +47,7 @@ pub(crate) struct StoredSend {
     queue_offset: i64,
     /// Omitted if the broker has flushed and replicated the message as configured.
     #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<&'static str>,
+    pub(super) status: Option<&'static str>,
     /// For `rmq recall`. Omitted unless the message is delayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     recall_handle: Option<String>,

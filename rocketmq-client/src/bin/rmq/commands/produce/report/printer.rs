@@ -4,7 +4,10 @@ use std::io::{self, IsTerminal as _, Stdout, Write as _};
 
 use indicatif::ProgressBar;
 
-use super::{BufferedOutput, ReportBuffer, summary::RunEnd};
+use super::{
+    buffer::{BufferedOutput, ReportBuffer},
+    summary::RunEnd,
+};
 use crate::output::{OutputFormat, json, log::StderrLog, progress, stderr};
 
 /// Writes the lines of a report.

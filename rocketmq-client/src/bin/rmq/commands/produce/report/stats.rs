@@ -15,6 +15,8 @@ pub(crate) struct SendStats {
     pub(crate) failed: u64,
     /// The bytes of the bodies of successful sends.
     pub(crate) bytes: u64,
+    /// The stored messages that lack a copy or a flush, by status.
+    pub(crate) statuses: BTreeMap<&'static str, u64>,
     /// Failed sends by stage.
     pub(crate) stages: BTreeMap<Stage, u64>,
     /// Failed sends by certainty.
@@ -39,6 +41,7 @@ impl SendStats {
             succeeded: 0,
             failed: 0,
             bytes: 0,
+            statuses: BTreeMap::new(),
             stages: BTreeMap::new(),
             certainties: BTreeMap::new(),
             latency: Histogram::new_with_bounds(1, LONGEST_US, 3).expect("bounds and digits are in range"),

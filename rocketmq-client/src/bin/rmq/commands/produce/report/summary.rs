@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use rocketmq_client::UnconfirmedCommits;
+use rocketmq_client::{SendStatus, UnconfirmedCommits};
 use serde::Serialize;
 
 use super::{
@@ -32,6 +32,9 @@ pub(crate) struct RunSummary {
     /// The number of sends.
     messages: u64,
     outcome: OutcomeCounts,
+    /// The stored messages that lack a copy or a flush, by status. Omitted if there are none.
+    #[serde(serialize_with = "in_order", skip_serializing_if = "Vec::is_empty")]
+    status: Vec<(&'static str, u64)>,
     /// Failed sends by stage.
     #[serde(serialize_with = "in_order")]
     stage: Vec<(&'static str, u64)>,
@@ -119,6 +122,7 @@ impl RunSummary {
             event: "summary",
             messages: stats.ended(),
             outcome: OutcomeCounts { succeeded, failed: stats.failed },
+            status: stats.statuses.clone().into_iter().collect(),
             stage: stats.stages.iter().map(|(stage, count)| (stage.as_str(), *count)).collect(),
             certainty: stats.certainties.iter().map(|(certainty, count)| (*certainty, *count)).collect(),
             interrupted: end.interrupted,
@@ -150,6 +154,14 @@ impl fmt::Display for RunSummary {
         let (SucceededBytes::StoredBytes(bytes) | SucceededBytes::WrittenBytes(bytes)) = self.bytes;
         write!(f, "{succeeded} of {} messages {outcome} ({bytes} bytes)", self.messages)?;
         write!(f, " in {seconds:.3} s, {} messages/s", self.rate_per_s)?;
+        for (status, count) in &self.status {
+            let lack = if *status == SendStatus::FlushDiskTimeout.as_str() {
+                "flushed to disk"
+            } else {
+                "replicated"
+            };
+            write!(f, "\n{count} of them not {lack} ({status})")?;
+        }
         if let Some(latency) = self.latency_us {
             write!(f, "\n{latency}")?;
         }

@@ -1,0 +1,41 @@
+//! What several subcommands of `rmq group` print.
+
+use rocketmq_client::{BrokerOutcome, GroupAtBroker, GroupDescription, GroupOptions};
+use serde_json::{Value, json};
+
+use crate::output::{
+    outcomes::successes,
+    stderr,
+    table::{cell, list_cell},
+};
+
+/// The member with this id, as `#1`.
+pub(super) fn member_cell(group: &GroupDescription, id: &str) -> String {
+    group.member_number(id).map_or_else(|| cell(id), |number| format!("#{number}"))
+}
+
+pub(super) fn settings(options: GroupOptions) -> Value {
+    json!({
+        "enabled": options.is_enabled,
+        "broadcast": options.allows_broadcast,
+        "ordered": options.is_ordered,
+        "retry_queues": options.retry_queues,
+        "max_retries": options.max_retries,
+    })
+}
+
+/// Warns if brokers that list no member deliver messages to the group.
+pub(super) fn warn_of_unseen_members(brokers: &[BrokerOutcome<GroupAtBroker>]) {
+    let is_read =
+        |(_, group): &(&str, &GroupAtBroker)| group.member_ids.is_empty() && group.delivered_per_second > 0.0;
+    let names = Vec::from_iter(successes(brokers).filter(is_read).map(|(broker, _)| broker));
+    if !names.is_empty() {
+        stderr::print(&format!(
+            "warning: the group has received messages from {} in the last minute; consumers that cannot be seen may still run, for example behind a proxy",
+            list_cell(names)
+        ));
+    }
+}
+
+pub(super) const NO_MEMBERS: &str =
+    "no members found at the brokers; those behind a proxy, and consumers without heartbeats, cannot be seen";

@@ -1,0 +1,38 @@
+//! The commands that a report suggests go to the cluster that the report is about.
+
+use rocketmq_transport::Excerpt;
+
+use super::args::ConnectArgs;
+
+impl ConnectArgs {
+    /// Adds the options that choose the cluster to each command in backticks in `text`. Keys, proxies and URLs are left out, since people
+    /// pass reports on.
+    pub(crate) fn add_to_commands(&self, text: &str) -> String {
+        let name_servers = self.name_servers.namesrv.iter().flat_map(|peers| &peers.0);
+        let name_servers = Vec::from_iter(name_servers.map(ToString::to_string)).join(",");
+        let options = [
+            ("-n", Some(name_servers).filter(|list| !list.is_empty())),
+            ("--config", self.config.config.as_ref().map(|file| file.display().to_string())),
+            ("--config-section", self.config.config_section.clone()),
+            ("--namespace", self.access.namespace.clone()),
+            ("--namespace-v2", self.access.namespace_v2.clone()),
+        ];
+        let options: String = options
+            .into_iter()
+            .filter_map(|(flag, value)| Some(format!(" {flag} {}", quoted(&value?))))
+            .collect();
+        let parts =
+            text.split('`').map(|part| [part, if part.starts_with("rmq ") { &options } else { "" }].concat());
+        parts.collect::<Vec<_>>().join("`")
+    }
+}
+
+/// `value` as one word of a POSIX shell.
+fn quoted(value: &str) -> String {
+    let value = Excerpt::message(value).to_string();
+    if !value.is_empty() && value.chars().all(|c| c.is_alphanumeric() || "%,-./:_".contains(c)) {
+        value
+    } else {
+        format!("'{}'", value.replace('\'', r"'\''"))
+    }
+}
