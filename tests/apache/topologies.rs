@@ -3,6 +3,7 @@
 mod failing;
 #[cfg(feature = "slow")]
 pub(crate) mod failover;
+mod incidents;
 mod moved;
 mod pair;
 mod proxy;

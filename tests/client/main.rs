@@ -4,6 +4,8 @@ mod admin;
 mod common;
 mod consumers;
 mod group;
+#[cfg(feature = "rmq")]
+mod incidents;
 mod pop;
 mod producer;
 mod pull;

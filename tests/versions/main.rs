@@ -8,6 +8,7 @@ mod fixture;
 mod offsets;
 mod proxy;
 #[path = "../apache/support/rmq.rs"]
+#[expect(dead_code, reason = "the suite `apache` uses the rest")]
 mod rmq;
 mod sends;
 mod target;

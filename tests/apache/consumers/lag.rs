@@ -8,7 +8,6 @@ use rocketmq_client::{
 };
 use rocketmq_tests::apache::Cluster;
 use tokio::{
-    process::Command,
     sync::watch,
     task::JoinSet,
     time::{Instant, interval, sleep, timeout},
@@ -42,6 +41,11 @@ async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java
         running(member("lag-failing"), Duration::ZERO, true).await,
         running(member("lag-none"), Duration::ZERO, false).await,
     ];
+    let _hanging = [
+        hanging(member("lag-hung"), |queue, offset| (queue, offset) == (0, 8)).await,
+        hanging(member("lag-blocked").ordered(), |queue, offset| (queue, offset) == (0, 8)).await,
+        hanging(member("lag-locked"), |_, offset| offset >= 8).await,
+    ];
     members[3].pause_all();
     let _traffic = send_steadily(&client(cluster));
     check_mqadmin(cluster, &members[0]).await;
@@ -52,15 +56,15 @@ async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java
     }
     for_all(CASES, async |(group, finding, cause)| {
         let connection = format!("-g {group} -n {} --timeout 20s", cluster.namesrv());
-        let (code, doctor) = run(&format!("doctor --watch 8s --stuck-after 20s {connection}")).await;
-        let (_, described) = run(&format!("group describe {connection}")).await;
-        println!("{doctor}{described}");
+        let (code, doctor) = rmq::words(&format!("doctor --watch 8s --stuck-after 20s {connection}")).await;
+        let (_, described) = rmq::words(&format!("group describe {connection}")).await;
         assert_eq!(code, Some(finding.is_some().into()), "{doctor}");
         assert!(finding.is_none_or(|name| doctor.contains(name) && doctor.contains(cause)), "{doctor}");
         assert!(!doctor.contains("handler that hangs") && described.contains(cause), "{doctor}{described}");
         assert_eq!(described.contains(" of 20 handlers busy, 3."), group == "lag-slow", "{described}");
     })
     .await;
+    check_hung_message(cluster).await;
     check_log(log.path()).await;
 }
 
@@ -72,27 +76,29 @@ async fn check_log(log: &Path) {
             written
                 .lines()
                 .filter(|line| line.contains("falls behind") && line.contains(&format!("\"{cause}\"")))
+                .filter(|line| !line.contains("lag-locked"))
                 .count(),
             1,
             "{written}"
         );
     }
-    let (_, explained) = run(&format!("explain {}", log.display())).await;
-    println!("{explained}");
+    let (_, explained) = rmq::words(&format!("explain {}", log.display())).await;
     assert!(
-        explained.contains("the handler has failed: ") && explained.contains("a consumer falls behind: "),
+        explained.contains("the handler has failed (no stock) of group lag-failing: ")
+            && explained.contains("a consumer falls behind (pause) of group lag-pause: "),
         "{explained}"
     );
     assert!(!explained.contains("No failure found") && !written.contains(HOT_KEY), "{explained}");
 }
 
 /// A group, its finding, and what its member says.
-const CASES: [(&str, Option<&str>, &str); 6] = [
+const CASES: [(&str, Option<&str>, &str); 7] = [
     ("lag-slow", Some("growing-lag"), "4 of 4 handlers busy"),
     ("lag-rate", Some("growing-lag"), "max_rate allows 5 messages a second"),
     ("lag-key", Some("growing-lag"), "the order of their key; see offset"),
     ("lag-pause", Some("stuck-offsets"), "the application has paused it"),
     ("lag-failing", Some("failing-members"), "attempts have failed"),
+    ("lag-locked", Some("stuck-offsets"), "Find out what the handlers wait for"),
     ("lag-none", None, "it keeps up"),
 ];
 
@@ -147,10 +153,33 @@ async fn check_mqadmin(cluster: &Cluster, member: &GroupConsumer) {
     }
 }
 
-/// The exit code and the output of `rmq`.
-async fn run(line: &str) -> (Option<i32>, String) {
-    let output = Command::from(rmq::command()).args(line.split(' ')).output().await.expect("rmq is built");
-    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
+/// The message at offset 8 of queue 0 hangs, in an unordered and in an ordered group. The operator pastes the commands of the remedies.
+async fn check_hung_message(cluster: &Cluster) {
+    for (group, is_ordered) in [("lag-hung", false), ("lag-blocked", true)] {
+        let connection = format!("-g {group} -n {} --timeout 20s", cluster.namesrv());
+        let (_, described) = rmq::words(&format!("group describe --interval 0 {connection}")).await;
+        let (_, doctor) = rmq::words(&format!("doctor --watch 1s --stuck-after 20s {connection}")).await;
+        let commands = Vec::from_iter(described.split('`').filter_map(|part| part.strip_prefix("rmq ")));
+        assert!(commands.iter().all(|command| doctor.contains(command)));
+        assert_eq!([&described, &doctor].map(|it| it.contains("group reset")), [is_ordered; 2]);
+        assert_eq!(rmq::words(commands[0]).await.0, Some(0));
+        let by_hand = format!("group reset -t {TOPIC} --queue 0 --offset 9 {connection}");
+        let (_, plan) = rmq::words(if is_ordered { commands[1] } else { &by_hand }).await;
+        assert!(plan.contains("skips 1") && plan.contains("may repeat up to") != is_ordered);
+    }
+}
+
+/// Starts a member whose handler hangs at the messages that `hangs` selects by queue and offset.
+async fn hanging(member: GroupConsumerBuilder, hangs: fn(u32, i64) -> bool) -> GroupConsumer {
+    let member = member.build().expect("the settings are valid");
+    drop(member.spawn(NonZeroUsize::new(4).expect("not zero"), move |message: ReceivedMessage| async move {
+        if hangs(message.queue().id(), message.queue_offset()) {
+            std::future::pending::<()>().await;
+        }
+        Ok::<_, HandlerError>(())
+    }));
+    member.start().await.unwrap_or_else(|error| panic!("{error}"));
+    member
 }
 
 #[tokio::test(flavor = "multi_thread")]

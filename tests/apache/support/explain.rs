@@ -5,8 +5,10 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use rocketmq_tests::apache::{Cluster, wait_for};
-use serde_json::Value;
+use rocketmq_tests::{
+    apache::{Cluster, wait_for},
+    log_text::explain_json,
+};
 
 use crate::support::{rmq, setup::BUDGET};
 
@@ -59,13 +61,8 @@ impl LoggedProducer {
 impl ProducerLog {
     /// Checks that the log is explained with one of `causes`, which names `fault`, perhaps among those that look the same.
     pub(crate) fn assert_explained(&self, causes: &[&str], fault: &str) {
-        let mut explain = spawn(rmq::command().args(["explain", "--output", "json"]));
-        explain.stdin.as_mut().expect("a pipe").write_all(self.text.as_bytes()).expect("it reads");
-        let report = String::from_utf8(explain.wait_with_output().expect("it ends").stdout).expect("text");
-        println!("{}{report}", self.text);
-        let mut groups: Vec<Value> =
-            report.lines().map(|line| serde_json::from_str(line).expect(line)).collect();
-        assert_eq!(groups.pop().expect("a summary")["unreadable_lines"], 0);
+        let (groups, _) = explain_json(rmq::PROGRAM, &self.text);
+        println!("{}{groups:?}", self.text);
         let group =
             groups.iter().find(|group| causes.iter().any(|cause| group["cause"] == *cause)).expect(fault);
         assert!(format!("{}{}", group["description"], group["cannot_tell_apart"]).contains(fault));

@@ -2,9 +2,20 @@
 
 use std::process::Command;
 
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_rmq-under-test");
+
 /// The program, without settings from the environment.
 pub(crate) fn command() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_rmq-under-test"));
+    let mut command = Command::new(PROGRAM);
     command.env_clear();
     command
+}
+
+/// Runs a command, and prints its output. Returns its exit code, and the words of that output on one line.
+pub(crate) async fn words(line: &str) -> (Option<i32>, String) {
+    let output =
+        tokio::process::Command::from(command()).args(line.split(' ')).output().await.expect("rmq is built");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    println!("$ rmq {line}\n{text}");
+    (output.status.code(), Vec::from_iter(text.split_whitespace()).join(" "))
 }

@@ -45,7 +45,7 @@ impl Brokers {
         let ids = vec![format!("0A00000100002A9F{:016X}", self.log.len()); messages].join(",");
         let fields =
             [("msgId", ids), ("queueId", queue.id().to_string()), ("queueOffset", offset.to_string())];
-        Response { header: Box::new(header(fields)), ..status(0, "") }
+        Response { header: Box::new(header(fields)), ..status(self.broker(queue.broker()).send_status, "") }
     }
 
     pub(super) fn pass_reply_on(&self, broker: &str, request: &Command) -> Response {

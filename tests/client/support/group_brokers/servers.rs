@@ -25,6 +25,8 @@ pub(crate) struct Broker {
     pub(crate) retry_queues: u32,
     /// It does not know the group, and does not create it.
     pub(crate) lacks_group: bool,
+    /// The status with which it confirms a message that it has stored.
+    pub(crate) send_status: i32,
     /// 1 or 2. The replica has the other port.
     master_port: u16,
     /// The last restart of the server at each port.
@@ -41,6 +43,7 @@ impl Default for Broker {
             send_backs: SendBacks::Accepted,
             retry_queues: 1,
             lacks_group: false,
+            send_status: 0,
             master_port: 1,
             restarted_ms: [None; 2],
         }

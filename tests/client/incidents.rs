@@ -1,0 +1,271 @@
+//! The incidents of the runbook. Each is planted with default settings, and the first finding of `rmq explain` has to name its party.
+
+mod receiving;
+mod sending;
+
+use rocketmq_tests::log_text::{LogText, explain, explain_json};
+use rocketmq_transport::test_support::LogSink;
+use tokio::runtime::{Builder, Runtime};
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::{fmt::layer, layer::SubscriberExt as _};
+
+use self::{receiving::Kind, sending::Sends};
+use crate::support::{
+    group_network::{ANY, Fault, Order},
+    network::SEND,
+    values::SECOND,
+};
+
+struct Incident {
+    name: &'static str,
+    plant: fn(),
+    /// The party and the name of the first finding. `None` if there may be no finding.
+    first: Option<(&'static str, &'static str)>,
+    /// Parts of the report, and words that it must not have.
+    says: &'static [&'static str],
+    never: &'static [&'static str],
+}
+
+const HEALTHY: Incident = Incident { name: "", plant: || (), first: None, says: &[], never: &[] };
+const UNHEALTHY: Option<(&str, &str)> = Some(("broker", "a broker is unhealthy"));
+const MISSING: Incident = Incident {
+    first: Some(("broker", "a broker has left the route with unread messages")),
+    says: &["unread messages at b of group billing: 1 warning"],
+    ..HEALTHY
+};
+const HANG: Incident = Incident {
+    first: Some(("application", "a consumer falls behind")),
+    says: &["handlers hang", "Find out what the handlers wait for"],
+    never: &["Raise the concurrency", "group reset"],
+    ..HEALTHY
+};
+
+const INCIDENTS: &[Incident] = &[
+    Incident {
+        name: "the service blocks its runtime",
+        plant: || run(sending::block_the_runtime(Sends::Connected)),
+        first: Some(("client", "client-stalled")),
+        says: &["60 failures in 1 group", "client_stalled_ms=32"],
+        never: &["unhealthy"],
+    },
+    Incident {
+        name: "it does so during the first lookup",
+        plant: || run(sending::block_the_runtime(Sends::First)),
+        first: Some(("client", "client-stalled")),
+        says: &["60 failures in 1 group"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "it does so before the task of that lookup has begun",
+        plant: || run(sending::block_before_the_lookup()),
+        first: Some(("client", "client-stalled")),
+        ..HEALTHY
+    },
+    Incident {
+        name: "the runtime that built the client is blocked",
+        plant: sending::block_the_other_runtime,
+        first: Some(("client", "client-stalled")),
+        never: &["write-slow", "unhealthy"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "sends to the only broker, which hangs, are dropped",
+        plant: || run(sending::drop_sends(ANY, SECOND)),
+        first: UNHEALTHY,
+        says: &["unhealthy (unresponsive) at a: 1 warning"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "they are dropped sooner, and only its store hangs",
+        plant: || run(sending::drop_sends(SEND, SECOND / 5)),
+        first: UNHEALTHY,
+        says: &["unhealthy (unresponsive) at a: 1 warning"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "one of two brokers hangs",
+        plant: || run(sending::fail_one_broker(ANY, Fault::Lose)),
+        first: UNHEALTHY,
+        says: &["unhealthy (unresponsive) at b: 1 warning", "AwaitingResponse Unknown RMQ-T01"],
+        never: &["unreachable"],
+    },
+    Incident {
+        name: "one of two brokers is busy",
+        plant: || run(sending::fail_one_broker(SEND, Fault::Refuse(2, "broker busy"))),
+        first: UNHEALTHY,
+        says: &[
+            "unhealthy (refusing) at b: 1 warning",
+            "AwaitingResponse Refused",
+            "overloaded",
+            "0 failures",
+        ],
+        ..HEALTHY
+    },
+    Incident {
+        name: "one of two brokers has a full disk",
+        plant: || run(sending::fail_one_broker(SEND, Fault::Refuse(14, "the broker's disk is full"))),
+        first: UNHEALTHY,
+        says: &["unhealthy (refusing) at b: 1 warning", "free disk space", "0 failures"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "a synchronous master has no replica",
+        plant: || run(sending::store_with_status(11)),
+        first: Some(("broker", "a broker stores messages without replicating them")),
+        says: &["them at a: 1 warning", "SlaveNotAvailable"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "a broker does not flush in time",
+        plant: || run(sending::store_with_status(10)),
+        first: Some(("broker", "a broker stores messages without flushing them in time")),
+        ..HEALTHY
+    },
+    Incident {
+        name: "all brokers answer too late",
+        plant: || run(sending::answer_late(4 * SECOND)),
+        first: Some(("broker", "peer-slow")),
+        never: &["unreachable"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "they answer much too late",
+        plant: || run(sending::answer_late(8 * SECOND)),
+        first: Some(("broker", "peer-slow")),
+        never: &["unreachable"],
+        ..HEALTHY
+    },
+    Incident { name: "they answer slowly, and in time", plant: || run(sending::answer_slowly()), ..HEALTHY },
+    Incident {
+        name: "dials get no answer",
+        plant: || run(sending::drop_packets()),
+        first: Some(("network", "dial-slow")),
+        ..HEALTHY
+    },
+    Incident {
+        name: "a name server lists one of two brokers",
+        plant: || run(sending::unlist_one_broker(Some("customer-17"))),
+        first: Some(("name-server", "sharding keys move to other queues")),
+        says: &["their order may be broken", "at b: 1 warning"],
+        ..HEALTHY
+    },
+    Incident { name: "the same without keys", plant: || run(sending::unlist_one_broker(None)), ..HEALTHY },
+    Incident {
+        name: "a topic with keys gets another queue",
+        plant: || run(sending::add_a_queue()),
+        first: Some(("broker", "sharding keys move to other queues")),
+        says: &["(queues-changed): 1 warning"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "a name server lacks a running broker with a backlog",
+        plant: || run(receiving::unlist_a_broker()),
+        first: Some(("name-server", "a broker has left the route with unread messages")),
+        ..HEALTHY
+    },
+    Incident { name: "a member loses a broker", plant: || run(receiving::kill_a_broker(MEMBER)), ..MISSING },
+    Incident { name: "a pull consumer does", plant: || run(receiving::kill_a_broker(Kind::Pull)), ..MISSING },
+    Incident { name: "a POP consumer does", plant: || run(receiving::kill_a_broker(Kind::Pop)), ..MISSING },
+    Incident { name: "it hangs before that", plant: || run(receiving::lose_a_silent_broker()), ..MISSING },
+    Incident { name: "a drained broker is removed", plant: || run(receiving::drain_a_broker()), ..HEALTHY },
+    Incident { name: "all handlers hang", plant: || run(receiving::hang_all(MEMBER)), ..HANG },
+    Incident { name: "those of an ordered member do", plant: || run(receiving::hang_all(ORDERED)), ..HANG },
+    Incident { name: "those of a POP consumer do", plant: || run(receiving::hang_all(Kind::Pop)), ..HANG },
+    Incident {
+        name: "two of five messages become dead letters",
+        plant: || run(receiving::make_dead_letters()),
+        first: Some(("application", "the handler has failed")),
+        says: &["a message was moved to the dead letters", "`rmq dlq list --group billing`"],
+        ..HEALTHY
+    },
+    Incident {
+        name: "one message hangs, and others overtake it",
+        plant: || run(receiving::hang_one(MEMBER)),
+        says: &["`rmq message get --topic orders --broker a --queue 0 --offset 8`", "have overtaken it"],
+        never: &["group reset"],
+        ..HANG
+    },
+    Incident {
+        name: "one message holds up an ordered queue",
+        plant: || run(receiving::hang_one(ORDERED)),
+        says: &["`rmq group reset --group billing --topic orders --broker a --queue 0 --offset 9`"],
+        never: &[],
+        ..HANG
+    },
+    Incident {
+        name: "an old error precedes thousands in another group",
+        plant: || run(receiving::fail_in_two_groups()),
+        first: Some(("application", "the handler has failed")),
+        says: &[
+            "(order # has failed: the database is down) of group shipping",
+            "(no stock) of group billing",
+        ],
+        ..HEALTHY
+    },
+    Incident {
+        name: "a healthy run, and an idle hour",
+        plant: || run(receiving::work_and_rest()),
+        ..HEALTHY
+    },
+    Incident { name: "a rolling deployment", plant: || run(receiving::deploy()), ..HEALTHY },
+];
+
+const MEMBER: Kind = Kind::Member(Order::Concurrent);
+const ORDERED: Kind = Kind::Member(Order::ByQueue);
+const RMQ: &str = env!("CARGO_BIN_EXE_rmq-under-test");
+
+#[test]
+fn the_first_finding_names_the_party_of_each_incident() {
+    let mut wrong = Vec::new();
+    for incident in INCIDENTS {
+        for log in logs_of(incident.plant) {
+            let report = explain(RMQ, "text", &log);
+            if let Err(fault) = check(incident, &log, &report) {
+                wrong.push(format!("== {}: {fault}\n{report}", incident.name));
+                break;
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+fn check(incident: &Incident, log: &str, report: &str) -> Result<(), String> {
+    let (_, summary) = explain_json(RMQ, log);
+    let first = &summary["findings"][0];
+    if first["party"].as_str().zip(first["finding"].as_str()) != incident.first {
+        return Err(format!("the first finding is {first}"));
+    }
+    if incident.first.is_none() && log.contains("WARN") {
+        return Err("the log has a warning".to_owned());
+    }
+    if let Some(line) = report.lines().find(|line| line.chars().count() > 100) {
+        return Err(format!("too wide: {line}"));
+    }
+    let words = Vec::from_iter(report.split_whitespace()).join(" ");
+    let missing = incident.says.iter().find(|part| !words.contains(*part));
+    match missing.or_else(|| incident.never.iter().find(|part| words.contains(*part))) {
+        Some(part) => Err(format!("wrong about `{part}`")),
+        None => Ok(()),
+    }
+}
+
+/// The log of `plant` at the level `info`, as text and as JSON.
+fn logs_of(plant: fn()) -> [String; 2] {
+    let [text, json] = <[LogText; 2]>::default();
+    let subscriber = tracing_subscriber::registry()
+        .with(LevelFilter::INFO)
+        .with(layer().with_writer(text.clone()))
+        .with(layer().json().with_writer(json.clone()));
+    // With a second dispatcher, tracing asks the one of each thread whether a line is enabled.
+    let _second = LogSink::install();
+    tracing::subscriber::with_default(subscriber, plant);
+    [text.text(), json.text()]
+}
+
+fn run(incident: impl Future<Output = ()>) {
+    runtime().block_on(incident);
+}
+
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime")
+}
