@@ -202,9 +202,12 @@ fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
     let all = views.iter().flat_map(|view| &view.route.queue_datas);
     let distinct: BTreeMap<_, _> = all.map(|queues| (describe(queues), queues)).collect();
     let remedy = "Unless the broker is being drained, set the permission again with \
-                  `rmq topic create --topic TOPIC --update --permission read-write`, and --queues if it has none. \
+                  `rmq topic create --topic TOPIC --broker BROKER --update --permission read-write`, and --queues if it has none. \
                   brokerPermission, mqadmin wipeWritePerm and a replica that acts as master also take permissions away.";
     for (broker, queues) in distinct {
+        // These commands show no plan, so they must not reach another broker, which may be closed on purpose.
+        let at_broker = |remedy: &str| fill_all(remedy, &[("BROKER", Some(&queues.broker_name))]);
+        let remedy = &at_broker(remedy);
         if queues.perm & TopicRoute::PERM_WRITE == 0 || queues.write_queue_nums <= 0 {
             list.finding("permissions", "not-writable", format_args!("{broker} takes no messages"), remedy);
         }
@@ -221,8 +224,7 @@ fn check_queues(list: &mut Checklist, views: &[View<'_>]) {
                 "Run `rmq topic create --topic TOPIC --broker BROKER --update --queues {}`.",
                 queues.write_queue_nums
             );
-            let remedy = fill_all(&remedy, &[("BROKER", Some(&queues.broker_name))]);
-            list.finding("permissions", "unread-queues", detail, &remedy);
+            list.finding("permissions", "unread-queues", detail, &at_broker(&remedy));
         }
     }
     list.otherwise_ok("permissions", "the topic can be read and written at each broker");

@@ -187,6 +187,18 @@ async fn routes_versions_settings_and_disks_are_checked() {
 }
 
 #[tokio::test]
+async fn the_pasted_remedy_for_one_broker_leaves_the_other_one_closed() {
+    let cluster = start(EmbeddedBroker::builder().brokers(2)).await;
+    let arguments = format!("{} -t t", cluster.namesrv());
+    let closed = rmq(&format!("topic create --update --permission read -n {arguments}")).await;
+    assert_eq!(closed.code, Some(0), "{closed:?}");
+    let report = rmq(&format!("doctor -n {arguments}")).await.out;
+    let remedy = report.split('`').find_map(|part| part.strip_prefix("rmq ")).expect(&report);
+    assert_eq!(rmq(remedy).await.code, Some(0), "{remedy}");
+    finds(&arguments, &["not-writable"]).await;
+}
+
+#[tokio::test]
 async fn a_lag_is_a_finding_only_while_the_offset_stands_still() {
     let cluster = EmbeddedBroker::builder().topic("t", 1).start().await.unwrap();
     let namesrv = cluster.namesrv().as_str();
