@@ -109,6 +109,11 @@ impl TopicRoute {
     /// The permission bit for writing.
     pub(crate) const PERM_WRITE: i32 = 2;
 
+    /// Whether the route has queues at `broker`, even if they are closed for reading and writing.
+    pub(crate) fn lists(&self, broker: &str) -> bool {
+        self.queue_datas.iter().any(|queues| queues.broker_name == broker)
+    }
+
     /// Whether `broker` has only replicas, of which one may act as the master.
     pub(crate) fn lacks_master(&self, broker: &str) -> bool {
         let is_writable =

@@ -148,8 +148,7 @@ impl Routes {
     /// Whether the cached route lacks the broker of `queue` with all its replicas. The queues of a static topic only move to another one.
     pub(crate) fn lacks_broker(&self, queue: &MessageQueue) -> bool {
         let Some(route) = self.cached_whole(queue.topic()) else { return false };
-        route.topic_queue_mapping_by_broker.is_empty()
-            && !route.queue_datas.iter().any(|queues| queues.broker_name == queue.broker())
+        route.topic_queue_mapping_by_broker.is_empty() && !route.lists(queue.broker())
     }
 
     /// The broker to read `topic` from: that with `id` among those named `broker`, else the master, else any replica. Returns its id, too.

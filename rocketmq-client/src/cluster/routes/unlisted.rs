@@ -20,11 +20,11 @@ impl UnlistedMasters {
     /// Records that the route `new` replaces `old`.
     pub(super) fn update(&mut self, old: &TopicRoute, new: &TopicRoute, transport: &Transport) {
         self.0.retain(|name, (peer, generation)| {
-            !lists(new, name) && transport.generation(peer) == Some(*generation)
+            !new.lists(name) && transport.generation(peer) == Some(*generation)
         });
         for broker in &old.broker_datas {
             let name = &broker.broker_name;
-            if lists(new, name) || !lists(old, name) || old.lacks_master(name) {
+            if new.lists(name) || !old.lists(name) || old.lacks_master(name) {
                 continue;
             }
             if let Some(peer) = broker.master().and_then(|master| master.parse().ok())
@@ -39,8 +39,4 @@ impl UnlistedMasters {
         let (peer, generation) = self.0.get(broker)?;
         (transport.generation(peer) == Some(*generation)).then(|| peer.clone())
     }
-}
-
-fn lists(route: &TopicRoute, broker: &str) -> bool {
-    route.queue_datas.iter().any(|queues| queues.broker_name == broker)
 }

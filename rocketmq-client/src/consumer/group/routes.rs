@@ -34,7 +34,7 @@ async fn follow_retries(member: &Member, topic: &Topic, report: impl Fn(Arc<Topi
     let mut pauses = Backoff::new(MIN_PAUSE, RETRY_LOOKUP);
     let is_complete = |route: &TopicRoute| {
         let mut brokers = member.subscribed().flat_map(|topic| routes.brokers(&topic.name));
-        brokers.all(|broker| route.queue_datas.iter().any(|queues| queues.broker_name == *broker.name))
+        brokers.all(|broker| route.lists(&broker.name))
     };
     topic.monitor.sources_added();
     loop {

@@ -74,8 +74,7 @@ async fn add_sources(
         let new: Vec<_> =
             Source::all(&route, order).filter(|source| running.insert(source.clone())).collect();
         // A broker that was closed for reading is still asked, and needs room for that.
-        let is_listed =
-            |source: &&Source| route.queue_datas.iter().any(|queues| *queues.broker_name == *source.broker);
+        let is_listed = |source: &&Source| route.lists(&source.broker);
         poller.window.set_requesters(running.iter().filter(is_listed).count());
         for source in new {
             let received =
