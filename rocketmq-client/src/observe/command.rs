@@ -2,8 +2,12 @@
 
 /// Fills the placeholders, such as `TOPIC`, of each command that stands in backticks in `text`.
 pub(crate) fn fill_all(text: &str, values: &[(&str, Option<&str>)]) -> String {
-    let parts =
-        text.split('`').map(|part| if part.starts_with("rmq ") { fill(part, values) } else { part.into() });
+    map_commands(text, |command| fill(command, values))
+}
+
+/// Replaces each `rmq` command that stands in backticks in `text` with what `change` makes of it.
+pub(crate) fn map_commands(text: &str, change: impl Fn(&str) -> String) -> String {
+    let parts = text.split('`').map(|part| if part.starts_with("rmq ") { change(part) } else { part.into() });
     parts.collect::<Vec<_>>().join("`")
 }
 

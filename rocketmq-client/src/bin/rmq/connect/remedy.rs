@@ -3,6 +3,7 @@
 use rocketmq_transport::Excerpt;
 
 use super::args::ConnectArgs;
+use crate::placeholders::map_commands;
 
 impl ConnectArgs {
     /// Adds the options that choose the cluster to each command in backticks in `text`. Keys, proxies and URLs are left out, since people
@@ -21,9 +22,7 @@ impl ConnectArgs {
             .into_iter()
             .filter_map(|(flag, value)| Some(format!(" {flag} {}", quoted(&value?))))
             .collect();
-        let parts =
-            text.split('`').map(|part| [part, if part.starts_with("rmq ") { &options } else { "" }].concat());
-        parts.collect::<Vec<_>>().join("`")
+        map_commands(text, |command| format!("{command}{options}"))
     }
 }
 
