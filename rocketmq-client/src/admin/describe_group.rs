@@ -244,7 +244,7 @@ impl BrokerCaller {
         self.read("list of offsets", &GetConsumeStats { group, topic }).await
     }
 
-    /// A failure is none of the description, since a user who may describe the group may lack the right on this topic.
+    /// A failed request gives `None` and no error, since a user who may describe the group may lack the right on the dead-letter topic.
     async fn count_dead_letters(&self, group: &str) -> Option<DeadLetterCount> {
         let topic = &format!("{DEAD_LETTER_PREFIX}{group}");
         let queues = self.read("list of offsets", &GetTopicStats { topic }).await.ok()?.offset_table.0;

@@ -171,7 +171,7 @@ pub struct MemberReport {
     pub consume_type: Option<String>,
     /// Whether it processes each queue in order, if it reports that.
     pub is_ordered: Option<bool>,
-    /// Whether it reports that no message of a queue overtakes another. An order by key allows that.
+    /// Whether it reports that no message of a queue overtakes another. `false` for an order by key, where other keys overtake.
     pub keeps_queue_order: bool,
     /// The queues that it owns.
     pub queues: Vec<MessageQueue>,

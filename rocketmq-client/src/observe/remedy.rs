@@ -17,7 +17,7 @@ impl ConsumerLoad {
         match self.bottleneck {
             _ if self.handlers_hang() => HANDLERS_HANG,
             Bottleneck::Broker if !self.missing_brokers.is_empty() => MISSING_BROKER,
-            // Otherwise the queue goes on without a reset, which would only repeat the messages that have overtaken this one.
+            // A reset is only advised if the message blocks its queue. If others have overtaken it, a reset would repeat them.
             Bottleneck::Message if overtaken == Some(0) => BLOCKING_MESSAGE,
             bottleneck => bottleneck.remedy(),
         }

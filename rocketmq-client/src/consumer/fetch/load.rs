@@ -52,7 +52,7 @@ fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer)
         if first_unfinished.is_some() || wait.is_some() {
             let lag = queue.lag().unwrap_or(0);
             let overtaken = match (&fetcher.settings.order, first_unfinished) {
-                // The later messages of its batch have begun with it, and are no further.
+                // In queue order, the only later messages that have begun are in the same batch, so none has overtaken it.
                 (Order::Queue, _) | (_, None) => 0,
                 (_, Some(offset)) => queue.begun_after(offset),
             };

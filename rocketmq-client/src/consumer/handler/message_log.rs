@@ -136,4 +136,5 @@ pub(super) fn as_error(error: &dyn Any) -> Option<&dyn Error> {
     }
 }
 
+/// Attempts up to this number are logged through `throttle`, later ones through `repeats`.
 const FIRST_ATTEMPTS: u32 = 3;

@@ -29,7 +29,7 @@ impl Trouble {
     /// The trouble of a broker that is to blame for `error`. `None` if the error does not tell.
     pub(crate) fn of(error: &TransportError) -> Option<Self> {
         match error.kind() {
-            // The pause follows a failed dial as well as a silent connection. The request after it shows which.
+            // The transport backs off after a failed dial as well as after a silent connection, so this could be either.
             TransportErrorKind::BackingOff { .. } => None,
             _ if error.stage() == Stage::Connect => Some(Self::Unreachable),
             _ => Some(Self::Unresponsive),
@@ -110,6 +110,7 @@ impl Incidents {
 
 /// Twice the longest time for which sends avoid a broker, so that one which still fails is tried within it.
 const CALM: Duration = Duration::from_secs(60);
+/// How long after its last trouble an incident is forgotten, without a line about a recovery.
 const MAX_AGE: Duration = Duration::from_secs(3_600);
 /// A peer can answer with ever new codes.
 const MAX_TROUBLES: usize = 8;

@@ -151,7 +151,8 @@ fn has_plain_commands(remedy: &str) -> bool {
     })
 }
 
-/// Replaces numbers and ids, so that errors which differ only in them have one cause. Not each language has blanks around them.
+/// Replaces numbers and ids, so that errors which differ only in them have one cause.
+/// A word ends at any other character than an ASCII letter, a digit or `-`, since Chinese text has no blanks around numbers.
 fn without_numbers(text: &str) -> String {
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
     let parts = text.split_inclusive(is_separator).flat_map(|part| {
