@@ -48,10 +48,14 @@ pub(crate) fn cases(cluster: &Cluster, name: &str, queues: u32, kinds: &[Kind]) 
 /// Runs `step` for all items at the same time. A panic is passed on when all have ended, so that it hides no other.
 pub(crate) async fn for_all<I, T>(items: impl IntoIterator<Item = I>, step: impl AsyncFn(I) -> T) -> Vec<T> {
     let results = join_all(items.into_iter().map(|item| AssertUnwindSafe(step(item)).catch_unwind())).await;
-    results
-        .into_iter()
-        .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-        .collect()
+    // The output of the other items follows a panic, and CI may show only the end. So the messages are repeated.
+    let panics = results.iter().filter_map(|result| result.as_ref().err());
+    let messages = Vec::from_iter(panics.map(|panic| match panic.downcast_ref::<String>() {
+        Some(message) => message.as_str(),
+        None => panic.downcast_ref::<&str>().copied().unwrap_or("a panic without a message"),
+    }));
+    assert!(messages.is_empty(), "{}", messages.join("\n"));
+    results.into_iter().flatten().collect()
 }
 
 impl Case {
