@@ -3,8 +3,9 @@
 use std::{fs::File, io, num::NonZeroUsize, path::Path, time::Duration};
 
 use rocketmq_client::{
-    BrokerSelection, Client, GroupConsumer, GroupConsumerBuilder, HandlerError, Message, MessageFilter,
-    MessageQueue, QueuePosition, ReceivedMessage, ResetCheckOptions, ResetPoint, ResetStatus, SendOptions,
+    Bottleneck, BrokerSelection, Client, GroupConsumer, GroupConsumerBuilder, HandlerError, Message,
+    MessageFilter, MessageQueue, QueuePosition, ReceivedMessage, ResetCheckOptions, ResetPoint, ResetStatus,
+    SendOptions,
 };
 use rocketmq_tests::apache::Cluster;
 use tokio::{
@@ -54,6 +55,7 @@ async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java
         assert!(began.elapsed() < 2 * RESTART, "{:?}", members.each_ref().map(|member| member.status().load));
         sleep(Duration::from_secs(1)).await;
     }
+    until_both_members_are_busy(cluster).await;
     for_all(CASES, async |(group, finding, cause)| {
         let connection = format!("-g {group} -n {} --timeout 20s", cluster.namesrv());
         let (code, doctor) = rmq::words(&format!("doctor --watch 8s --stuck-after 20s {connection}")).await;
@@ -66,6 +68,20 @@ async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java
     .await;
     check_hung_message(cluster).await;
     check_log(log.path()).await;
+}
+
+/// Java averages over a minute, and its first averages include up to 10 s before its first message.
+async fn until_both_members_are_busy(cluster: &Cluster) {
+    let admin = client(cluster).admin().timeout(BUDGET);
+    let began = Instant::now();
+    loop {
+        let group = admin.describe_group("lag-slow").await.expect("a running broker");
+        if group.loads().filter(|(_, load)| load.bottleneck == Bottleneck::Handlers).count() == 2 {
+            return;
+        }
+        assert!(began.elapsed() < RESTART, "{:?}", Vec::from_iter(group.loads()));
+        sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Each group that falls behind has one line, and `rmq explain` finds the warnings.
@@ -113,15 +129,21 @@ async fn running(member: GroupConsumerBuilder, time: Duration, fails: bool) -> G
     member
 }
 
+/// Sends twenty messages a second. No send waits for an earlier one: a slow broker would lower the rate, and
+/// the members would keep up.
 fn send_steadily(client: &Client) -> JoinSet<()> {
     let producer = client.producer("apache-suite").timeout(BUDGET).build().expect("the settings are valid");
     let mut task = JoinSet::new();
     task.spawn(async move {
         let mut ticks = interval(Duration::from_millis(50));
+        let mut sends = JoinSet::new();
         for id in [0, 1].into_iter().cycle() {
             ticks.tick().await;
             let message = Message::new(TOPIC, "slow").with_sharding_key(HOT_KEY).expect("a valid key");
-            producer.send_with(message, to(TOPIC, id)).await.expect("a running broker");
+            let producer = producer.clone();
+            sends.spawn(async move {
+                producer.send_with(message, to(TOPIC, id)).await.expect("a running broker");
+            });
         }
     });
     task
