@@ -34,13 +34,16 @@ async fn the_log_the_doctor_and_the_description_name_each_cause_also_beside_java
     let lines = tracing_subscriber::fmt().with_writer(File::create(&log).unwrap()).finish();
     let _logging = tracing::subscriber::set_default(lines);
     let member = |group: &str| client(cluster).group_consumer(group).subscribe(TOPIC, MessageFilter::All);
+    // With all messages, the healthy member would wait for this thread in most samples on a busy machine.
+    let healthy =
+        client(cluster).group_consumer("lag-none").subscribe(TOPIC, MessageFilter::tags([RARE_TAG]));
     let members = [
         running(member("lag-slow"), Duration::from_secs(1), false).await,
         running(member("lag-rate").max_rate(5), Duration::ZERO, false).await,
         running(member("lag-key").ordered_by_key(), Duration::from_millis(300), false).await,
         running(member("lag-pause"), Duration::ZERO, false).await,
         running(member("lag-failing"), Duration::ZERO, true).await,
-        running(member("lag-none"), Duration::ZERO, false).await,
+        running(healthy, Duration::ZERO, false).await,
     ];
     let _hanging = [
         hanging(member("lag-hung"), |queue, offset| (queue, offset) == (0, 8)).await,
@@ -137,12 +140,14 @@ fn send_steadily(client: &Client) -> JoinSet<()> {
     task.spawn(async move {
         let mut ticks = interval(Duration::from_millis(50));
         let mut sends = JoinSet::new();
-        for id in [0, 1].into_iter().cycle() {
+        for number in 0.. {
             ticks.tick().await;
             let message = Message::new(TOPIC, "slow").with_sharding_key(HOT_KEY).expect("a valid key");
+            let tag = if number % 11 == 0 { RARE_TAG } else { "common" };
+            let message = message.with_tag(tag);
             let producer = producer.clone();
             sends.spawn(async move {
-                producer.send_with(message, to(TOPIC, id)).await.expect("a running broker");
+                producer.send_with(message, to(TOPIC, number % 2)).await.expect("a running broker");
             });
         }
     });
@@ -255,4 +260,5 @@ async fn assert_one_message_is_passed(cluster: &Cluster) {
 }
 
 const TOPIC: &str = "behind";
+const RARE_TAG: &str = "rare";
 const HOT_KEY: &str = "customer-31337";
