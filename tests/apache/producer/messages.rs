@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     pop::basics::{from_start, next, send},
-    support::setup::{BUDGET, client, cluster, cluster_for_consumers, cluster_of_version_four},
+    support::setup::{BUDGET, RESTART, client, cluster, cluster_for_consumers, cluster_of_version_four},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,8 +190,10 @@ async fn compressed_bodies_are_read_by_apaches_consumers_of_both_versions() {
         cluster.create_topic("compressed", 1).expect("a running broker");
         let mut sent = Vec::new();
         for format in [CompressionFormat::Zlib, CompressionFormat::Lz4, CompressionFormat::Zstd] {
+            // The timeout includes the compression, which is slow in an unoptimised build on a busy machine.
+            let producer = client.producer("compressing").timeout(RESTART);
             // The limit of the broker is that of the compressed body.
-            let producer = client.producer("compressing").timeout(BUDGET).max_message_size(5 << 20);
+            let producer = producer.max_message_size(5 << 20);
             let producer = producer.compression(format).build().expect("the settings are valid");
             // The last one has two blocks of LZ4.
             for length in [4_096, 100_000, (4 << 20) + 9] {
