@@ -10,35 +10,19 @@
 //! dead letter. `receive` returns a delivery, which the application settles itself. Delivery is at-least-once.
 
 mod api;
-mod concurrency;
-mod depth;
+mod delivery;
 mod error;
 mod fetch;
 mod filter;
+mod flow;
 mod group;
-mod handler;
-mod held;
-mod load;
 mod long_poll;
-mod lost_acks;
-mod message_stream;
-mod monitor;
-mod offset_store;
+mod offsets;
 mod pop;
-mod position;
 mod pull;
-mod rate;
-mod receive;
-mod retry;
 mod route_watcher;
-mod run;
-mod run_handle;
 mod settings;
-mod start;
 mod status;
-mod unreadable;
-mod waiting_batches;
-mod window;
 
 pub use crate::{
     observe::load::{Bottleneck, ConsumerLoad, MessagePosition, MissingBroker},
@@ -47,19 +31,21 @@ pub use crate::{
 
 pub use self::{
     api::{MessageConsumer, MessageDelivery},
+    delivery::{
+        handler::{
+            error::{FailureAction, HandlerError},
+            report::{ConsumerReport, ConsumerShutdownReport},
+        },
+        run_handle::RunHandle,
+    },
     error::{ReceiveError, SettleError},
     filter::MessageFilter,
     group::{
         Allocation, AllocationStrategy, GroupConsumer, GroupConsumerBuilder, GroupDelivery,
         GroupShutdownReport, ReleasedQueue,
     },
-    handler::{
-        error::{FailureAction, HandlerError},
-        report::{ConsumerReport, ConsumerShutdownReport},
-    },
+    offsets::position::{InvalidOffset, QueuePosition},
     pop::{Consumer, ConsumerBuilder, Delivery, PopConsumer, PopConsumerBuilder},
-    position::{InvalidOffset, QueuePosition},
     pull::{PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, UnackedMessage},
-    run_handle::RunHandle,
-    status::{BrokerStatus, ConsumerState, ConsumerStatus},
+    status::snapshot::{BrokerStatus, ConsumerState, ConsumerStatus},
 };

@@ -10,17 +10,19 @@ use std::{
 use futures_core::Stream;
 
 use super::{
+    delivery::{
+        handler::{
+            error::HandlerError,
+            report::{ConsumerReport, ConsumerShutdownReport},
+        },
+        receive::DeliverySource,
+        run_handle::RunHandle,
+    },
     error::{ReceiveError, SettleError},
     group::{GroupConsumer, GroupDelivery, GroupShutdownReport},
-    handler::{
-        error::HandlerError,
-        report::{ConsumerReport, ConsumerShutdownReport},
-    },
     pop::{Consumer, Delivery},
     pull::{PullConsumer, PullShutdownReport, PulledMessage},
-    receive::DeliverySource,
-    run_handle::RunHandle,
-    status::ConsumerStatus,
+    status::snapshot::ConsumerStatus,
 };
 use crate::message::received::ReceivedMessage;
 

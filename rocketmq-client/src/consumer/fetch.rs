@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | the state that all other parts share: settings, topics, counters | `fetcher.rs`, `settings.rs`, `statistics.rs` | an `Arc` in each handle, task and delivery |
 //! | the buffer: the messages and offsets of all queues, without tasks or requests | `buffer.rs`, `buffer/` | the fetcher, under the lock of its window |
-//! | one task for each queue, which pulls | `puller.rs`, with `demand.rs`, `request.rs`, `pipeline.rs`, `forecast.rs`, `read.rs` and `filter_check.rs` | the task that has assigned the queue |
+//! | one task for each queue, which pulls | `puller.rs`, with `puller/`, `request.rs` and `read.rs` | the task that has assigned the queue |
 //! | one task for each broker, which commits | `commit.rs` | the same task |
 //! | the evidence that an operator has reset the offsets, and what follows | `resets.rs` | runs in those tasks |
 //! | the evidence that a broker has lost messages, and what follows | `loss.rs`, `contact.rs`, `topic_age.rs` | runs in the task of the queue |
@@ -32,14 +32,10 @@ pub(super) mod buffer;
 pub(super) mod commit;
 mod contact;
 pub(super) mod delivery;
-mod demand;
 pub(super) mod fetcher;
-mod filter_check;
-mod forecast;
 pub(super) mod hook;
 pub(super) mod load;
 pub(super) mod loss;
-mod pipeline;
 pub(super) mod puller;
 mod read;
 pub(super) mod receive;

@@ -53,6 +53,12 @@ pub use self::{
     released::ReleasedQueue,
 };
 use super::{
+    delivery::{
+        handler::report::ConsumerReport,
+        message_stream::MessageStream,
+        receive::{BatchLimit, DeliverySource, receive, receive_batch},
+        run::{run, run_batches},
+    },
     error::ReceiveError,
     fetch::{
         buffer::{Buffer, Phase},
@@ -61,14 +67,12 @@ use super::{
         fetcher::stop_time,
         receive::FetchSource,
     },
-    handler::report::ConsumerReport,
     long_poll::MIN_PAUSE,
-    message_stream::MessageStream,
-    monitor::START_TIMEOUT,
-    position::QueuePosition,
-    receive::{BatchLimit, DeliverySource, receive, receive_batch},
-    run::{run, run_batches},
-    status::{ConsumerState, ConsumerStatus},
+    offsets::position::QueuePosition,
+    status::{
+        monitor::START_TIMEOUT,
+        snapshot::{ConsumerState, ConsumerStatus},
+    },
 };
 use crate::{
     core::{DrainedConsumer, ShutdownReport},

@@ -6,8 +6,8 @@ use rocketmq_transport::{CallOptions, Class, RequestDeadline};
 
 use super::{
     error::ReceiveError,
-    monitor::SourceMonitor,
-    window::{Buffered, Window},
+    flow::window::{Buffered, Window},
+    status::monitor::SourceMonitor,
 };
 use crate::{
     cluster::time_limit::{MAX_SILENCE, until_silence},

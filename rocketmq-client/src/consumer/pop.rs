@@ -8,9 +8,9 @@
 //! | part | files | owner |
 //! |---|---|---|
 //! | `PopShared`: starts the tasks, and hands messages out | `receive.rs` | the handles; the drop of the last one closes the consumer |
-//! | one task that follows the route, and returns surplus messages | `receive_all.rs` | `PopShared` |
-//! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `polling.rs`, `ordered.rs`, `renewal.rs` | the task that follows the route |
-//! | `Poller`: makes one request | `poll.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs` | a clone in each task |
+//! | one task that follows the route, and returns surplus messages | `main_task.rs` | `PopShared` |
+//! | one task for each *source*, which is a broker or an ordered queue | `source.rs`, `source_task.rs`, `ordered.rs`, `renewal.rs` | the task that follows the route |
+//! | `Poller`: makes one request | `poller.rs`, with `start.rs`, `batch_size.rs` and `proxy.rs` | a clone in each task |
 //! | what limits the consumer | `load.rs`, `progress.rs` | the task that follows the route |
 //! | the buffer | `buffer.rs` | the pollers, under the lock of their window |
 //! | the receipt handles and invisible times of a response | `lease.rs`, `batch_message.rs` | the messages of that response |
@@ -37,17 +37,16 @@ mod delivery;
 mod handler;
 mod lease;
 mod load;
+mod main_task;
 mod ordered;
-mod poll;
-mod polling;
+mod poller;
 mod progress;
 mod proxy;
-mod pulled;
 mod receive;
-mod receive_all;
 mod renewal;
 mod settle;
 mod source;
+mod source_task;
 mod start;
 
 use std::{
@@ -76,7 +75,7 @@ use self::{
     buffer::LeaseBuffer,
     dead_letters::AttemptLimit,
     handler::Handlers,
-    poll::{PollSettings, Poller},
+    poller::{PollSettings, Poller},
     progress::AllProgress,
     receive::PopShared,
     settle::{Settler, SettlerState},
@@ -84,25 +83,31 @@ use self::{
 };
 pub use self::{builder::ConsumerBuilder, delivery::Delivery};
 use super::{
-    error::ReceiveError,
-    handler::{
-        context::HandlerContext,
-        report::{ConsumerReport, ConsumerShutdownReport, Counters},
-        supervisor::Supervisor,
+    delivery::{
+        handler::{
+            context::HandlerContext,
+            report::{ConsumerReport, ConsumerShutdownReport, Counters},
+            supervisor::Supervisor,
+        },
+        lost_acks::LostAcksWarning,
+        message_stream::MessageStream,
+        receive::{BatchLimit, DeliverySource, receive, receive_batch},
+        retry::RetrySender,
+        run::{run, run_batches},
+        waiting_batches::WaitingBatches,
     },
-    load::Outcomes,
-    lost_acks::LostAcksWarning,
-    message_stream::MessageStream,
-    monitor::Monitor,
-    offset_store::OffsetStore,
-    position::QueuePosition,
-    receive::{BatchLimit, DeliverySource, receive, receive_batch},
-    retry::RetrySender,
-    run::{run, run_batches},
-    start::{GroupStart, StartRule},
-    status::{ConsumerState, ConsumerStatus},
-    waiting_batches::WaitingBatches,
-    window::Window,
+    error::ReceiveError,
+    flow::window::Window,
+    offsets::{
+        position::QueuePosition,
+        start::{GroupStart, StartRule},
+        store::OffsetStore,
+    },
+    status::{
+        load::Outcomes,
+        monitor::Monitor,
+        snapshot::{ConsumerState, ConsumerStatus},
+    },
 };
 use crate::{
     cluster::optional::optional_call,

@@ -17,6 +17,12 @@ pub use self::{
     message::{PulledMessage, UnackedMessage},
 };
 use super::{
+    delivery::{
+        handler::report::ConsumerReport,
+        message_stream::MessageStream,
+        receive::{BatchLimit, DeliverySource, receive, receive_batch},
+        run::{run, run_batches},
+    },
     error::ReceiveError,
     fetch::{
         buffer::{CommitCounts, Move, Phase, QueueState},
@@ -25,12 +31,8 @@ use super::{
         fetcher::{Fetcher, QueueSource, stop_time},
         receive::FetchSource,
     },
-    handler::report::ConsumerReport,
-    message_stream::MessageStream,
-    position::{QueuePosition, log_leftovers},
-    receive::{BatchLimit, DeliverySource, receive, receive_batch},
-    run::{run, run_batches},
-    status::{ConsumerState, ConsumerStatus},
+    offsets::position::{QueuePosition, log_leftovers},
+    status::snapshot::{ConsumerState, ConsumerStatus},
 };
 use crate::{
     core::{DrainedConsumer, ShutdownReport, registration::subscriptions::Sharing},

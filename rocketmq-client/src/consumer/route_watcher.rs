@@ -6,9 +6,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     error::ReceiveError,
+    flow::window::{Buffered, Window},
     long_poll::POLL_PAUSES,
-    monitor::Monitor,
-    window::{Buffered, Window},
+    status::monitor::Monitor,
 };
 use crate::{
     cluster::{routes::Routes, time_limit::TimeLimit},

@@ -12,8 +12,8 @@ use tracing::Span;
 
 use super::{
     filter::MessageFilter,
-    monitor::MonitorSettings,
-    window::{Prefetch, Size},
+    flow::window::{Prefetch, Size},
+    status::monitor::MonitorSettings,
 };
 use crate::{
     core::{

@@ -31,9 +31,9 @@ use self::{
 };
 use crate::{
     consumer::{
+        flow::window::{Buffered, Prefetch, Size},
         long_poll::MAX_BATCH,
-        position::QueuePosition,
-        window::{Buffered, Prefetch, Size},
+        offsets::position::QueuePosition,
     },
     message::queue::MessageQueue,
 };

@@ -20,7 +20,7 @@ use super::{
     resets::{self, CHECK_INTERVAL},
 };
 use crate::{
-    consumer::offset_store::Written,
+    consumer::offsets::store::Written,
     message::queue::MessageQueue,
     offsets::OffsetResults,
     runtime::{

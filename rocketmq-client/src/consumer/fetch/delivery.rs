@@ -21,9 +21,11 @@ use super::{
 };
 use crate::{
     consumer::{
+        delivery::{
+            handler::error::{FailureAction, HandlerError},
+            retry::Destination,
+        },
         error::SettleError,
-        handler::error::{FailureAction, HandlerError},
-        retry::Destination,
     },
     core::trace::TracedProcessing,
     message::received::ReceivedMessage,

@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     consumer::{
-        error::ReceiveError, handler::message_log::describe_error, long_poll::POLL_PAUSES,
-        monitor::SourceMonitor,
+        delivery::handler::message_log::describe_error, error::ReceiveError, long_poll::POLL_PAUSES,
+        status::monitor::SourceMonitor,
     },
     message::queue::MessageQueue,
 };

@@ -10,7 +10,7 @@ use super::{
     settings::Order,
 };
 use crate::{
-    consumer::load::{self, Observation, QueueObservation},
+    consumer::status::load::{self, Observation, QueueObservation},
     observe::load::Bottleneck,
     offsets::Offsets,
 };

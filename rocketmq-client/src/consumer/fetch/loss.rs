@@ -16,9 +16,6 @@
 //! *The first new message* is the first one that was stored after the message that is gone. If the consumer has pulled none, as at its start,
 //! [`first_after_outage`] decides. Both searches use only pulls, so they need no further right.
 
-mod pop;
-mod search;
-
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -27,8 +24,6 @@ use std::{
 use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::pop::commit_within_queues;
-use self::search::{Master, Origin, first_after_outage, first_new};
 use super::{
     buffer::{Content, Epoch, QueueState, StoredMessage},
     contact::{Contact, MAX_GAP},
@@ -46,7 +41,10 @@ use crate::{
         error::ReceiveError,
         filter::MessageFilter,
         long_poll::MIN_PAUSE,
-        position::{InvalidOffset, QueuePosition, log_move},
+        offsets::{
+            position::{InvalidOffset, QueuePosition, log_move},
+            search::{Master, Origin, first_after_outage, first_new},
+        },
     },
     error::operation::OperationError,
     protocol::{consume::pull::PullResponse, offsets::offset::SearchOffset},

@@ -3,32 +3,40 @@
 //! It finds the position of the queue, waits for room in the buffer, chooses between the master and a replica, and pulls. The same task ends
 //! the delays of failed messages, and runs the [`LossWatch`] of the queue.
 
+mod demand;
+mod filter_check;
+mod forecast;
+mod pipeline;
+
 use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep_until};
 
+use self::{
+    filter_check::FilterState,
+    forecast::{Asked, Forecast},
+    pipeline::{InOrder, Pipeline},
+};
 use super::{
     buffer::{Buffer, Epoch, Phase, PullStart, Pulled, QueueState, Signal},
-    demand,
     fetcher::Queue,
-    filter_check::{self, FilterState},
-    forecast::{Asked, Forecast},
     hook::HookContext,
     loss::LossWatch,
-    pipeline::{InOrder, Pipeline},
     read::read,
     request::PullTarget,
 };
 use crate::{
     consumer::{
         error::ReceiveError,
+        flow::window::{Credit, Expected, ResponseHistory},
         long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, options_with, report_failure},
-        monitor::{MAX_ABSENCE, SourceMonitor},
-        position::{QueuePosition, log_move},
-        start::StartTime,
-        window::{Credit, Expected, ResponseHistory},
+        offsets::{
+            position::{QueuePosition, log_move},
+            start::StartTime,
+        },
+        status::monitor::{MAX_ABSENCE, SourceMonitor},
     },
     error::operation::OperationError,
     offsets::OffsetError,

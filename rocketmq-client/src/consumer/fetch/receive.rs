@@ -22,15 +22,17 @@ use super::{
 };
 use crate::{
     consumer::{
-        concurrency::Concurrency,
-        error::ReceiveError,
-        handler::{
-            context::HandlerContext,
-            report::{Counters, Handled, InProgress},
-            supervisor::{Processed, Supervisor},
+        delivery::{
+            concurrency::Concurrency,
+            handler::{
+                context::HandlerContext,
+                report::{Counters, Handled, InProgress},
+                supervisor::{Processed, Supervisor},
+            },
+            receive::{Batch, DeliverySource, Receiver},
+            waiting_batches::WaitingBatches,
         },
-        receive::{Batch, DeliverySource, Receiver},
-        waiting_batches::WaitingBatches,
+        error::ReceiveError,
     },
     observe::ConsumerObserver,
 };

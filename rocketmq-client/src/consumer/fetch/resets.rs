@@ -30,8 +30,8 @@ use crate::{
     cluster::time_limit::until_silence,
     consumer::{
         filter::MessageFilter,
-        position::{QueuePosition, log_move},
-        window::Window,
+        flow::window::Window,
+        offsets::position::{QueuePosition, log_move},
     },
     error::operation::OperationError,
     message::queue::MessageQueue,

@@ -14,10 +14,10 @@ use super::{
 };
 use crate::{
     consumer::{
-        position::{InvalidOffset, QueuePosition},
-        retry::{DelayLimit, RetryPolicy},
+        delivery::retry::{DelayLimit, RetryPolicy},
+        flow::window::{Prefetch, Size},
+        offsets::position::{InvalidOffset, QueuePosition},
         settings::{check, guarded},
-        window::{Prefetch, Size},
     },
     error::build::BuildError,
     message::{

@@ -11,13 +11,13 @@ use super::{
 };
 use crate::{
     consumer::{
+        delivery::handler::message_log::describe_error,
         fetch::{
             hook::Hook,
             settings::{FetchSettings, Order, Rules},
         },
         filter::MessageFilter,
-        handler::message_log::describe_error,
-        position::QueuePosition,
+        offsets::position::QueuePosition,
         settings::{ConsumerSettings, check},
     },
     core::ClientCore,

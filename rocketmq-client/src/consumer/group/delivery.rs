@@ -6,9 +6,9 @@ use rocketmq_transport::Excerpt;
 
 use crate::{
     consumer::{
+        delivery::handler::error::{FailureAction, HandlerError},
         error::SettleError,
         fetch::delivery::Fetched,
-        handler::error::{FailureAction, HandlerError},
     },
     message::received::ReceivedMessage,
 };

@@ -21,14 +21,13 @@ use super::{
 };
 use crate::{
     consumer::{
+        delivery::handler::report::ConsumerReport,
         fetch::{
             buffer::Phase,
             fetcher::{Fetcher, QueueSource, Topic},
         },
-        handler::report::ConsumerReport,
         long_poll::{MIN_PAUSE, millis},
-        offset_store::OffsetFile,
-        position::QueuePosition,
+        offsets::{position::QueuePosition, store::OffsetFile},
     },
     core::{ClientCore, control_options},
     error::{build::BuildError, operation::OperationError},

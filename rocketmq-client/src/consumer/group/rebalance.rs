@@ -28,7 +28,7 @@ use crate::{
         error::ReceiveError,
         fetch::{buffer::LOCK_LIFE, fetcher::Topic},
         long_poll::{POLL_PAUSES, report_failure},
-        monitor::SourceMonitor,
+        status::monitor::SourceMonitor,
     },
     message::queue::MessageQueue,
     protocol::route::{BrokerData, TopicRoute},

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 use rocketmq_transport::{CloseCause, FrameError, TransportError, TransportErrorKind};
 
-use crate::{consumer::window::LONGEST_MESSAGE, message::stored::RecordSlices};
+use crate::{consumer::flow::window::LONGEST_MESSAGE, message::stored::RecordSlices};
 
 /// The maximum number of messages in a request, by the length of earlier messages.
 ///

@@ -8,7 +8,7 @@ use super::lease::{Lease, LeasedRecord};
 use crate::{
     consumer::{
         error::ReceiveError,
-        window::{Buffered, Size, Window},
+        flow::window::{Buffered, Size, Window},
     },
     message::received::PackedMessage,
 };

@@ -9,8 +9,8 @@ use super::{settle::MAX_INVISIBLE_TIME, source::DeliveryOrder};
 use crate::{
     cluster::time_limit::TimeLimit,
     consumer::{
+        delivery::retry::{DelayLimit, RetryPolicy},
         filter::MessageFilter,
-        retry::{DelayLimit, RetryPolicy},
         settings::{ConsumerSettings, check},
     },
     core::ClientCore,

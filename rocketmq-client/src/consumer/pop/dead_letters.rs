@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    consumer::{
+    consumer::delivery::{
         handler::error::FailureAction,
         retry::{Destination, RetryPolicy},
     },

@@ -21,12 +21,14 @@ use super::{
 };
 use crate::{
     consumer::{
-        error::SettleError,
-        handler::{
-            error::{FailureAction, HandlerError},
-            report::{Handled, InProgress},
+        delivery::{
+            handler::{
+                error::{FailureAction, HandlerError},
+                report::{Handled, InProgress},
+            },
+            held::{HeldMessage, HeldMessages},
         },
-        held::{HeldMessage, HeldMessages},
+        error::SettleError,
     },
     core::trace::{MessageTrace, TracedProcessing},
     message::received::ReceivedMessage,

@@ -5,9 +5,9 @@ use std::{pin::pin, time::Duration};
 use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poll::Poller, source::DeliveryOrder};
+use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poller::Poller, source::DeliveryOrder};
 use crate::{
-    consumer::handler::{
+    consumer::delivery::handler::{
         context::HandlerContext,
         report::{Counters, Handled, InProgress},
         supervisor::{HandlerFailure, Processed, Supervisor},

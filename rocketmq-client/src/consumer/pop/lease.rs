@@ -8,7 +8,7 @@ use tokio::{sync::Notify, time::Instant};
 use super::{batch_message::BatchMessage, dead_letters::DeadLetter, source::Source};
 use crate::{
     address::broker::BrokerAddress,
-    consumer::{handler::report::Counters, retry::Destination},
+    consumer::delivery::{handler::report::Counters, retry::Destination},
     message::received::ReceivedMessage,
     protocol::consume::receipt_handle::ReceiptHandle,
     runtime::{

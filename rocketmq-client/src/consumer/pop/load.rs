@@ -5,12 +5,12 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 use tokio_util::task::TaskTracker;
 
-use super::{poll::Poller, progress::SourceProgress, source::Source};
+use super::{poller::Poller, progress::SourceProgress, source::Source};
 use crate::{
     consumer::{
-        concurrency::Concurrency,
-        load::{self, Observation, QueueObservation},
-        window::Buffered,
+        delivery::concurrency::Concurrency,
+        flow::window::Buffered,
+        status::load::{self, Observation, QueueObservation},
     },
     message::queue::MessageQueue,
     observe::load::Bottleneck,

@@ -14,15 +14,15 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     buffer::{LeaseBuffer, Leased},
     lease::{LeasedRecord, Outcome},
-    poll::{Poll, Poller, Popped},
+    poller::{Poll, Poller, Popped},
     progress::SourceProgress,
     renewal::Renewal,
 };
 use crate::{
     consumer::{
         error::ReceiveError,
+        flow::window::{Credit, Prefetch},
         long_poll::{MAX_BATCH, MIN_PAUSE},
-        window::{Credit, Prefetch},
     },
     runtime::{futures::boxed, sync::Mutex, system::random_id},
 };

@@ -7,7 +7,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{buffer::Leased, lease::LeasedRecord, poll::Poller};
+use super::{buffer::Leased, lease::LeasedRecord, poller::Poller};
 use crate::runtime::futures::{BoxFuture, boxed, join_all};
 
 #[derive(Clone, Copy)]

@@ -29,11 +29,13 @@ use crate::{
         time_limit::TimeLimit,
     },
     consumer::{
+        delivery::{
+            handler::{message_log::MessageLog, report::Counters},
+            lost_acks::LostAcksWarning,
+            retry::{Destination, RetrySender},
+        },
         error::SettleError,
-        handler::{message_log::MessageLog, report::Counters},
-        load::Outcomes,
-        lost_acks::LostAcksWarning,
-        retry::{Destination, RetrySender},
+        status::load::Outcomes,
     },
     error::operation::{OperationError, PeerFailure},
     message::received::{PackedMessage, Storage},

@@ -3,6 +3,9 @@
 //! Brokers apply [`StartPosition::Latest`] to each queue when it is first read. That skips the messages of a queue that is added later, or
 //! whose broker is reached late. So the consumer stores the start of a new group itself, and its requests ask for the earliest message.
 
+mod past_end;
+mod pulled;
+
 use std::{
     borrow::Cow,
     collections::{HashMap, HashSet},
@@ -15,7 +18,6 @@ use tokio::{sync::OnceCell, task::JoinSet, time::sleep};
 
 use super::{
     proxy::pop_error,
-    pulled,
     settle::Settler,
     source::{DeliveryOrder, Source},
 };
@@ -23,13 +25,11 @@ use crate::{
     cluster::time_limit::{MAX_SILENCE, until_silence},
     consumer::{
         error::ReceiveError,
-        fetch::loss,
         filter::MessageFilter,
         long_poll::{POLL_PAUSES, millis},
-        monitor::{Monitor, SourceMonitor},
-        position::QueuePosition,
+        offsets::{position::QueuePosition, start::GroupStart},
         route_watcher::RouteWatcher,
-        start::GroupStart,
+        status::monitor::{Monitor, SourceMonitor},
     },
     error::operation::OperationError,
     message::queue::MessageQueue,
@@ -161,7 +161,7 @@ impl BrokerStarts {
         used: Vec<(MessageQueue, i64)>,
     ) -> Result<(), OffsetError> {
         let store = &self.group.store;
-        let error = match loss::commit_within_queues(store, peer, used).await {
+        let error = match past_end::commit_within_queues(store, peer, used).await {
             Err(error) if is_withheld(&error) => error,
             checked => return checked,
         };

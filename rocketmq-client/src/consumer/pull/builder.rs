@@ -9,7 +9,7 @@ use crate::{
     consumer::{
         fetch::settings::{FetchSettings, Order, Rules},
         filter::MessageFilter,
-        position::{InvalidOffset, QueuePosition},
+        offsets::position::{InvalidOffset, QueuePosition},
         settings::{ConsumerSettings, check},
     },
     core::ClientCore,

@@ -4,9 +4,9 @@ use std::{fmt, ops::Deref, time::Duration};
 
 use crate::{
     consumer::{
+        delivery::handler::error::HandlerError,
         error::SettleError,
         fetch::{buffer::QueueState, delivery::Fetched, fetcher::Fetcher},
-        handler::error::HandlerError,
     },
     message::{queue::MessageQueue, received::ReceivedMessage},
 };

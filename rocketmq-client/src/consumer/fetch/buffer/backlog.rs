@@ -8,7 +8,7 @@ use std::{
 use tokio::time::Instant;
 
 use crate::{
-    consumer::{error::ReceiveError, window::Size},
+    consumer::{error::ReceiveError, flow::window::Size},
     message::received::{BufferedMessage, CorruptMessage},
 };
 

@@ -18,7 +18,10 @@ use super::{
     stored::StoredOffset,
 };
 use crate::{
-    consumer::{position::QueuePosition, start::Start, window::Size},
+    consumer::{
+        flow::window::Size,
+        offsets::{position::QueuePosition, start::Start},
+    },
     message::{queue::MessageQueue, received::BufferedMessage},
 };
 

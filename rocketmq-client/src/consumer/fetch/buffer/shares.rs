@@ -3,7 +3,7 @@
 //! Each queue can always fill an equal part, so one that is stuck holds up no other. While the buffer is less than half full, the queues with
 //! a backlog may borrow more, so a single hot one among many idle ones gets full responses.
 
-use crate::consumer::window::Size;
+use crate::consumer::flow::window::Size;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shares {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::consumer::start::Start;
+use crate::consumer::offsets::start::Start;
 
 #[derive(Debug, Default)]
 pub(crate) struct StoredOffset {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::Range, time::Duration};
 use super::*;
 use crate::{
     Message,
-    consumer::start::Start,
+    consumer::offsets::start::Start,
     message::received::{BufferedMessage, DecodeLimits, ReceivedMessage, decode_packed},
 };
 

@@ -6,13 +6,13 @@ use tokio::time::Instant;
 
 use super::release_hook::ReleaseHook;
 use crate::consumer::{
+    delivery::receive::RECEIVER_WAIT,
     fetch::{
         buffer::{Buffer, Leftovers, Phase, QueueState},
         fetcher::Queue,
     },
     group::member::Member,
-    position::log_leftovers,
-    receive::RECEIVER_WAIT,
+    offsets::position::log_leftovers,
 };
 
 /// One queue that the member has taken. If this value is dropped with its runtime, the queue stays in the buffer.

@@ -8,7 +8,7 @@ use crate::{
     cluster::optional::is_unserved,
     consumer::{
         error::ReceiveError, fetch::buffer::LOCK_LIFE, group::member::Member, long_poll::report_failure,
-        monitor::SourceMonitor,
+        status::monitor::SourceMonitor,
     },
     message::queue::MessageQueue,
 };

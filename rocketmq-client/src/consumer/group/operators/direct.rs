@@ -12,12 +12,12 @@ use tokio::{
 
 use crate::{
     consumer::{
+        delivery::handler::supervisor::PANICKED,
         fetch::{
             buffer::{Entry, Lease, Pulled, QueueSignals},
             fetcher::Queue,
         },
         group::member::Member,
-        handler::supervisor::PANICKED,
     },
     message::received::ReceivedMessage,
     protocol::admin::consume_directly::{ConsumeResult, ConsumedDirectly},

@@ -1,0 +1,302 @@
+//! What becomes of a batch after its handler: a failure is narrowed down, so that good messages do not share the fate of a bad one.
+//!
+//! The batch is halved until the bad messages are alone. If several messages fail and none succeeds, the cause is taken to be an *outage*,
+//! and batches fail as a whole. Messages that have to follow a failed one are taken back without an attempt.
+
+use std::{collections::BTreeSet, fmt, iter, ops::Deref, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep},
+};
+
+use super::{
+    call::Call,
+    error::{Choice, FailureAction, NamedFailure},
+    report::{Handled, InProgress},
+    supervisor::{HandlerFailure, Processed, Supervisor},
+};
+use crate::{
+    consumer::delivery::receive::RECEIVER_WAIT, message::received::ReceivedMessage, observe::SenderContext,
+    runtime::sync::Mutex,
+};
+
+/// What the batches of one run share.
+pub(crate) struct Narrowing<F> {
+    /// The function of the application stays with the run, which calls it for the tasks.
+    requests: mpsc::UnboundedSender<CallRequest<F>>,
+    /// When the next failed batch may be narrowed down. Set once a narrowing has found no good message, and cleared by the next success.
+    outage: Mutex<Option<Instant>>,
+}
+
+/// Asks for a call of the handler with a part of a batch. Each batch has at most one request at a time.
+pub(crate) struct CallRequest<F> {
+    messages: Vec<ReceivedMessage>,
+    sender: SenderContext,
+    reply: oneshot::Sender<Call<F>>,
+}
+
+/// A batch whose parts are processed and settled one after the other.
+struct Search<'a, S: Supervisor, F> {
+    supervisor: &'a S,
+    narrowing: &'a Narrowing<F>,
+    /// The messages without an outcome. The current part comes first.
+    rest: Vec<S::Delivery>,
+    /// The lengths of the parts after the current one, the next one last.
+    parts: Vec<usize>,
+    in_progress: InProgress,
+    /// The number of calls in a row that have failed.
+    failures: u32,
+    /// The number of parts that have failed without being split.
+    failed_parts: u32,
+    has_succeeded: bool,
+    /// This number of failures in a row means an outage. Fewer are enough to find two bad messages at the beginning of the batch.
+    max_failures: u32,
+}
+
+impl<F> Narrowing<F> {
+    pub(crate) fn new() -> (Arc<Self>, mpsc::UnboundedReceiver<CallRequest<F>>) {
+        let (requests, receiver) = mpsc::unbounded_channel();
+        (Arc::new(Self { requests, outage: Mutex::default() }), receiver)
+    }
+
+    /// Whether a failed batch is worth further calls. During an outage, only one batch in each [`OUTAGE_INTERVAL`] is.
+    fn may_begin(&self) -> bool {
+        let mut outage = self.outage.lock();
+        let Some(next) = &mut *outage else { return true };
+        let now = Instant::now();
+        if now < *next {
+            return false;
+        }
+        *next = now + OUTAGE_INTERVAL;
+        true
+    }
+}
+
+impl<F: Future<Output = Result<(), E>> + Send + 'static, E: fmt::Display + Send + 'static> Narrowing<F> {
+    /// Runs `call` for the [first part](first_part) of `batch`, and further calls as needed. Settles each message and counts its outcome.
+    pub(crate) async fn process<S: Supervisor>(
+        &self,
+        supervisor: &S,
+        call: Call<F>,
+        batch: Vec<S::Delivery>,
+        in_progress: InProgress,
+    ) {
+        let max_failures = batch.len().next_power_of_two().ilog2() + 3;
+        let search = Search {
+            supervisor,
+            narrowing: self,
+            rest: batch,
+            parts: Vec::new(),
+            in_progress,
+            failures: 0,
+            failed_parts: 0,
+            has_succeeded: false,
+            max_failures,
+        };
+        search.run(call).await;
+    }
+}
+
+impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static> CallRequest<F> {
+    pub(crate) fn answer(self, process: impl FnOnce(Vec<ReceivedMessage>) -> F) {
+        let Self { messages, sender, reply } = self;
+        if !reply.is_closed() {
+            drop(reply.send(Call::new(sender, || process(messages))));
+        }
+    }
+}
+
+impl<S: Supervisor, F, E> Search<'_, S, F>
+where
+    F: Future<Output = Result<(), E>> + Send + 'static,
+    E: fmt::Display + Send + 'static,
+{
+    /// Settles all messages. `call` is for the [first part](first_part).
+    async fn run(mut self, mut call: Call<F>) {
+        let batch = self.rest.len();
+        let mut len = first_part(self.supervisor, &self.rest);
+        if len < batch {
+            self.parts.push(batch - len);
+        }
+        loop {
+            let processed = call.run(self.supervisor, &self.rest, len).await;
+            match &processed {
+                None => return self.conclude(iter::repeat_n(&processed, self.rest.len())).await,
+                Some(Ok(())) => {
+                    self.failures = 0;
+                    self.has_succeeded = true;
+                    *self.narrowing.outage.lock() = None;
+                    self.conclude(iter::repeat_n(&processed, len)).await;
+                }
+                Some(Err(failure)) => match named(failure, len) {
+                    Some(named) => self.conclude_named(len, named).await,
+                    None => self.failed(len, len == batch, &processed).await,
+                },
+            }
+            // A small batch has too few calls for `max_failures`. One bad message is no outage, also if no other one could be tried.
+            let have_all_failed = self.parts.is_empty() && !self.has_succeeded && self.failed_parts > 1;
+            if self.failures == self.max_failures || have_all_failed {
+                self.narrowing.outage.lock().get_or_insert_with(|| Instant::now() + OUTAGE_INTERVAL);
+            }
+            let Some(next) = self.parts.pop() else { return };
+            let Some(next_call) = self.request(next).await else {
+                // The remaining messages count as stopped.
+                return self.rest.into_iter().for_each(|it| self.supervisor.take_back(it, GIVE_BACK_PAUSE));
+            };
+            len = next;
+            call = next_call;
+        }
+    }
+
+    /// Splits a part of `len` messages that has failed, or lets it fail.
+    async fn failed(&mut self, len: usize, is_whole_batch: bool, processed: &Processed) {
+        let Some(Err(failure)) = processed else { return };
+        self.failures += 1;
+        if is_whole_batch
+            && len > 1
+            && failure.action() == FailureAction::Retry
+            && !self.narrowing.may_begin()
+        {
+            // Another batch has just found the outage.
+            self.failures = self.max_failures + 1;
+        }
+        // The handler has asked for a delay, or fails whatever it gets. Then only a dead letter is a reason to go on.
+        let gives_up = self.is_outage() || matches!(failure.action(), FailureAction::RetryAfter(_));
+        let is_fatal = |part: &[S::Delivery]| {
+            failure.action() == FailureAction::DeadLetter
+                || part.iter().any(|it| self.supervisor.is_last_attempt(it))
+        };
+        if len > 1 && (!gives_up || is_fatal(&self.rest[..len])) {
+            self.split(len);
+        } else if self.is_outage() && !is_fatal(&self.rest) {
+            // The other parts would fail, too.
+            self.parts.clear();
+            self.conclude(iter::repeat_n(processed, self.rest.len())).await;
+        } else {
+            self.failed_parts += 1;
+            let keys = self.keys(&self.rest[..len]);
+            self.conclude(iter::repeat_n(processed, len)).await;
+            self.take_back(&keys);
+        }
+    }
+
+    const fn is_outage(&self) -> bool {
+        self.failures >= self.max_failures
+    }
+
+    /// Divides the current part into halves. During an outage it is divided into single messages, since halves would only fail again.
+    fn split(&mut self, len: usize) {
+        if self.is_outage() {
+            return self.parts.extend(iter::repeat_n(1, len));
+        }
+        let first = len / 2;
+        // If bad messages at the beginning of a batch looked like an outage, its next attempt must not begin with them again.
+        let may_swap = || self.keys(&self.rest[..first]).is_disjoint(&self.keys(&self.rest[first..len]));
+        if self.rest[0].attempt() > 1 && may_swap() && fastrand::bool() {
+            self.rest[..len].rotate_right(first);
+        }
+        self.parts.extend([len - first, first]);
+    }
+
+    /// Asks the run to call the handler for the first `len` messages. `None` if the consumer is closed and cannot wait for the call, or has
+    /// lost the messages to another consumer.
+    async fn request(&self, len: usize) -> Option<Call<F>> {
+        let supervisor = self.supervisor;
+        let part = &self.rest[..len];
+        let call = async {
+            if self.is_outage() {
+                sleep(OUTAGE_PAUSE).await;
+            }
+            if !supervisor.may_begin(&self.rest) {
+                return None;
+            }
+            let (reply, call) = oneshot::channel();
+            let sender = supervisor.context(&part[0]).propagation.extract(part);
+            let messages = part.iter().map(Deref::deref).cloned().collect();
+            self.narrowing.requests.send(CallRequest { messages, sender, reply }).ok()?;
+            let abandoned = async {
+                supervisor.closing().cancelled().await;
+                sleep(RECEIVER_WAIT).await;
+            };
+            tokio::select! {
+                biased;
+                call = call => call.ok(),
+                () = abandoned => None,
+            }
+        };
+        supervisor.supervise(&self.rest, call).await?
+    }
+
+    /// Settles the first messages, one for each of the `outcomes`. They are settled together, so that their acks share requests.
+    async fn conclude<'p>(&mut self, outcomes: impl ExactSizeIterator<Item = &'p Processed>) {
+        let Self { supervisor, rest, in_progress, .. } = self;
+        let mut settling = Vec::with_capacity(outcomes.len());
+        for (delivery, processed) in rest.drain(..outcomes.len()).zip(outcomes) {
+            settling.push(supervisor.conclude(delivery, processed, in_progress.split()));
+        }
+        join_all(settling).await;
+    }
+
+    /// Settles the first `len` messages, of which the handler has named those that have failed.
+    async fn conclude_named(&mut self, len: usize, named: &[NamedFailure]) {
+        // In an ordered batch, everything after the first failure comes again.
+        let keys = self.keys(&self.rest);
+        let len = if keys.is_empty() { len } else { named[0].index + 1 };
+        let mut outcomes = Vec::from_iter((0..len).map(|_| Some(Ok(()))));
+        for NamedFailure { index, action, reason } in named.iter().filter(|failure| failure.index < len) {
+            outcomes[*index] =
+                Some(Err(HandlerFailure { reason: reason.clone(), choice: Choice::of(*action) }));
+        }
+        self.conclude(outcomes.iter()).await;
+        self.take_back(&keys);
+    }
+
+    /// The order keys of `part`. There are none in an unordered consumer.
+    fn keys(&self, part: &[S::Delivery]) -> BTreeSet<u64> {
+        part.iter().filter_map(|it| self.supervisor.order_key(it)).collect()
+    }
+
+    /// Gives back the messages with one of `keys`, which have to wait for a failed one. They are counted when they are delivered again.
+    fn take_back(&mut self, keys: &BTreeSet<u64>) {
+        if keys.is_empty() {
+            return;
+        }
+        let supervisor = self.supervisor;
+        let must_wait = |it: &S::Delivery| supervisor.order_key(it).is_some_and(|key| keys.contains(&key));
+        // The parts cover the end of `rest`, the last one first.
+        let mut from_the_end = self.rest.iter().rev();
+        self.parts.retain_mut(|len| {
+            *len = from_the_end.by_ref().take(*len).filter(|it| !must_wait(it)).count();
+            *len > 0
+        });
+        for delivery in self.rest.extract_if(.., |it| must_wait(it)) {
+            self.in_progress.split().outcome = Some(Handled::Postponed);
+            supervisor.take_back(delivery, Duration::ZERO);
+        }
+    }
+}
+
+/// How many messages of `batch` its first call gets.
+pub(crate) fn first_part<S: Supervisor>(supervisor: &S, batch: &[S::Delivery]) -> usize {
+    let key = supervisor.order_key(&batch[0]);
+    if batch[0].attempt() > 2 && key.is_some() && batch.iter().all(|it| supervisor.order_key(it) == key) {
+        // The others cannot pass a message that keeps failing, and one call shows whether it still does.
+        1
+    } else {
+        batch.len()
+    }
+}
+
+/// The failures that a handler has named, if they are among its `len` messages.
+fn named(failure: &HandlerFailure, len: usize) -> Option<&[NamedFailure]> {
+    failure.choice.named.as_deref().filter(|named| named.iter().all(|failure| failure.index < len))
+}
+
+/// How often a batch is narrowed down while every call fails.
+const OUTAGE_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause between the calls for the single messages of a batch while every call fails.
+const OUTAGE_PAUSE: Duration = Duration::from_millis(100);
+/// How long the messages wait that an interrupted search gives back. A closed consumer would otherwise try the failed batch again at once.
+const GIVE_BACK_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,276 @@
+//! Receiving single messages and batches from any kind of consumer. `fetch/receive.rs` and `pop/receive.rs` implement [`DeliverySource`].
+
+use std::{
+    mem,
+    num::{NonZeroU32, NonZeroUsize},
+    ops::Deref,
+    sync::Arc,
+    time::Duration,
+};
+
+use tokio::{sync::futures::Notified, task::coop::consume_budget, time::Instant};
+use tracing::Instrument;
+
+use super::{
+    concurrency::Concurrency,
+    handler::supervisor::Supervisor,
+    waiting_batches::{BatchId, WaitingBatch, WaitingBatches},
+};
+use crate::{
+    consumer::error::ReceiveError,
+    message::received::ReceivedMessage,
+    observe::{ConsumerObserver, ConsumerOperation, ObservedOperation},
+    runtime::time::until,
+};
+
+/// The buffer of a consumer, as receivers use it.
+pub(crate) trait DeliverySource: Sync {
+    type Delivery: Deref<Target = ReceivedMessage> + Send + Sync + 'static;
+    type Supervisor: Supervisor<Delivery = Self::Delivery>;
+
+    /// Waits for the next message. Cancel safe.
+    ///
+    /// It is `Sync`, because released public futures that await it are.
+    fn next(
+        &self,
+        receiver: Receiver,
+    ) -> impl Future<Output = Result<Self::Delivery, ReceiveError>> + Send + Sync;
+
+    /// Waits for the first message of `batch`, and adds it. Cancel safe.
+    fn begin_batch(
+        &self,
+        receiver: Receiver,
+        batch: &mut Batch<Self::Delivery>,
+    ) -> impl Future<Output = Result<(), ReceiveError>> + Send + Sync {
+        async move {
+            batch.extend([self.next(receiver).await?]);
+            Ok(())
+        }
+    }
+
+    /// Adds the buffered messages that may join `batch`, and puts back those that may no longer be delivered. Returns whether waiting can
+    /// bring more.
+    fn fill(&self, batch: &mut Batch<Self::Delivery>) -> bool;
+
+    /// Until when a batch that begins with `first` may `wait` for more. `None` for no limit.
+    fn batch_deadline(&self, first: &Self::Delivery, wait: Duration) -> Option<Instant>;
+
+    fn max_batch_bytes(&self) -> usize;
+
+    /// The limit on the messages per second.
+    fn max_rate(&self) -> Option<NonZeroU32>;
+
+    fn set_max_rate(&self, per_second: Option<NonZeroU32>);
+
+    fn concurrency(&self) -> &Concurrency;
+
+    /// Waits for the next change of the buffer.
+    fn changed(&self) -> Notified<'_>;
+
+    fn waiting_batches(&self) -> &WaitingBatches;
+
+    /// Takes back messages that the application has not seen.
+    fn put_back(&self, deliveries: Vec<Self::Delivery>);
+
+    /// Passes a message to the application, which has to settle it.
+    fn lend(&self, delivery: &mut Self::Delivery);
+
+    /// The spans and metrics of the consumer's first topic.
+    fn observer(&self) -> &ConsumerObserver;
+
+    /// Whether the topic of a receive is only known once it has a message. A retry topic counts as a topic.
+    fn has_several_topics(&self) -> bool;
+
+    fn supervisor(&self) -> &Arc<Self::Supervisor>;
+}
+
+/// Who gets a message: a call of `receive`, or a handler of `run`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Receiver {
+    Application,
+    Handler,
+}
+
+/// When a batch is complete.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BatchLimit {
+    pub(crate) max: NonZeroUsize,
+    /// How long the first message waits for others.
+    pub(crate) wait: Duration,
+}
+
+impl BatchLimit {
+    /// Only the first message of a batch waits for the `rate`, so a batch has at most the messages of one second.
+    fn max_at(self, rate: Option<NonZeroU32>) -> NonZeroUsize {
+        rate.and_then(|rate| rate.try_into().ok()).map_or(self.max, |rate| self.max.min(rate))
+    }
+}
+
+/// A batch that is being filled.
+pub(crate) struct Batch<D> {
+    deliveries: Vec<D>,
+    /// The total length of the bodies, after their decompression.
+    bytes: usize,
+    pub(crate) max: NonZeroUsize,
+    max_bytes: usize,
+}
+
+impl<D: Deref<Target = ReceivedMessage>> Batch<D> {
+    pub(crate) const fn is_full(&self) -> bool {
+        self.deliveries.len() >= self.max.get() || self.bytes >= self.max_bytes
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &D> {
+        self.deliveries.iter()
+    }
+
+    pub(crate) fn extend(&mut self, deliveries: impl IntoIterator<Item = D>) {
+        for delivery in deliveries {
+            self.bytes += delivery.body().len();
+            self.deliveries.push(delivery);
+        }
+    }
+
+    /// Takes out the messages that `filter` accepts.
+    pub(crate) fn extract(&mut self, mut filter: impl FnMut(&D) -> bool) -> Vec<D> {
+        let extracted = Vec::from_iter(self.deliveries.extract_if(.., |delivery| filter(delivery)));
+        self.bytes -= extracted.iter().map(|delivery| delivery.body().len()).sum::<usize>();
+        extracted
+    }
+}
+
+/// Puts the messages of a batch back if the wait for it is cancelled.
+struct Filling<'a, S: DeliverySource> {
+    source: &'a S,
+    batch: Batch<S::Delivery>,
+    /// Set while the messages of the batch are among the waiting batches.
+    deposited: Option<BatchId>,
+}
+
+impl<S: DeliverySource> Filling<'_, S> {
+    /// Waits for `change` until `deadline`. The batch is empty afterwards if the consumer has taken its messages back.
+    async fn wait(&mut self, deadline: Option<Instant>, change: Notified<'_>) {
+        self.deposited = self.source.waiting_batches().deposit(&mut self.batch.deliveries);
+        if self.deposited.is_some() {
+            until(deadline, change).await;
+            self.withdraw();
+        }
+    }
+
+    fn withdraw(&mut self) {
+        if let Some(id) = self.deposited.take() {
+            self.batch.deliveries = self
+                .source
+                .waiting_batches()
+                .withdraw(id)
+                .map(WaitingBatch::into_deliveries)
+                .unwrap_or_default();
+            if self.batch.deliveries.is_empty() {
+                self.batch.bytes = 0;
+            }
+        }
+    }
+}
+
+impl<S: DeliverySource> Drop for Filling<'_, S> {
+    fn drop(&mut self) {
+        self.withdraw();
+        if !self.batch.deliveries.is_empty() {
+            self.source.put_back(mem::take(&mut self.batch.deliveries));
+        }
+    }
+}
+
+/// Waits for a message for the application. Cancel safe.
+pub(crate) async fn receive<S: DeliverySource>(source: &S) -> Result<S::Delivery, ReceiveError> {
+    // A receiver that always finds a message must not keep the requests from its thread.
+    consume_budget().await;
+    let receiving = begin_receive(source);
+    let span = receiving.span.clone();
+    let mut received = source.next(Receiver::Application).instrument(span).await;
+    if let Ok(delivery) = &mut received {
+        lend(source, delivery);
+    }
+    end_receive(source, receiving, received.as_ref().ok(), &received);
+    received
+}
+
+/// Waits for a batch for the application. Cancel safe.
+pub(crate) async fn receive_batch<S: DeliverySource>(
+    source: &S,
+    limit: BatchLimit,
+) -> Result<Vec<S::Delivery>, ReceiveError> {
+    consume_budget().await;
+    let receiving = begin_receive(source);
+    let span = receiving.span.clone();
+    let mut received = next_batch(source, Receiver::Application, limit).instrument(span).await;
+    if let Ok(batch) = &mut received {
+        batch.iter_mut().for_each(|delivery| lend(source, delivery));
+    }
+    end_receive(source, receiving, received.as_deref().ok().and_then(<[_]>::first), &received);
+    received
+}
+
+/// Begins the span and the measurement of a receive.
+fn begin_receive(source: &impl DeliverySource) -> ObservedOperation<'_> {
+    if source.has_several_topics() {
+        source.observer().begin_receive_without_topic()
+    } else {
+        source.observer().begin(ConsumerOperation::Receive, None)
+    }
+}
+
+/// Ends the span and the measurement of a receive. Both describe the `first` message of its `result`.
+fn end_receive<S: DeliverySource, T>(
+    source: &S,
+    receiving: ObservedOperation<'_>,
+    first: Option<&S::Delivery>,
+    result: &Result<T, ReceiveError>,
+) {
+    let Some(first) = first else { return receiving.end(result) };
+    receiving.add_message(first);
+    if source.has_several_topics() {
+        source.supervisor().context(first).operations.adopt(receiving).end(result);
+    } else {
+        receiving.end(result);
+    }
+}
+
+fn lend<S: DeliverySource>(source: &S, delivery: &mut S::Delivery) {
+    source.supervisor().context(delivery).operations.consumed();
+    source.lend(delivery);
+}
+
+/// Waits for a message, and then for others until `limit`. The batch is not empty. Cancel safe.
+pub(crate) async fn next_batch<S: DeliverySource>(
+    source: &S,
+    receiver: Receiver,
+    limit: BatchLimit,
+) -> Result<Vec<S::Delivery>, ReceiveError> {
+    let batch =
+        Batch { deliveries: Vec::new(), bytes: 0, max: limit.max, max_bytes: source.max_batch_bytes() };
+    let mut filling = Filling { source, batch, deposited: None };
+    let mut deadline = None;
+    loop {
+        let batch = &mut filling.batch;
+        if batch.deliveries.is_empty() {
+            batch.max = limit.max_at(source.max_rate());
+            source.begin_batch(receiver, batch).await?;
+            deadline = batch.deliveries.first().and_then(|first| source.batch_deadline(first, limit.wait));
+        }
+        // The rate may have changed during a wait.
+        batch.max = limit.max_at(source.max_rate());
+        let changed = source.changed();
+        let may_grow =
+            source.fill(batch) && !batch.is_full() && deadline.is_none_or(|at| Instant::now() < at);
+        if batch.deliveries.is_empty() {
+            continue;
+        } else if !may_grow {
+            return Ok(mem::take(&mut batch.deliveries));
+        }
+        filling.wait(deadline, changed).await;
+    }
+}
+
+/// How long a closed consumer keeps messages for a receiver that does not ask for them. The application may no longer poll its future.
+pub(crate) const RECEIVER_WAIT: Duration = Duration::from_secs(1);

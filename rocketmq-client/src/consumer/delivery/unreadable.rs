@@ -1,0 +1,29 @@
+//! How all consumers report a message that cannot be read: in the log, in their report, and to the application.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use super::handler::{message_log::MessageLog, report::Counters};
+use crate::{consumer::settings::ConsumerSettings, message::received::CorruptMessage};
+
+/// Logs `text`, counts the message, and calls the application's `on_unreadable`.
+///
+/// Many messages share a log line, but the application gets each one. A panic of the application does not reach the caller, which has other
+/// messages to deliver.
+pub(crate) fn report(
+    error: &CorruptMessage,
+    text: &'static str,
+    log: &Arc<MessageLog>,
+    counters: &Counters,
+    settings: &ConsumerSettings,
+) {
+    log.warn_unreadable(text, error);
+    counters.add_unreadable();
+    if let Some(hook) = &settings.on_unreadable
+        && catch_unwind(AssertUnwindSafe(|| hook(error))).is_err()
+    {
+        tracing::error!(%error, "the function for unreadable messages has panicked");
+    }
+}

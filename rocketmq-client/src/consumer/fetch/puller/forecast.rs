@@ -1,0 +1,86 @@
+//! What the responses of a queue say about the next ones: how far each will reach, and how many to ask for at once.
+
+use tokio::time::Instant;
+
+use crate::consumer::{
+    fetch::buffer::Pulled,
+    flow::depth::{Depth, Flight},
+    long_poll::MAX_BATCH,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Forecast {
+    pub(super) depth: Depth,
+    /// `None` while the offsets of later pulls cannot be predicted.
+    pub(super) stride: Option<Stride>,
+    /// The offsets that the last response has covered.
+    last_reach: i64,
+}
+
+/// The expected size of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Stride {
+    pub(super) messages: usize,
+    /// More than `messages` if a filter skips some.
+    pub(super) offsets: i64,
+    pub(super) bytes: usize,
+}
+
+/// A pull that was made.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Asked {
+    pub(super) offset: i64,
+    pub(super) messages: usize,
+    pub(super) flight: Flight,
+}
+
+impl Forecast {
+    /// Records the round trip of a pull that has ended at `now`, when the queue has `buffered` messages.
+    pub(super) fn arrived(&mut self, asked: Asked, buffered: usize, now: Instant) {
+        self.depth.end(asked.flight, buffered, self.stride.map_or(MAX_BATCH, |stride| stride.messages), now);
+    }
+
+    /// Learns from a response of `bytes` bytes that goes into the buffer.
+    pub(super) fn learn(&mut self, asked: Asked, pulled: &Pulled, bytes: usize) {
+        self.depth.add_response();
+        let (messages, offsets) = (pulled.entries.len(), pulled.next_offset.saturating_sub(asked.offset));
+        // Neither the end of the queue nor a small request shows the limits of the broker.
+        let was_small = self.stride.is_some_and(|stride| asked.messages < stride.messages.min(messages + 1));
+        if pulled.next_offset >= pulled.end || offsets <= 0 || was_small {
+            return;
+        }
+        let is_steady = std::mem::replace(&mut self.last_reach, offsets) == offsets;
+        self.stride = Some(if offsets <= messages as i64 {
+            let offsets = offsets.min(MAX_STRIDE as i64);
+            Stride { messages: offsets as usize, offsets, bytes }
+        } else if is_steady && messages < asked.messages {
+            // Few messages pass the filter, so each response ends at the broker's limit of a search.
+            Stride { messages: asked.messages, offsets, bytes }
+        } else {
+            // The next response may cover fewer offsets. An overlap costs some bytes, but a gap costs a round trip.
+            Stride { messages: asked.messages, offsets: offsets - offsets / 4, bytes }
+        });
+    }
+}
+
+impl Stride {
+    /// The offsets that a pull of `messages` is expected to cover.
+    pub(super) fn offsets_of(self, messages: usize) -> i64 {
+        (self.offsets.saturating_mul(messages.min(self.messages) as i64) / self.messages as i64).max(1)
+    }
+
+    /// A larger request, which finds out whether the broker returns more now: messages may be in its memory again, or its limits may be
+    /// raised. What it adds overlaps the next response.
+    pub(super) fn probe(self) -> Self {
+        let max = if self.bytes <= MAX_PROBED_BYTES { MAX_STRIDE } else { MAX_BATCH };
+        let is_filtered = self.offsets > self.messages as i64;
+        if is_filtered || self.messages >= max {
+            return self;
+        }
+        Self { messages: (2 * self.messages).min(max), bytes: 2 * self.bytes, ..self }
+    }
+}
+
+const MAX_STRIDE: usize = 256;
+/// A longer response gains nothing from more messages.
+const MAX_PROBED_BYTES: usize = 64 << 10;

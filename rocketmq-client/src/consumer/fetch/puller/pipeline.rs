@@ -1,0 +1,185 @@
+//! Several pulls of one queue in flight, at predicted offsets.
+//!
+//! A broker serves pulls in any order, and a response may end before or after the next pull begins. The pipeline returns the responses in
+//! the order of their offsets, and pulls what is missing between two of them. The buffer drops messages that it already has.
+
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use tokio::time::Instant;
+
+use super::forecast::{Asked, Forecast, Stride};
+use crate::{
+    consumer::{
+        fetch::{
+            buffer::{Buffer, Content, Pulled},
+            read::read,
+            request::PullTarget,
+        },
+        flow::window::{Buffered, Credit, Size},
+    },
+    error::operation::OperationError,
+    protocol::consume::pull::{PullResponse, PullResult, PullStatus},
+};
+
+/// The pulls for the backlog of a queue. Its drop abandons them; a reset that is told to one is still followed.
+pub(super) struct Pipeline<'a> {
+    target: &'a PullTarget<'a>,
+    /// Each returns its offset.
+    in_flight: FuturesUnordered<BoxFuture<'a, (i64, PullResult)>>,
+    /// The pulls in flight and those whose responses wait for earlier ones, by offset.
+    pulls: BTreeMap<i64, Pull<'a>>,
+    /// From where the next pull would begin to the known end of the queue. The broker would reject a later offset.
+    unrequested: Range<i64>,
+    sent: u32,
+}
+
+struct Pull<'a> {
+    asked: Asked,
+    credit: Credit<'a, Buffer>,
+    arrived: Option<(Bytes, PullResponse, Duration)>,
+}
+
+/// The next response in the order of offsets.
+pub(super) struct InOrder<'a> {
+    pub(super) pulled: Pulled,
+    pub(super) response: PullResponse,
+    pub(super) round_trip: Duration,
+    /// To be dropped once the messages are in the buffer.
+    pub(super) credit: Credit<'a, Buffer>,
+}
+
+impl<'a> Pipeline<'a> {
+    /// Begins with a pull at the start of `backlog`, for which there is `credit`.
+    pub(super) fn new(
+        target: &'a PullTarget<'a>,
+        backlog: Range<i64>,
+        credit: Credit<'a, Buffer>,
+        (forecast, stride): (&Forecast, Stride),
+    ) -> Self {
+        let unrequested = backlog.start.saturating_add(stride.offsets_of(credit.messages))..backlog.end;
+        let (in_flight, pulls) = Default::default();
+        let mut pipeline = Self { target, in_flight, pulls, unrequested, sent: 0 };
+        pipeline.send(backlog.start, credit, forecast);
+        pipeline
+    }
+
+    /// Keeps pulls in flight, and waits for the response that continues the queue. `None` if there is no pull left, or the responses cannot be
+    /// used. A single pull then finds out why.
+    pub(super) async fn next(
+        &mut self,
+        forecast: &mut Forecast,
+    ) -> Result<Option<InOrder<'a>>, OperationError> {
+        let Some(offset) = self.position() else { return Ok(None) };
+        loop {
+            if !self.fill_gap(offset, forecast) {
+                return Ok(None);
+            }
+            self.add_pulls(offset, forecast);
+            let Some(first) = self.pulls.first_entry() else { return Ok(None) };
+            if first.get().arrived.is_none() {
+                let Some((from, result)) = self.in_flight.next().await else { return Ok(None) };
+                if !self.keep(from, result?, forecast) {
+                    forecast.stride = None;
+                    return Ok(None);
+                }
+            } else if let Pull { asked, credit, arrived: Some((body, response, round_trip)) } = first.remove()
+                && (asked.offset == offset || response.next_offset > offset)
+            {
+                let (bytes, pulled) = (body.len(), read(self.target.queue, body, asked.offset, &response));
+                // The offset of an unreadable record is not known, and so neither whether it was reported before.
+                let is_unreadable = |content: &Content| matches!(content, Content::Unreadable(_));
+                if asked.offset < offset && pulled.entries.iter().any(|entry| is_unreadable(&entry.content)) {
+                    forecast.stride = None;
+                    return Ok(None);
+                }
+                forecast.learn(asked, &pulled, bytes);
+                return Ok(Some(InOrder { pulled, response, round_trip, credit }));
+            }
+        }
+    }
+
+    /// Where the queue continues. `None` once it has been moved or given up.
+    fn position(&self) -> Option<i64> {
+        let PullTarget { queue, epoch, .. } = self.target;
+        queue.read(|state| state.next_offset().filter(|_| state.epoch() == *epoch))?
+    }
+
+    /// Pulls from `offset` on, if the first pull begins later. Returns false if there is no room for that.
+    fn fill_gap(&mut self, offset: i64, forecast: &Forecast) -> bool {
+        let Some((&next, _)) = self.pulls.first_key_value().filter(|(next, _)| **next > offset) else {
+            return true;
+        };
+        let Some(Stride { messages, bytes, .. }) = forecast.stride else { return false };
+        let messages = messages.min(usize::try_from(next - offset).unwrap_or(usize::MAX));
+        let credit = self.target.queue.fetcher.window.reserve_ahead(Size { messages, bytes }, usize::MAX);
+        credit.map(|credit| self.send(offset, credit, forecast)).is_some()
+    }
+
+    /// Makes further pulls, up to the depth and as long as the application keeps up.
+    fn add_pulls(&mut self, offset: i64, forecast: &Forecast) {
+        let (queue, fetcher) = (self.target.queue, &self.target.queue.fetcher);
+        let depth = forecast.depth.requests().min(self.target.max_pulls());
+        let Some(stride) = forecast.stride.filter(|_| depth > 1) else { return };
+        self.unrequested.start =
+            if self.pulls.is_empty() { offset } else { self.unrequested.start.max(offset) };
+        while self.pulls.len() < depth && !self.unrequested.is_empty() {
+            let Stride { messages, offsets, bytes } =
+                if self.sent.is_multiple_of(PROBE_INTERVAL) { stride.probe() } else { stride };
+            let (from, to) = (self.unrequested.start, self.unrequested.start.saturating_add(offsets));
+            let wanted = Size { messages, bytes };
+            let requested = self.pulls.values().map(|pull| pull.credit.size()).fold(wanted, Size::add);
+            let has_room =
+                |buffer: &Buffer| buffer.is_open() && buffer.has_room_ahead(queue.id, to, requested);
+            if !fetcher.window.read(has_room) {
+                return;
+            }
+            let Some(credit) = fetcher.window.reserve_ahead(wanted, fetcher.window.limits.messages) else {
+                // The probe is left out, so that it keeps no smaller pull from being made.
+                self.sent += u32::from(self.sent.is_multiple_of(PROBE_INTERVAL));
+                return;
+            };
+            self.unrequested.start = to;
+            self.send(from, credit, forecast);
+        }
+    }
+
+    fn send(&mut self, offset: i64, credit: Credit<'a, Buffer>, forecast: &Forecast) {
+        let (target, messages) = (self.target, credit.messages);
+        let asked = Asked { offset, messages, flight: forecast.depth.begin(Instant::now()) };
+        self.sent = self.sent.wrapping_add(1);
+        self.pulls.insert(offset, Pull { asked, credit, arrived: None });
+        self.in_flight.push(Box::pin(async move { (offset, target.pull_stored(offset, messages).await) }));
+    }
+
+    /// Keeps the response to the pull at `from` until its turn. Returns false if it is no part of a backlog, or too long to wait.
+    fn keep(
+        &mut self,
+        from: i64,
+        (status, response): (PullStatus, PullResponse),
+        forecast: &mut Forecast,
+    ) -> bool {
+        let body = match status {
+            _ if response.next_offset <= from => return false,
+            PullStatus::Found(body) => body,
+            PullStatus::NotFound | PullStatus::NoneMatches => Bytes::new(),
+            PullStatus::OffsetReset | PullStatus::OffsetInvalid => return false,
+        };
+        let is_first = self.pulls.first_key_value().is_some_and(|(first, _)| *first == from);
+        let (Some(pull), now) = (self.pulls.get_mut(&from), Instant::now()) else { return false };
+        if !pull.credit.resize(body.len()) && !is_first {
+            return false;
+        }
+        forecast.arrived(pull.asked, self.target.queue.buffered(), now);
+        self.unrequested.end = self.unrequested.end.max(response.max_offset);
+        pull.arrived = Some((body, response, now - pull.asked.flight.sent));
+        true
+    }
+}
+
+/// One pull in this many asks for more than the last response had.
+const PROBE_INTERVAL: u32 = 16;
+
+#[cfg(test)]
+mod tests;

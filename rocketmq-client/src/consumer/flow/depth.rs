@@ -1,0 +1,131 @@
+//! How many requests for messages have to be in flight, so that the application does not wait for the network.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Estimates twice the bandwidth-delay product of one source: the responses that the application takes during two round trips.
+///
+/// The estimate doubles with each round trip while the network is the limit. It stops growing when the application or the broker is: the
+/// rate stays the same then, and the time that requests wait at the broker does not count, because only the shortest round trip does.
+#[derive(Debug, Default)]
+pub(crate) struct Depth {
+    /// The estimate.
+    responses: f64,
+    /// The number of responses that have gone into the buffer.
+    received: u64,
+    /// The shortest recent round trip, and when it was measured.
+    shortest: Option<(Duration, Instant)>,
+    /// What the application had taken when the last response arrived.
+    last: Option<Consumption>,
+    /// Until when there is only one request, after a failure.
+    single_until: Option<Instant>,
+}
+
+/// A request whose round trip is measured.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Flight {
+    pub(crate) sent: Instant,
+    before: Option<Consumption>,
+}
+
+/// How many responses the application had taken at a time.
+#[derive(Clone, Copy, Debug)]
+struct Consumption {
+    taken: f64,
+    at: Instant,
+}
+
+impl Depth {
+    /// The number of requests to keep in flight. At least 1.
+    pub(crate) fn requests(&self) -> usize {
+        (self.responses.round() as usize).max(1)
+    }
+
+    pub(crate) const fn begin(&self, now: Instant) -> Flight {
+        Flight { sent: now, before: self.last }
+    }
+
+    /// Counts a response whose messages go into the buffer.
+    pub(crate) const fn add_response(&mut self) {
+        self.received += 1;
+    }
+
+    /// Records the end of a request at `now`, when the buffer has `buffered` messages, and a response has `per_response`.
+    pub(crate) fn end(
+        &mut self,
+        Flight { sent, before }: Flight,
+        buffered: usize,
+        per_response: usize,
+        now: Instant,
+    ) {
+        let taken = self.received as f64 - buffered as f64 / per_response as f64;
+        let round_trip = now - sent;
+        self.shortest.take_if(|(shortest, at)| round_trip <= *shortest || now - *at > ROUND_TRIP_LIFE);
+        let (shortest, _) = *self.shortest.get_or_insert((round_trip, now));
+        self.last = Some(Consumption { taken, at: now });
+        if let Some(before) = before.filter(|before| now > before.at && self.single_until <= Some(now)) {
+            let sample = 2.0 * (taken - before.taken).max(0.0) * shortest.div_duration_f64(now - before.at);
+            self.responses = sample.max(self.responses + (sample - self.responses) * DECAY);
+        }
+    }
+
+    /// Records that the source has no backlog, so that a later one begins with one request.
+    pub(crate) const fn rest(&mut self) {
+        self.responses = 0.0;
+        self.last = None;
+    }
+
+    /// Goes back to one request for a while. The broker may be busy.
+    pub(crate) fn fall_back(&mut self, now: Instant) {
+        *self = Self { single_until: Some(now + SINGLE_TIME), ..Self::default() };
+    }
+}
+
+/// The weight of a sample that is lower than the estimate. A higher one replaces it.
+const DECAY: f64 = 0.125;
+/// After this time the shortest round trip is measured anew, since the path may have changed.
+const ROUND_TRIP_LIFE: Duration = Duration::from_secs(10);
+const SINGLE_TIME: Duration = Duration::from_secs(3);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// The depth after each of eight rounds. In a round, all requests take the `round_trip` for their number, and the application takes up to
+    /// `max_taken` responses.
+    fn depths(depth: &mut Depth, round_trip: impl Fn(u32) -> Duration, max_taken: f64) -> [usize; 8] {
+        let mut now = Instant::now();
+        let mut buffered = 0;
+        [(); 8].map(|()| {
+            let requests = depth.requests() as u32;
+            let flight = depth.begin(now);
+            now += round_trip(requests);
+            (0..requests).for_each(|_| depth.add_response());
+            buffered += (2.0 * (f64::from(requests) - max_taken)).max(0.0) as usize;
+            depth.end(flight, buffered, 2, now);
+            depth.requests()
+        })
+    }
+
+    #[test]
+    fn the_depth_doubles_until_the_application_or_the_broker_is_the_limit() {
+        let depths = |round_trip, max_taken| depths(&mut Depth::default(), round_trip, max_taken);
+        let distant: fn(u32) -> Duration = |_| 10 * MS;
+        assert_eq!(depths(distant, f64::MAX), [1, 2, 4, 8, 16, 32, 64, 128]);
+        assert_eq!(depths(distant, 3.0), [1, 2, 4, 6, 6, 6, 6, 6]);
+        assert_eq!(depths(distant, 0.5), [1; 8]);
+        assert_eq!(depths(|requests| requests.max(4) * MS, f64::MAX), [1, 2, 4, 8, 8, 8, 8, 8]);
+        assert_eq!(depths(|_| Duration::ZERO, f64::MAX), [1; 8]);
+    }
+
+    #[test]
+    fn after_a_failure_there_is_one_request_for_a_while() {
+        let mut depth = Depth::default();
+        depths(&mut depth, |_| 10 * MS, f64::MAX);
+        depth.fall_back(Instant::now());
+        assert_eq!(depths(&mut depth, |_| 700 * MS, f64::MAX), [1, 1, 1, 1, 2, 4, 8, 16]);
+    }
+}

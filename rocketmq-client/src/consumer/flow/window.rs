@@ -1,0 +1,674 @@
+//! The lock around the buffer of a consumer. It gives requests their room, and wakes receivers.
+//!
+//! # Parts
+//!
+//! | part | what it is | owner |
+//! |---|---|---|
+//! | [`Window`] | the lock, the limits, and the count of what is requested | the consumer, which shares it with its tasks |
+//! | a [`Buffered`] | the messages; each kind of consumer has its own type | the window |
+//! | a *requester* | a task that asks a broker for messages. It has a [`ResponseHistory`]. | the consumer |
+//! | [`Credit`] | the room that one request may fill | the requester, until it has stored the response |
+//! | a *receiver* | a call of `receive` or `run` that waits for a message | the application |
+//!
+//! # The life of a message
+//!
+//! 1. A requester waits in [`Window::reserve`] until the buffer and the requests in flight leave room, and gets a credit.
+//! 2. The requester asks for as many messages as the credit allows, and stores the response with [`Window::update`]. That wakes one receiver.
+//! 3. The requester drops the credit. From then on the message counts as buffered, and no longer as requested.
+//! 4. The receiver removes the message with [`Window::take`]. That wakes a further receiver if messages are left, and the waiting requester if
+//!    there is room for its request now.
+//!
+//! With a rate limit, each waiting receiver has a timer and is woken by each change, since any other one may be cancelled while it waits.
+
+use std::{
+    convert::Infallible,
+    future::pending,
+    num::NonZeroU32,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::Duration,
+};
+
+use rocketmq_transport::{Peer, Transport};
+use tokio::{
+    sync::{Notify, futures::Notified},
+    task::yield_now,
+    time::{Instant, sleep, timeout_at},
+};
+
+use super::rate::RateLimiter;
+use crate::{
+    consumer::error::ReceiveError,
+    runtime::sync::{Mutex, MutexGuard},
+};
+
+/// The buffer `B` of a consumer, with a limit by messages and by bytes.
+///
+/// Requests ask for no more messages than there is room for. Everything that arrives is stored, also beyond the limits, so that no
+/// response has to wait for the application.
+///
+/// Each requester waits for the room for one request. Further requests in flight are *ahead*: they only take room that is free.
+///
+/// A request that a broker holds reserves no bytes, or idle queues would keep them from the others. So if the responses of all requesters
+/// together would exceed the limit, a requester that may have messages makes a *trial*: a request that reserves bytes and is not held.
+///
+/// The same holds for messages if the window is *crowded*: it has more requesters than room for messages. Each held request then asks for one
+/// message beyond the limit.
+#[derive(Debug)]
+pub(crate) struct Window<B> {
+    /// No request is made while the buffer and the expected responses have this many bytes.
+    pub(crate) limits: Size,
+    state: Mutex<WindowState<B>>,
+    /// Wakes one receiver, because a message has become ready or a request has failed.
+    arrived: Notify,
+    /// Wakes all who have called [`changed`](Self::changed).
+    changed: Notify,
+    /// Wakes the requester that waits for credit.
+    freed: Notify,
+    /// Held by the requester that gets the next credit, so that all get theirs in order.
+    reserve_lock: tokio::sync::Mutex<()>,
+}
+
+/// An amount of buffered messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Size {
+    pub(crate) messages: usize,
+    pub(crate) bytes: usize,
+}
+
+impl Size {
+    pub(crate) const fn add(self, other: Self) -> Self {
+        Self { messages: self.messages + other.messages, bytes: self.bytes + other.bytes }
+    }
+
+    pub(crate) const fn sub(self, other: Self) -> Self {
+        Self { messages: self.messages - other.messages, bytes: self.bytes - other.bytes }
+    }
+}
+
+/// Whether the limit by messages also applies to requests that are ahead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prefetch {
+    /// The limit applies, because the application has set it.
+    Fixed,
+    /// Requests ahead ask for up to [`MAX_AHEAD`] further messages.
+    Adaptive,
+}
+
+/// The messages in a window.
+pub(crate) trait Buffered {
+    /// What counts toward the limits.
+    fn size(&self) -> Size;
+
+    /// Whether a receiver may find a message.
+    fn has_ready(&self) -> bool;
+
+    /// Whether messages may be requested.
+    fn is_open(&self) -> bool;
+}
+
+#[derive(Debug)]
+struct WindowState<B> {
+    buffer: B,
+    /// The current limit by messages, which is lower than that of the settings if messages have waited for too long. Each requester may ask
+    /// for one in any case.
+    max_messages: usize,
+    /// A further limit by messages: as many as the rate limit hands out before they expire.
+    max_at_rate: usize,
+    rate: Option<RateLimiter>,
+    prefetch: Prefetch,
+    /// The number of messages that requests in flight ask for, without those that are ahead.
+    requested: usize,
+    /// The part of `requested` whose requests brokers may hold for the poll time.
+    held: usize,
+    /// The messages and bytes that the requests ahead ask for.
+    ahead: Size,
+    /// The number of buffered messages that the last request ahead has allowed for.
+    expected_backlog: usize,
+    /// The expected length of all responses in flight that are not held.
+    expected_bytes: usize,
+    /// The length that is expected of a response if its requester has had none with messages. It begins high and follows the responses.
+    usual_bytes: usize,
+    /// The number of requesters that share the room.
+    requesters: usize,
+    /// The demand of the requester that waits for room. `None` once that requester is woken.
+    wanted: Option<Demand>,
+    /// When a receiver may wake a further one. `None` once the receiver that was woken last runs.
+    next_wake: Option<Instant>,
+    /// Whether anybody waits for the next change.
+    is_watched: bool,
+    failure: Option<ReceiveError>,
+}
+
+/// What a requester would like to ask for.
+#[derive(Clone, Copy, Debug)]
+struct Demand {
+    max: usize,
+    may_be_held: bool,
+    expected: Expected,
+}
+
+/// What a requester knows about its next response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Expected {
+    /// The requester has had no response with messages.
+    #[default]
+    Unknown,
+    /// Messages may be stored. The last response with messages had this length.
+    Perhaps(usize),
+    /// Messages are stored, and the response will have about this length.
+    Backlog(usize),
+    /// The queues of the requester have just been found empty.
+    Nothing,
+}
+
+/// The responses of one requester, as far as they say what to expect of the next.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ResponseHistory {
+    /// The length of the last response with messages.
+    pub(crate) bytes: Option<usize>,
+    /// When the last response arrived, if it had no messages.
+    empty_at: Option<Instant>,
+}
+
+impl ResponseHistory {
+    /// Records a response with `bytes` of messages, here and in the `window` of the requester.
+    pub(crate) fn record<B: Buffered>(&mut self, bytes: usize, window: &Window<B>) {
+        self.empty_at = (bytes == 0).then(Instant::now);
+        self.bytes = Some(bytes).filter(|bytes| *bytes > 0).or(self.bytes);
+        let mut state = window.state();
+        // An empty queue says little about the messages of other queues.
+        let decay = if bytes == 0 { state.usual_bytes / 8 } else { state.usual_bytes / 2 };
+        state.usual_bytes = bytes.max(state.usual_bytes - decay);
+        window.unlock(state, false);
+    }
+
+    /// What to expect if no backlog is known.
+    pub(crate) fn expected(&self) -> Expected {
+        if self.empty_at.is_some_and(|at| at.elapsed() < EMPTY_LIFE) {
+            return Expected::Nothing;
+        }
+        self.bytes.map_or(Expected::Unknown, Expected::Perhaps)
+    }
+}
+
+/// The room for the messages that one request asks for. Dropping the credit gives the room back.
+#[derive(Debug)]
+pub(crate) struct Credit<'a, B: Buffered> {
+    window: &'a Window<B>,
+    pub(crate) messages: usize,
+    /// The part of [`WindowState::requested`] that belongs to this request. Atomic only because a request shares its credit.
+    reserved: AtomicUsize,
+    /// Whether that part also counts in [`WindowState::held`].
+    may_be_held: bool,
+    /// The expected length of the response. Zero for a request that a broker may hold, and for a trial.
+    bytes: usize,
+    /// The bytes of a trial, until they [lapse](Self::lapse).
+    trial_bytes: AtomicUsize,
+    /// Whether the broker must not hold the request.
+    pub(crate) is_trial: bool,
+    /// The length that the response should not exceed, so that those of all requesters fit into the window.
+    pub(crate) byte_share: usize,
+    is_ahead: bool,
+}
+
+impl<B: Buffered> Window<B> {
+    pub(crate) fn new(buffer: B, limits: Size, prefetch: Prefetch) -> Self {
+        Self {
+            limits,
+            state: Mutex::new(WindowState {
+                buffer,
+                max_messages: limits.messages,
+                max_at_rate: usize::MAX,
+                rate: None,
+                prefetch,
+                requested: 0,
+                held: 0,
+                ahead: Size::default(),
+                expected_backlog: 0,
+                expected_bytes: 0,
+                usual_bytes: LONGEST_MESSAGE,
+                requesters: 1,
+                wanted: None,
+                next_wake: None,
+                is_watched: false,
+                failure: None,
+            }),
+            arrived: Notify::new(),
+            changed: Notify::new(),
+            freed: Notify::new(),
+            reserve_lock: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&B) -> T) -> T {
+        read(&self.state().buffer)
+    }
+
+    /// Changes the buffer, and wakes those who wait for that.
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut B) -> T) -> T {
+        let mut state = self.state();
+        let had_ready = state.buffer.has_ready();
+        let output = change(&mut state.buffer);
+        self.unlock_changed(state, had_ready);
+        output
+    }
+
+    fn unlock_changed(&self, mut state: MutexGuard<'_, WindowState<B>>, had_ready: bool) {
+        let needs_receiver = !had_ready && state.buffer.has_ready();
+        let is_watched = std::mem::take(&mut state.is_watched);
+        let needs_all = state.rate.is_some() && state.buffer.has_ready();
+        self.unlock(state, needs_receiver);
+        if needs_all {
+            self.arrived.notify_waiters();
+        }
+        if is_watched {
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Lets a receiver take a message from the buffer at `now`, and wakes another receiver if messages are left.
+    ///
+    /// `take` is told whether the rate limit allows a message now. One that it returns counts in either case.
+    pub(crate) fn take<T>(&self, now: Instant, take: impl FnOnce(&mut B, bool) -> Option<T>) -> Option<T> {
+        let mut state = self.state();
+        let is_due = state.rate.is_none_or(|rate| now >= rate.due);
+        let output = take(&mut state.buffer, is_due);
+        if let Some(rate) = &mut state.rate
+            && output.is_some()
+        {
+            rate.count(now);
+        }
+        let needs_receiver = state.rate.is_none() && state.buffer.has_ready() && state.needs_receiver(now);
+        self.unlock(state, needs_receiver);
+        output
+    }
+
+    /// Counts `messages` toward the rate limit that have left the buffer together with another one.
+    pub(crate) fn count_further(&self, messages: usize) {
+        if let Some(rate) = &mut self.state().rate {
+            let now = Instant::now();
+            (0..messages).for_each(|_| rate.count(now));
+        }
+    }
+
+    pub(crate) fn max_rate(&self) -> Option<NonZeroU32> {
+        self.state().rate.map(|rate| rate.per_second)
+    }
+
+    /// Whether the rate limit allows no message now.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.state().rate.is_some_and(|rate| Instant::now() < rate.due)
+    }
+
+    /// Sets the rate limit, and how many messages may wait for it.
+    pub(crate) fn set_max_rate(&self, per_second: Option<NonZeroU32>, max_waiting: usize) {
+        let mut state = self.state();
+        state.rate = per_second.map(|per_second| RateLimiter::new(per_second, state.rate, Instant::now()));
+        state.max_at_rate = max_waiting;
+        self.unlock(state, false);
+        self.arrived.notify_waiters();
+    }
+
+    /// Releases the lock. Then wakes a receiver if one is needed, and the waiting requester if it has room now.
+    fn unlock(&self, mut state: MutexGuard<'_, WindowState<B>>, needs_receiver: bool) {
+        let has_room = state.ends_wait(self.limits);
+        drop(state);
+        if needs_receiver {
+            self.arrived.notify_one();
+        }
+        if has_room {
+            self.freed.notify_one();
+        }
+    }
+
+    /// Sets the number of requesters, each of which gets an equal share of the room. So a request that is held because there is no message
+    /// leaves room for the others.
+    pub(crate) fn set_requesters(&self, requesters: usize) {
+        self.state().requesters = requesters.max(1);
+        self.freed.notify_one();
+    }
+
+    /// Waits for room for at least half of the requester's share or of `max`, and takes up to all of it. Cancel safe.
+    ///
+    /// A request for a [backlog](Expected::Backlog) is not held. It may exceed its share, so that many queues do not mean small requests.
+    pub(crate) async fn reserve(&self, max: usize, expected: Expected) -> Credit<'_, B> {
+        let may_be_held = !matches!(expected, Expected::Backlog(_));
+        self.wait_for_room(Demand { max, may_be_held, expected }).await
+    }
+
+    /// Takes room for a request beside others of its requester, unless more than `backlog` messages wait for the application.
+    ///
+    /// Such requests get at most half of each limit, so that a silent broker leaves room for the others.
+    pub(crate) fn reserve_ahead(&self, wanted: Size, backlog: usize) -> Option<Credit<'_, B>> {
+        let mut state = self.state();
+        let limits = self.limits;
+        let buffered = state.buffer.size();
+        let ahead = state.ahead.add(wanted);
+        let has_messages = match state.prefetch {
+            Prefetch::Fixed => {
+                ahead.messages <= limits.messages / 2
+                    && state.free(limits) >= wanted.messages
+                    && state.wanted.is_none()
+            }
+            Prefetch::Adaptive => ahead.messages <= MAX_AHEAD && buffered.messages <= backlog,
+        };
+        let has_bytes = ahead.bytes <= limits.bytes / 2
+            && buffered.bytes + state.expected_bytes + wanted.bytes <= limits.bytes;
+        let keeps_up =
+            state.max_messages == limits.messages && buffered.messages + ahead.messages <= state.max_at_rate;
+        if !(has_messages && has_bytes && state.buffer.is_open() && keeps_up) {
+            return None;
+        }
+        state.ahead = ahead;
+        state.expected_backlog = backlog.min(MAX_AHEAD);
+        state.expected_bytes += wanted.bytes;
+        let Size { messages, bytes } = wanted;
+        Some(Credit {
+            window: self,
+            messages,
+            reserved: AtomicUsize::new(0),
+            may_be_held: false,
+            bytes,
+            trial_bytes: AtomicUsize::new(0),
+            is_trial: false,
+            byte_share: state.byte_share(limits),
+            is_ahead: true,
+        })
+    }
+
+    async fn wait_for_room(&self, demand: Demand) -> Credit<'_, B> {
+        let _first = self.reserve_lock.lock().await;
+        loop {
+            self.until_free(demand).await;
+            if let Some(credit) = self.try_reserve(demand, WindowState::share) {
+                return credit;
+            }
+            // Receivers that are ready to run make room for a larger request.
+            yield_now().await;
+            if let Some(credit) = self.try_reserve(demand, WindowState::least) {
+                return credit;
+            }
+        }
+    }
+
+    /// Waits until there is room for the smallest request that is worth making. Only the holder of `reserve_lock` may call this.
+    async fn until_free(&self, demand: Demand) {
+        loop {
+            let freed = self.freed.notified();
+            {
+                let mut state = self.state();
+                state.wanted = Some(demand);
+                if state.ends_wait(self.limits) {
+                    return;
+                }
+                if std::mem::take(&mut state.is_watched) {
+                    drop(state);
+                    self.changed.notify_waiters();
+                }
+            }
+            freed.await;
+        }
+    }
+
+    /// Takes room for `demand`, if the number of messages that `needed` returns is free.
+    fn try_reserve(
+        &self,
+        demand: Demand,
+        needed: fn(&WindowState<B>, Size, Demand) -> usize,
+    ) -> Option<Credit<'_, B>> {
+        let mut state = self.state();
+        if !state.has_room(self.limits, needed(&state, self.limits, demand), demand) {
+            return None;
+        }
+        let messages = state.free(self.limits).min(state.share(self.limits, demand));
+        let bytes = state.bytes_for(self.limits, demand);
+        let trial_bytes = if demand.may_be_held { bytes } else { 0 };
+        let is_crowded = demand.may_be_held && state.is_crowded(self.limits);
+        let is_trial = trial_bytes > 0 || (is_crowded && state.may_overfill(self.limits, demand.expected));
+        // If held requests took room in a crowded window, quiet queues would have to take turns.
+        let reserved = if is_crowded && !is_trial { 0 } else { messages };
+        state.requested += reserved;
+        if demand.may_be_held {
+            state.held += reserved;
+        }
+        state.expected_bytes += bytes;
+        Some(Credit {
+            window: self,
+            messages,
+            reserved: AtomicUsize::new(reserved),
+            may_be_held: demand.may_be_held,
+            bytes: bytes - trial_bytes,
+            trial_bytes: AtomicUsize::new(trial_bytes),
+            is_trial,
+            byte_share: state.byte_share(self.limits),
+            is_ahead: false,
+        })
+    }
+
+    /// Passes `failure` to the next receiver that finds no message.
+    pub(crate) fn fail(&self, failure: ReceiveError) {
+        self.state().failure = Some(failure);
+        self.arrived.notify_one();
+    }
+
+    /// Takes the failure for one receiver.
+    pub(crate) fn take_failure(&self) -> Option<ReceiveError> {
+        self.state().failure.take()
+    }
+
+    /// Waits for a message or a failure. One of the receivers that wait is woken, and wakes the next one if there is more.
+    pub(crate) fn arrived(&self) -> Notified<'_> {
+        self.arrived.notified()
+    }
+
+    /// Waits for `arrived` as a receiver that looks for a message next, or until the rate limit allows a buffered one.
+    pub(crate) async fn wait(&self, arrived: Notified<'_>) {
+        let due = {
+            let state = self.state();
+            state.rate.filter(|_| state.buffer.has_ready()).map(|rate| rate.due)
+        };
+        match due {
+            // Boxed, so that the future of every other receiver stays small.
+            Some(due) => drop(Box::pin(timeout_at(due, arrived)).await),
+            None => arrived.await,
+        }
+        self.state().next_wake = None;
+    }
+
+    /// Whether no stored message is on its way, and none is requested until a receiver takes buffered ones.
+    pub(crate) fn is_full(&self) -> bool {
+        let state = self.state();
+        state.wanted.is_some()
+            && state.requested == state.held
+            && state.ahead.messages == 0
+            && state.buffer.has_ready()
+    }
+
+    /// Waits for the next [`update`](Self::update) after this call, or until the window may [be full](Self::is_full).
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        let changed = self.changed.notified();
+        self.state().is_watched = true;
+        changed
+    }
+
+    /// Adapts the limit by messages to the receivers. The limit falls by the number of messages that have `expired` in the buffer. Zero
+    /// means that a receiver waits for a message, and raises the limit by one.
+    pub(crate) fn adapt(&self, expired: usize) {
+        let mut state = self.state();
+        state.max_messages = match expired {
+            0 => self.limits.messages.min(state.max_messages.saturating_add(1)),
+            _ => state.max_messages.saturating_sub(expired),
+        };
+        if state.wanted.is_some() {
+            drop(state);
+            // The share of the requester may have changed.
+            self.freed.notify_one();
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, WindowState<B>> {
+        self.state.lock()
+    }
+}
+
+impl<B: Buffered> WindowState<B> {
+    fn max_messages(&self, limits: Size) -> usize {
+        self.max_messages.min(self.max_at_rate).max(self.requesters.min(limits.messages))
+    }
+
+    const fn is_crowded(&self, limits: Size) -> bool {
+        self.requesters > limits.messages
+    }
+
+    /// Whether a request that takes no room is likely to bring a message that the receivers have no time for.
+    fn may_overfill(&self, limits: Size, expected: Expected) -> bool {
+        match expected {
+            Expected::Nothing => false,
+            // At a start, all queues may have a backlog.
+            Expected::Unknown | Expected::Backlog(_) => true,
+            Expected::Perhaps(_) => 2 * self.free(limits) <= self.max_messages(limits),
+        }
+    }
+
+    /// The most messages that one request may ask for.
+    fn share(&self, limits: Size, Demand { max, may_be_held, .. }: Demand) -> usize {
+        let limit = self.max_messages(limits);
+        let burst =
+            if may_be_held { 0 } else { (limit / MIN_BRIEF_REQUESTS).min(limit.saturating_sub(self.held)) };
+        (limit / self.requesters).max(burst).min(max).max(1)
+    }
+
+    /// The fewest messages that are worth a request. While many responses are on their way, a smaller request would only cost time.
+    fn least(&self, limits: Size, demand: Demand) -> usize {
+        let share = self.share(limits, demand);
+        if self.requested - self.held >= MANY_REQUESTS * share { share } else { share.div_ceil(2) }
+    }
+
+    /// The number of messages that may be requested.
+    fn free(&self, limits: Size) -> usize {
+        let buffered = self.buffer.size().messages;
+        let taken = match self.prefetch {
+            Prefetch::Fixed => buffered + self.ahead.messages,
+            // Otherwise the backlog of one requester would keep the buffer too full for the others.
+            Prefetch::Adaptive if self.ahead.messages > 0 => buffered.saturating_sub(self.expected_backlog),
+            Prefetch::Adaptive => buffered,
+        };
+        self.max_messages(limits).saturating_sub(taken + self.requested)
+    }
+
+    /// The bytes that a request reserves. Without a backlog these are none, as long as every requester could have such a response.
+    fn bytes_for(&self, limits: Size, demand: Demand) -> usize {
+        let bytes = match demand.expected {
+            Expected::Backlog(bytes) => return bytes,
+            Expected::Nothing => return 0,
+            Expected::Perhaps(bytes) => bytes,
+            Expected::Unknown => self.usual_bytes,
+        };
+        if bytes > self.byte_share(limits) { bytes } else { 0 }
+    }
+
+    /// The limit by bytes, divided among the requesters. A single one has no share to keep, since one response may exceed the limit.
+    const fn byte_share(&self, limits: Size) -> usize {
+        if self.requesters > 1 { limits.bytes / self.requesters } else { usize::MAX }
+    }
+
+    fn has_room(&self, limits: Size, messages: usize, demand: Demand) -> bool {
+        let taken = self.buffer.size().bytes + self.expected_bytes;
+        // If neither a response nor a receiver can make more room, one response may exceed the limit.
+        let has_bytes = taken.saturating_add(self.bytes_for(limits, demand)) <= limits.bytes
+            || (self.expected_bytes == 0 && !self.buffer.has_ready());
+        self.buffer.is_open() && self.free(limits) >= messages && taken < limits.bytes && has_bytes
+    }
+
+    /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer before the one that it has
+    /// woken runs, so more of them would find nothing.
+    fn needs_receiver(&mut self, now: Instant) -> bool {
+        let is_due = self.next_wake.is_none_or(|at| now >= at);
+        if is_due {
+            self.next_wake = Some(now + WAKE_INTERVAL);
+        }
+        is_due
+    }
+
+    /// Whether a requester waits and now has its room. The caller then has to wake the requester.
+    fn ends_wait(&mut self, limits: Size) -> bool {
+        self.wanted.is_some_and(|wanted| self.has_room(limits, self.least(limits, wanted), wanted))
+            && self.wanted.take().is_some()
+    }
+}
+
+impl<B: Buffered> Credit<'_, B> {
+    pub(crate) const fn size(&self) -> Size {
+        Size { messages: self.messages, bytes: self.bytes }
+    }
+
+    /// Gives back what only a trial reserves after [`TRIAL_TIME`], so that a silent broker does not keep it from the others. Waits longer
+    /// while the connection to `peer` delivers. Never ends.
+    pub(crate) async fn lapse(&self, bulk: &Transport, peer: &Peer) -> Infallible {
+        if self.is_trial {
+            // Boxed, so that the future of every other request stays small.
+            Box::pin(sleep(TRIAL_TIME)).await;
+            // On a full link, further requests would only exceed the limit, and their messages could expire on the way.
+            while bulk.generation(peer).is_some() && !bulk.needs_check(peer, TRIAL_TIME / 2) {
+                Box::pin(sleep(TRIAL_TIME / 2)).await;
+            }
+            let mut state = self.window.state();
+            state.expected_bytes -= self.trial_bytes.swap(0, Relaxed);
+            if state.is_crowded(self.window.limits) {
+                self.return_messages(&mut state);
+            }
+            self.window.unlock(state, false);
+        }
+        pending().await
+    }
+
+    fn return_messages(&self, state: &mut WindowState<B>) {
+        let reserved = self.reserved.swap(0, Relaxed);
+        state.requested -= reserved;
+        if self.may_be_held {
+            state.held -= reserved;
+        }
+    }
+
+    /// Replaces the expected length of the response by the real one. Returns false if the response is longer than expected, and exceeds the limit.
+    pub(crate) fn resize(&mut self, bytes: usize) -> bool {
+        let mut state = self.window.state();
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        state.expected_bytes = state.expected_bytes - before + bytes;
+        if self.is_ahead {
+            state.ahead.bytes = state.ahead.bytes - before + bytes;
+        }
+        bytes <= before || state.buffer.size().bytes + state.expected_bytes <= self.window.limits.bytes
+    }
+}
+
+impl<B: Buffered> Drop for Credit<'_, B> {
+    fn drop(&mut self) {
+        let mut state = self.window.state();
+        if self.is_ahead {
+            state.ahead.messages -= self.messages;
+            state.ahead.bytes -= self.bytes;
+        }
+        self.return_messages(&mut state);
+        state.expected_bytes -= self.bytes + *self.trial_bytes.get_mut();
+        self.window.unlock(state, false);
+    }
+}
+
+/// The longest message that brokers accept by default (`maxMessageSize`). A response has at least one message, however long it is.
+pub(crate) const LONGEST_MESSAGE: usize = 4 << 20;
+/// How long a trial keeps its bytes at a silent broker.
+const TRIAL_TIME: Duration = Duration::from_secs(2);
+/// How long a queue that had no messages counts as empty.
+const EMPTY_LIFE: Duration = Duration::from_secs(1);
+/// How many messages the requests ahead ask for at most, unless the application has set a limit.
+const MAX_AHEAD: usize = 4_096;
+/// This many requests that exceed their share fit into a window.
+const MIN_BRIEF_REQUESTS: usize = 32;
+/// This many requests that are not held keep the receivers busy.
+const MANY_REQUESTS: usize = 8;
+/// A receiver wakes a further one if the last one has not run for this time, because its thread is busy.
+const WAKE_INTERVAL: Duration = Duration::from_micros(50);
+
+#[cfg(test)]
+mod tests;

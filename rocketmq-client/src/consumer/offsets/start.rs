@@ -1,0 +1,432 @@
+//! Where a queue begins, for all kinds of consumer.
+//!
+//! A queue begins at the offset of its group. The end of a queue is only for a new group: whoever finds no offset in any queue of a topic
+//! stores a start for all of them. From then on, a queue without an offset was added or has lost it, and begins at its first message. So does
+//! one of a group that may not be new. No start depends on the age of a consumer or on the time of day.
+
+use std::{
+    collections::BTreeMap,
+    future::ready,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, sleep},
+};
+
+use super::{
+    position::{QueuePosition, single},
+    store::OffsetStore,
+};
+use crate::{
+    cluster::time_limit::MAX_SILENCE,
+    consumer::status::monitor::{Monitor, RouteHistory},
+    message::queue::MessageQueue,
+    offsets::{OffsetError, OffsetStage},
+    protocol::{offsets::committed_offset::Uncommitted, status::is_rejection},
+    runtime::{
+        futures::{BoxFuture, boxed, join_all},
+        sync::Mutex,
+    },
+};
+
+/// The start of a group in one topic, as one consumer finds it.
+#[derive(Debug)]
+pub(crate) struct GroupStart {
+    pub(crate) store: Arc<OffsetStore>,
+    monitor: Monitor,
+    rule: StartRule,
+    began: OnceLock<Instant>,
+    /// Set once it is decided whether the group is new, and its start is stored if it is.
+    decision: OnceCell<Decision>,
+    /// Set once no other consumer is storing the start.
+    second_look: OnceCell<()>,
+    /// The starts of a new group that are not stored. `None` for a queue whose end could not be read.
+    unstored: Mutex<BTreeMap<MessageQueue, Option<i64>>>,
+}
+
+/// What the application has chosen.
+#[derive(Debug)]
+pub(crate) struct StartRule {
+    pub(crate) position: QueuePosition,
+    /// [`Uncommitted::Zero`] if a new group begins at 0 where the broker names that: in a queue whose first message is still in memory.
+    pub(crate) young_queues: Uncommitted,
+    /// The queues of the consumer. `None` for all of the topic.
+    pub(crate) queues: Option<Vec<MessageQueue>>,
+    /// False if only the application commits.
+    pub(crate) is_stored: bool,
+}
+
+/// Where a queue begins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Start {
+    pub(crate) offset: i64,
+    /// Whether it is the stored offset of the group.
+    pub(crate) is_stored: bool,
+    /// Whether it comes from a replica. The master may have a later one.
+    pub(crate) is_provisional: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Decision {
+    New,
+    /// A queue has an offset. It may be the first that another consumer of a new group has stored.
+    HasOffsets,
+    /// A broker cannot be asked.
+    Unknown,
+    /// Brokers withhold the ends of their queues, and no offset of the group was seen. They choose the start of a POP consumer themselves.
+    LeftToBrokers,
+}
+
+impl GroupStart {
+    pub(crate) fn new(store: Arc<OffsetStore>, monitor: Monitor, rule: StartRule) -> Self {
+        let (began, decision, second_look) = (OnceLock::new(), OnceCell::new(), OnceCell::new());
+        Self { store, monitor, rule, began, decision, second_look, unstored: Mutex::default() }
+    }
+
+    /// Records that the consumer has been started. Only the first call counts.
+    pub(crate) fn begin(&self) {
+        self.began.get_or_init(Instant::now);
+        self.monitor.begin();
+    }
+
+    /// Where `queue` begins, which the consumer has had `since` that time. Without a response from its broker there is no guess.
+    pub(crate) fn find<'a>(
+        &'a self,
+        queue: &'a MessageQueue,
+        since: StartTime,
+    ) -> BoxFuture<'a, Result<Start, OffsetError>> {
+        boxed(async move {
+            let lacked_master = self.store.lacks_master(queue);
+            let mut stored = self.stored(queue).await?;
+            let mut position = self.position();
+            if stored.is_none() && position == QueuePosition::Latest {
+                // The replica may only lack the offset, and then the group would get all messages again.
+                if (lacked_master || self.store.lacks_master(queue)) && since.at.elapsed() < MAX_MASTER_WAIT {
+                    return Err(OffsetError::NoSuchBroker);
+                }
+                (stored, position) = self.without_offset(queue).await?;
+            }
+            let offset = match stored {
+                Some(offset) => offset,
+                None => self.locate(queue, position).await?,
+            };
+            let is_provisional = lacked_master || self.store.lacks_master(queue);
+            let is_in_doubt = stored.is_none() && self.decision.get() == Some(&Decision::Unknown);
+            if is_in_doubt && self.rule.is_stored && !is_provisional {
+                // Before the start returns. Otherwise the next consumer could find the group new, and pass what was sent since.
+                self.store.write_first(vec![(queue.clone(), offset)]).await;
+            }
+            Ok(Start { offset, is_stored: stored.is_some(), is_provisional })
+        })
+    }
+
+    /// Stores the right offsets for `queues` of one broker, for a consumer that leaves the reading of offsets to that broker. A queue
+    /// that has none afterwards begins at its first message. Returns the offsets above zero that the group already had.
+    pub(crate) async fn prepare(
+        &self,
+        queues: Vec<MessageQueue>,
+    ) -> Result<Vec<(MessageQueue, i64)>, OffsetError> {
+        let (store, mut used, mut missing) = (&self.store, Vec::new(), Vec::new());
+        for (queue, stored) in queues.iter().zip(store.read(Uncommitted::NotFound, queues.clone()).await) {
+            match stored? {
+                Some(offset) => {
+                    drop(self.decision.set(Decision::HasOffsets));
+                    if offset > 0 {
+                        used.push((queue.clone(), offset));
+                    }
+                }
+                None if self.position() == QueuePosition::Latest => missing.push(queue),
+                None => {}
+            }
+        }
+        if !missing.is_empty() && self.decision().await? == Decision::New {
+            // The others have their start, or were added since.
+            missing.retain(|queue| self.unstored.lock().contains_key(queue));
+        }
+        let prepared = join_all(missing.into_iter().map(|queue| self.prepare_missing(queue))).await;
+        prepared.into_iter().collect::<Result<(), _>>().map(|()| used)
+    }
+
+    async fn prepare_missing(&self, queue: &MessageQueue) -> Result<(), OffsetError> {
+        let start = self.find(queue, self.start_time()).await?;
+        if !start.is_stored && self.unstored.lock().contains_key(queue) {
+            single(self.store.commit(vec![(queue.clone(), start.offset)]).await)?;
+        }
+        Ok(())
+    }
+
+    /// Whether a broker that withholds its offsets may begin at the ends of its queues: not if the group may have run before. The decision
+    /// lasts, so the offsets that one broker then stores do not make the group look old at the next one. Cancel safe.
+    pub(crate) async fn leave_to_brokers(&self) -> bool {
+        let decision = self.decision.get_or_init(|| ready(Decision::LeftToBrokers)).await;
+        matches!(decision, Decision::New | Decision::LeftToBrokers)
+    }
+
+    /// All messages of a topic that the consumer has waited for were sent after its start.
+    pub(crate) fn position(&self) -> QueuePosition {
+        match (self.rule.position, self.monitor.route_history()) {
+            (QueuePosition::Latest, RouteHistory::Created) => QueuePosition::Earliest,
+            (position, _) => position,
+        }
+    }
+
+    async fn stored(&self, queue: &MessageQueue) -> Result<Option<i64>, OffsetError> {
+        let stored = self.store.read(Uncommitted::NotFound, vec![queue.clone()]).await.remove(0)?;
+        if stored.is_some() {
+            // An error means that the decision is made, or is being made.
+            drop(self.decision.set(Decision::HasOffsets));
+            self.unstored.lock().remove(queue);
+        }
+        Ok(stored)
+    }
+
+    /// The offset that a queue has got since it had none, or else the position at which it begins.
+    async fn without_offset(
+        &self,
+        queue: &MessageQueue,
+    ) -> Result<(Option<i64>, QueuePosition), OffsetError> {
+        if self.decision().await? == Decision::HasOffsets && self.store.file.is_none() {
+            self.second_look.get_or_init(|| self.wait_for_others()).await;
+        }
+        let stored = self.stored(queue).await?;
+        let position = match self.unstored.lock().get(queue) {
+            Some(Some(offset)) => QueuePosition::Offset(*offset),
+            Some(None) => QueuePosition::Latest,
+            None if self.decision.get() == Some(&Decision::LeftToBrokers) => QueuePosition::Latest,
+            None => QueuePosition::Earliest,
+        };
+        Ok((stored, position))
+    }
+
+    async fn locate(&self, queue: &MessageQueue, position: QueuePosition) -> Result<i64, OffsetError> {
+        let found = self.start_time().find(&self.store, queue, position).await;
+        let offset = match found {
+            Err(error) if position == QueuePosition::Earliest => self.without_first(queue, error)?,
+            found => self.or_young(queue, found).await?,
+        };
+        tracing::info!(%queue, group = &*self.store.group, ?position, offset, "a queue without a committed offset begins");
+        let is_logged = matches!(self.unstored.lock().get(queue), Some(Some(_)));
+        if position != QueuePosition::Earliest && !is_logged {
+            self.log_passed(&[(queue.clone(), offset)]).await;
+        }
+        Ok(offset)
+    }
+
+    /// Where `queue` begins if its broker refuses or ignores the request for its first offset, which Java's consumers do not make. Like
+    /// them it begins at 0, and the response to its first pull leads it to the first message.
+    fn without_first(&self, queue: &MessageQueue, error: OffsetError) -> Result<i64, OffsetError> {
+        let is_withheld = match &error {
+            OffsetError::Operation(error) => is_rejection(error),
+            error => matches!(error, OffsetError::DeadlineExpired(OffsetStage::Reading)),
+        };
+        if !is_withheld {
+            return Err(error);
+        }
+        let (group, topic) = (&*self.store.group, queue.topic());
+        if self.store.client.log.is_first_of("first offset", &format!("{group} {topic}")) {
+            tracing::warn!(group, topic, %error, "the broker does not tell the first offset of a queue, so it begins at 0");
+        }
+        Ok(0)
+    }
+
+    /// Stores the start if the group is new. The first call that a broker responds to decides. Cancel safe.
+    pub(crate) async fn decide(&self) -> Result<(), OffsetError> {
+        if self.position() == QueuePosition::Latest {
+            self.decision().await?;
+        }
+        Ok(())
+    }
+
+    async fn decision(&self) -> Result<Decision, OffsetError> {
+        self.decision.get_or_try_init(|| self.look()).await.copied()
+    }
+
+    fn look(&self) -> BoxFuture<'_, Result<Decision, OffsetError>> {
+        boxed(async move {
+            let queues = self.queues().await?;
+            // One request settles it for nearly every group that has run before.
+            let first =
+                self.store.read(Uncommitted::NotFound, queues.iter().take(1).cloned().collect()).await;
+            if matches!(first[..], [Ok(Some(_))]) {
+                return Ok(Decision::HasOffsets);
+            }
+            // The ends come first. So they are from before any consumer of the group has stored a start, and has told its application so.
+            let ends = self.ends(&queues).await;
+            if let Some(Err(error)) = ends.first()
+                && ends.iter().all(Result::is_err)
+            {
+                // No broker has responded, so a later call decides.
+                return Err(error.clone());
+            }
+            let is_read = |end: &Result<i64, _>| end.is_ok() || self.store.file.is_some();
+            let readable = Vec::from_iter(
+                queues.iter().zip(&ends).filter(|(_, end)| is_read(end)).map(|(queue, _)| queue.clone()),
+            );
+            let stored = self.store.read(Uncommitted::NotFound, readable).await;
+            if stored.iter().any(|offset| matches!(offset, Ok(Some(_)))) {
+                return Ok(Decision::HasOffsets);
+            }
+            let failures = ends.iter().filter(|end| !is_read(end)).filter_map(|end| end.as_ref().err());
+            let mut failures = failures.chain(stored.iter().filter_map(|offset| offset.as_ref().err()));
+            let lacks_master = queues
+                .iter()
+                .any(|queue| self.store.lacks_master(queue))
+                .then_some(&OffsetError::NoSuchBroker);
+            if let Some(error) =
+                failures.find(|error| !matches!(error, OffsetError::NoSuchQueue)).or(lacks_master)
+            {
+                let (group, topic) = (&self.store.group, &self.monitor.settings.topic);
+                tracing::warn!(%group, %topic, %error, "it is not known whether the group is new, so queues without an offset begin at their first message");
+                return Ok(Decision::Unknown);
+            }
+            self.store_start(queues.into_iter().zip(ends.into_iter().map(Result::ok)).collect()).await;
+            Ok(Decision::New)
+        })
+    }
+
+    async fn queues(&self) -> Result<Vec<MessageQueue>, OffsetError> {
+        match &self.rule.queues {
+            Some(queues) => Ok(queues.clone()),
+            None => self.store.offsets.queues(&self.monitor.settings.topic).await,
+        }
+    }
+
+    /// The end of each queue at the start of the consumer.
+    async fn ends(&self, queues: &[MessageQueue]) -> Vec<Result<i64, OffsetError>> {
+        let ends = self.start_time().ends(&self.store, queues.to_vec()).await;
+        join_all(queues.iter().zip(ends).map(|(queue, end)| self.or_young(queue, end))).await
+    }
+
+    /// Replaces the refusal to tell an offset of `queue` by 0 if a new group would begin there. That needs no further permission.
+    async fn or_young(
+        &self,
+        queue: &MessageQueue,
+        found: Result<i64, OffsetError>,
+    ) -> Result<i64, OffsetError> {
+        let is_young = matches!(&found, Err(OffsetError::Operation(error)) if is_rejection(error))
+            && (self.rule.position, self.rule.young_queues) == (QueuePosition::Latest, Uncommitted::Zero)
+            && matches!(self.store.read(Uncommitted::Zero, vec![queue.clone()]).await[..], [Ok(Some(0))]);
+        if is_young { Ok(0) } else { found }
+    }
+
+    /// Stores the start of a new group in queues with these `ends`.
+    async fn store_start(&self, ends: BTreeMap<MessageQueue, Option<i64>>) {
+        let mut starts =
+            Vec::from_iter(ends.iter().filter_map(|(queue, end)| Some((queue.clone(), (*end)?))));
+        if self.rule.young_queues == Uncommitted::Zero {
+            let named = self.store.read(Uncommitted::Zero, names(&starts)).await;
+            for ((_, start), named) in starts.iter_mut().zip(named) {
+                *start = named.ok().flatten().map_or(*start, |named| named.min(*start));
+            }
+        }
+        *self.unstored.lock() = ends;
+        self.unstored.lock().extend(starts.iter().map(|(queue, start)| (queue.clone(), Some(*start))));
+        let to_store = if self.rule.is_stored { starts.clone() } else { Vec::new() };
+        tokio::join!(self.log_passed(&starts), self.write_starts(to_store));
+    }
+
+    async fn write_starts(&self, mut starts: Vec<(MessageQueue, i64)>) {
+        // A broker can lose one of the first two commits of a group if it gets them at the same time, so they are read back.
+        for _ in 0..STORE_ATTEMPTS {
+            self.store.write_first(starts.clone()).await;
+            let stored = self.store.read(Uncommitted::NotFound, names(&starts)).await;
+            for ((queue, start), stored) in std::mem::take(&mut starts).into_iter().zip(stored) {
+                match stored {
+                    Ok(Some(_)) => _ = self.unstored.lock().remove(&queue),
+                    Ok(None) => starts.push((queue, start)),
+                    Err(_) => {}
+                }
+            }
+        }
+        self.store.flush().await;
+    }
+
+    /// Waits while the number of queues with an offset grows: another consumer may be storing the start of a new group.
+    async fn wait_for_others(&self) {
+        let mut missing = self.queues().await.unwrap_or_default();
+        let mut before = None;
+        loop {
+            let mut stored = self.store.read(Uncommitted::NotFound, missing.clone()).await.into_iter();
+            missing.retain(|_| matches!(stored.next(), Some(Ok(None))));
+            if missing.is_empty() || before.replace(missing.len()) == Some(missing.len()) {
+                return;
+            }
+            sleep(SECOND_LOOK).await;
+        }
+    }
+
+    /// Logs how many stored messages lie before `starts`.
+    async fn log_passed(&self, starts: &[(MessageQueue, i64)]) {
+        let starts = Vec::from_iter(starts.iter().filter(|(_, start)| *start > 0));
+        let firsts = self.store.offsets.earliest(starts.iter().map(|(queue, _)| queue.clone())).await;
+        // If the first offset is not known, the count is the highest that is possible.
+        let counts = starts
+            .iter()
+            .zip(firsts)
+            .map(|((_, start), (_, first))| start.saturating_sub(first.unwrap_or(0)).max(0));
+        let passed = counts.fold(0, i64::saturating_add);
+        if passed > 0 {
+            let (group, topic) = (&*self.store.group, &*self.monitor.settings.topic);
+            tracing::warn!(group, topic, queues = starts.len(), passed, "a start passes stored messages");
+        }
+    }
+
+    fn start_time(&self) -> StartTime {
+        let has_waited = self.monitor.route_history() != RouteHistory::Found;
+        StartTime { at: *self.began.get_or_init(Instant::now), has_waited }
+    }
+}
+
+fn names(starts: &[(MessageQueue, i64)]) -> Vec<MessageQueue> {
+    starts.iter().map(|(queue, _)| queue.clone()).collect()
+}
+
+/// The start of a consumer or a seek: the time that [`QueuePosition::Latest`] refers to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StartTime {
+    at: Instant,
+    /// Whether a request has failed since.
+    has_waited: bool,
+}
+
+impl StartTime {
+    pub(crate) fn now() -> Self {
+        Self { at: Instant::now(), has_waited: false }
+    }
+
+    /// The offset that `position` had at this time.
+    pub(crate) async fn find(
+        self,
+        store: &OffsetStore,
+        queue: &MessageQueue,
+        position: QueuePosition,
+    ) -> Result<i64, OffsetError> {
+        match position {
+            QueuePosition::Latest => self.ends(store, vec![queue.clone()]).await.remove(0),
+            QueuePosition::Earliest | QueuePosition::Time(_) | QueuePosition::Offset(_) => {
+                position.find(&store.offsets, queue).await
+            }
+        }
+    }
+
+    /// The ends that `queues` had at this time. If brokers could not be asked soon after it, they may be earlier.
+    async fn ends(self, store: &OffsetStore, queues: Vec<MessageQueue>) -> Vec<Result<i64, OffsetError>> {
+        let offsets = &store.offsets;
+        // A broker that is first asked this late is slow, or has failed to respond before.
+        let ends = if self.has_waited || self.at.elapsed() >= MAX_SILENCE {
+            offsets.end_before(self.at, &store.group, queues).await
+        } else {
+            offsets.latest(queues).await
+        };
+        ends.into_iter().map(|(_, end)| end).collect()
+    }
+}
+
+/// How long a consumer that is storing a start may make no progress.
+const SECOND_LOOK: Duration = Duration::from_secs(2);
+/// Longer than the restart of a master.
+const MAX_MASTER_WAIT: Duration = Duration::from_secs(300);
+const STORE_ATTEMPTS: usize = 2;

@@ -1,0 +1,181 @@
+//! Where a consumer keeps the offsets of its group: at the brokers, or in a file.
+
+mod file;
+mod replicas;
+
+use std::sync::Arc;
+
+use rocketmq_transport::{Certainty, Excerpt, Peer};
+
+pub(crate) use self::file::OffsetFile;
+use self::replicas::{ReplicaCopies, create_group, is_unknown_group};
+use crate::{
+    core::ClientCore,
+    message::queue::MessageQueue,
+    offsets::{OffsetError, OffsetResults, Offsets},
+    protocol::offsets::committed_offset::Uncommitted,
+    runtime::futures::{BoxFuture, SyncBoxFuture, boxed, boxed_sync},
+};
+
+/// It keeps the client alive.
+#[derive(Debug)]
+pub(crate) struct OffsetStore {
+    pub(crate) client: Arc<ClientCore>,
+    pub(crate) group: Arc<str>,
+    /// For reads, whose failures the caller reports. They go to a replica while the master is down.
+    pub(crate) offsets: Offsets,
+    pub(crate) file: Option<Arc<OffsetFile>>,
+    replicas: Arc<ReplicaCopies>,
+}
+
+/// What has become of an offset that was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Written {
+    Stored,
+    /// The broker has a reset for the queue that no pull has been told of.
+    Ignored,
+    /// With the certainty of whether the broker has it all the same.
+    Failed(Certainty),
+}
+
+impl Written {
+    pub(crate) fn of(result: Result<&(), &OffsetError>) -> Self {
+        match result {
+            Ok(()) => Self::Stored,
+            Err(error) if error.is_ignored_commit() => Self::Ignored,
+            Err(error) => Self::Failed(error.certainty()),
+        }
+    }
+}
+
+impl OffsetStore {
+    pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, file: Option<Arc<OffsetFile>>) -> Self {
+        let replicas = Arc::new(ReplicaCopies::new(&client, &group));
+        Self {
+            offsets: Offsets::internal(Arc::clone(&client))
+                .unlogged()
+                .with_replicas()
+                .for_consumers_of(&group),
+            client,
+            group,
+            file,
+            replicas,
+        }
+    }
+
+    /// Whether the offset of `queue` would come from a replica, where it may be outdated or missing.
+    pub(crate) fn lacks_master(&self, queue: &MessageQueue) -> bool {
+        self.file.is_none() && self.client.routes.lacks_master(queue.topic(), queue.broker())
+    }
+
+    /// The offset of each of `queues`. For a queue without one, brokers answer as `otherwise` says.
+    pub(crate) fn read(
+        &self,
+        otherwise: Uncommitted,
+        queues: Vec<MessageQueue>,
+    ) -> SyncBoxFuture<'_, Vec<Result<Option<i64>, OffsetError>>> {
+        boxed_sync(async move {
+            match &self.file {
+                Some(file) => queues.iter().map(|queue| Ok(self.read_file(file, queue))).collect(),
+                None => self
+                    .offsets
+                    .committed_or(otherwise, &self.group, queues)
+                    .await
+                    .into_iter()
+                    .map(|(_, offset)| offset)
+                    .collect(),
+            }
+        })
+    }
+
+    /// Warns if the offset may be missing because the file is from another cluster, or brokers have new names.
+    fn read_file(&self, file: &OffsetFile, queue: &MessageQueue) -> Option<i64> {
+        let (offset, topic) = (file.offset(queue), queue.topic());
+        let route = offset.is_none().then(|| self.client.routes.cached_whole(topic)).flatten();
+        let Some(route) = route else { return offset };
+        let mut brokers = file.brokers(topic);
+        brokers.retain(|broker| route.queue_datas.iter().all(|known| known.broker_name != *broker));
+        if !brokers.is_empty() && self.client.log.is_due(&format!("file {} {topic}", self.group)) {
+            tracing::warn!(
+                target: "rocketmq::offset_file",
+                group = %self.group,
+                file = ?file.path,
+                topic,
+                brokers = %Excerpt::text(Vec::from_iter(brokers).join(",")),
+                "the file has offsets for brokers that are not in the route, and none for a queue that is: messages may be repeated or skipped"
+            );
+        }
+        None
+    }
+
+    /// Stores `offsets`. Failures are logged.
+    pub(crate) fn write(&self, offsets: Vec<(MessageQueue, i64)>) -> SyncBoxFuture<'_, Vec<Written>> {
+        boxed_sync(async move {
+            let count = offsets.len();
+            let written = match &self.file {
+            _ if count == 0 => return Vec::new(),
+            None => return self.commit(offsets).await.iter().map(|(_, result)| Written::of(result)).collect(),
+            Some(file) => Arc::clone(file).store(offsets).await.inspect_err(|error| {
+                if self.client.log.is_due(&format!("file {}", self.group)) {
+                    tracing::warn!(group = %self.group, file = ?file.path, %error, "the offsets cannot be written: a restart repeats messages");
+                }
+            }),
+        };
+            vec![if written.is_ok() { Written::Stored } else { Written::Failed(Certainty::Unknown) }; count]
+        })
+    }
+
+    /// Commits `offsets` at the masters, and copies those that are confirmed to the replicas in the background. Failures are logged.
+    ///
+    /// If the master is gone, a replica may have been elected, and have other messages before the offset.
+    pub(crate) async fn commit(&self, offsets: Vec<(MessageQueue, i64)>) -> OffsetResults<()> {
+        let calls = self.offsets.clone().repeated();
+        let results = calls.commit(&self.group, offsets.clone()).await;
+        let confirmed = offsets.into_iter().zip(results.iter()).filter(|(_, (_, result))| result.is_ok());
+        self.copy_to_replicas(confirmed.map(|(offset, _)| offset));
+        results
+    }
+
+    /// Stores the first offsets of a group, which brokers may not have created yet.
+    pub(super) fn write_first(&self, offsets: Vec<(MessageQueue, i64)>) -> BoxFuture<'_, ()> {
+        boxed(async move {
+            if self.file.is_some() {
+                return drop(self.write(offsets).await);
+            }
+            self.copy_to_replicas(offsets.clone());
+            let results = self.offsets.commit(&self.group, offsets.clone()).await;
+            let is_unknown = |result: &Result<(), _>| matches!(result, Err(OffsetError::Operation(error)) if is_unknown_group(error));
+            let refused = Vec::from_iter(
+                offsets
+                    .into_iter()
+                    .zip(results)
+                    .filter(|(_, (_, result))| is_unknown(result))
+                    .map(|(offset, _)| offset),
+            );
+            for of_broker in refused.chunk_by(|(one, _), (other, _)| one.broker() == other.broker()) {
+                let (routes, queue) = (&self.client.routes, &of_broker[0].0);
+                if let Some(master) = routes.master(queue.topic(), queue.broker()) {
+                    create_group(&self.client.transport, routes, &master, &self.group, queue).await;
+                    drop(self.offsets.commit(&self.group, of_broker.to_vec()).await);
+                }
+            }
+        })
+    }
+
+    fn copy_to_replicas(&self, offsets: impl IntoIterator<Item = (MessageQueue, i64)>) {
+        self.replicas.add(offsets.into_iter().map(|(queue, offset)| (queue, offset, None)));
+    }
+
+    /// Copies each offset to the server that has delivered the messages before it, if that is a replica.
+    pub(crate) fn copy_to_servers(&self, offsets: Vec<(MessageQueue, i64, Peer)>) {
+        if self.file.is_none() {
+            self.replicas
+                .add(offsets.into_iter().map(|(queue, offset, server)| (queue, offset, Some(server))));
+        }
+    }
+
+    /// Waits until the replicas have been asked to store their copies.
+    pub(crate) async fn flush(&self) {
+        self.replicas.flush().await;
+    }
+}

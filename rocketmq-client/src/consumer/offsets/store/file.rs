@@ -1,0 +1,244 @@
+//! The offsets of a broadcasting member. docs/reference/groups.md describes the format.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    fs::{self, File},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+};
+
+use fs4::{FileExt, TryLockError};
+use rocketmq_transport::{Excerpt, text};
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+
+use crate::{
+    error::build::BuildError,
+    message::queue::MessageQueue,
+    runtime::{
+        sync::{Mutex, MutexGuard},
+        system::spawn_blocking,
+    },
+};
+
+/// A file that is only ever replaced as a whole, and that one member uses at a time.
+#[derive(Debug)]
+pub(crate) struct OffsetFile {
+    pub(super) path: PathBuf,
+    group: String,
+    offsets: Mutex<BTreeMap<MessageQueue, i64>>,
+    /// Counts the changes of `offsets`, after each is made.
+    revision: AtomicU64,
+    /// The revision on the disk. Stores wait here for their turn.
+    written: tokio::sync::Mutex<u64>,
+    /// The locked file beside it, until the close. Held during a write.
+    lock: Mutex<Option<File>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Content {
+    version: u64,
+    group: String,
+    offsets: Vec<Entry>,
+    /// Of `offsets` as compact JSON. An operator who edits them removes it.
+    crc32: Option<u32>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    topic: String,
+    broker: String,
+    queue: u32,
+    offset: i64,
+}
+
+impl OffsetFile {
+    /// Reads the file of `group`, and writes it to see that this is possible. Blocks.
+    pub(crate) fn open(path: &Path, group: String) -> Result<Self, BuildError> {
+        Self::try_open(path, group).map_err(|error| BuildError::OffsetFile {
+            path: path.into(),
+            reason: Excerpt::message(error).to_string().into(),
+        })
+    }
+
+    fn try_open(path: &Path, group: String) -> Result<Self, Box<dyn Error>> {
+        let path = resolve(path)?;
+        path.parent().map_or(Ok(()), fs::create_dir_all).map_err(context("its folder cannot be created"))?;
+        let lock =
+            File::create(with_suffix(&path, ".lock")).map_err(context("its .lock file cannot be created"))?;
+        match FileExt::try_lock(&lock) {
+            Err(TryLockError::WouldBlock) => return Err("another consumer uses it".into()),
+            locked => locked?,
+        }
+        let offsets = match File::open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
+            file => decode(file?, &group)?,
+        };
+        let file = Self {
+            path,
+            group,
+            offsets: Mutex::new(offsets),
+            revision: AtomicU64::new(0),
+            written: tokio::sync::Mutex::new(0),
+            lock: Mutex::new(Some(lock)),
+        };
+        file.write()?;
+        Ok(file)
+    }
+
+    pub(super) fn offset(&self, queue: &MessageQueue) -> Option<i64> {
+        locked(&self.offsets).get(queue).copied()
+    }
+
+    /// The brokers for which there is an offset in `topic`.
+    pub(super) fn brokers(&self, topic: &str) -> BTreeSet<String> {
+        locked(&self.offsets)
+            .keys()
+            .filter(|queue| queue.topic() == topic)
+            .map(|queue| queue.broker().to_owned())
+            .collect()
+    }
+
+    /// Returns when the offsets are on the disk. Calls that wait at the same time share one write.
+    pub(super) async fn store(self: Arc<Self>, offsets: Vec<(MessageQueue, i64)>) -> io::Result<()> {
+        // A start can be negative until the broker corrects it, and the file must stay readable.
+        locked(&self.offsets).extend(offsets.into_iter().map(|(queue, offset)| (queue, offset.max(0))));
+        let own = self.revision.fetch_add(1, SeqCst) + 1;
+        let mut written = self.written.lock().await;
+        if *written < own {
+            let (latest, file) = (self.revision.load(SeqCst), Arc::clone(&self));
+            spawn_blocking(&Handle::current(), move || file.write()).await??;
+            *written = latest;
+        }
+        Ok(())
+    }
+
+    /// Leaves the file to another member.
+    pub(crate) fn close(&self) {
+        if let Some(lock) = locked(&self.lock).take() {
+            // A child process that is being started shares the descriptor.
+            drop(FileExt::unlock(&lock));
+        }
+    }
+
+    fn write(&self) -> io::Result<()> {
+        let lock = locked(&self.lock);
+        lock.as_ref().ok_or_else(|| io::Error::other("the consumer has ended"))?;
+        let (temporary, content) =
+            (with_suffix(&self.path, ".tmp"), encode(&locked(&self.offsets), &self.group)?);
+        File::create(&temporary)
+            .and_then(|mut file| file.write_all(&content).and_then(|()| file.sync_all()))
+            .map_err(context("its .tmp file cannot be written"))?;
+        fs::rename(temporary, &self.path).map_err(context("it cannot be replaced"))?;
+        match self.path.parent() {
+            Some(folder) if cfg!(unix) => File::open(folder)?.sync_all(),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(suffix);
+    path.with_file_name(name)
+}
+
+/// The absolute path of the file itself: a link stays a link, and the working directory may change.
+fn resolve(path: &Path) -> Result<PathBuf, Box<dyn Error>> {
+    match fs::canonicalize(path) {
+        Ok(target) if target.is_file() => Ok(target),
+        Ok(_) => Err("it is no regular file".into()),
+        // The offsets may be on a volume that is not mounted.
+        Err(error) if path.is_symlink() => Err(format!("it is a link to a missing file: {error}").into()),
+        Err(_) => Ok(std::path::absolute(path)?),
+    }
+}
+
+fn context(step: &'static str) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{step}: {error}"))
+}
+
+fn encode(offsets: &BTreeMap<MessageQueue, i64>, group: &str) -> serde_json::Result<Vec<u8>> {
+    let entry = |(queue, offset): (&MessageQueue, &i64)| Entry {
+        topic: queue.topic().into(),
+        broker: queue.broker().into(),
+        queue: queue.id(),
+        offset: *offset,
+    };
+    let offsets: Vec<_> = offsets.iter().map(entry).collect();
+    let mut text = serde_json::to_vec_pretty(&Content {
+        version: VERSION,
+        group: group.into(),
+        crc32: Some(checksum(&offsets)?),
+        offsets,
+    })?;
+    text.push(b'\n');
+    Ok(text)
+}
+
+fn decode(file: impl Read, group: &str) -> Result<BTreeMap<MessageQueue, i64>, Box<dyn Error>> {
+    #[derive(Deserialize)]
+    struct Head {
+        version: u64,
+    }
+    let mut text = Vec::new();
+    if file.take(MAX_BYTES + 1).read_to_end(&mut text)? as u64 > MAX_BYTES {
+        return Err("it is larger than 64 MiB".into());
+    }
+    let text = &text::decode(&text)?;
+    let damaged = |error: serde_json::Error| format!("it is damaged: {error}");
+    let Head { version } = serde_json::from_slice(text).map_err(damaged)?;
+    if version != VERSION {
+        return Err(format!("it has version {version}, and this client reads version {VERSION}").into());
+    }
+    let content: Content = serde_json::from_slice(text).map_err(damaged)?;
+    if content.group != group {
+        return Err(format!("it belongs to the group {}", content.group).into());
+    }
+    if content.crc32.is_some() && content.crc32 != Some(checksum(&content.offsets)?) {
+        return Err(
+            "it is damaged: its crc32 does not match; after an intended change, remove that member".into()
+        );
+    }
+    let mut offsets = BTreeMap::new();
+    for Entry { topic, broker, queue, offset } in content.offsets {
+        let queue = MessageQueue::new(topic, broker, queue);
+        if offset < 0 || offsets.insert(queue.clone(), offset).is_some() {
+            return Err(format!("it is damaged: {queue} has a negative offset, or two").into());
+        }
+    }
+    Ok(offsets)
+}
+
+fn checksum(offsets: &[Entry]) -> serde_json::Result<u32> {
+    Ok(crc32fast::hash(&serde_json::to_vec(offsets)?))
+}
+
+fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
+    value.lock()
+}
+
+const VERSION: u64 = 1;
+const MAX_BYTES: u64 = 64 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_version_one_is_read_whole_and_written_unchanged() {
+        let fixture = include_bytes!("../../../../tests/golden/broadcast-offsets-1.json");
+        let offsets = decode(&fixture[..], "shop%cache").unwrap();
+        let expected = [
+            (MessageQueue::new("orders", "broker-a", 0), 17),
+            (MessageQueue::new("prices", "broker-b", 3), (1 << 53) + 1),
+        ];
+        assert_eq!(offsets, expected.into());
+        assert_eq!(encode(&offsets, "shop%cache").unwrap(), fixture);
+    }
+}

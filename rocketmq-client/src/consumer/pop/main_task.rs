@@ -1,0 +1,88 @@
+//! Receiving messages from all brokers of a topic.
+
+use std::{collections::HashSet, sync::Arc};
+
+use futures_util::future::join3;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    buffer::LeaseBuffer,
+    poller::Poller,
+    source::{DeliveryOrder, Source},
+    start::BrokerStarts,
+};
+use crate::{
+    consumer::route_watcher::RouteWatcher, core::registration::subscriptions::Subscription, offsets::Offsets,
+    runtime::futures::boxed,
+};
+
+/// Receives messages from all brokers of the topic until `stop`, and runs `beside` until the consumer closes.
+pub(super) async fn receive_from_all(
+    poller: Poller,
+    starts: Arc<BrokerStarts>,
+    order: DeliveryOrder,
+    stop: CancellationToken,
+    beside: impl Future,
+) {
+    // The shutdown of the client waits until the messages are returned.
+    let _finishing = poller.tasks.finishing_token();
+    let mut sources = JoinSet::new();
+    let receive = async {
+        poller
+            .closing
+            .run_until_cancelled(join3(
+                add_sources(&poller, &starts, order, &mut sources),
+                beside,
+                poller.release_surplus(),
+            ))
+            .await;
+        while sources.join_next().await.is_some() {}
+    };
+    stop.run_until_cancelled(receive).await;
+    drop(sources);
+    poller.release(poller.window.update(LeaseBuffer::close));
+}
+
+/// Commits the offsets that an operator has chosen. Brokers before 5.2 leave that to the consumers.
+pub(super) async fn follow_resets(subscription: Arc<Subscription>, offsets: Offsets) {
+    loop {
+        let reset = offsets.after_resets(&subscription.group, subscription.next_reset().await).await;
+        // A failure is logged.
+        drop(offsets.commit(&subscription.group, reset).await);
+    }
+}
+
+/// Starts a task for each source that is in the route and has none. A task returns its source.
+async fn add_sources(
+    poller: &Poller,
+    starts: &Arc<BrokerStarts>,
+    order: DeliveryOrder,
+    tasks: &mut JoinSet<Source>,
+) {
+    let mut watcher = RouteWatcher::new(&poller.settler.routes, &poller.monitor);
+    let mut running = HashSet::new();
+    loop {
+        let route = tokio::select! {
+            route = watcher.next(&poller.window) => route,
+            Some(Ok(ended)) = tasks.join_next() => {
+                running.remove(&ended);
+                watcher.check_now();
+                continue;
+            }
+        };
+        let new: Vec<_> =
+            Source::all(&route, order).filter(|source| running.insert(source.clone())).collect();
+        // A broker that was closed for reading is still asked, and needs room for that.
+        let is_listed = |source: &&Source| route.lists(&source.broker);
+        poller.window.set_requesters(running.iter().filter(is_listed).count());
+        for source in new {
+            let received =
+                poller.clone().run(source.clone(), poller.monitor.source(&source.broker), Arc::clone(starts));
+            tasks.spawn(boxed(poller.running.track_future(async move {
+                received.await;
+                source
+            })));
+        }
+    }
+}

@@ -1,0 +1,332 @@
+//! One request for messages, and the way of its messages to the application or back to the broker.
+
+use std::{
+    borrow::Cow,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use rocketmq_transport::{Completed, ErrorChain, LateAnswer, Peer, Stage};
+use tokio::{sync::Notify, time::Instant};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{
+    batch_size::BatchSize,
+    buffer::{LeaseBuffer, Leased},
+    delivery::Delivery,
+    lease::{Lease, Outcome, ResponseLease},
+    progress::AllProgress,
+    proxy::pop_error,
+    settle::Settler,
+    source::Source,
+    start::BrokerStarts,
+};
+use crate::{
+    address::broker::BrokerAddress,
+    compatibility::{Feature, ServerVersion},
+    consumer::{
+        delivery::{handler::error::FailureAction, unreadable},
+        error::ReceiveError,
+        flow::window::{Credit, Window},
+        long_poll::{HOLD_INTERVAL, MAX_BATCH, millis, options_with},
+        settings::ConsumerSettings,
+        status::monitor::{Monitor, SourceMonitor},
+    },
+    error::operation::OperationError,
+    message::received::{CorruptMessage, PackedMessage},
+    protocol::{
+        consume::pop::{PopRequest, PopResponse, PoppedMessage, StartPosition},
+        operation::{self, Operation},
+    },
+    runtime::{
+        futures::{BoxFuture, boxed},
+        tasks::BackgroundTasks,
+    },
+};
+
+/// Receives messages from the brokers of a topic into the window of a consumer. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct Poller {
+    pub(super) settler: Arc<Settler>,
+    pub(super) monitor: Monitor,
+    pub(super) tasks: BackgroundTasks,
+    /// The tasks that receive messages, or return them to their brokers.
+    pub(super) running: TaskTracker,
+    /// Cancelled when no more requests are made. Those in flight are completed.
+    pub(super) closing: CancellationToken,
+    pub(super) window: Arc<Window<LeaseBuffer>>,
+    pub(super) settings: Arc<PollSettings>,
+}
+
+#[derive(Debug)]
+pub(super) struct PollSettings {
+    pub(super) common: ConsumerSettings,
+    /// How many messages of an ordered queue are handed out at once: as many as the last receiver has asked for. `Relaxed`, because it guards no memory.
+    pub(super) ordered_messages: AtomicUsize,
+    pub(super) invisible_time: Duration,
+    pub(super) batch_size: BatchSize,
+    /// Notified when messages have arrived that were requested ahead.
+    pub(super) prefetched: Notify,
+    /// Notified when the application pauses the consumer.
+    pub(super) paused: Notify,
+    pub(super) progress: AllProgress,
+}
+
+/// One request for messages.
+#[derive(Clone, Copy)]
+pub(super) struct Poll<'a> {
+    pub(super) source: &'a Source,
+    pub(super) monitor: &'a SourceMonitor,
+    pub(super) starts: &'a BrokerStarts,
+    pub(super) attempt_id: &'a str,
+    pub(super) peer: &'a Peer,
+    pub(super) poll_time: Duration,
+    /// The number of messages to ask for, if they fit into the credit's share of the bytes.
+    pub(super) messages: usize,
+}
+
+/// The response to a [`Poll`].
+#[derive(Default)]
+pub(super) struct Popped {
+    pub(super) messages: Vec<Leased>,
+    pub(super) bytes: usize,
+    /// The number of messages that the broker has left.
+    pub(super) rest: usize,
+}
+
+impl Poller {
+    pub(super) async fn poll(
+        &self,
+        poll: Poll<'_>,
+        credit: &Credit<'_, LeaseBuffer>,
+    ) -> Result<Popped, ReceiveError> {
+        let start = poll.starts.position(poll.monitor, poll.peer).await?;
+        poll.monitor.positioned();
+        match self.pop(poll, start, credit).await {
+            Ok(popped) => Ok(popped),
+            Err(error) => Err(pop_error(&self.settler, poll.monitor, poll.peer, error).await),
+        }
+    }
+
+    fn pop<'a>(
+        &'a self,
+        poll: Poll<'a>,
+        start: StartPosition,
+        credit: &'a Credit<'a, LeaseBuffer>,
+    ) -> BoxFuture<'a, Result<Popped, OperationError>> {
+        boxed(async move {
+            let Poll { source, attempt_id, peer, poll_time, messages, .. } = poll;
+            let broker = &source.broker;
+            let acks = &self.settler.acks;
+            let transport = &self.settler.transport.bulk();
+            let PollSettings { common, invisible_time, batch_size, .. } = &*self.settings;
+            let (expression_type, expression) = common.filter.expression();
+            let options = options_with(poll_time);
+            let max_messages = messages.min(batch_size.messages(credit.byte_share));
+            let request = PopRequest {
+                group: Cow::Borrowed(&acks.group),
+                topic: Cow::Borrowed(&acks.topic),
+                queue_id: source.queue_id,
+                max_messages: i32::try_from(max_messages).unwrap_or(i32::MAX),
+                invisible_ms: millis(*invisible_time),
+                poll_ms: millis(poll_time),
+                born_ms: 0,
+                start,
+                expression,
+                expression_type: expression_type.into(),
+                order: source.is_ordered(),
+                attempt_id: Cow::Borrowed(attempt_id),
+                broker: Cow::Borrowed(broker),
+            };
+            let began = Instant::now();
+            let on_late = |late| self.release_late(late, source, peer);
+            let call = operation::call_keeping_late(
+                transport,
+                peer,
+                request.request(Bytes::new()),
+                options,
+                on_late,
+            );
+            let Completed { response, clock, .. } =
+                call.await.inspect_err(|error| batch_size.reduce(error))?;
+            let popped = operation::read::<PopRequest<'_>>(&response)?.map_err(unreadable_response)?;
+            self.adapt_acks(poll, ServerVersion(response.version()));
+            batch_size.adapt(&response.body_bytes());
+            // The invisible time begins with the delivery, which is just before the response, and never later than a broker holds a request.
+            let held = clock.spent(Stage::AwaitingResponse).unwrap_or_default();
+            let delivered = clock.elapsed() - held.saturating_sub(poll_time + HOLD_INTERVAL);
+            let valid_until = began.checked_add(delivered.saturating_add(*invisible_time));
+            Ok(popped.map_or_else(Popped::default, |popped| Popped {
+                messages: self.read(&popped, source, peer, valid_until),
+                bytes: popped.body.len(),
+                rest: usize::try_from(popped.rest).unwrap_or(0),
+            }))
+        })
+    }
+
+    /// Version 5.1.3 confirms a request with several acks of ordered messages, and ignores them. A server without a version may be that one.
+    fn adapt_acks(&self, Poll { source, peer, .. }: Poll<'_>, version: ServerVersion) {
+        if source.is_ordered() && (version.release().is_none() || version.lacks(Feature::ORDERED_BATCH_ACK)) {
+            self.settler
+                .acks
+                .send_alone(&BrokerAddress { name: Arc::clone(&source.broker), peer: peer.clone() });
+        }
+    }
+
+    /// The messages of a response, with their leases. Messages that the filter rejects are acked.
+    fn read(
+        &self,
+        response: &PopResponse,
+        source: &Source,
+        peer: &Peer,
+        valid_until: Option<Instant>,
+    ) -> Vec<Leased> {
+        let broker = &source.broker;
+        let messages = self.decode(response, source);
+        let handles = response.receipt_handles(
+            broker,
+            messages.iter().map(|PackedMessage { header: message, .. }| PoppedMessage {
+                topic: message.queue().topic(),
+                queue_id: message.queue().id(),
+                queue_offset: message.record_offset(),
+                handle: message.check_point(),
+            }),
+        );
+        let mut leased = Vec::with_capacity(messages.len());
+        let of_response = ResponseLease::new(source, peer, messages.len(), self.settings.invisible_time);
+        for (mut message, handle) in messages.into_iter().zip(handles) {
+            let handle = match handle {
+                Ok(handle) => handle,
+                Err(error) => {
+                    tracing::warn!(%error, "a message has no valid handle and is delivered again");
+                    if source.is_ordered() {
+                        // The others must not overtake it.
+                        break;
+                    }
+                    continue;
+                }
+            };
+            if let Some(earlier) = response.order_count(&handle) {
+                message.header.set_attempt(earlier.cast_unsigned().saturating_add(1));
+            }
+            let lease = of_response.add(handle, message.header.queue_offset(), valid_until);
+            let lease = self.settler.keep_if_in_batch(lease, &message, &self.running);
+            leased.push(Leased::new(message, lease));
+        }
+        for rejected in leased.extract_if(.., |leased| !self.settings.common.accepts(&leased.message)) {
+            self.settle(&rejected.lease, Outcome::Ack);
+        }
+        leased
+    }
+
+    fn decode(&self, response: &PopResponse, source: &Source) -> Vec<PackedMessage> {
+        let mut messages = Vec::with_capacity(MAX_BATCH);
+        for message in self.settings.common.messages(response.body.clone(), &source.broker) {
+            match message {
+                Ok(mut message) => {
+                    // Brokers of version 5.0 deliver a retry under the name of its retry topic.
+                    if message.header.topic() != &*self.settler.topic {
+                        message.header.set_topic(Arc::clone(&self.settler.topic));
+                    }
+                    messages.push(message);
+                }
+                // The record has no receipt handle, so the broker delivers it again after the invisible time.
+                Err(error) => {
+                    self.report_unreadable(&error);
+                    if source.is_ordered() {
+                        break;
+                    }
+                }
+            }
+        }
+        messages
+    }
+
+    /// The delivery of a message from the window. `None` if it cannot be read, or has no attempt left: this method then settles the message.
+    pub(super) fn hand_out(&self, Leased { message, lease, .. }: Leased) -> Option<Delivery> {
+        let settler = &self.settler;
+        let outcome = match message.unpack() {
+            Ok(message) if settler.state.attempts.is_exhausted(&message) => {
+                Outcome::dead_letter(&message, "the application has not acked its last attempt")
+            }
+            Ok(message) => return Some(Delivery::new(message, lease, Arc::clone(settler))),
+            Err(error) => {
+                self.report_unreadable(&error);
+                let reason = ErrorChain::new(&error).to_string();
+                let header = error.header()?;
+                let action = FailureAction::RetryAfter(UNREADABLE_DELAY);
+                Outcome::failed(header, settler.state.attempts.destination(header, action), &reason)
+            }
+        };
+        self.settle(&lease, outcome);
+        None
+    }
+
+    fn report_unreadable(&self, error: &CorruptMessage) {
+        let Settler { log, state, .. } = &*self.settler;
+        unreadable::report(error, "a message cannot be read", log, &state.counters, &self.settings.common);
+    }
+
+    /// Returns messages that nobody will receive here to their brokers, so that others get them at once.
+    pub(super) fn release(&self, messages: impl IntoIterator<Item = Leased>) {
+        messages
+            .into_iter()
+            .flat_map(Leased::flatten)
+            .for_each(|leased| self.release_buffered(&leased.lease));
+    }
+
+    /// Returns and counts a message that the application has not seen, unless its broker may take it back first.
+    pub(super) fn release_buffered(&self, lease: &Lease) {
+        if lease.record.has_time_left(Instant::now()) {
+            lease.record.begin_return(&self.settler.state.counters);
+            self.settle(lease, Outcome::Release);
+        }
+    }
+
+    /// Settles a message in the background, also while the client shuts down.
+    pub(super) fn settle(&self, lease: &Lease, outcome: Outcome) {
+        if !lease.settle(outcome) {
+            return;
+        }
+        let settler = Arc::clone(&self.settler);
+        let record = lease.record.clone();
+        self.tasks.spawn_to_end(self.running.track_future(async move {
+            if let Err(error) = settler.finish(&record).await {
+                settler.log.warn(
+                    "a message is delivered again after its invisible time",
+                    None,
+                    &error.to_string(),
+                );
+            }
+        }));
+    }
+
+    /// Returns the messages of a response that arrives after its request has ended.
+    fn release_late(&self, late: LateAnswer, source: &Source, peer: &Peer) {
+        let poller = self.clone();
+        let source = source.clone();
+        let peer = peer.clone();
+        self.tasks.spawn(async move {
+            if let Some(response) = late.wait().await
+                && let Ok(Ok(Some(popped))) = operation::read::<PopRequest<'_>>(&response)
+            {
+                let messages = poller.read(&popped, &source, &peer, None);
+                tracing::info!(
+                    broker = &*source.broker,
+                    messages = messages.len(),
+                    "late messages are returned"
+                );
+                // These messages are not counted: they may be the ones that were already returned from the buffer.
+                messages.iter().for_each(|leased| poller.settle(&leased.lease, Outcome::Release));
+            }
+        });
+    }
+}
+
+fn unreadable_response(error: rocketmq_transport::FieldError) -> OperationError {
+    OperationError::Unreadable { content: "response", reason: Arc::new(error) }
+}
+
+/// When an unreadable message is delivered again. Another consumer may be able to read it, but waiting does not help.
+const UNREADABLE_DELAY: Duration = Duration::from_secs(1);

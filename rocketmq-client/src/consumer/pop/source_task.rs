@@ -1,0 +1,296 @@
+//! The loop that receives messages from one source: with one request at a time, or with several while it has a backlog.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{
+    buffer::{LeaseBuffer, Leased},
+    ordered::OrderedQueue,
+    poller::{Poll, Poller, Popped},
+    progress::SourceProgress,
+    source::Source,
+    start::BrokerStarts,
+};
+use crate::{
+    consumer::{
+        error::ReceiveError,
+        flow::{
+            depth::{Depth, Flight},
+            window::{Buffered, Credit, ResponseHistory, Size},
+        },
+        long_poll::{MAX_BATCH, MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, report_failure},
+        status::monitor::{MAX_ABSENCE, SourceMonitor},
+    },
+    error::operation::OperationError,
+    protocol::status::StatusClass,
+    runtime::{futures::boxed, sync::Mutex},
+};
+
+/// What the responses of a source say about its backlog.
+#[derive(Default)]
+struct BacklogEstimate {
+    depth: Depth,
+    responses: ResponseHistory,
+    /// The number of messages that the broker had left after the last response.
+    rest: usize,
+    /// Shows that number to the sampler of the load.
+    progress: Arc<Mutex<SourceProgress>>,
+}
+
+impl Poller {
+    /// Receives messages from `source` as long as the window has room. Ends when the consumer closes, or the broker has not been in the
+    /// route for [`MAX_ABSENCE`].
+    ///
+    /// The messages of an ordered queue are requested when the previous ones were acked or their invisible time has ended.
+    pub(super) async fn run(self, source: Source, monitor: SourceMonitor, starts: Arc<BrokerStarts>) {
+        let mut pauses = POLL_PAUSES;
+        let mut last_in_route = Instant::now();
+        let progress = self.settings.progress.add(&source);
+        let mut ordered = source.is_ordered().then(|| OrderedQueue::new(&self, &progress));
+        let mut backlog = BacklogEstimate { progress: Arc::clone(&progress), ..BacklogEstimate::default() };
+        while let Some(credit) =
+            self.closing.run_until_cancelled(self.reserve(&backlog, ordered.as_mut())).await
+        {
+            let Some(peer) = self.settler.routes.master(&self.settler.topic, &source.broker) else {
+                drop(credit);
+                if !self.wait_for_master(&monitor, last_in_route.elapsed()).await {
+                    return;
+                }
+                continue;
+            };
+            last_in_route = Instant::now();
+            let may_be_held = !ordered.as_ref().is_some_and(OrderedQueue::is_blocked) && !credit.is_trial;
+            let usual = if may_be_held { self.settings.common.poll_time } else { Duration::ZERO };
+            let attempt_id = ordered.as_ref().map(OrderedQueue::attempt_id).unwrap_or_default();
+            let request = Poll {
+                source: &source,
+                monitor: &monitor,
+                starts: &starts,
+                attempt_id: &attempt_id,
+                peer: &peer,
+                poll_time: monitor.poll_time(usual),
+                messages: credit.messages.max(ordered.as_ref().map_or(0, OrderedQueue::prefetch)),
+            };
+            let pause = match self.receive(request, credit, &mut backlog, ordered.as_mut()).await {
+                Ok(interval) => {
+                    pauses.reset();
+                    interval.saturating_sub(last_in_route.elapsed())
+                }
+                Err(error) => {
+                    backlog.depth.fall_back(Instant::now());
+                    let is_gone = source.is_ordered() && is_misdirected(&error);
+                    report_failure(error, &monitor, &self.window);
+                    self.settler.routes.request_refresh(&self.settler.topic);
+                    if is_gone {
+                        // The queue may not exist any more. If it does, the next lookup of the route finds it.
+                        return self.pause(MAX_PAUSE).await;
+                    }
+                    pauses.next()
+                }
+            };
+            self.pause(pause).await;
+        }
+    }
+
+    /// Pauses for a broker whose master has not been in the route for `absence`. Returns false if the source is to be given up.
+    async fn wait_for_master(&self, monitor: &SourceMonitor, absence: Duration) -> bool {
+        monitor.absent(absence);
+        if absence > MAX_ABSENCE {
+            return false;
+        }
+        // The broker may be restarted, or get a new master.
+        self.settler.routes.request_refresh(&self.settler.topic);
+        self.pause(MAX_PAUSE).await;
+        true
+    }
+
+    /// Makes the request of `credit`, and further ones if there is a backlog. Returns the least time from its start to the next request.
+    async fn receive(
+        &self,
+        poll: Poll<'_>,
+        credit: Credit<'_, LeaseBuffer>,
+        backlog: &mut BacklogEstimate,
+        ordered: Option<&mut OrderedQueue<'_>>,
+    ) -> Result<Duration, ReceiveError> {
+        let flight = backlog.depth.begin(Instant::now());
+        let request = async {
+            let popped = self.poll(poll, &credit).await?;
+            match &ordered {
+                Some(queue) if queue.spends_attempts(&popped) => {
+                    boxed(queue.shorten(popped, poll, &credit)).await
+                }
+                _ => Ok(popped),
+            }
+        };
+        let popped = tokio::select! {
+            biased;
+            popped = request => popped?,
+            never = credit.lapse(&poll.starts.group.store.client.bulk, poll.peer) => match never {},
+        };
+        poll.monitor.responded();
+        self.learn(backlog, flight, &popped);
+        // A broker may respond at once that it has no message. After a trial, the request that it holds follows at once.
+        let interval =
+            if popped.messages.is_empty() && !credit.is_trial { MIN_PAUSE } else { Duration::ZERO };
+        self.take_in(popped.messages, ordered);
+        drop(credit);
+        if backlog.rest == 0 {
+            backlog.depth.rest();
+        } else if backlog.depth.requests() > 1 {
+            boxed(self.pop_ahead(poll, backlog)).await?;
+        }
+        Ok(interval)
+    }
+
+    async fn pause(&self, time: Duration) {
+        if !time.is_zero() {
+            self.closing.run_until_cancelled(sleep(time)).await;
+        }
+    }
+
+    /// Waits until the next request may be made.
+    async fn reserve(
+        &self,
+        backlog: &BacklogEstimate,
+        ordered: Option<&mut OrderedQueue<'_>>,
+    ) -> Credit<'_, LeaseBuffer> {
+        let mut max = MAX_BATCH;
+        if let Some(queue) = ordered {
+            queue.until_next_request().await;
+            max = queue.demand();
+        }
+        self.window.reserve(max, backlog.responses.expected()).await
+    }
+
+    /// Passes the messages of a response on to the buffer.
+    fn take_in(&self, messages: Vec<Leased>, ordered: Option<&mut OrderedQueue<'_>>) {
+        if messages.is_empty() {
+            self.window.update(LeaseBuffer::shrink);
+        } else {
+            // A failure that lasts is reported again.
+            drop(self.window.take_failure());
+        }
+        match ordered {
+            Some(queue) => queue.take_in(messages),
+            None => self.release(self.window.update(|buffer| buffer.push(messages))),
+        }
+    }
+
+    /// Keeps further requests in flight while the broker has a backlog and the application keeps up. No broker holds these requests.
+    ///
+    /// All requests are awaited, also after a failure, because their messages are lent to this consumer.
+    async fn pop_ahead(&self, poll: Poll<'_>, backlog: &mut BacklogEstimate) -> Result<(), ReceiveError> {
+        let poll = Poll { poll_time: Duration::ZERO, messages: MAX_BATCH, ..poll };
+        let mut in_flight = FuturesUnordered::new();
+        let mut result = Ok(());
+        loop {
+            while result.is_ok()
+                && let Some(credit) = self.reserve_ahead(poll, backlog, in_flight.len())
+            {
+                let flight = backlog.depth.begin(Instant::now());
+                in_flight.push(async move { (self.poll(poll, &credit).await, credit, flight) });
+            }
+            match in_flight.next().await {
+                Some((Ok(mut popped), credit, flight)) => {
+                    poll.monitor.responded();
+                    let now = self.learn(backlog, flight, &popped);
+                    popped.messages.iter_mut().for_each(|leased| leased.ahead_since = Some(now));
+                    self.take_in(popped.messages, None);
+                    drop(credit);
+                    self.settings.prefetched.notify_one();
+                }
+                Some((Err(error), ..)) => result = result.and(Err(error)),
+                None => return result,
+            }
+        }
+    }
+
+    /// The room for a request beside those `in_flight`, if one would help.
+    fn reserve_ahead(
+        &self,
+        poll: Poll<'_>,
+        backlog: &BacklogEstimate,
+        in_flight: usize,
+    ) -> Option<Credit<'_, LeaseBuffer>> {
+        let settler = &self.settler;
+        let peer = Some(poll.peer);
+        // Many handlers take their first messages at once, however slow they are.
+        let proven = settler.state.finished.load(Relaxed) / MAX_BATCH;
+        let depth = backlog.depth.requests().min(proven).min(MAX_IN_FLIGHT);
+        let helps =
+            depth > in_flight.max(1) && in_flight * MAX_BATCH < backlog.rest && !poll.source.is_ordered();
+        if !helps
+            || self.closing.is_cancelled()
+            || settler.routes.master(&settler.topic, &poll.source.broker).as_ref() != peer
+        {
+            return None;
+        }
+        // Responses can arrive together, so the buffer may have as much as is in flight.
+        let buffered = (2 * depth - in_flight - 1) * MAX_BATCH;
+        self.window.reserve_ahead(
+            Size { messages: MAX_BATCH, bytes: backlog.responses.bytes.unwrap_or(0) },
+            buffered,
+        )
+    }
+
+    /// Records a response before its messages go into the buffer. Returns the time.
+    fn learn(&self, backlog: &mut BacklogEstimate, flight: Flight, popped: &Popped) -> Instant {
+        let now = Instant::now();
+        backlog.rest = popped.rest;
+        backlog.progress.lock().rest = Some((now, popped.rest));
+        backlog.responses.record(popped.bytes, &self.window);
+        if popped.bytes > 0 {
+            backlog.depth.end(flight, self.window.read(Buffered::size).messages, MAX_BATCH, now);
+            backlog.depth.add_response();
+        }
+        now
+    }
+
+    /// Returns buffered messages to their brokers if the application will not take them soon. Never ends.
+    pub(super) async fn release_surplus(&self) {
+        join(self.release_prefetched(), self.release_paused()).await;
+    }
+
+    /// Returns all messages once a pause has lasted for [`SHORT_PAUSE`].
+    async fn release_paused(&self) {
+        let patience = SHORT_PAUSE.min(self.settings.invisible_time / 4);
+        loop {
+            while let Some(began) = self.window.read(LeaseBuffer::short_pause) {
+                sleep_until(began + patience).await;
+                self.release(self.window.update(|buffer| buffer.stop_keeping(began)));
+            }
+            self.settings.paused.notified().await;
+        }
+    }
+
+    /// Returns the messages that were requested ahead, if the application has become too slow for them.
+    async fn release_prefetched(&self) {
+        let patience = MAX_SURPLUS_TIME.min(self.settings.invisible_time / 4) / 2;
+        loop {
+            self.settings.prefetched.notified().await;
+            let arrived = Instant::now();
+            sleep(patience).await;
+            let is_old = |leased: &Leased| leased.ahead_since.is_some_and(|since| since <= arrived);
+            self.release(
+                self.window.update(|buffer| buffer.take_surplus(self.window.limits.messages, is_old)),
+            );
+        }
+    }
+}
+
+fn is_misdirected(error: &ReceiveError) -> bool {
+    matches!(error, ReceiveError::Unavailable { error: OperationError::Answer { code, remark }, .. }
+        if StatusClass::of(*code, remark) == StatusClass::Misdirected)
+}
+
+/// The most requests at one broker. Further ones would mostly find its queues locked.
+const MAX_IN_FLIGHT: usize = 16;
+/// How long a message may wait beyond the limit of the buffer.
+const MAX_SURPLUS_TIME: Duration = Duration::from_secs(5);
+/// How long a paused consumer keeps its buffered messages.
+const SHORT_PAUSE: Duration = Duration::from_secs(1);

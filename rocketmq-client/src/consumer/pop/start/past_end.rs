@@ -1,0 +1,103 @@
+//! The start of a POP group whose offset is past the end of a queue. The broker reads that offset itself, so the consumer corrects it there.
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use rocketmq_transport::{Excerpt, Peer};
+
+use crate::{
+    cluster::{
+        optional::{is_unserved, optional_call},
+        queue_offsets::QueueOffsets,
+    },
+    consumer::offsets::{
+        position::{log_move, single},
+        search::{Master, Origin, first_after_outage},
+        store::OffsetStore,
+    },
+    error::operation::OperationError,
+    message::queue::MessageQueue,
+    offsets::OffsetError,
+    protocol::{
+        consume::pull::{PullRequest, PullResponse},
+        offsets::offset::MaxOffset,
+        operation::{Operation, exchange},
+    },
+    runtime::futures::{BoxFuture, boxed},
+};
+
+/// Moves the `used` offsets of a POP group at `peer` back if they are past the ends of their queues. The broker would skip to the end.
+pub(super) async fn commit_within_queues(
+    store: &OffsetStore,
+    peer: &Peer,
+    used: Vec<(MessageQueue, i64)>,
+) -> Result<(), OffsetError> {
+    let commits = Vec::from_iter(
+        used.into_iter().map(|(queue, offset)| commit_within_queue(store, peer, queue, offset)),
+    );
+    stream::iter(commits).buffer_unordered(MAX_POP_QUEUES).try_collect().await
+}
+
+fn commit_within_queue<'f>(
+    store: &'f OffsetStore,
+    peer: &'f Peer,
+    queue: MessageQueue,
+    offset: i64,
+) -> BoxFuture<'f, Result<(), OffsetError>> {
+    boxed(async move {
+        let client = &store.client;
+        let group = client.routes.namespace().qualify(&store.group);
+        let topic = client.routes.namespace().qualify(queue.topic());
+        let at = QueueOffsets::of(&client.transport, &client.log, peer, (&queue, &topic), optional_call());
+        if Some(offset) <= named_end(at).await.map_err(OffsetError::Operation)? {
+            return Ok(());
+        }
+        let pull = |offset| {
+            let pull = PullRequest::new(
+                group.clone(),
+                topic.clone(),
+                queue.broker(),
+                queue.id().cast_signed(),
+                offset,
+            );
+            async move {
+                let call = exchange(&client.bulk, peer, pull.request(Bytes::new()), optional_call());
+                let (status, response) = PullRequest::outcome(&call.await?.response)?;
+                Ok((Origin::of(status, &response, offset), response))
+            }
+        };
+        // Some brokers continue POP where the last pull of the group has ended. So the last pull is always that of the message before the offset.
+        let search = async {
+            let (_, PullResponse { min_offset, max_offset, .. }) = pull(offset - 1).await?;
+            if offset <= max_offset {
+                return Ok(None);
+            }
+            let read = |offset| pull(offset).map_ok(|(origin, _)| origin);
+            let next_offset =
+                first_after_outage(offset, min_offset..max_offset, Master::ask(client, peer, &queue), read)
+                    .await?;
+            pull(next_offset - 1).await.map(|_| Some(next_offset))
+        };
+        if let Some(next_offset) = search.await.map_err(OffsetError::Operation)? {
+            single(store.commit(vec![(queue.clone(), next_offset)]).await)?;
+            log_move(&queue, Some(offset), next_offset, "truncated");
+        }
+        Ok(())
+    })
+}
+
+/// The end of a queue. `None` if the broker does not serve that request, as without the right `GET`.
+async fn named_end(at: QueueOffsets<'_>) -> Result<Option<i64>, OperationError> {
+    match at.offset::<MaxOffset<'_>>(&at.header()).await {
+        Err(error) if is_unserved(&error) => {
+            if at.log.is_first_of("end of a queue", at.broker) {
+                let broker = Excerpt::name(at.broker);
+                tracing::warn!(%broker, %error, "the broker does not name the end of a queue: a start pulls one message to learn it");
+            }
+            Ok(None)
+        }
+        end => end,
+    }
+}
+
+/// How many queues of a POP group are checked at the same time.
+const MAX_POP_QUEUES: usize = 8;

@@ -1,0 +1,133 @@
+//! Taking back what a group has pulled and not committed, before its POP consumer begins.
+//!
+//! A broker notes how far each group has pulled. With `popConsumerKVServiceEnable`, unordered POP continues there and not at the committed
+//! offset. So it would skip what an earlier consumer of the group had in its buffer.
+//!
+//! POP itself leaves the committed offset one response behind, until its next request. The offsets do not tell the two cases apart, so a
+//! start at such a broker can repeat one response of each queue.
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use rocketmq_transport::{Code, Excerpt, Peer};
+
+use crate::{
+    cluster::{
+        optional::{is_unanswered, optional_call},
+        queue_offsets::QueueOffsets,
+        retry::retry_after,
+    },
+    consumer::offsets::store::OffsetStore,
+    error::operation::OperationError,
+    message::queue::MessageQueue,
+    offsets::OffsetError,
+    protocol::{
+        admin::group_progress::GetConsumeStats, offsets::committed_offset::Uncommitted, operation,
+        status::is_rejection,
+    },
+    runtime::futures::{BoxFuture, boxed},
+};
+
+/// Makes POP continue at the committed offsets in `queues`, which are of one topic at the broker `peer`. Cancel safe.
+///
+/// If the broker refuses or ignores the pulls that this takes, there is a warning. An error is one that may pass.
+pub(super) async fn rewind(
+    store: &OffsetStore,
+    peer: &Peer,
+    queues: &[MessageQueue],
+) -> Result<(), OffsetError> {
+    let Some(first) = queues.first() else { return Ok(()) };
+    let (mut offsets, is_known) = match uncommitted_pulls(store, peer, first).await {
+        Some(offsets) => (offsets, true),
+        // Where a rewind is not needed, it only costs a message.
+        None => (committed(store, queues).await?, false),
+    };
+    let rewind = |(queue, offset)| rewind_queue(store, peer, queue, offset, is_known);
+    // One queue goes first, so that a broker that is failing gets one request.
+    if let Some(one) = offsets.pop() {
+        rewind(one).await?;
+    }
+    let others = Vec::from_iter(offsets.into_iter().map(rewind));
+    stream::iter(others).buffer_unordered(MAX_PULLS).try_collect().await
+}
+
+/// Rewinds one queue to `offset`. `is_known` says whether the broker has shown that the group has pulled past it.
+fn rewind_queue<'a>(
+    store: &'a OffsetStore,
+    peer: &'a Peer,
+    queue: MessageQueue,
+    offset: i64,
+    is_known: bool,
+) -> BoxFuture<'a, Result<(), OffsetError>> {
+    boxed(async move {
+        let (client, group) = (&store.client, &*store.group);
+        let namespace = client.routes.namespace();
+        let qualified = namespace.qualify(queue.topic());
+        let at =
+            QueueOffsets::of(&client.transport, &client.log, peer, (&queue, &qualified), optional_call());
+        let Err(error) = at.rewind_pulls(&namespace.qualify(group), offset).await else { return Ok(()) };
+        if is_unanswered(&error) && !is_known {
+            // The broker ignores pulls only if it still responds to another request.
+            committed(store, std::slice::from_ref(&queue)).await?;
+        } else if may_pass(&error) {
+            return Err(OffsetError::Operation(error));
+        }
+        let (topic, broker) = (queue.topic(), queue.broker());
+        if client.log.is_first_of("rewind", &format!("{group} {topic} {broker}")) {
+            tracing::warn!(
+                group, topic, broker = %Excerpt::name(broker), %error,
+                "the broker serves no pull: with popConsumerKVServiceEnable, what the group has pulled and not committed is skipped"
+            );
+        }
+        Ok(())
+    })
+}
+
+/// The committed offsets that are behind the group's pulls, in the topic and at the broker of `queue`. `None` if the broker does not tell,
+/// as without the right `GET`.
+async fn uncommitted_pulls(
+    store: &OffsetStore,
+    peer: &Peer,
+    queue: &MessageQueue,
+) -> Option<Vec<(MessageQueue, i64)>> {
+    let namespace = store.client.routes.namespace();
+    let (group, topic) = (namespace.qualify(&store.group), namespace.qualify(queue.topic()));
+    let request = GetConsumeStats { group: &group, topic: Some(&topic) };
+    let options = optional_call();
+    let stats = operation::call(&store.client.transport, peer, &request, Bytes::new(), options).await;
+    // The list is empty if the group has members that subscribe only to other topics.
+    let listed = Some(stats.ok()?.ok()?.offset_table.0).filter(|listed| !listed.is_empty())?;
+    let ahead = listed.into_iter().filter(|(_, stats)| stats.pull_offset > stats.consumer_offset.max(0));
+    ahead
+        .map(|(name, stats)| {
+            Some((queue.clone().with_id(name.queue_id.try_into().ok()?), stats.consumer_offset.max(0)))
+        })
+        .collect()
+}
+
+/// The committed offsets of those `queues` that have one, and whose broker does not refuse to name it.
+async fn committed(
+    store: &OffsetStore,
+    queues: &[MessageQueue],
+) -> Result<Vec<(MessageQueue, i64)>, OffsetError> {
+    let mut offsets = Vec::new();
+    for (queue, read) in queues.iter().zip(store.read(Uncommitted::NotFound, queues.to_vec()).await) {
+        match read {
+            Ok(offset) => offsets.extend(offset.map(|offset| (queue.clone(), offset))),
+            Err(OffsetError::Operation(error)) if retry_after(&error).is_none() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(offsets)
+}
+
+/// Whether the failure of a pull is one of the connection or of the moment, and not the broker's last word.
+fn may_pass(error: &OperationError) -> bool {
+    match error {
+        OperationError::Answer { code: Code::SYSTEM_ERROR, .. } => !is_rejection(error),
+        OperationError::Answer { .. } => retry_after(error).is_some(),
+        error => !matches!(error, OperationError::Unreadable { .. }),
+    }
+}
+
+/// How many queues are rewound at the same time. Each response has a message.
+const MAX_PULLS: usize = 8;

@@ -1,0 +1,123 @@
+//! How a consumer finds out what limits it. Nothing here decides anything, and a message only pays for being counted.
+//!
+//! | step | file |
+//! |---|---|
+//! | About once a second, the kind of consumer makes an [`Observation`] of the state that it has anyway. | `fetch/load.rs`, `pop/load.rs` |
+//! | The observation gets one cause. | `load/cause.rs` |
+//! | The causes of the last half minute give the bottleneck, and the lags of the last minute tell whether the consumer falls behind. | `load/history.rs` |
+//! | The messages at a broker that has left the route stay in the lag. | `load/missing.rs` |
+//! | The result goes to the status, the metric and the log. | [`run`] |
+
+mod cause;
+mod history;
+mod missing;
+mod observation;
+
+use std::time::Duration;
+
+use rocketmq_transport::Excerpt;
+use tokio::time::{Instant, sleep};
+
+pub(crate) use self::observation::{Observation, Outcomes, QueueObservation};
+use self::{
+    cause::QueueWatch,
+    history::History,
+    missing::{BrokerState, KnownBacklogs},
+};
+use super::monitor::{Monitor, MonitorSettings};
+use crate::{
+    cluster::routes::Routes,
+    observe::{
+        GaugeShare, count_bottleneck,
+        load::{Bottleneck, ConsumerLoad, MissingBroker},
+    },
+};
+
+/// Keeps the load of the consumer of `monitor` up to date. Never ends.
+pub(crate) async fn run(monitor: &Monitor, routes: &Routes, observe: impl Fn() -> Observation) {
+    let mut queues = QueueWatch::default();
+    let mut history = History::default();
+    let mut backlogs = KnownBacklogs::default();
+    let mut reporter = Reporter { settings: &monitor.settings, counted: None, warned: None };
+    let mut load = ConsumerLoad::default();
+    loop {
+        sleep(INTERVAL).await;
+        let mut observation = observe();
+        let failing = monitor.failing_brokers();
+        let missing = backlogs.update(&observation.backlogs, |queue| {
+            if routes.lacks_broker(queue) {
+                BrokerState::Missing
+            } else if failing.contains(queue.broker()) {
+                BrokerState::Failing
+            } else {
+                BrokerState::Serving
+            }
+        });
+        reporter.report_missing(routes, &load.missing_brokers, &missing);
+        observation.lag =
+            missing.iter().map(|broker| broker.lag).chain(observation.lag).reduce(u64::saturating_add);
+        let now = Instant::now();
+        let cause = queues.cause(&observation, monitor.hindrance(), load.processing_time, now);
+        load = history.add(&observation, cause, now);
+        if !missing.is_empty() && !load.bottleneck.is_cause() {
+            // The broker may be gone for good, so it must not hide what limits the other queues.
+            load.bottleneck = Bottleneck::Broker;
+        }
+        load.missing_brokers = missing;
+        reporter.report(&load, now);
+        monitor.load().lock().clone_from(&load);
+    }
+}
+
+/// Tells operators of the changes of a load.
+struct Reporter<'a> {
+    settings: &'a MonitorSettings,
+    /// The bottleneck under which the metric counts the consumer.
+    counted: Option<(Bottleneck, GaugeShare)>,
+    /// The cause and the time of the last warning, until the consumer has caught up.
+    warned: Option<(Bottleneck, Instant)>,
+}
+
+impl Reporter<'_> {
+    fn report_missing(&self, routes: &Routes, before: &[MissingBroker], now: &[MissingBroker]) {
+        let group = &self.settings.group;
+        let has = |all: &[MissingBroker], one: &MissingBroker| {
+            all.iter().any(|other| other.name == one.name && other.topic == one.topic)
+        };
+        for MissingBroker { topic, name, lag } in now.iter().filter(|broker| !has(before, broker)) {
+            let broker = Excerpt::name(name);
+            let cause = routes.runs_unlisted(topic, name).then_some("unlisted");
+            tracing::warn!(%broker, %group, %topic, lag, cause, "a broker has left the route with unread messages");
+        }
+        for MissingBroker { topic, name, .. } in before.iter().filter(|broker| !has(now, broker)) {
+            let broker = Excerpt::name(name);
+            tracing::info!(%broker, %group, %topic, "the messages of a broker are no longer missing");
+        }
+    }
+
+    fn report(&mut self, load: &ConsumerLoad, now: Instant) {
+        let MonitorSettings { group, topic, .. } = self.settings;
+        let bottleneck = load.bottleneck;
+        let cause = bottleneck.as_str();
+        if self.counted.as_ref().is_none_or(|(counted, _)| *counted != bottleneck) {
+            self.counted = Some((bottleneck, count_bottleneck(group, cause)));
+        }
+        let is_news = match self.warned {
+            None => true,
+            // The remedy of the last line no longer applies. Two causes that take turns must not fill the log.
+            Some((warned, at)) => bottleneck != warned && bottleneck.is_cause() && now - at >= WARNING_PAUSE,
+        };
+        if load.is_falling_behind && is_news {
+            self.warned = Some((bottleneck, now));
+            let detail = load.to_string();
+            let remedy = load.remedy(group);
+            tracing::warn!(%group, %topic, lag = load.lag, cause, detail, remedy, "a consumer falls behind");
+        } else if bottleneck == Bottleneck::Nothing && self.warned.take().is_some() {
+            tracing::info!(%group, %topic, "a consumer has caught up");
+        }
+    }
+}
+
+/// It is no divisor of a second or a minute, so that the samples do not keep step with periodic traffic.
+const INTERVAL: Duration = Duration::from_millis(1_070);
+const WARNING_PAUSE: Duration = Duration::from_secs(60);

@@ -1,0 +1,516 @@
+//! The record of which peers of a consumer can be asked. The log, the status and the readiness of the consumer come from this record.
+//!
+//! A consumer has one [`Monitor`] for each topic. A *source* is a task that asks one broker, and reports to its [`SourceMonitor`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use rocketmq_transport::{Excerpt, TransportErrorKind};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
+
+use super::snapshot::{BrokerStatus, ConsumerState, ConsumerStatus};
+use crate::{
+    cluster::routes::{RouteError, RouteErrorKind},
+    consumer::error::ReceiveError,
+    error::operation::OperationError,
+    observe::{
+        load::{Bottleneck, SharedLoad},
+        log::FailureLogger,
+    },
+    protocol::{code, route::TopicRoute},
+    runtime::sync::Mutex,
+};
+
+/// Records the outcome of the lookups and requests for one topic of a consumer. The status and the readiness are those of all its topics.
+/// Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Monitor {
+    pub(crate) settings: Arc<MonitorSettings>,
+    consumer: ConsumerMonitor,
+    /// The index of the topic in [`MonitorState::topics`].
+    topic: usize,
+    route_history: Arc<Mutex<RouteHistory>>,
+}
+
+/// What the monitors of the topics of a consumer share.
+#[derive(Clone, Debug)]
+pub(crate) struct ConsumerMonitor {
+    state: watch::Sender<MonitorState>,
+    progress: Arc<Mutex<ConsumerState>>,
+    load: SharedLoad,
+}
+
+#[derive(Debug)]
+pub(crate) struct MonitorSettings {
+    pub(crate) log: FailureLogger,
+    pub(crate) group: Arc<str>,
+    pub(crate) topic: Arc<str>,
+    /// The brokers that the application has chosen. `None` for all of the topic.
+    pub(crate) brokers: Option<BTreeSet<Arc<str>>>,
+    pub(crate) wait_for_topic: bool,
+    /// Whether the consumer is ready without this topic.
+    pub(crate) is_optional: bool,
+}
+
+/// How a consumer has come by the first route of its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RouteHistory {
+    /// No lookup has failed before.
+    Found,
+    /// A lookup has failed before, for another reason than a topic that is waited for.
+    Delayed,
+    /// The consumer has waited for the topic to be created.
+    Created,
+}
+
+#[derive(Debug, Default)]
+struct MonitorState {
+    topics: Vec<TopicState>,
+    sources: BTreeMap<u64, SourceState>,
+}
+
+#[derive(Debug)]
+struct TopicState {
+    settings: Arc<MonitorSettings>,
+    /// Whether the sources of a route were added.
+    has_route: bool,
+    route_error: Option<RouteError>,
+    /// The brokers in the route, and whether the topic can be read there.
+    listed: BTreeMap<Arc<str>, bool>,
+}
+
+#[derive(Debug)]
+struct SourceState {
+    broker: Arc<str>,
+    /// Set once the start of the consumer need not wait for this source: its position is fixed, or its topic is optional.
+    is_positioned: bool,
+    /// Whether nothing is expected of the source: it is paused or asks no more, or its broker has left.
+    is_idle: bool,
+    responded: Option<Instant>,
+    error: Option<ReceiveError>,
+}
+
+/// The entry of one task that requests messages from a broker. Its drop removes the entry.
+#[derive(Debug)]
+pub(crate) struct SourceMonitor {
+    monitor: Monitor,
+    id: u64,
+    pub(crate) broker: Arc<str>,
+}
+
+impl ConsumerMonitor {
+    /// Adds a topic.
+    pub(crate) fn topic(&self, settings: MonitorSettings) -> Monitor {
+        let settings = Arc::new(settings);
+        let route_history = Arc::new(Mutex::new(RouteHistory::Found));
+        Monitor { topic: self.add(&settings), settings, consumer: self.clone(), route_history }
+    }
+
+    fn add(&self, settings: &Arc<MonitorSettings>) -> usize {
+        let topic = TopicState {
+            settings: Arc::clone(settings),
+            has_route: false,
+            route_error: None,
+            listed: BTreeMap::new(),
+        };
+        self.state.send_modify(|state| state.topics.push(topic));
+        self.state.borrow().topics.len() - 1
+    }
+
+    /// Moves the consumer to the state `to`, unless it is further already. Returns its state.
+    fn advance(&self, to: ConsumerState) -> ConsumerState {
+        let mut progress = self.progress.lock();
+        *progress = to.max(*progress);
+        *progress
+    }
+}
+
+impl Monitor {
+    /// The monitor of a consumer without topics yet.
+    pub(crate) fn consumer() -> ConsumerMonitor {
+        ConsumerMonitor {
+            state: watch::Sender::default(),
+            progress: Arc::new(Mutex::new(ConsumerState::NotStarted)),
+            load: SharedLoad::default(),
+        }
+    }
+
+    /// A monitor of the same consumer and topic, without its route and its sources.
+    pub(crate) fn fork(&self) -> Self {
+        let consumer = ConsumerMonitor { state: watch::Sender::default(), ..self.consumer.clone() };
+        Self { topic: consumer.add(&self.settings), consumer, ..self.clone() }
+    }
+
+    /// Records that the consumer has been started.
+    pub(crate) fn begin(&self) {
+        self.consumer.advance(ConsumerState::Starting);
+    }
+
+    /// Records that the start of the consumer is complete.
+    pub(crate) fn started(&self) {
+        self.consumer.advance(ConsumerState::Running);
+    }
+
+    pub(crate) fn route_history(&self) -> RouteHistory {
+        *self.route_history.lock()
+    }
+
+    /// Adds a source at `broker`.
+    pub(crate) fn source(&self, broker: &Arc<str>) -> SourceMonitor {
+        let mut id = 0;
+        self.consumer.state.send_modify(|state| {
+            id = state.sources.keys().next_back().map_or(0, |last| last + 1);
+            let broker = Arc::clone(broker);
+            let is_positioned = self.settings.is_optional;
+            state.sources.insert(
+                id,
+                SourceState { broker, is_positioned, is_idle: false, responded: None, error: None },
+            );
+        });
+        SourceMonitor { monitor: self.clone(), id, broker: Arc::clone(broker) }
+    }
+
+    /// Records the brokers of `route`. Returns whether the topic can be read at all of them.
+    pub(crate) fn set_route(&self, route: &TopicRoute) -> bool {
+        let mut listed = BTreeMap::<Arc<str>, bool>::new();
+        for queues in &route.queue_datas {
+            let name = queues.broker_name.as_str();
+            if self.settings.brokers.as_ref().is_none_or(|chosen| chosen.contains(name)) {
+                *listed.entry(name.into()).or_default() |= queues.perm & TopicRoute::PERM_READ != 0;
+            }
+        }
+        for (broker, error) in unreadable(&listed) {
+            self.log(broker, &error);
+        }
+        let is_readable = unreadable(&listed).next().is_none();
+        self.update(|topic| topic.listed = listed);
+        is_readable
+    }
+
+    /// Records that each queue of the route has its source.
+    pub(crate) fn sources_added(&self) {
+        self.update(|topic| topic.has_route = true);
+    }
+
+    /// Records how the last lookup has ended. Returns the error of that lookup if it is permanent for this consumer.
+    pub(crate) fn looked_up(&self, error: Option<RouteError>) -> Option<ReceiveError> {
+        let MonitorSettings { log, group, topic, .. } = &*self.settings;
+        let had_failed = self.consumer.state.borrow().topics[self.topic].route_error.is_some();
+        match &error {
+            Some(error) if log.is_due(&format!("{} {topic}", error.code_id())) => {
+                tracing::warn!(%group, %topic, %error, "a consumer gets no route of its topic");
+            }
+            None if had_failed => tracing::info!(%group, %topic, "a consumer has the route of its topic"),
+            Some(_) | None => {}
+        }
+        self.update(|topic| topic.route_error = error);
+        let state = self.consumer.state.borrow();
+        let topic = &state.topics[self.topic];
+        if topic.route_error.is_some() && topic.listed.is_empty() {
+            let mut history = self.route_history.lock();
+            *history = (*history).max(if topic.is_awaited() {
+                RouteHistory::Created
+            } else {
+                RouteHistory::Delayed
+            });
+        }
+        topic.final_error()
+    }
+
+    fn update(&self, change: impl FnOnce(&mut TopicState)) {
+        self.consumer.state.send_modify(|state| change(&mut state.topics[self.topic]));
+    }
+
+    /// The status of the consumer. The consumer reaches the state `limit` if that is `Closed`, or if nothing holds up its start.
+    pub(crate) fn status(&self, limit: ConsumerState) -> ConsumerStatus {
+        let state = self.consumer.state.borrow();
+        let new = |name: &Arc<str>, since_response| BrokerStatus {
+            name: Arc::clone(name),
+            since_response,
+            error: None,
+        };
+        let mut brokers = BTreeMap::new();
+        for source in state.active() {
+            let since = source.responded.map(|responded| responded.elapsed());
+            let broker = brokers.entry(&source.broker).or_insert_with(|| new(&source.broker, since));
+            broker.merge(since, source.error.as_ref());
+        }
+        for (name, error) in state.topics.iter().flat_map(|topic| unreadable(&topic.listed)) {
+            brokers.entry(name).or_insert_with(|| new(name, None)).error = Some(error);
+        }
+        let is_started = state.is_ready() && state.final_error().is_none();
+        let reached =
+            if is_started || limit == ConsumerState::Closed { limit } else { ConsumerState::NotStarted };
+        ConsumerStatus {
+            state: self.consumer.advance(reached),
+            has_route: state.topics.iter().all(|topic| topic.has_route),
+            route_error: state.topics.iter().find_map(|topic| topic.route_error.clone()),
+            brokers: brokers.into_values().collect(),
+            load: self.consumer.load.lock().clone(),
+        }
+    }
+
+    pub(crate) const fn load(&self) -> &SharedLoad {
+        &self.consumer.load
+    }
+
+    /// The brokers at which the last request of a source has failed.
+    pub(super) fn failing_brokers(&self) -> BTreeSet<Arc<str>> {
+        let state = self.consumer.state.borrow();
+        state
+            .active()
+            .filter(|source| source.error.is_some())
+            .map(|source| Arc::clone(&source.broker))
+            .collect()
+    }
+
+    /// What keeps a queue from being read at the moment: a hook, or a server.
+    pub(super) fn hindrance(&self) -> Option<Bottleneck> {
+        let state = self.consumer.state.borrow();
+        let errors = || state.active().filter_map(|source| source.error.as_ref());
+        let is_unreadable =
+            |topic: &TopicState| !topic.has_route || unreadable(&topic.listed).next().is_some();
+        if errors().any(|error| matches!(error, ReceiveError::Hook { .. })) {
+            Some(Bottleneck::Hook)
+        } else if errors().next().is_some() || state.required().any(is_unreadable) {
+            Some(Bottleneck::Broker)
+        } else {
+            None
+        }
+    }
+
+    /// Waits until each source has its position, or its broker refuses it. Fails at once if the consumer cannot go on.
+    ///
+    /// Any other failure ends the wait after [`START_TIMEOUT`]. Without one it has no limit, since each request fails at a silent peer.
+    pub(crate) async fn ready(&self) -> Result<(), ReceiveError> {
+        let is_decided = |state: &MonitorState| state.is_ready() || state.final_error().is_some();
+        let result =
+            |state: &MonitorState| state.final_error().or_else(|| state.obstacle()).map_or(Ok(()), Err);
+        let mut changes = self.consumer.state.subscribe();
+        // The state that has ended the wait counts: another thread may add a source right after it.
+        if let Ok(Ok(state)) = timeout(START_TIMEOUT, changes.wait_for(is_decided)).await {
+            return result(&state);
+        }
+        let state = changes.wait_for(|state| is_decided(state) || state.obstacle().is_some()).await;
+        result(&state.expect("the monitor has the sender"))
+    }
+
+    /// Writes a line a minute for a broker that is down. One that refuses gets a line for each group and topic.
+    fn log(&self, broker: &str, error: &ReceiveError) {
+        let MonitorSettings { log, group, topic, .. } = &*self.settings;
+        let is_due = match error {
+            ReceiveError::Unavailable { error: OperationError::Transport(failed), .. } => {
+                if !matches!(failed.kind(), TransportErrorKind::Closed) && log.is_due(broker) {
+                    log.record_request(failed);
+                }
+                return;
+            }
+            ReceiveError::Unavailable { error: OperationError::Answer { code, .. }, .. }
+                if *code != code::NO_PERMISSION =>
+            {
+                log.is_due(broker)
+            }
+            ReceiveError::Hook { hook, .. } => {
+                if log.is_due(&format!("{hook} {group} {topic}")) {
+                    tracing::warn!(%group, %topic, %error, "a queue waits for a function of the application");
+                }
+                return;
+            }
+            ReceiveError::Position { .. } | ReceiveError::NoMaster { .. } => log.is_due(broker),
+            _ => log.is_due(&format!("{broker} {group} {topic}")),
+        };
+        if is_due {
+            let broker = Excerpt::name(broker).into_cow();
+            let permanent = error.is_permanent();
+            tracing::warn!(broker = &*broker, %group, %topic, permanent, %error, "a broker delivers no messages at the moment");
+        }
+    }
+}
+
+impl MonitorState {
+    fn active(&self) -> impl Iterator<Item = &SourceState> {
+        self.sources.values().filter(|source| !source.is_idle)
+    }
+
+    fn required(&self) -> impl Iterator<Item = &TopicState> {
+        self.topics.iter().filter(|topic| !topic.settings.is_optional)
+    }
+
+    /// Why the consumer cannot go on.
+    fn final_error(&self) -> Option<ReceiveError> {
+        let mut errors = self.active().filter_map(|source| source.error.as_ref());
+        let error =
+            errors.find(|error| error.is_permanent() && (!error.is_refusal() || self.is_refused_by_all()));
+        error.cloned().or_else(|| self.required().find_map(TopicState::final_error))
+    }
+
+    fn is_refused_by_all(&self) -> bool {
+        let refusing: BTreeSet<_> =
+            self.active().filter(|source| source.is_refused()).map(|source| &source.broker).collect();
+        let refuse = |topic: &TopicState| {
+            topic.listed.iter().all(|(broker, is_readable)| !is_readable || refusing.contains(broker))
+        };
+        // The route of another topic may have further brokers.
+        self.required().all(|topic| {
+            (topic.has_route || topic.route_error.is_some() || !topic.listed.is_empty()) && refuse(topic)
+        })
+    }
+
+    fn awaited_sources(&self) -> impl Iterator<Item = &SourceState> {
+        self.active().filter(|source| !source.is_positioned && !source.is_refused())
+    }
+
+    fn is_ready(&self) -> bool {
+        self.required().all(|topic| topic.has_route && unreadable(&topic.listed).next().is_none())
+            && self.awaited_sources().next().is_none()
+    }
+
+    /// A failure that keeps the consumer from being ready. `None` also if it only waits for responses.
+    fn obstacle(&self) -> Option<ReceiveError> {
+        if self.is_ready() {
+            return None;
+        }
+        let route_error = |topic: &TopicState| topic.route_error.clone().map(ReceiveError::Route);
+        self.required()
+            .filter(|topic| !topic.has_route)
+            .find_map(route_error)
+            .or_else(|| self.awaited_sources().find_map(|source| source.error.clone()))
+            .or_else(|| self.required().find_map(|topic| Some(unreadable(&topic.listed).next()?.1)))
+            // Sources do not report that they lack a route.
+            .or_else(|| self.required().find_map(route_error))
+    }
+}
+
+impl TopicState {
+    fn is_awaited(&self) -> bool {
+        self.settings.wait_for_topic
+            && self.route_error.as_ref().is_some_and(|error| error.kind() == RouteErrorKind::TopicNotFound)
+    }
+
+    /// A topic that had a route may only be missing because a name server has restarted.
+    fn final_error(&self) -> Option<ReceiveError> {
+        let error = self
+            .route_error
+            .as_ref()
+            .filter(|error| !self.has_route && error.is_permanent() && !self.is_awaited())?;
+        Some(ReceiveError::Route(error.clone()))
+    }
+}
+
+impl SourceState {
+    fn is_refused(&self) -> bool {
+        self.error.as_ref().is_some_and(ReceiveError::is_refusal)
+    }
+}
+
+fn unreadable(listed: &BTreeMap<Arc<str>, bool>) -> impl Iterator<Item = (&Arc<str>, ReceiveError)> {
+    let brokers = listed.iter().filter(|(_, is_readable)| !**is_readable);
+    brokers.map(|(broker, _)| (broker, ReceiveError::NotReadable { broker: Arc::clone(broker) }))
+}
+
+impl SourceMonitor {
+    /// Records that the position of the source is fixed.
+    pub(crate) fn positioned(&self) {
+        self.update(|source| !std::mem::replace(&mut source.is_positioned, true));
+    }
+
+    /// Records that the broker has delivered messages, or responded that it has none.
+    pub(crate) fn responded(&self) {
+        let had_failed = self.update(|source| {
+            source.responded = Some(Instant::now());
+            source.is_idle = false;
+            source.error.take().is_some()
+        });
+        let is_failing = |source: &SourceState| source.broker == self.broker && source.error.is_some();
+        if had_failed && !self.monitor.consumer.state.borrow().active().any(is_failing) {
+            let MonitorSettings { group, topic, .. } = &*self.monitor.settings;
+            let broker = Excerpt::name(&self.broker);
+            tracing::info!(%broker, %group, %topic, "a broker delivers messages again");
+        }
+    }
+
+    /// Records that another member has the lock of the queue. That is no failure, and says nothing about its messages.
+    pub(crate) fn locked_out(&self) {
+        self.update(|source| source.error.take().is_some());
+        self.positioned();
+    }
+
+    /// Records and logs a failure. Returns whether the consumer cannot go on: the refusal of one broker does not end it.
+    pub(crate) fn failed(&self, error: ReceiveError) -> bool {
+        self.monitor.log(&self.broker, &error);
+        let is_permanent = error.is_permanent();
+        let is_refusal = error.is_refusal();
+        self.update(|source| {
+            source.error = Some(error);
+            source.is_idle = false;
+            true
+        });
+        is_permanent && (!is_refusal || self.monitor.consumer.state.borrow().is_refused_by_all())
+    }
+
+    /// Records that the route has had no address of the broker for the time `absence`.
+    pub(crate) fn absent(&self, absence: Duration) {
+        let Monitor { settings, consumer, topic, .. } = &self.monitor;
+        let is_expected = settings.brokers.is_some()
+            || consumer.state.borrow().topics[*topic].listed.contains_key(&self.broker);
+        if is_expected || absence < MAX_ABSENCE {
+            self.failed(ReceiveError::NoMaster { broker: Arc::clone(&self.broker) });
+        } else {
+            self.rest();
+        }
+    }
+
+    /// Expects nothing of the source until its next response or failure.
+    pub(crate) fn rest(&self) {
+        self.update(|source| !std::mem::replace(&mut source.is_idle, true));
+    }
+
+    /// Waits for `resumed`. Meanwhile nothing is expected of the source.
+    pub(crate) async fn paused_until<T>(&self, resumed: impl Future<Output = T>) -> T {
+        let mut resumed = pin!(resumed);
+        tokio::select! {
+            biased;
+            output = &mut resumed => return output,
+            () = std::future::ready(()) => {}
+        }
+        self.rest();
+        let output = resumed.await;
+        self.update(|source| std::mem::take(&mut source.is_idle));
+        output
+    }
+
+    /// The poll time of the next request. After a failure it is zero, so that the recovery is known at once.
+    pub(crate) fn poll_time(&self, usual: Duration) -> Duration {
+        if self.monitor.consumer.state.borrow().sources[&self.id].error.is_some() {
+            Duration::ZERO
+        } else {
+            usual
+        }
+    }
+
+    /// Changes the entry. If `change` returns true, so does this method, and the readiness is checked again.
+    fn update(&self, change: impl FnOnce(&mut SourceState) -> bool) -> bool {
+        self.monitor
+            .consumer
+            .state
+            .send_if_modified(|state| state.sources.get_mut(&self.id).is_some_and(change))
+    }
+}
+
+impl Drop for SourceMonitor {
+    fn drop(&mut self) {
+        self.monitor.consumer.state.send_modify(|state| drop(state.sources.remove(&self.id)));
+    }
+}
+
+/// How long a broker that is not in the route any more is looked for. After that, it is found with the next regular lookup.
+pub(crate) const MAX_ABSENCE: Duration = Duration::from_secs(60);
+/// How long the start of a consumer waits for failures to pass.
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(10);
