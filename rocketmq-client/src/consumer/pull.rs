@@ -25,7 +25,7 @@ use super::{
     },
     error::ReceiveError,
     fetch::{
-        buffer::{CommitCounts, Move, Phase, QueueState},
+        buffer::{CommitCounts, Move, Phase},
         commit,
         delivery::Fetched,
         fetcher::{Fetcher, QueueSource, stop_time},
@@ -393,9 +393,9 @@ fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = Pul
         };
         drop(timeout(bound, end).await);
         warn_of_repeats(&fetcher);
-        let (commits, unacked) = fetcher
-            .window
-            .read(|buffer| (buffer.commit_counts(), buffer.queues().map(QueueState::unacked).sum()));
+        let (commits, unacked) = fetcher.window.read(|buffer| {
+            (buffer.commit_counts(), buffer.queues().map(|state| state.tracker.unacked()).sum())
+        });
         let counted = fetcher.counters.report();
         let (skipped, truncated) = fetcher.skipped_and_truncated();
         let repeated = fetcher.window.read(|buffer| buffer.leftovers().repeated);

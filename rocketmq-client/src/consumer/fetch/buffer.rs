@@ -1,9 +1,13 @@
 //! The buffer of a consumer that pulls: a state machine without a lock, tasks or requests of its own.
 
+mod activity;
 mod backlog;
+mod cursor;
 mod deferred;
 mod lease;
+mod lifecycle;
 mod offset_set;
+mod offset_tracker;
 mod queue;
 mod ready_list;
 mod shares;
@@ -21,8 +25,10 @@ use tokio::time::Instant;
 
 pub(crate) use self::{
     backlog::{BatchKeys, Content, Entry},
-    lease::{LOCK_LIFE, Lease},
-    queue::{Epoch, Leftovers, Phase, PullStart, Pulled, QueueId, QueueState, StoredMessage, Ticket},
+    cursor::{Epoch, PullStart},
+    lease::{LOCK_LIFE, QueueLease},
+    lifecycle::Phase,
+    queue::{Leftovers, Pulled, QueueId, QueueState, StoredMessage, Ticket},
     signals::{BrokerSignals, DueSignals, QueueSignals, Signal},
 };
 use self::{
@@ -38,7 +44,8 @@ use crate::{
     message::queue::MessageQueue,
 };
 
-/// The queues of a consumer with their messages. Each change of a queue goes through [`update`](Self::update), which keeps the rest in step.
+/// The queues of a consumer with their messages. Each change of a queue goes through
+/// [`update`](Self::update), which keeps the rest in step.
 #[derive(Debug)]
 pub(crate) struct Buffer {
     rules: BufferRules,
@@ -83,6 +90,8 @@ struct Slot {
     /// Its part of [`Buffer::size`].
     counted: Size,
     usage: Usage,
+    /// The offset of a pull that waits for demand.
+    waiting_pull: Option<i64>,
     is_listed: bool,
     /// Whether its lease was found to have ended, which is for good.
     is_expired: bool,
@@ -143,7 +152,8 @@ impl Buffer {
         if let Some(id) = self.find(&name) {
             return id;
         }
-        let (is_paused, is_closed) = (self.paused.0 != self.paused.1.contains(&name), self.is_closed);
+        let is_paused = self.paused.0 != self.paused.1.contains(&name);
+        let is_closed = self.is_closed;
         let id = self.add_unnamed(name.clone(), topic, signals, now);
         self.names.insert(name.clone(), id);
         if let Some(to) = self.moves.remove(&name) {
@@ -173,6 +183,7 @@ impl Buffer {
                 queue,
                 counted: Size::default(),
                 usage: Usage::default(),
+                waiting_pull: None,
                 is_listed: false,
                 is_expired: false,
             }),
@@ -205,9 +216,11 @@ impl Buffer {
         self.names.values().filter_map(|id| self.get(*id))
     }
 
-    /// Changes a queue, unless it was removed. Then counts its messages, lists it if one is ready, and collects its signals.
+    /// Changes a queue, unless it was removed. Then counts its messages, lists it if one is ready, and
+    /// collects its signals.
     pub(crate) fn update<T>(&mut self, id: QueueId, change: impl FnOnce(&mut QueueState) -> T) -> Option<T> {
-        let (mut change, mut output) = (Some(change), None);
+        let mut change = Some(change);
+        let mut output = None;
         self.update_dyn(id, &mut |queue| output = change.take().map(|change| change(queue)));
         output
     }
@@ -215,13 +228,15 @@ impl Buffer {
     /// The part of [`update`](Self::update) that is compiled once for all changes.
     fn update_dyn(&mut self, id: QueueId, change: &mut dyn FnMut(&mut QueueState)) {
         let Some(slot) = self.queues.get_mut(&id) else { return };
-        let (slot, rules, share) = (&mut **slot, &self.rules, self.shares.equal);
+        let rules = &self.rules;
+        let share = self.shares.equal;
         change(&mut slot.queue);
-        let (size, is_ready) = (slot.queue.buffered(), slot.is_ready(rules));
+        let size = slot.queue.buffered();
+        let is_ready = slot.is_ready(rules);
         let usage = Usage { buffered: size, has_backlog: slot.queue.has_backlog() };
         self.shares.record(mem::replace(&mut slot.usage, usage), usage);
-        // A queue exceeds the equal share by what it has borrowed, or after a response with large bodies. If no receiver can take from it, the
-        // excess must not keep the other queues from being read.
+        // A queue exceeds the equal share by what it has borrowed, or after a response with large bodies. If
+        // no receiver can take from it, the excess must not keep the other queues from being read.
         let counted = if is_ready {
             size
         } else {
@@ -232,12 +247,11 @@ impl Buffer {
             self.ready.waiting.push_back(id);
         }
         let queue = &mut slot.queue;
-        self.may_have_draining |= queue.phase == Phase::Draining;
-        if queue
-            .waiting_pull
-            .is_some_and(|offset| rules.demand(queue, self.shares.of(usage), offset).is_some())
+        self.may_have_draining |= queue.phase() == Phase::Draining;
+        if let Some(offset) = slot.waiting_pull
+            && rules.demand(queue, self.shares.of(usage), offset).is_some()
         {
-            queue.waiting_pull = None;
+            slot.waiting_pull = None;
             queue.signal(Signal::Demand);
         }
         if !queue.due.is_empty() {
@@ -255,38 +269,43 @@ impl Buffer {
         mem::take(&mut self.signals)
     }
 
-    /// How many messages from `offset` on a queue can take. If none, it gets [`Signal::Demand`] once that changes.
+    /// How many messages from `offset` on a queue can take. If none, it gets [`Signal::Demand`] once that
+    /// changes.
     pub(crate) fn demand(&mut self, id: QueueId, offset: i64) -> Option<usize> {
-        let Slot { queue, usage, .. } = &mut **self.queues.get_mut(&id)?;
+        let Slot { queue, usage, waiting_pull, .. } = &mut **self.queues.get_mut(&id)?;
         let demand = self.rules.demand(queue, self.shares.of(*usage), offset);
-        queue.waiting_pull = demand.is_none().then_some(offset);
+        *waiting_pull = if demand.is_none() { Some(offset) } else { None };
         demand
     }
 
-    /// Why a queue is not pulled although none of its buffered messages can begin. `None` if it is pulled, or waits for receivers.
+    /// Why a queue is not pulled although none of its buffered messages can begin. `None` if it is pulled, or
+    /// waits for receivers.
     pub(crate) fn stall(&self, id: QueueId) -> Option<Stall> {
-        let queue = self.get(id)?;
-        if queue.is_paused || queue.has_ready() {
+        let slot = self.queues.get(&id)?;
+        let queue = &slot.queue;
+        if queue.is_paused() || queue.has_ready() {
             // It is up to the application when this queue goes on.
             return None;
         }
-        Some(match self.rules.room_in_span(queue, queue.waiting_pull?) {
+        Some(match self.rules.room_in_span(queue, slot.waiting_pull?) {
             None => Stall::Span,
             Some(_) => Stall::Share,
         })
     }
 
-    /// Whether a queue may have pulls in flight that are `requested` in all, and reach up to the offset `end`.
+    /// Whether a queue may have pulls in flight that are `requested` in all, and reach up to the offset
+    /// `end`.
     pub(crate) fn has_room_ahead(&self, id: QueueId, end: i64, requested: Size) -> bool {
         let Some(Slot { queue, usage, .. }) = self.queues.get(&id).map(Box::as_ref) else { return false };
         let BufferRules { max_span, has_strict_shares, prefetch, .. } = self.rules;
-        let (buffered, share) = (usage.buffered, self.shares.of(*usage));
+        let buffered = usage.buffered;
+        let share = self.shares.of(*usage);
         let Size { messages, bytes } = buffered.add(requested);
         let is_in_share =
             bytes <= share.bytes && (messages <= share.messages || prefetch == Prefetch::Adaptive);
         let is_in_span =
             |max| queue.offset().is_some_and(|first| end.saturating_sub(first) <= i64::from(max));
-        !queue.is_paused
+        !queue.is_paused()
             && max_span.is_none_or(is_in_span)
             && buffered.messages <= share.messages.max(requested.messages)
             && (is_in_share || !has_strict_shares)
@@ -312,19 +331,20 @@ impl Buffer {
             self.ready.waiting.pop_front();
             if is_ready {
                 let (begun, is_alone) =
-                    self.update(id, |queue| (queue.begin(None, now), queue.in_progress() == 1))?;
+                    self.update(id, |queue| (queue.begin(None, now), queue.lifecycle.in_progress() == 1))?;
                 self.ready.served(now, |last| is_alone && *last == id);
                 return begun;
             }
         }
     }
 
-    /// Makes a draining queue the [`next`](Self::next) one. Returns false if no such queue has a message that may begin.
+    /// Makes a draining queue the [`next`](Self::next) one. Returns false if no such queue has a message that
+    /// may begin.
     pub(crate) fn prefer_draining(&mut self) -> bool {
         let is_draining = |id: &QueueId| {
             self.queues
                 .get(id)
-                .is_some_and(|slot| slot.queue.phase == Phase::Draining && slot.is_ready(&self.rules))
+                .is_some_and(|slot| slot.queue.phase() == Phase::Draining && slot.is_ready(&self.rules))
         };
         if !self.may_have_draining {
             // This saves a search of the list for each message.
@@ -346,7 +366,8 @@ impl Buffer {
         self.update(first.queue, |queue| queue.is_current(first).then(|| queue.begin(Some(keys), now)))??
     }
 
-    /// Whether a batch of the queue `id` would wait for messages that are not sent yet, while another queue could fill one of `max` messages.
+    /// Whether a batch of the queue `id` would wait for messages that are not sent yet, while another queue
+    /// could fill one of `max` messages.
     pub(crate) fn delays_backlog(&self, id: QueueId, max: usize) -> bool {
         let has_backlog = |slot: &Slot| {
             slot.is_ready(&self.rules)
@@ -359,8 +380,9 @@ impl Buffer {
 
     /// Whether a message of a queue may be processed. With a time, that needs a lease that is valid then.
     pub(crate) fn may_process(&self, id: QueueId, now: Option<Instant>) -> bool {
-        self.get(id)
-            .is_some_and(|queue| queue.phase < Phase::Released && now.is_none_or(|now| queue.has_lease(now)))
+        self.get(id).is_some_and(|queue| {
+            queue.phase() < Phase::Released && now.is_none_or(|now| queue.has_lease(now))
+        })
     }
 
     /// Divides the limits among this number of queues.
@@ -377,7 +399,7 @@ impl Buffer {
         };
         self.update(id, |queue| match to {
             Move::Seek(position) => queue.choose(position),
-            Move::Reset(offset) => _ = queue.reset(queue.epoch(), offset, now),
+            Move::Reset(offset) => _ = queue.reset(queue.cursor.epoch(), offset, now),
         });
     }
 
@@ -418,7 +440,7 @@ impl Buffer {
     /// Moves a queue on to `phase`. Returns what it has left behind if that has released it.
     pub(crate) fn advance(&mut self, id: QueueId, phase: Phase) -> Option<Leftovers> {
         let leftovers = self.update(id, |queue| {
-            let is_release = queue.phase < Phase::Released && phase >= Phase::Released;
+            let is_release = queue.phase() < Phase::Released && phase >= Phase::Released;
             let leftovers = is_release.then(|| queue.leftovers());
             queue.advance(phase);
             leftovers
@@ -438,7 +460,7 @@ impl Buffer {
 
     /// What the consumer has left behind since its close, and would leave behind if it ended now.
     pub(crate) fn leftovers(&self) -> Leftovers {
-        let kept = self.queues().filter(|queue| queue.phase < Phase::Released);
+        let kept = self.queues().filter(|queue| queue.phase() < Phase::Released);
         kept.map(QueueState::leftovers).fold(self.leftovers, Leftovers::add)
     }
 
@@ -465,10 +487,11 @@ impl Buffered for Buffer {
 }
 
 impl BufferRules {
-    /// How many messages from `offset` on fit into the span and into the queue's `share`. `None` if they are not worth a request.
+    /// How many messages from `offset` on fit into the span and into the queue's `share`. `None` if they are
+    /// not worth a request.
     fn demand(&self, queue: &QueueState, share: Size, offset: i64) -> Option<usize> {
         let Size { messages, bytes } = queue.buffered();
-        if queue.is_paused || bytes >= share.bytes {
+        if queue.is_paused() || bytes >= share.bytes {
             return None;
         }
         let in_share = room(share.messages, messages)?;
@@ -476,7 +499,8 @@ impl BufferRules {
         let allowed = match (self.has_strict_shares, self.prefetch) {
             (false, _) => MAX_BATCH,
             (true, Prefetch::Fixed) => in_share,
-            // The application has set no number of messages, so only the bytes are strict. Many queues then still get full responses.
+            // The application has set no number of messages, so only the bytes are strict. Many queues then
+            // still get full responses.
             (true, Prefetch::Adaptive) => in_share.max((share.bytes - bytes) / queue.activity.message_bytes),
         };
         Some(in_span.min(MAX_BATCH).min(allowed))
@@ -496,7 +520,7 @@ fn room(limit: usize, used: usize) -> Option<usize> {
 
 impl Slot {
     fn is_ready(&self, rules: &BufferRules) -> bool {
-        let phase = self.queue.phase;
+        let phase = self.queue.phase();
         let may_begin = phase == Phase::Active || (phase == Phase::Draining && rules.fills_gaps);
         may_begin && !self.is_expired && self.queue.has_ready()
     }

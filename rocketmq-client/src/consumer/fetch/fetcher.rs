@@ -302,7 +302,8 @@ impl Drop for AckGuard {
         if self.has_ended || settings.is_read_only {
             return;
         }
-        let lacks_acks = |queue: &QueueState| queue.finished() > 0 && queue.is_committed() == Some(false);
+        let lacks_acks =
+            |queue: &QueueState| queue.lifecycle.finished() > 0 && queue.is_committed() == Some(false);
         if window.read(|buffer| buffer.queues().any(lacks_acks)) {
             lost_acks.write(group);
         }

@@ -46,15 +46,15 @@ fn add_queues(observation: &mut Observation, fetcher: &Fetcher, buffer: &Buffer)
         }
         observation.has_ready |= queue.has_ready();
         // A paused queue may keep a message for as long as the application likes.
-        let first_unfinished = if queue.is_paused() { None } else { queue.first_unfinished() };
-        let first_unfinished = first_unfinished.map(|(offset, ..)| offset);
+        let first_unfinished = if queue.is_paused() { None } else { queue.tracker.first_unfinished() };
+        let first_unfinished = first_unfinished.map(|first| first.offset);
         let wait = wait_of(queue, fetcher);
         if first_unfinished.is_some() || wait.is_some() {
             let lag = queue.lag().unwrap_or(0);
             let overtaken = match (&fetcher.settings.order, first_unfinished) {
                 // In queue order, the only later messages that have begun are in the same batch, so none has overtaken it.
                 (Order::Queue, _) | (_, None) => 0,
-                (_, Some(offset)) => queue.begun_after(offset),
+                (_, Some(offset)) => queue.tracker.begun_after(offset),
             };
             observation.queues.push(QueueObservation {
                 name: queue.name.clone(),

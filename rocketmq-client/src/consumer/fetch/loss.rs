@@ -86,7 +86,7 @@ impl<'a> LossWatch<'a> {
 
     /// Forgets the known messages if the queue has been moved. Called before the first pull of each epoch.
     pub(super) fn begin_epoch(&self) {
-        let seek = self.queue.read(QueueState::seek_epoch);
+        let seek = self.queue.read(|state| state.cursor.seek_epoch());
         let mut known = self.known.lock();
         if known.seek != seek {
             *known = KnownMessages { seek, ..KnownMessages::default() };
@@ -199,7 +199,7 @@ impl<'a> LossWatch<'a> {
 
     /// Passes the messages from `offset` on, which the broker has deleted.
     fn skip(&self, epoch: Epoch, offset: i64, next_offset: i64) {
-        if self.queue.update(|state| state.begin_at(epoch, next_offset)) == Some(true) {
+        if self.queue.update(|state| state.cursor.begin_at(epoch, next_offset)) == Some(true) {
             self.queue.fetcher.skipped.fetch_add(next_offset.abs_diff(offset.max(0)), Relaxed);
             log_move(&self.queue.name, Some(offset), next_offset, "deleted");
         }
@@ -212,7 +212,7 @@ impl<'a> LossWatch<'a> {
             sleep(MIN_PAUSE).await;
         }
         let rewind = |state: &mut QueueState| {
-            if state.epoch() != epoch {
+            if state.cursor.epoch() != epoch {
                 // The queue has been moved or given up meanwhile.
                 return None;
             }
@@ -253,7 +253,8 @@ impl LossWatch<'_> {
 
     /// Reads the message before the pull in flight, for a queue that has pulled none since its `seek`. Returns `None` to be called again.
     async fn remember_previous(&self, seek: Option<Epoch>) -> Option<()> {
-        let (next, idle_since) = self.queue.read(|state| (state.next_offset(), state.activity.idle_since))?;
+        let (next, idle_since) =
+            self.queue.read(|state| (state.cursor.next_offset(), state.activity.idle_since))?;
         if idle_since.is_some() || next? <= 0 {
             // No pull is in flight, or no message precedes it.
             return None;

@@ -147,7 +147,7 @@ impl<'a> Puller<'a> {
             tokio::select! {
                 biased;
                 // A seek or a hand-over ends the request.
-                _ = queue.until(|state| (state.epoch() != epoch).then_some(())) => {}
+                _ = queue.until(|state| (state.cursor.epoch() != epoch).then_some(())) => {}
                 () = self.advance(epoch, start) => {}
             }
         }
@@ -170,7 +170,7 @@ impl<'a> Puller<'a> {
 
     async fn seek(&self, epoch: Epoch, position: QueuePosition) -> Result<(), OffsetError> {
         let offset = self.since.find(&self.queue.fetcher.store, &self.queue.name, position).await?;
-        self.queue.update(|state| state.begin_at(epoch, offset));
+        self.queue.update(|state| state.cursor.begin_at(epoch, offset));
         Ok(())
     }
 
@@ -185,7 +185,7 @@ impl<'a> Puller<'a> {
                 .await
                 .pop();
             self.overruled = stored.and_then(Result::ok).flatten();
-            self.queue.update(|state| (state.epoch() == epoch).then(|| state.choose(position)));
+            self.queue.update(|state| (state.cursor.epoch() == epoch).then(|| state.choose(position)));
             return Ok(());
         }
         let start = self.queue.topic().start.find(&self.queue.name, self.since).await?;
@@ -482,7 +482,7 @@ impl<'a> Puller<'a> {
                 // A new master or a replica may lack the offset.
                 state.stored.repeat();
             }
-            let is_current = state.epoch() == target.epoch;
+            let is_current = state.cursor.epoch() == target.epoch;
             state.add(target.epoch, pulled, Instant::now());
             is_current
         });

@@ -6,11 +6,7 @@ use bytes::Bytes;
 use rocketmq_transport::{CallOptions, Peer};
 use tokio::time::Instant;
 
-use super::{
-    buffer::{Epoch, QueueState},
-    fetcher::Queue,
-    resets,
-};
+use super::{buffer::Epoch, fetcher::Queue, resets};
 use crate::{
     cluster::{dropped, optional::optional_call, queue_offsets::QueueOffsets, time_limit::until_silence},
     consumer::{
@@ -44,7 +40,7 @@ impl<'a> PullTarget<'a> {
     /// The master, for requests beside the pulls. `None` if the queue has none, or was removed.
     pub(super) fn master(queue: &'a Queue) -> Option<Self> {
         let peer = queue.master()?;
-        let (epoch, options) = (queue.read(QueueState::epoch)?, until_silence());
+        let (epoch, options) = (queue.read(|state| state.cursor.epoch())?, until_silence());
         Some(Self { queue, epoch, id: BrokerData::MASTER, peer, is_proxy: queue.is_proxied(), options })
     }
 

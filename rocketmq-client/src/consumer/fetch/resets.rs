@@ -108,7 +108,8 @@ fn follow_told(window: &Window<Buffer>, id: QueueId, asked: Epoch, next_offset: 
 
 /// Makes a pull that the broker does not hold. If that pull is told of a reset, the queue follows.
 pub(super) async fn ask(queue: &Queue) {
-    if let Some((epoch, Some(offset))) = queue.read(|state| (state.epoch(), state.next_offset()))
+    if let Some((epoch, Some(offset))) =
+        queue.read(|state| (state.cursor.epoch(), state.cursor.next_offset()))
         && let Some(master) = queue.master()
     {
         let request = queue.pull_request(offset, &MessageFilter::All);
@@ -137,7 +138,7 @@ pub(super) fn check(mut queues: Vec<Queue>) -> BoxFuture<'static, ()> {
     boxed(async move {
         let Some(store) = queues.first().map(|queue| Arc::clone(&queue.fetcher.store)) else { return };
         queues.retain(|queue| store.file.is_none() && !store.lacks_master(&queue.name));
-        let epochs = Vec::from_iter(queues.iter().map(|queue| queue.read(QueueState::seek_epoch)));
+        let epochs = Vec::from_iter(queues.iter().map(|queue| queue.read(|state| state.cursor.seek_epoch())));
         let at = Instant::now();
         let offsets =
             store.read(Uncommitted::NotFound, queues.iter().map(|queue| queue.name.clone()).collect()).await;
@@ -190,7 +191,7 @@ impl Reading<'_> {
     }
 
     fn evidence(&self, state: &QueueState) -> Option<Evidence> {
-        if state.seek_epoch() != self.epoch {
+        if state.cursor.seek_epoch() != self.epoch {
             // The queue has moved since the broker was asked, so this answer is stale.
             return None;
         }
@@ -238,7 +239,7 @@ impl Reading<'_> {
 fn apply(verdict: Verdict, stored: i64, state: &mut QueueState) {
     match verdict {
         Verdict::Rewind => {
-            state.reset(state.epoch(), stored, Instant::now());
+            state.reset(state.cursor.epoch(), stored, Instant::now());
             state.stored.read(stored);
         }
         Verdict::CatchUp => {

@@ -30,7 +30,7 @@ use self::{
 use super::{builder::QueueHook, member::Member};
 use crate::{
     consumer::{
-        fetch::{buffer::Lease, commit, puller},
+        fetch::{buffer::QueueLease, commit, puller},
         settings::guarded,
     },
     message::queue::MessageQueue,
@@ -191,7 +191,7 @@ impl BrokerAssignment {
         if queues.is_empty() {
             return;
         }
-        let lease = Lease::begin();
+        let lease = QueueLease::begin();
         let wanted = queues.len();
         let locked = self.locks.lock(queues).await;
         let is_final = match &locked {
@@ -220,7 +220,7 @@ impl BrokerAssignment {
             return;
         }
         self.break_locks().await;
-        let lease = Lease::begin();
+        let lease = QueueLease::begin();
         let queues = self.pending.keys().cloned();
         let locked = match self.member.is_broadcast() {
             true => Ok(queues.collect::<BTreeSet<_>>()),

@@ -67,8 +67,11 @@ impl fmt::Debug for PulledMessage {
 /// The first message of each queue that is not acked, and whether it was dropped.
 pub(super) fn first_unacked(fetcher: &Fetcher) -> Vec<(UnackedMessage, bool)> {
     let first = |queue: &QueueState| {
-        let (offset, received, is_dropped) = queue.first_unfinished()?;
-        Some((UnackedMessage { queue: queue.name.clone(), offset, age: received.elapsed() }, is_dropped))
+        let first = queue.tracker.first_unfinished()?;
+        Some((
+            UnackedMessage { queue: queue.name.clone(), offset: first.offset, age: first.began.elapsed() },
+            first.is_dropped,
+        ))
     };
     fetcher.window.read(|buffer| buffer.queues().filter_map(first).collect())
 }

@@ -8,13 +8,13 @@ use crate::runtime::system::wall_clock;
 
 /// Begins before a lock is requested, and so ends before the lock does.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Lease {
+pub(crate) struct QueueLease {
     pub(crate) began: Instant,
     /// The monotonic clock stands still while a machine is suspended.
     wall_until: SystemTime,
 }
 
-impl Lease {
+impl QueueLease {
     pub(crate) fn begin() -> Self {
         Self { began: Instant::now(), wall_until: wall_clock() + LOCK_LIFE / 2 }
     }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 /// Adjacent offsets are stored as a range, so that an application that never acks needs no memory for each message.
 #[derive(Debug, Default)]
-pub(super) struct OffsetSet {
+pub(crate) struct OffsetSet {
     /// The ranges by their start, without the last one.
     earlier: BTreeMap<i64, RangeEnd>,
     /// The range that grows. If messages are finished in order, it is usually the only one.
@@ -69,15 +69,15 @@ impl OffsetSet {
         self.earlier.iter().map(|(start, end)| *start..end.offset).chain(last)
     }
 
-    pub(super) fn first(&self) -> Option<i64> {
+    pub(crate) fn first(&self) -> Option<i64> {
         self.ranges().next().map(|range| range.start)
     }
 
-    pub(super) fn last(&self) -> Option<i64> {
+    pub(crate) fn last(&self) -> Option<i64> {
         self.ranges().next_back().map(|range| range.end - 1)
     }
 
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.ranges().map(|range| range.end.abs_diff(range.start)).sum()
     }
 

@@ -1,19 +1,34 @@
-//! The state of one queue of a consumer: where the next pull begins, what is buffered, and which offset to commit.
+//! The state of one queue of a consumer. Each part keeps one invariant, and this file has the changes that
+//! span several parts.
+//!
+//! | part | knows | at a seek |
+//! |---|---|---|
+//! | [`PullCursor`] | where the next pull begins | replaced |
+//! | [`OffsetTracker`] | which pulled offsets are unfinished | replaced |
+//! | [`DeferredKeys`] | which messages were dropped to be pulled again | replaced |
+//! | [`Backlog`] | the buffered messages, and which may begin | emptied, but for the keys in progress |
+//! | [`StoredOffset`] | which offset the broker has | told |
+//! | [`Lifecycle`] | how far the queue is given up | kept |
+//! | [`Activity`] | times and the lag | kept |
+//!
+//! Each message that is not finished is with one of the first three parts. So the offset to commit is the
+//! lowest of theirs.
 
 use std::{
-    collections::VecDeque,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use rocketmq_transport::Peer;
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
+    activity::Activity,
     backlog::{Backlog, BatchKeys, Content, Entry},
+    cursor::{Epoch, PullCursor, PullStart},
     deferred::DeferredKeys,
-    lease::Lease,
-    offset_set::OffsetSet,
+    lease::QueueLease,
+    lifecycle::{Lifecycle, Phase},
+    offset_tracker::OffsetTracker,
     signals::{QueueSignals, Signal},
     stored::StoredOffset,
 };
@@ -25,51 +40,26 @@ use crate::{
     message::{queue::MessageQueue, received::BufferedMessage},
 };
 
-/// A message is unfinished from its arrival on. The offset to commit is that of the first unfinished one, in whatever order they run, or
-/// else that of the next pull.
 #[derive(Debug)]
 pub(crate) struct QueueState {
     pub(crate) id: QueueId,
     pub(crate) name: MessageQueue,
-    pub(crate) signals: Arc<QueueSignals>,
+    pub(crate) cursor: PullCursor,
+    pub(crate) tracker: OffsetTracker,
+    deferred: DeferredKeys,
+    pub(super) backlog: Backlog,
     pub(crate) stored: StoredOffset,
+    pub(crate) lifecycle: Lifecycle,
     pub(crate) activity: Activity,
     /// `None` if no other member can take the queue.
-    pub(crate) lease: Option<Lease>,
+    pub(crate) lease: Option<QueueLease>,
     /// Set if the queue only holds a message of an operator, who waits for its result.
     pub(crate) operator: Option<mpsc::UnboundedSender<Result<(), String>>>,
     pub(crate) last_reset: Option<Reset>,
-    /// The offset of a pull that waits for demand.
-    pub(super) waiting_pull: Option<i64>,
+    is_paused: bool,
+    pub(crate) signals: Arc<QueueSignals>,
     /// The signals to send after the current change.
     pub(super) due: Vec<Signal>,
-    pub(super) phase: Phase,
-    pub(super) is_paused: bool,
-    pub(super) backlog: Backlog,
-    epoch: Epoch,
-    /// The epoch that began with the last seek. Results of messages from earlier ones no longer count.
-    seek_epoch: Epoch,
-    next_pull: PullStart,
-    /// Whether this epoch has ended because the queue does not have the offset.
-    has_failed: bool,
-    unfinished: OffsetSet,
-    deferred: DeferredKeys,
-    /// The number of messages that have finished.
-    finished: u64,
-    /// When a message has last finished since the queue began to drain. Earlier ones record no time, since reading the clock is costly.
-    last_progress: Option<Instant>,
-    in_progress: u64,
-    /// The messages since the last seek that are in progress, or were dropped.
-    unacked: u64,
-    /// The offsets after the highest messages that have begun, and that have finished.
-    begun_to: i64,
-    finished_to: i64,
-    /// From which offset on messages have begun when, to within [`TIME_RESOLUTION`].
-    begin_times: VecDeque<(i64, Instant)>,
-    /// From when on the next one is recorded.
-    next_begin_time: Instant,
-    /// The first message that was dropped and is not delivered again.
-    dropped: Option<i64>,
 }
 
 /// Identifies a queue from when it is added to a buffer until it is removed.
@@ -78,37 +68,6 @@ pub(crate) struct QueueId {
     pub(super) number: u64,
     /// The index of its topic in the consumer.
     pub(crate) topic: usize,
-}
-
-/// The steps by which a consumer gives up a queue.
-///
-/// ```text
-/// Active ──not in the share any more, or closed──▶ Draining ──finished, or out of time──▶ Released ──committed──▶ removed, unlocked
-///    └───────────────────────────────────────────────┴──another member may have the queue──▶ Lost ─────────────────▶ removed
-/// ```
-///
-/// A draining queue that returns to the share is active again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Phase {
-    Active,
-    /// Nothing is pulled. Only messages below those that have begun are left: without them, the offset could not pass the finished ones.
-    Draining,
-    /// No message begins.
-    Released,
-    /// The same, and nothing is committed, since that could set the next owner back.
-    Lost,
-}
-
-/// The time between two interruptions of the pulls, such as seeks. Later ones have higher numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Epoch(u64);
-
-/// Where pulls begin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PullStart {
-    /// Where the group is.
-    Committed,
-    At(QueuePosition),
 }
 
 /// What tells a message from another one that a broker has stored in its place.
@@ -125,33 +84,6 @@ pub(crate) struct Reset {
     pub(crate) at: Instant,
     /// The epoch that began with it.
     epoch: Epoch,
-}
-
-/// When things last happened to a queue. Until they do, the times are that at which it was added.
-#[derive(Debug)]
-pub(crate) struct Activity {
-    /// When a pull has ended. `None` while one is in flight.
-    pub(crate) idle_since: Option<Instant>,
-    pub(crate) responded: Instant,
-    /// The server of that response.
-    pub(crate) server: Option<Peer>,
-    /// The offset that the next message will have, and when the broker said so.
-    pub(crate) end: Option<(i64, Instant)>,
-    lag: Option<MeasuredLag>,
-    /// The length of the longest message in the last response with any. At least 1, and the maximum before the first.
-    pub(super) message_bytes: usize,
-    /// When a message has begun.
-    pub(crate) begun: Instant,
-    /// When the buffer was last empty.
-    buffered_since: Instant,
-}
-
-/// The lag when the end of the queue was last learned, from a pull or otherwise.
-#[derive(Clone, Copy, Debug)]
-struct MeasuredLag {
-    messages: u64,
-    end: i64,
-    at: Instant,
 }
 
 /// The response to a pull.
@@ -193,64 +125,34 @@ pub(crate) struct Ticket {
 
 impl QueueState {
     pub(super) fn new(id: QueueId, name: MessageQueue, signals: Arc<QueueSignals>, now: Instant) -> Self {
-        let activity = Activity {
-            idle_since: Some(now),
-            responded: now,
-            server: None,
-            end: None,
-            lag: None,
-            message_bytes: usize::MAX,
-            begun: now,
-            buffered_since: now,
-        };
         Self {
             id,
             name,
-            signals,
+            cursor: PullCursor::default(),
+            tracker: OffsetTracker::new(),
+            deferred: DeferredKeys::default(),
+            backlog: Backlog::default(),
             stored: StoredOffset::default(),
-            activity,
+            lifecycle: Lifecycle::default(),
+            activity: Activity::new(now),
             lease: None,
             operator: None,
             last_reset: None,
-            waiting_pull: None,
-            due: Vec::new(),
-            phase: Phase::Active,
             is_paused: false,
-            backlog: Backlog::default(),
-            epoch: Epoch(0),
-            seek_epoch: Epoch(0),
-            next_pull: PullStart::Committed,
-            has_failed: false,
-            unfinished: OffsetSet::default(),
-            deferred: DeferredKeys::default(),
-            finished: 0,
-            last_progress: None,
-            in_progress: 0,
-            unacked: 0,
-            begun_to: i64::MIN,
-            finished_to: i64::MIN,
-            begin_times: VecDeque::new(),
-            next_begin_time: now,
-            dropped: None,
+            signals,
+            due: Vec::new(),
         }
     }
 
     /// The offset to commit. `None` until it is known.
     pub(crate) fn offset(&self) -> Option<i64> {
-        [self.unfinished.first(), self.deferred.first(), self.next_offset()].into_iter().flatten().min()
-    }
-
-    /// The offset of the next pull, if it is known.
-    pub(crate) const fn next_offset(&self) -> Option<i64> {
-        match self.next_pull {
-            PullStart::At(QueuePosition::Offset(offset)) => Some(offset),
-            PullStart::At(_) | PullStart::Committed => None,
-        }
+        let firsts = [self.tracker.unfinished().first(), self.deferred.first(), self.cursor.next_offset()];
+        firsts.into_iter().flatten().min()
     }
 
     /// Whether a move to `offset` could repeat a message.
     pub(crate) fn has_passed(&self, offset: i64) -> bool {
-        offset < self.begun_to || Some(offset) < self.offset()
+        offset < self.tracker.begun_to() || Some(offset) < self.offset()
     }
 
     /// Whether the broker has the offset to commit. `None` if there is none.
@@ -259,23 +161,7 @@ impl QueueState {
     }
 
     pub(crate) const fn phase(&self) -> Phase {
-        self.phase
-    }
-
-    pub(crate) const fn epoch(&self) -> Epoch {
-        self.epoch
-    }
-
-    pub(crate) const fn seek_epoch(&self) -> Epoch {
-        self.seek_epoch
-    }
-
-    pub(crate) const fn in_progress(&self) -> u64 {
-        self.in_progress
-    }
-
-    pub(crate) const fn finished(&self) -> u64 {
-        self.finished
+        self.lifecycle.phase()
     }
 
     pub(crate) const fn buffered(&self) -> Size {
@@ -291,15 +177,15 @@ impl QueueState {
 impl QueueState {
     /// Where the next pull begins. `None` while there is to be none.
     pub(crate) fn next_pull(&self) -> Option<(Epoch, PullStart)> {
-        if self.phase != Phase::Active || self.is_paused || self.has_failed {
+        if self.phase() != Phase::Active || self.is_paused {
             return None;
         }
-        Some((self.epoch, self.next_pull))
+        self.cursor.next_pull()
     }
 
     /// Whether the broker is known to have messages that this queue will pull.
     pub(crate) fn has_backlog(&self) -> bool {
-        match (self.phase, self.next_offset(), self.activity.end) {
+        match (self.phase(), self.cursor.next_offset(), self.activity.end) {
             (Phase::Active, Some(next), Some((end, _))) => next < end,
             _ => false,
         }
@@ -307,32 +193,23 @@ impl QueueState {
 
     /// Sets where the group is, unless `epoch` has ended.
     pub(crate) fn start(&mut self, epoch: Epoch, start: Start, now: Instant) {
-        if self.begin_at(epoch, start.offset) {
+        if self.cursor.begin_at(epoch, start.offset) {
             self.stored.begin(start, now);
         }
     }
 
-    /// Sets the offset of the next pull. Returns false if `epoch` has ended.
-    pub(crate) fn begin_at(&mut self, epoch: Epoch, offset: i64) -> bool {
-        if self.epoch == epoch {
-            self.next_pull = PullStart::At(QueuePosition::Offset(offset));
-        }
-        self.epoch == epoch
-    }
-
     /// Adds the response to a pull, unless `epoch` has ended.
     pub(crate) fn add(&mut self, epoch: Epoch, pulled: Pulled, now: Instant) {
-        if self.epoch != epoch {
-            // The queue has been moved or interrupted since the request, so these messages may not follow those that it has.
+        let Some(mut next) = self.cursor.next_offset_in(epoch) else {
+            // The cursor has moved since the request, so these messages may not follow the buffered ones.
             return;
-        }
-        let Some(mut next) = self.next_offset() else { return };
+        };
         if self.backlog.size().messages == 0 {
             self.activity.buffered_since = now;
             if pulled.entries.is_empty() {
                 // The queue is quiet, and need not keep the memory of its last backlog.
                 self.backlog.shrink();
-                self.begin_times.shrink_to_fit();
+                self.tracker.shrink();
             }
         }
         if let Some(longest) = pulled.entries.iter().map(Entry::len).max() {
@@ -344,46 +221,45 @@ impl QueueState {
                 continue;
             }
             if entry.offset < next {
-                // It is reported, and its end finishes no other entry.
+                // An unreadable record is still reported. Its offset may be that of an unfinished message,
+                // which the report must not finish.
                 entry.offset = NO_OFFSET;
                 self.backlog.put_back(entry, None);
                 continue;
             }
             next = entry.offset.saturating_add(1);
             if self.deferred.accepts(entry.key, entry.offset) {
-                self.unfinished.insert(entry.offset);
+                self.tracker.insert(entry.offset);
                 self.backlog.push(entry);
             }
         }
         next = next.max(pulled.next_offset);
-        self.begin_at(epoch, next);
+        self.cursor.begin_at(epoch, next);
         self.deferred.pulled(next);
-        (self.activity.responded, self.activity.end) = (now, Some((pulled.end, now)));
-        self.measure_lag(pulled.end, now);
+        self.activity.record_response(self.offset(), pulled.end, now);
     }
 
     /// Ends the pulls of `epoch` with a `failure`, which comes after the buffered messages.
     pub(crate) fn fail(&mut self, epoch: Epoch, failure: Content) {
-        if self.epoch == epoch
-            && let Some(offset) = self.next_offset()
-        {
-            self.has_failed = true;
+        if let Some(offset) = self.cursor.fail(epoch) {
             self.backlog.push(Entry { offset, key: None, content: failure });
         }
     }
 
     /// Ends the pull in flight, and keeps what is buffered.
     pub(crate) fn interrupt(&mut self) {
-        self.epoch = Epoch(self.epoch.0 + 1);
+        self.cursor.interrupt();
         self.signal(Signal::Changed);
     }
 
-    /// Makes room for other keys: drops the messages that wait for theirs, and pulls them again once those are free. Returns their number.
+    /// Makes room for other keys: drops the messages that wait for theirs, and pulls them again once those
+    /// are free. Returns their number.
     pub(crate) fn defer_waiting(&mut self) -> usize {
-        let Some(next) = self.next_offset() else { return 0 };
-        let (mut continued, mut dropped) = (next, 0);
+        let Some(next) = self.cursor.next_offset() else { return 0 };
+        let mut continued = next;
+        let mut dropped = 0;
         for (key, offsets) in self.backlog.drop_waiting() {
-            offsets.iter().for_each(|offset| self.unfinished.remove(*offset));
+            offsets.iter().for_each(|offset| self.tracker.remove(*offset));
             continued = self.deferred.defer(key, offsets[0], next);
             dropped += offsets.len();
         }
@@ -398,7 +274,7 @@ impl QueueState {
         if self.deferred.first().is_some()
             && !self.backlog.has_key(key)
             && let Some(from) = self.deferred.resume(key)
-            && self.next_offset().is_some_and(|next| from < next)
+            && self.cursor.next_offset().is_some_and(|next| from < next)
         {
             self.continue_at(from);
         }
@@ -406,37 +282,33 @@ impl QueueState {
 
     /// Moves the pulls, and keeps what is buffered.
     fn continue_at(&mut self, offset: i64) {
-        self.interrupt();
-        self.begin_at(self.epoch, offset);
+        self.cursor.continue_at(offset);
+        self.signal(Signal::Changed);
     }
 
     /// Ends the pull in flight, and drops the messages after those that have begun.
     fn stop_pulls(&mut self) {
-        if let Some(first) = self.backlog.truncate(self.begun_to.max(NO_OFFSET + 1)) {
-            self.unfinished.truncate(first);
+        // A record without an offset stays, since no pull could go back to it.
+        let first_dropped = self.backlog.truncate(self.tracker.begun_to().max(NO_OFFSET + 1));
+        if let Some(first) = first_dropped {
+            self.tracker.truncate(first);
             self.deferred.truncate(first);
-            // The pulls may have gone further back, for a deferred key.
-            let next = self.next_offset().map_or(first, |next| next.min(first));
-            self.next_pull = PullStart::At(QueuePosition::Offset(next));
         }
-        self.has_failed = false;
-        self.interrupt();
+        self.cursor.rewind(first_dropped);
+        self.signal(Signal::Changed);
     }
 
-    /// Continues at `position`. Buffered messages are dropped, and results of earlier messages no longer count.
+    /// Continues at `position`. Buffered messages are dropped, and results of earlier messages no longer
+    /// count.
     pub(crate) fn seek(&mut self, position: QueuePosition) {
-        self.interrupt();
-        self.backlog.clear();
-        self.begin_times.clear();
+        self.cursor = self.cursor.after_seek(position);
+        self.tracker = OffsetTracker::new();
         self.deferred = DeferredKeys::default();
-        (self.seek_epoch, self.next_pull) = (self.epoch, PullStart::At(position));
-        (self.unfinished, self.begun_to, self.finished_to) = (OffsetSet::default(), i64::MIN, i64::MIN);
-        self.dropped = None;
-        self.has_failed = false;
-        self.unacked = 0;
+        self.backlog.clear();
         if let QueuePosition::Offset(offset) = position {
             self.stored.moved(offset);
         }
+        self.signal(Signal::Changed);
     }
 
     /// Continues at the `position` that the application has chosen. No stored offset replaces it.
@@ -445,14 +317,15 @@ impl QueueState {
         self.stored.chosen();
     }
 
-    /// Continues at the offset that an operator has chosen, which the consumer has asked for in the epoch `asked`. Returns false if it has
-    /// learned of the same reset in another way since.
+    /// Continues at the offset that an operator has chosen, which the consumer has asked for in the epoch
+    /// `asked`. Returns false if it has learned of the same reset in another way since.
     pub(crate) fn reset(&mut self, asked: Epoch, offset: i64, now: Instant) -> bool {
         if self.last_reset.is_some_and(|last| last.offset == offset && last.epoch > asked) {
+            // A second seek would repeat the messages that have begun since the first.
             return false;
         }
         self.seek(QueuePosition::Offset(offset));
-        self.last_reset = Some(Reset { offset, at: now, epoch: self.epoch });
+        self.last_reset = Some(Reset { offset, at: now, epoch: self.cursor.epoch() });
         self.stored.followed(offset);
         self.signal(Signal::CommitSoon);
         true
@@ -475,27 +348,12 @@ impl QueueState {
             None => self.backlog.pop(),
         }?;
         let is_message = matches!(content, Content::Message(_));
-        self.in_progress += 1;
-        self.unacked += u64::from(is_message);
+        self.lifecycle.begin();
         self.activity.begun = now;
-        if is_message && offset >= self.begun_to {
-            self.begun_to = offset.saturating_add(1);
-            if self.begin_times.is_empty() || now >= self.next_begin_time {
-                self.add_begin_time(offset, now);
-            }
+        if is_message {
+            self.tracker.begin(offset, now);
         }
-        Some((Ticket { queue: self.id, key, epoch: self.epoch, offset, is_message }, content))
-    }
-
-    fn add_begin_time(&mut self, offset: i64, now: Instant) {
-        let first = self.unfinished.first();
-        while self.begin_times.get(1).is_some_and(|(from, _)| Some(*from) <= first) {
-            self.begin_times.pop_front();
-        }
-        if self.begin_times.len() < MAX_BEGIN_TIMES {
-            self.begin_times.push_back((offset, now));
-            self.next_begin_time = now + TIME_RESOLUTION;
-        }
+        Some((Ticket { queue: self.id, key, epoch: self.cursor.epoch(), offset, is_message }, content))
     }
 
     /// Prepares the next entries of a batch that holds `keys`, each named once.
@@ -503,36 +361,41 @@ impl QueueState {
         self.backlog.batch_keys(keys)
     }
 
-    /// Since when the buffered messages have waited. `None` if the broker has more, which will follow at once.
+    /// Since when the buffered messages have waited. `None` if the broker has more, which will follow at
+    /// once.
     pub(crate) fn caught_up_since(&self) -> Option<Instant> {
         let (end, _) = self.activity.end?;
-        (self.next_offset()? >= end).then_some(self.activity.buffered_since)
+        if self.cursor.next_offset()? >= end { Some(self.activity.buffered_since) } else { None }
     }
 
     /// Lets the offset pass an entry.
     pub(crate) fn finish(&mut self, ticket: Ticket) {
+        // After a seek, the same offset may be unfinished again, and needs an outcome of its own.
         if self.counts(ticket) {
-            self.unfinished.remove(ticket.offset);
             if ticket.is_message {
-                self.unacked -= 1;
-                self.finished_to = self.finished_to.max(ticket.offset.saturating_add(1));
+                self.tracker.finish(ticket.offset);
+            } else {
+                self.tracker.remove(ticket.offset);
             }
         }
-        self.finished += 1;
-        if self.phase == Phase::Draining {
-            self.last_progress = Some(Instant::now());
-        }
+        self.lifecycle.count_finished();
         self.backlog.release(ticket.key);
-        ticket.key.into_iter().for_each(|key| self.resume_deferred(key));
+        if let Some(key) = ticket.key {
+            self.resume_deferred(key);
+        }
         self.end();
     }
 
     /// Delivers a message again from `due` on, before all others of its key.
     pub(crate) fn repeat(&mut self, ticket: Ticket, message: BufferedMessage, due: Option<Instant>) {
-        self.unacked -= u64::from(self.counts(ticket));
-        if self.counts(ticket) && self.phase < Phase::Released {
+        if self.counts(ticket) {
+            self.tracker.repeat();
+        }
+        if self.counts(ticket) && self.phase() < Phase::Released {
             self.backlog.put_back(Entry::new(message, ticket.key), due);
-            self.due.extend(due.map(|_| Signal::Delay));
+            if due.is_some() {
+                self.signal(Signal::Delay);
+            }
         } else {
             // The queue has been moved or released, so the message is no longer this consumer's to repeat.
             self.backlog.release(ticket.key);
@@ -543,15 +406,14 @@ impl QueueState {
     /// Ends a message that stays unfinished and is not delivered again.
     pub(crate) fn abandon(&mut self, ticket: Ticket) {
         if self.counts(ticket) {
-            self.dropped = Some(self.dropped.map_or(ticket.offset, |first| first.min(ticket.offset)));
+            self.tracker.abandon(ticket.offset);
         }
         self.backlog.release(ticket.key);
         self.end();
     }
 
     fn end(&mut self) {
-        self.in_progress -= 1;
-        if self.phase != Phase::Active && self.in_progress == 0 {
+        if self.lifecycle.end() {
             self.signal(Signal::Drained);
         }
     }
@@ -562,13 +424,13 @@ impl QueueState {
     }
 
     /// Whether the queue has not been moved since the message began.
-    pub(crate) fn counts(&self, ticket: Ticket) -> bool {
-        ticket.epoch >= self.seek_epoch
+    fn counts(&self, ticket: Ticket) -> bool {
+        ticket.epoch >= self.cursor.seek_epoch()
     }
 
     /// Whether the queue has not been moved, paused or given up since the message began.
     pub(crate) fn is_current(&self, ticket: Ticket) -> bool {
-        ticket.epoch == self.epoch && !self.is_paused
+        ticket.epoch == self.cursor.epoch() && !self.is_paused
     }
 
     /// Whether the message holds the offset to commit.
@@ -576,27 +438,11 @@ impl QueueState {
         self.offset() == Some(ticket.offset)
     }
 
-    /// When a reset stops the handler of an earlier message. It gets some time, but not enough to block the messages at the new offset.
+    /// When a reset stops the handler of an earlier message. It gets some time, but not enough to block the
+    /// messages at the new offset.
     pub(crate) fn stop_time(&self, ticket: Ticket) -> Option<Instant> {
         let reset = self.last_reset?;
         if reset.epoch > ticket.epoch { Some(reset.at + RESET_GRACE) } else { None }
-    }
-
-    /// The first message that has begun and is unfinished: its offset, about when it began, and whether it was dropped.
-    pub(crate) fn first_unfinished(&self) -> Option<(i64, Instant, bool)> {
-        let offset = self.unfinished.first().filter(|first| *first < self.begun_to)?;
-        let (_, began) =
-            self.begin_times.iter().rfind(|(from, _)| *from <= offset).or(self.begin_times.front())?;
-        Some((offset, *began, self.dropped == Some(offset)))
-    }
-
-    pub(crate) const fn unacked(&self) -> u64 {
-        self.unacked
-    }
-
-    /// The number of unfinished messages, and the lowest and the highest of their offsets.
-    pub(crate) fn unfinished(&self) -> (u64, Option<(i64, i64)>) {
-        (self.unfinished.len(), self.unfinished.first().zip(self.unfinished.last()))
     }
 }
 
@@ -604,41 +450,25 @@ impl QueueState {
 impl QueueState {
     /// The messages from the first unfinished one on.
     pub(crate) fn lag(&self) -> Option<u64> {
-        let MeasuredLag { messages, at, .. } = self.activity.lag?;
-        match self.activity.end {
-            // The pull in flight would have brought a later message.
-            Some((end, _)) if self.activity.idle_since.is_none() && at <= self.activity.responded => {
-                self.lag_to(end)
-            }
-            // With the present offset and an old end, a queue that falls behind would seem to catch up.
-            _ => Some(messages),
-        }
+        self.activity.lag(self.offset())
     }
 
     /// The part of the lag that is certain even if the broker has not answered for long.
     pub(crate) fn known_backlog(&self) -> Option<u64> {
-        self.lag_to(self.activity.lag?.end)
-    }
-
-    /// The number of offsets after `offset` that have begun.
-    pub(crate) fn begun_after(&self, offset: i64) -> u64 {
-        self.begun_to.saturating_sub(offset).saturating_sub(1).try_into().unwrap_or(0)
+        self.activity.known_backlog(self.offset()?)
     }
 
     /// Records the lag of a queue that ends at `end` now.
     pub(crate) fn measure_lag(&mut self, end: i64, now: Instant) {
-        self.activity.lag = self.lag_to(end).map(|messages| MeasuredLag { messages, end, at: now });
-    }
-
-    fn lag_to(&self, end: i64) -> Option<u64> {
-        Some(end.saturating_sub(self.offset()?).try_into().unwrap_or(0))
+        self.activity.measure_lag(self.offset(), end, now);
     }
 
     pub(crate) const fn is_paused(&self) -> bool {
         self.is_paused
     }
 
-    /// The offset of the first waiting message of the key for which most messages wait. An ordered queue is one key.
+    /// The offset of the first waiting message of the key for which most messages wait. An ordered queue is
+    /// one key.
     pub(crate) fn first_of_busiest_key(&self) -> Option<i64> {
         self.backlog.first_of_busiest_key()
     }
@@ -648,8 +478,7 @@ impl QueueState {
 impl QueueState {
     /// Moves on to `phase`, unless the queue is that far.
     pub(crate) fn advance(&mut self, phase: Phase) {
-        if phase > self.phase {
-            self.phase = phase;
+        if self.lifecycle.advance(phase) {
             self.stop_pulls();
             if phase >= Phase::Released {
                 self.backlog.clear();
@@ -661,34 +490,36 @@ impl QueueState {
 
     /// Makes a draining queue active again. Its pulls continue after the messages that it has kept.
     pub(super) fn reactivate(&mut self) {
-        if self.phase == Phase::Draining {
-            self.phase = Phase::Active;
+        if self.lifecycle.reactivate() {
             self.signal(Signal::Changed);
         }
     }
 
     /// Whether the next owner would repeat no message, or waiting does not help.
     pub(crate) fn is_drained(&self) -> bool {
-        self.in_progress == 0 && !self.may_close_gap()
+        self.lifecycle.in_progress() == 0 && !self.may_close_gap()
     }
 
-    /// Whether the next owner would repeat finished messages, because the overtaken ones before them are paused.
+    /// Whether the next owner would repeat finished messages, because the overtaken ones before them are
+    /// paused.
     pub(crate) fn has_paused_gap(&self) -> bool {
         self.is_paused && self.has_gap()
     }
 
     fn has_gap(&self) -> bool {
-        self.offset().is_some_and(|first| first < self.finished_to)
+        self.offset().is_some_and(|first| first < self.tracker.finished_to())
     }
 
     /// Whether messages were overtaken, and are buffered or in progress. Deferred ones are no longer pulled.
     fn may_close_gap(&self) -> bool {
-        !self.is_paused && self.has_gap() && self.unfinished.first() == self.offset()
+        !self.is_paused && self.has_gap() && self.tracker.unfinished().first() == self.offset()
     }
 
     /// Whether a draining queue may still need a receiver.
     pub(crate) fn needs_receiver(&self) -> bool {
-        !self.is_paused && self.backlog.size().messages > 0 && (self.in_progress > 0 || self.may_close_gap())
+        !self.is_paused
+            && self.backlog.size().messages > 0
+            && (self.lifecycle.in_progress() > 0 || self.may_close_gap())
     }
 
     /// Whether a message may begin, if a receiver asks for it.
@@ -696,20 +527,22 @@ impl QueueState {
         !self.is_paused && self.backlog.peek().is_some()
     }
 
-    /// When a message has last finished since the queue began to drain.
-    pub(crate) const fn last_progress(&self) -> Option<Instant> {
-        self.last_progress
-    }
-
     /// What the next owner of the queue would get again.
     pub(crate) fn leftovers(&self) -> Leftovers {
-        let overtaken = self.unfinished.len_below(self.finished_to);
-        let repeated = match self.offset().filter(|first| self.deferred.has_touched(*first)) {
-            // The number of dropped messages is not known.
-            Some(first) => self.finished_to.max(first).abs_diff(first).saturating_sub(overtaken),
-            None => self.unfinished.removed_after_first(),
+        let unfinished = self.tracker.unfinished();
+        let finished_to = self.tracker.finished_to();
+        let repeated = match self.offset() {
+            // The number of deferred messages is not known, so they count as finished.
+            Some(first) if self.deferred.has_touched(first) => {
+                let overtaken = unfinished.len_below(finished_to);
+                finished_to.max(first).abs_diff(first).saturating_sub(overtaken)
+            }
+            _ => unfinished.removed_after_first(),
         };
-        Leftovers { unfinished: self.in_progress + self.backlog.count_below(self.finished_to), repeated }
+        Leftovers {
+            unfinished: self.lifecycle.in_progress() + self.backlog.count_below(finished_to),
+            repeated,
+        }
     }
 
     pub(crate) fn has_lease(&self, now: Instant) -> bool {
@@ -717,7 +550,7 @@ impl QueueState {
     }
 
     /// Has no effect once the lease has ended: another member may have had the queue meanwhile.
-    pub(crate) fn renew(&mut self, lease: Lease, now: Instant) {
+    pub(crate) fn renew(&mut self, lease: QueueLease, now: Instant) {
         if self.has_lease(now) {
             self.lease = Some(lease);
         }
@@ -726,6 +559,5 @@ impl QueueState {
 
 /// The offset of an unreadable record that lies before the position.
 const NO_OFFSET: i64 = i64::MIN;
-const TIME_RESOLUTION: Duration = Duration::from_secs(1);
-const MAX_BEGIN_TIMES: usize = 1_024;
+/// How long the handler of a message may go on after a reset.
 const RESET_GRACE: Duration = Duration::from_secs(5);

@@ -31,7 +31,7 @@ impl OneQueue {
         let id = buffer.assign(name(), 0, QueueSignals::default(), Instant::now());
         let mut queue = Self { buffer, id };
         let start = Start { offset, is_stored, is_provisional: false };
-        queue.update(|state| state.start(state.epoch(), start, Instant::now()));
+        queue.update(|state| state.start(state.cursor.epoch(), start, Instant::now()));
         queue
     }
 
@@ -53,7 +53,7 @@ impl OneQueue {
 
     fn add(&mut self, offsets: Range<i64>, key: impl Fn(i64) -> Option<u64>) {
         let pulled = pulled(offsets.clone(), offsets.end, key);
-        self.update(|state| state.add(state.epoch(), pulled, Instant::now()));
+        self.update(|state| state.add(state.cursor.epoch(), pulled, Instant::now()));
     }
 
     fn next(&mut self) -> Option<Begun> {
@@ -76,7 +76,7 @@ impl OneQueue {
 
     /// The offset to commit, and that of the next pull.
     fn offsets(&self) -> (i64, i64) {
-        self.state().offset().zip(self.state().next_offset()).unwrap()
+        self.state().offset().zip(self.state().cursor.next_offset()).unwrap()
     }
 }
 
@@ -104,7 +104,7 @@ fn offsets(batch: &[Begun]) -> Vec<i64> {
 #[test]
 fn the_offset_passes_filtered_messages_but_no_buffered_or_unfinished_one() {
     let mut queue = OneQueue::new(10, false);
-    queue.update(|state| state.add(state.epoch(), pulled([12, 15], 20, |_| None), Instant::now()));
+    queue.update(|state| state.add(state.cursor.epoch(), pulled([12, 15], 20, |_| None), Instant::now()));
     for (before, after) in [(12, 15), (15, 20)] {
         assert_eq!(queue.offsets(), (before, 20));
         let (ticket, _) = queue.next().unwrap();
@@ -124,14 +124,14 @@ fn a_message_of_a_batch_before_the_position_does_not_set_the_offset_back() {
 #[test]
 fn nothing_from_before_a_seek_moves_the_offset() {
     let (mut queue, [_, old_ticket, _]) = OneQueue::with_three_begun();
-    let old = queue.state().epoch();
+    let old = queue.state().cursor.epoch();
     queue.update(|state| state.seek(QueuePosition::Offset(11)));
     queue.add(11..12, |_| None);
     queue.finish(old_ticket);
     queue.update(|state| {
         state.start(old, Start { offset: 50, is_stored: true, is_provisional: false }, Instant::now());
         state.add(old, pulled([50], 51, |_| None), Instant::now());
-        assert!(!state.begin_at(old, 50));
+        assert!(!state.cursor.begin_at(old, 50));
     });
     assert_eq!((queue.offsets(), offsets(&queue.batch(9))), ((11, 12), vec![11]));
 }
@@ -144,7 +144,10 @@ fn a_pause_keeps_buffered_messages_and_results_of_the_others_still_count() {
     queue.buffer.set_paused(name(), true);
     assert!(queue.next().is_none() && queue.state().next_pull().is_none());
     queue.finish(ticket);
-    assert_eq!((queue.offsets(), queue.state().unacked(), queue.buffer.size().messages), ((11, 13), 0, 2));
+    assert_eq!(
+        (queue.offsets(), queue.state().tracker.unacked(), queue.buffer.size().messages),
+        ((11, 13), 0, 2)
+    );
     queue.buffer.set_all_paused(false);
     assert!(queue.state().next_pull().is_some());
 }
@@ -163,7 +166,7 @@ fn a_hand_over_passes_no_message_of_a_deferred_key() {
 #[test]
 fn the_offset_passes_deleted_messages_after_those_before_are_finished() {
     let (mut queue, tickets) = OneQueue::with_three_begun();
-    assert!(queue.update(|state| state.begin_at(state.epoch(), 50)));
+    assert!(queue.update(|state| state.cursor.begin_at(state.cursor.epoch(), 50)));
     assert_eq!(queue.offsets(), (10, 50));
     tickets.into_iter().for_each(|ticket| queue.finish(ticket));
     assert_eq!(queue.offsets(), (50, 50));
@@ -175,7 +178,7 @@ fn an_offset_is_committed_until_it_is_confirmed_and_again_after_a_doubt_or_a_res
     let unsettle: [fn(&mut QueueState); 3] = [
         |_| (),
         |state| state.stored.lose_contact(Instant::now()),
-        |state| assert!(state.reset(state.epoch(), 10, Instant::now())),
+        |state| assert!(state.reset(state.cursor.epoch(), 10, Instant::now())),
     ];
     for unsettle in unsettle {
         queue.update(unsettle);
@@ -193,7 +196,7 @@ fn after_a_reset_during_a_commit_the_broker_may_have_either_offset() {
     let mut queue = OneQueue::new(10, true);
     queue.update(|state| {
         state.stored.send(12);
-        assert!(state.reset(state.epoch(), 50, Instant::now()));
+        assert!(state.reset(state.cursor.epoch(), 50, Instant::now()));
         state.stored.confirm(12);
         assert!(state.stored.is_expected(12) && state.stored.is_expected(50) && !state.stored.has(12));
         state.stored.send(50);
@@ -211,13 +214,13 @@ fn an_offset_that_was_only_read_is_not_repeated_unless_it_is_zero() {
 #[test]
 fn a_reset_that_is_learned_twice_is_followed_once() {
     let (mut queue, _) = OneQueue::with_three_begun();
-    let asked = queue.state().epoch();
+    let asked = queue.state().cursor.epoch();
     assert!(queue.update(|state| state.reset(asked, 2, Instant::now())));
     queue.add(2..5, |_| None);
     assert!(!queue.update(|state| state.reset(asked, 2, Instant::now())));
     assert_eq!(queue.offsets(), (2, 5));
     assert!(
-        queue.update(|state| state.reset(state.epoch(), 2, Instant::now())),
+        queue.update(|state| state.reset(state.cursor.epoch(), 2, Instant::now())),
         "the operator has repeated it"
     );
 }
@@ -302,7 +305,7 @@ fn an_unreadable_record_before_the_position_does_not_set_the_offset_of_a_hand_ov
         .unwrap();
     let mut pulled = pulled(10..12, 12, |_| None);
     pulled.entries.insert(0, Entry { offset: 9, key: None, content: Content::Unreadable(Box::new(error)) });
-    queue.update(|state| state.add(state.epoch(), pulled, Instant::now()));
+    queue.update(|state| state.add(state.cursor.epoch(), pulled, Instant::now()));
     queue.update(|state| state.advance(Phase::Draining));
     assert_eq!(queue.offsets(), (10, 10));
 }
@@ -311,7 +314,7 @@ fn an_unreadable_record_before_the_position_does_not_set_the_offset_of_a_hand_ov
 fn buffered_messages_have_waited_since_the_first_of_them_arrived() {
     let (mut queue, first) = (OneQueue::new(10, true), Instant::now() + Duration::from_secs(1));
     for (offset, now) in [(10, first), (11, first + Duration::from_secs(1))] {
-        queue.update(|state| state.add(state.epoch(), pulled([offset], offset + 1, |_| None), now));
+        queue.update(|state| state.add(state.cursor.epoch(), pulled([offset], offset + 1, |_| None), now));
         assert_eq!(queue.state().caught_up_since(), Some(first));
     }
 }
@@ -321,9 +324,12 @@ async fn each_finished_message_is_counted_and_is_progress_once_its_queue_drains(
     let (mut queue, [first, second, _]) = OneQueue::with_three_begun();
     queue.finish(first);
     queue.update(|state| state.advance(Phase::Draining));
-    assert_eq!((queue.state().finished(), queue.state().last_progress()), (1, None));
+    assert_eq!((queue.state().lifecycle.finished(), queue.state().lifecycle.last_progress()), (1, None));
     queue.finish(second);
-    assert_eq!((queue.state().finished(), queue.state().last_progress()), (2, Some(Instant::now())));
+    assert_eq!(
+        (queue.state().lifecycle.finished(), queue.state().lifecycle.last_progress()),
+        (2, Some(Instant::now()))
+    );
 }
 
 #[test]

@@ -41,10 +41,12 @@ async fn until_room(queue: &Queue, offset: i64) -> usize {
 
 /// Reports a span that holds the queue, and makes room if its keys are stuck.
 async fn watch(queue: &Queue) -> Infallible {
-    let (mut finished, mut stuck_for) = (queue.read(QueueState::finished), Duration::ZERO);
+    let (mut finished, mut stuck_for) = (queue.read(|state| state.lifecycle.finished()), Duration::ZERO);
     loop {
-        let (stall, now_finished) =
-            (queue.fetcher.window.read(|buffer| buffer.stall(queue.id)), queue.read(QueueState::finished));
+        let (stall, now_finished) = (
+            queue.fetcher.window.read(|buffer| buffer.stall(queue.id)),
+            queue.read(|state| state.lifecycle.finished()),
+        );
         // Only a finished message is progress. A failed one that is ready for its next attempt just interrupts the stall.
         if now_finished != finished {
             (finished, stuck_for) = (now_finished, Duration::ZERO);

@@ -103,7 +103,7 @@ impl<'a> Pipeline<'a> {
     /// Where the queue continues. `None` once it has been moved or given up.
     fn position(&self) -> Option<i64> {
         let PullTarget { queue, epoch, .. } = self.target;
-        queue.read(|state| state.next_offset().filter(|_| state.epoch() == *epoch))?
+        queue.read(|state| state.cursor.next_offset_in(*epoch))?
     }
 
     /// Pulls from `offset` on, if the first pull begins later. Returns false if there is no room for that.

@@ -48,8 +48,8 @@ impl IdleReceivers {
             return None;
         }
         member.fetcher.window.read(|buffer| {
-            let is_idle = buffer.queues().all(|queue| queue.in_progress() == 0);
-            is_idle.then(|| Self { finished: buffer.queues().map(QueueState::finished).sum() })
+            let is_idle = buffer.queues().all(|queue| queue.lifecycle.in_progress() == 0);
+            is_idle.then(|| Self { finished: buffer.queues().map(|state| state.lifecycle.finished()).sum() })
         })
     }
 }
@@ -109,11 +109,12 @@ impl QueueOwnership {
 
     /// When the queue is released at the latest, if it is being given up.
     fn stop_at(&self) -> Option<Instant> {
-        let since = match (self.given_up_at, self.queue.read(QueueState::last_progress).flatten()) {
-            // The next owner of an ordered queue waits for the lock however long that takes, so each finished message renews the time.
-            (Some(at), Some(progress)) if self.member.needs_locks() => Some(at.max(progress)),
-            (at, _) => at,
-        };
+        let since =
+            match (self.given_up_at, self.queue.read(|state| state.lifecycle.last_progress()).flatten()) {
+                // The next owner of an ordered queue waits for the lock however long that takes, so each finished message renews the time.
+                (Some(at), Some(progress)) if self.member.needs_locks() => Some(at.max(progress)),
+                (at, _) => at,
+            };
         let handover = since.map(|since| since + self.member.settings.handover_timeout);
         let untaken = self.untaken.map(|(since, _)| since + RECEIVER_WAIT);
         [handover, untaken, *self.member.stop_at.borrow()].into_iter().flatten().min()
@@ -143,7 +144,7 @@ impl QueueOwnership {
             self.release(now >= stop_at);
         }
         let Some((phase, offset, in_progress)) =
-            self.queue.read(|state| (state.phase(), state.offset(), state.in_progress()))
+            self.queue.read(|state| (state.phase(), state.offset(), state.lifecycle.in_progress()))
         else {
             return;
         };
@@ -184,7 +185,7 @@ impl QueueOwnership {
     /// Removes the queue if nothing is left to wait for: stopped handlers and then the hook have ended, and the offset is committed. No commit follows.
     pub(super) fn remove_if_over(&mut self, now: Instant) -> Option<Removed> {
         let waited = now - self.released_at?;
-        if self.queue.read(QueueState::in_progress)? > 0 && waited < STOP_LIMIT {
+        if self.queue.read(|state| state.lifecycle.in_progress())? > 0 && waited < STOP_LIMIT {
             return None;
         }
         if self.hook.is_none() {
@@ -196,7 +197,7 @@ impl QueueOwnership {
         self.queue.fetcher.update(|buffer| {
             let state = buffer.get(self.queue.id)?;
             let lacks_commit = state.phase() != Phase::Lost && state.is_committed() == Some(false);
-            let has_running_message = state.in_progress() > 0;
+            let has_running_message = state.lifecycle.in_progress() > 0;
             if state.stored.is_committing() {
                 // The unlock must not overtake the commit.
                 return None;

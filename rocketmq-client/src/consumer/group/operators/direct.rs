@@ -14,7 +14,7 @@ use crate::{
     consumer::{
         delivery::handler::supervisor::PANICKED,
         fetch::{
-            buffer::{Entry, Lease, Pulled, QueueSignals},
+            buffer::{Entry, Pulled, QueueLease, QueueSignals},
             fetcher::Queue,
         },
         group::member::Member,
@@ -72,11 +72,11 @@ async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(),
     let queue = RemoveOnDrop(fetcher.update(|buffer| {
         let id = buffer.add_unnamed(message.queue().clone(), topic, QueueSignals::default(), now);
         let added = buffer.update(id, |queue| {
-            let epoch = queue.epoch();
+            let epoch = queue.cursor.epoch();
             let offset = message.queue_offset();
             queue.operator = Some(operator);
-            queue.lease = Some(Lease::begin());
-            queue.begin_at(epoch, offset);
+            queue.lease = Some(QueueLease::begin());
+            queue.cursor.begin_at(epoch, offset);
             let entries = vec![Entry::new(message.into(), None)];
             queue.add(epoch, Pulled { entries, next_offset: offset, end: offset, bounds: None }, now);
             fetcher.handle(queue)

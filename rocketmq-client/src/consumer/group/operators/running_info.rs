@@ -64,7 +64,9 @@ pub(super) fn running_info(member: &Member) -> RunningInfo {
 }
 
 fn progress(member: &Member, queue: &QueueState) -> QueueProgress {
-    let (count, bounds) = queue.unfinished();
+    let unfinished = queue.tracker.unfinished();
+    let count = unfinished.len();
+    let bounds = unfinished.first().zip(unfinished.last());
     let (first, last) = bounds.unwrap_or_default();
     QueueProgress {
         commit_offset: queue.offset().unwrap_or(-1),

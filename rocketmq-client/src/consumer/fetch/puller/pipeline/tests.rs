@@ -124,8 +124,8 @@ fn queue_at(broker: &Broker) -> Queue {
 /// Runs a pipeline with pulls at `offsets` until it ends, and puts its responses into the buffer. Returns where each begins and ends.
 async fn returned(broker: &Broker, offsets: &[i64]) -> Vec<(i64, i64)> {
     let queue = queue_at(broker);
-    let epoch = queue.read(QueueState::epoch).expect("an assigned queue");
-    queue.update(|state| state.begin_at(epoch, offsets[0]));
+    let epoch = queue.read(|state| state.cursor.epoch()).expect("an assigned queue");
+    queue.update(|state| state.cursor.begin_at(epoch, offsets[0]));
     let (peer, options) = ("a:1".parse().expect("an address"), options_with(Duration::ZERO));
     let target = PullTarget { queue: &queue, epoch, id: BrokerData::MASTER, peer, is_proxy: false, options };
     let size = Size { messages: STRIDE.messages, bytes: STRIDE.bytes };

@@ -1,0 +1,109 @@
+//! When things last happened to a queue, and how far it is behind.
+//!
+//! **Invariant:** the lag compares an offset with an end of the same moment. With the present offset and an
+//! old end, a queue that falls behind would seem to catch up.
+
+use rocketmq_transport::Peer;
+use tokio::time::Instant;
+
+/// Until an event has happened, its time is that at which the queue was added.
+#[derive(Debug)]
+pub(crate) struct Activity {
+    /// When a pull has ended. `None` while one is in flight.
+    pub(crate) idle_since: Option<Instant>,
+    pub(crate) responded: Instant,
+    /// The server of that response.
+    pub(crate) server: Option<Peer>,
+    /// The offset that the next message will have, and when the broker said so.
+    pub(crate) end: Option<(i64, Instant)>,
+    lag: Option<MeasuredLag>,
+    /// The length of the longest message in the last response with any. At least 1, and the maximum before
+    /// the first.
+    pub(super) message_bytes: usize,
+    /// When a message has begun.
+    pub(crate) begun: Instant,
+    /// When the buffer was last empty.
+    pub(super) buffered_since: Instant,
+}
+
+/// The lag when the end of the queue was last learned, from a pull or otherwise.
+#[derive(Clone, Copy, Debug)]
+struct MeasuredLag {
+    messages: u64,
+    end: i64,
+    at: Instant,
+}
+
+impl Activity {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self {
+            idle_since: Some(now),
+            responded: now,
+            server: None,
+            end: None,
+            lag: None,
+            message_bytes: usize::MAX,
+            begun: now,
+            buffered_since: now,
+        }
+    }
+
+    /// Records a response that has named the `end` of a queue, which would commit `offset`.
+    pub(super) fn record_response(&mut self, offset: Option<i64>, end: i64, now: Instant) {
+        self.responded = now;
+        self.end = Some((end, now));
+        self.measure_lag(offset, end, now);
+    }
+
+    pub(super) fn measure_lag(&mut self, offset: Option<i64>, end: i64, now: Instant) {
+        self.lag = offset.map(|offset| MeasuredLag { messages: distance(offset, end), end, at: now });
+    }
+
+    /// The lag of a queue that would commit `offset` now.
+    pub(super) fn lag(&self, offset: Option<i64>) -> Option<u64> {
+        let measured = self.lag?;
+        match self.end {
+            // The pull in flight would have brought a later message, so this end is current.
+            Some((end, _)) if self.idle_since.is_none() && measured.at <= self.responded => {
+                Some(distance(offset?, end))
+            }
+            _ => Some(measured.messages),
+        }
+    }
+
+    /// The messages from `offset` to the last known end.
+    pub(super) fn known_backlog(&self, offset: i64) -> Option<u64> {
+        Some(distance(offset, self.lag?.end))
+    }
+}
+
+fn distance(offset: i64, end: i64) -> u64 {
+    end.saturating_sub(offset).try_into().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn the_lag_follows_the_offset_only_while_the_end_is_current() {
+        // A response has named the end 100 at the offset 10. The offset is 40 now.
+        for (is_pulling, end_at_offset_20, lag, backlog) in
+            [(true, None, 60, 60), (false, None, 90, 60), (true, Some(500), 480, 460), (false, Some(5), 0, 0)]
+        {
+            let now = Instant::now();
+            let mut activity = Activity::new(now);
+            assert_eq!(activity.lag(Some(10)), None);
+            activity.record_response(Some(10), 100, now);
+            if is_pulling {
+                activity.idle_since = None;
+            }
+            if let Some(end) = end_at_offset_20 {
+                activity.measure_lag(Some(20), end, now + Duration::from_secs(1));
+            }
+            assert_eq!((activity.lag(Some(40)), activity.known_backlog(40)), (Some(lag), Some(backlog)));
+        }
+    }
+}

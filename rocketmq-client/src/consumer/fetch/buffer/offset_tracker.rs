@@ -1,0 +1,198 @@
+//! Which of the offsets that a queue has pulled since its last seek are unfinished.
+//!
+//! **Invariant:** an offset is unfinished from its arrival until it is finished, in whatever order the
+//! messages run. A message that fails or is dropped stays unfinished. The only other way out is for offsets
+//! that will be pulled again.
+
+use std::{collections::VecDeque, time::Duration};
+
+use tokio::time::Instant;
+
+use super::offset_set::OffsetSet;
+
+#[derive(Debug)]
+pub(crate) struct OffsetTracker {
+    unfinished: OffsetSet,
+    unacked: u64,
+    begun_to: i64,
+    finished_to: i64,
+    /// From which offset on messages have begun when, to within [`TIME_RESOLUTION`].
+    begin_times: VecDeque<(i64, Instant)>,
+    /// The earliest time for the next entry of `begin_times`. `None` before the first entry.
+    next_begin_time: Option<Instant>,
+    /// The first message that the application has dropped, and that is not delivered again.
+    dropped: Option<i64>,
+}
+
+/// The first message of a queue that has begun and is unfinished.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FirstUnfinished {
+    pub(crate) offset: i64,
+    /// About when the message began.
+    pub(crate) began: Instant,
+    pub(crate) is_dropped: bool,
+}
+
+impl OffsetTracker {
+    pub(super) fn new() -> Self {
+        Self {
+            unfinished: OffsetSet::default(),
+            unacked: 0,
+            begun_to: i64::MIN,
+            finished_to: i64::MIN,
+            begin_times: VecDeque::new(),
+            next_begin_time: None,
+            dropped: None,
+        }
+    }
+
+    /// Records that an entry has arrived in the buffer.
+    pub(super) fn insert(&mut self, offset: i64) {
+        self.unfinished.insert(offset);
+    }
+
+    /// Forgets an entry that no handler gets now: it cannot be read, or will be pulled again.
+    pub(super) fn remove(&mut self, offset: i64) {
+        self.unfinished.remove(offset);
+    }
+
+    /// Forgets the entries from `offset` on, none of which has begun. They will be pulled again.
+    pub(super) fn truncate(&mut self, offset: i64) {
+        self.unfinished.truncate(offset);
+    }
+
+    /// Records that a message has left the buffer.
+    pub(super) fn begin(&mut self, offset: i64, now: Instant) {
+        self.unacked += 1;
+        if offset < self.begun_to {
+            // The message is repeated or was overtaken, so an earlier time covers its offset.
+            return;
+        }
+        self.begun_to = offset.saturating_add(1);
+        if self.next_begin_time.is_none_or(|due| now >= due) {
+            self.add_begin_time(offset, now);
+        }
+    }
+
+    fn add_begin_time(&mut self, offset: i64, now: Instant) {
+        // An entry is of no use once the next one also covers the first unfinished message.
+        let first = self.unfinished.first();
+        while self.begin_times.get(1).is_some_and(|(from, _)| Some(*from) <= first) {
+            self.begin_times.pop_front();
+        }
+        if self.begin_times.len() < MAX_BEGIN_TIMES {
+            self.begin_times.push_back((offset, now));
+            self.next_begin_time = Some(now + TIME_RESOLUTION);
+        }
+    }
+
+    /// Records that a message which has begun is finished.
+    pub(super) fn finish(&mut self, offset: i64) {
+        self.unfinished.remove(offset);
+        self.unacked -= 1;
+        self.finished_to = self.finished_to.max(offset.saturating_add(1));
+    }
+
+    /// Records that a message which has begun is back with the consumer.
+    pub(super) const fn repeat(&mut self) {
+        self.unacked -= 1;
+    }
+
+    /// Records that a message which has begun will get no outcome.
+    pub(super) fn abandon(&mut self, offset: i64) {
+        self.dropped = Some(self.dropped.map_or(offset, |first| first.min(offset)));
+    }
+
+    /// Frees the memory that an earlier backlog has needed.
+    pub(super) fn shrink(&mut self) {
+        self.begin_times.shrink_to_fit();
+    }
+
+    pub(crate) const fn unfinished(&self) -> &OffsetSet {
+        &self.unfinished
+    }
+
+    /// The number of messages that are in progress, or were dropped.
+    pub(crate) const fn unacked(&self) -> u64 {
+        self.unacked
+    }
+
+    /// The offset after the highest message that has begun.
+    pub(super) const fn begun_to(&self) -> i64 {
+        self.begun_to
+    }
+
+    /// The offset after the highest message that has finished.
+    pub(super) const fn finished_to(&self) -> i64 {
+        self.finished_to
+    }
+
+    /// The number of offsets after `offset` that have begun.
+    pub(crate) fn begun_after(&self, offset: i64) -> u64 {
+        self.begun_to.saturating_sub(offset).saturating_sub(1).try_into().unwrap_or(0)
+    }
+
+    pub(crate) fn first_unfinished(&self) -> Option<FirstUnfinished> {
+        let offset = self.unfinished.first()?;
+        if offset >= self.begun_to {
+            return None;
+        }
+        let covering = self.begin_times.iter().rfind(|(from, _)| *from <= offset);
+        // A message of a deferred key is pulled again, and can lie before all entries.
+        let &(_, began) = covering.or(self.begin_times.front())?;
+        Some(FirstUnfinished { offset, began, is_dropped: self.dropped == Some(offset) })
+    }
+}
+
+const TIME_RESOLUTION: Duration = Duration::from_secs(1);
+const MAX_BEGIN_TIMES: usize = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_is_unfinished_until_it_is_finished_or_forgotten() {
+        type Step = fn(&mut OffsetTracker, Instant);
+        let mut tracker = OffsetTracker::new();
+        let start = Instant::now();
+        // One step a second. After each: the unfinished and the unacked messages, and of the first that has
+        // begun its offset, the second of its beginning, and whether it was dropped.
+        let steps: [(Step, _); 11] = [
+            (|it, _| (10..16).for_each(|offset| it.insert(offset)), (6, 0, None)),
+            (|it, now| it.begin(10, now), (6, 1, Some((10, 1, false)))),
+            (|it, now| it.begin(11, now), (6, 2, Some((10, 1, false)))),
+            (|it, now| it.begin(12, now), (6, 3, Some((10, 1, false)))),
+            (|it, _| it.finish(12), (5, 2, Some((10, 1, false)))),
+            (|it, _| it.repeat(), (5, 1, Some((10, 1, false)))),
+            (|it, now| it.begin(10, now), (5, 2, Some((10, 1, false)))),
+            (|it, _| it.abandon(11), (5, 2, Some((10, 1, false)))),
+            (|it, _| it.finish(10), (4, 1, Some((11, 2, true)))),
+            (|it, _| it.truncate(14), (2, 1, Some((11, 2, true)))),
+            (|it, _| it.remove(13), (1, 1, Some((11, 2, true)))),
+        ];
+        for (second, (step, expected)) in (0..).zip(steps) {
+            step(&mut tracker, start + Duration::from_secs(second));
+            let first = tracker.first_unfinished();
+            let first = first.map(|it| (it.offset, (it.began - start).as_secs(), it.is_dropped));
+            assert_eq!((tracker.unfinished().len(), tracker.unacked(), first), expected, "second {second}");
+        }
+        assert_eq!((tracker.begun_to(), tracker.finished_to(), tracker.begun_after(10)), (13, 13, 2));
+    }
+
+    #[test]
+    fn the_begin_times_are_bounded_whether_or_not_messages_finish() {
+        for (finishes, kept) in [(true, 2), (false, MAX_BEGIN_TIMES)] {
+            let mut tracker = OffsetTracker::new();
+            let start = Instant::now();
+            for number in 0..2_000 {
+                tracker.insert(number.into());
+                tracker.begin(number.into(), start + TIME_RESOLUTION * number);
+                if finishes {
+                    tracker.finish(number.into());
+                }
+            }
+            assert_eq!(tracker.begin_times.len(), kept);
+        }
+    }
+}
