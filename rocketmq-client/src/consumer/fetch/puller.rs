@@ -1,12 +1,17 @@
 //! The task that pulls the messages of one queue.
 //!
-//! It finds the position of the queue, waits for room in the buffer, chooses between the master and a replica, and pulls. The same task ends
-//! the delays of failed messages, and runs the [`LossWatch`] of the queue.
+//! The task works in steps. A step finds the position of the queue, checks the filter, or waits for
+//! [room](demand) and pulls from the [chosen server](ServerChoice). Each step returns how it has ended, and
+//! from that the [`Pacer`] sets the time of the next one.
+//!
+//! The same task ends the delays of failed messages, and runs the [`LossWatch`] of the queue.
 
 mod demand;
 mod filter_check;
 mod forecast;
+mod pacer;
 mod pipeline;
+mod server_choice;
 
 use std::{ops::Range, time::Duration};
 
@@ -17,7 +22,9 @@ use tokio::time::{Instant, sleep_until};
 use self::{
     filter_check::FilterState,
     forecast::{Asked, Forecast},
+    pacer::{Pacer, StepEnd},
     pipeline::{InOrder, Pipeline},
+    server_choice::ServerChoice,
 };
 use super::{
     buffer::{Buffer, Epoch, Phase, PullStart, Pulled, QueueState, Signal},
@@ -31,7 +38,7 @@ use crate::{
     consumer::{
         error::ReceiveError,
         flow::window::{Credit, Expected, ResponseHistory},
-        long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES, options_with, report_failure},
+        long_poll::{options_with, report_failure},
         offsets::{
             position::{QueuePosition, log_move},
             start::StartTime,
@@ -43,15 +50,15 @@ use crate::{
     protocol::{
         consume::pull::{PullResponse, PullResult, PullStatus},
         offsets::committed_offset::Uncommitted,
-        route::BrokerData,
     },
     runtime::{
         futures::{BoxFuture, boxed},
-        time::{Backoff, until},
+        time::until,
     },
 };
 
-/// The task of `queue`: it pulls its messages and ends their delays, until the queue is released. The monitor knows the queue from this call on.
+/// The task of `queue`: it pulls its messages and ends their delays, until the queue is released. The monitor
+/// knows the queue from this call on.
 pub(crate) fn run(queue: Queue) -> BoxFuture<'static, ()> {
     let monitor = queue.topic().monitor.source(queue.name.shared_broker());
     boxed(async move {
@@ -83,19 +90,15 @@ struct Puller<'a> {
     loss: &'a LossWatch<'a>,
     forecast: Forecast,
     responses: ResponseHistory,
-    pauses: Backoff,
+    pacer: Pacer,
     monitor: SourceMonitor,
-    /// The id of the broker to read from: the master, or the replica that it has suggested.
-    source: i64,
-    /// Until when the suggestions of the master are ignored, because a replica has failed or lacked the messages.
-    avoids_replicas_until: Instant,
+    choice: ServerChoice,
     /// The end of the queue, if the last request had a response.
     end: Option<i64>,
     /// When the broker was last in the route.
     last_in_route: Instant,
-    /// The earliest time for the next request.
-    next_request: Instant,
-    /// The offset that the broker had when `choose_start` has named a position, until the offset of that position is known.
+    /// The offset that the broker had when `choose_start` has named a position, until the offset of that
+    /// position is known.
     overruled: Option<i64>,
 }
 
@@ -125,47 +128,52 @@ impl<'a> Puller<'a> {
             loss,
             forecast: Forecast::default(),
             responses: ResponseHistory::default(),
-            pauses: POLL_PAUSES,
+            pacer: Pacer::new(now),
             monitor,
-            source: BrokerData::MASTER,
-            avoids_replicas_until: now,
+            choice: ServerChoice::MASTER,
             end: None,
             last_in_route: now,
-            next_request: now,
             overruled: None,
         }
     }
 
     /// Ends when the queue is removed.
     async fn run(mut self) {
-        let (queue, mut current) = (self.queue, None);
+        let queue = self.queue;
+        let mut last_epoch = None;
         while let Some((epoch, start)) = self.monitor.paused_until(queue.until(QueueState::next_pull)).await {
-            if current.replace(epoch) != Some(epoch) {
-                (self.since, self.forecast) = (StartTime::now(), Forecast::default());
+            if last_epoch != Some(epoch) {
+                // The queue may have moved, so earlier responses say nothing about the next one.
+                last_epoch = Some(epoch);
+                self.since = StartTime::now();
+                self.forecast = Forecast::default();
                 self.loss.begin_epoch();
             }
-            tokio::select! {
+            let end = tokio::select! {
                 biased;
-                // A seek or a hand-over ends the request.
-                _ = queue.until(|state| (state.cursor.epoch() != epoch).then_some(())) => {}
-                () = self.advance(epoch, start) => {}
-            }
+                // A seek or a hand-over must not wait for a pull that the broker holds.
+                _ = queue.until(|state| (state.cursor.epoch() != epoch).then_some(())) => StepEnd::Interrupted,
+                end = self.step(epoch, start) => end,
+            };
+            self.pacer.schedule(end, Instant::now());
         }
     }
 
-    async fn advance(&mut self, epoch: Epoch, start: PullStart) {
-        if Instant::now() < self.next_request {
-            sleep_until(self.next_request).await;
+    async fn step(&mut self, epoch: Epoch, start: PullStart) -> StepEnd {
+        // Even a timer that is due can take a millisecond.
+        if Instant::now() < self.pacer.due() {
+            sleep_until(self.pacer.due()).await;
         }
         let found = match start {
             PullStart::At(QueuePosition::Offset(offset)) => return self.pull(epoch, offset).await,
             PullStart::At(position) => boxed(self.seek(epoch, position)).await,
             PullStart::Committed => boxed(self.start(epoch)).await,
         };
-        match found {
-            Ok(()) => self.pauses.reset(),
-            Err(error) => self.position_failed(error),
+        if let Err(error) = found {
+            return self.position_failed(error);
         }
+        self.pacer.record_success();
+        StepEnd::Progress
     }
 
     async fn seek(&self, epoch: Epoch, position: QueuePosition) -> Result<(), OffsetError> {
@@ -176,16 +184,16 @@ impl<'a> Puller<'a> {
 
     async fn start(&mut self, epoch: Epoch) -> Result<(), OffsetError> {
         if let Some(position) = self.chosen_start().await {
-            // It is only read for the log, so a failure holds up no queue.
-            let stored = self
-                .queue
-                .fetcher
-                .store
-                .read(Uncommitted::NotFound, vec![self.queue.name.clone()])
-                .await
-                .pop();
+            // The stored offset is only read for the log, so a failure holds up no queue.
+            let store = &self.queue.fetcher.store;
+            let stored = store.read(Uncommitted::NotFound, vec![self.queue.name.clone()]).await.pop();
             self.overruled = stored.and_then(Result::ok).flatten();
-            self.queue.update(|state| (state.cursor.epoch() == epoch).then(|| state.choose(position)));
+            self.queue.update(|state| {
+                // A seek or a reset during the hook is the later choice, and stands.
+                if state.cursor.epoch() == epoch {
+                    state.choose(position);
+                }
+            });
             return Ok(());
         }
         let start = self.queue.topic().start.find(&self.queue.name, self.since).await?;
@@ -202,17 +210,21 @@ impl<'a> Puller<'a> {
     async fn chosen_start(&self) -> Option<QueuePosition> {
         let Queue { fetcher, name, .. } = self.queue;
         let settings = &self.queue.topic().settings;
-        let hook = fetcher.settings.choose_start.as_ref().filter(|_| !settings.is_optional)?;
+        if settings.is_optional {
+            // The application has not subscribed to the retry topic, and keeps no offsets for it.
+            return None;
+        }
+        let hook = fetcher.settings.choose_start.as_ref()?;
         let context = HookContext { queue: name, monitor: &self.monitor, timeout: settings.process_timeout };
         hook.call(name.clone(), context).await
     }
 
-    fn position_failed(&mut self, error: OffsetError) {
+    fn position_failed(&self, error: OffsetError) -> StepEnd {
         // The route watcher reports a missing route, and ends the task of a queue that was removed.
         let is_reported = match error {
             OffsetError::Route(_) => false,
             OffsetError::NoSuchQueue => {
-                self.queue.topic().monitor.settings.brokers.is_some() && self.pauses.is_at_max()
+                self.queue.topic().monitor.settings.brokers.is_some() && self.pacer.has_lasting_failure()
             }
             _ => true,
         };
@@ -223,12 +235,14 @@ impl<'a> Puller<'a> {
         if is_reported {
             report_failure(error, &self.monitor, &self.queue.fetcher.window);
         }
-        self.next_request = Instant::now() + self.pauses.next();
+        StepEnd::Failed
     }
 
-    async fn pull(&mut self, epoch: Epoch, offset: i64) {
+    async fn pull(&mut self, epoch: Epoch, offset: i64) -> StepEnd {
         let queue = self.queue;
-        if let Some(stored) = self.overruled.take().filter(|stored| *stored != offset) {
+        if let Some(stored) = self.overruled.take()
+            && stored != offset
+        {
             // An operator who has reset the group would otherwise never learn why that had no effect.
             log_move(&queue.name, Some(stored), offset, "chosen");
         }
@@ -236,31 +250,33 @@ impl<'a> Puller<'a> {
             return boxed(self.check_filter()).await;
         }
         self.monitor.positioned();
-        let backlog = self.end.take().filter(|end| offset < *end).map(|end| offset..end);
+        let backlog = match self.end.take() {
+            Some(end) if offset < end => Some(offset..end),
+            _ => None,
+        };
         let credit = self.reserve(offset, backlog.is_some()).await;
-        let Some((id, peer)) = self.server() else { return };
-        // A broker may respond at once that it has no message.
-        self.next_request = self.last_in_route + MIN_PAUSE;
+        // The wait for room can be long, so the route is read after it.
+        let now = Instant::now();
+        let Some((id, peer)) = self.server(now) else { return self.no_server() };
+        self.pacer.record_pull(now);
         let options = options_with(self.monitor.poll_time(queue.topic().settings.poll_time));
         let target = PullTarget { queue, epoch, id, peer, is_proxy: queue.is_proxied(), options };
         let in_flight = InFlight::new(queue);
         // A proxy may drop the response. That shows soon only if the broker had to respond at once.
         let may_be_held = !(credit.is_trial || (target.is_proxy && backlog.is_some()));
-        if let Some(backlog) = backlog.filter(|_| self.may_pipeline(&target)) {
-            return boxed(self.pull_backlog(&target, backlog, credit)).await;
+        if let Some(backlog) = backlog
+            && self.may_pipeline(&target)
+        {
+            return boxed(self.pull_backlog(&target, backlog, credit, now)).await;
         }
-        let asked = Asked {
-            offset,
-            messages: credit.messages,
-            flight: self.forecast.depth.begin(self.last_in_route),
-        };
+        let asked = Asked { offset, messages: credit.messages, flight: self.forecast.depth.begin(now) };
         let result = tokio::select! {
             biased;
             result = self.request(&target, asked, may_be_held) => result,
             never = credit.lapse(&queue.fetcher.client.bulk, &target.peer) => match never {},
         };
         drop(in_flight);
-        self.pull_ended(&target, asked, credit, result).await;
+        self.pull_ended(&target, asked, credit, result).await
     }
 
     /// Acts on the `result` of a single pull.
@@ -270,46 +286,48 @@ impl<'a> Puller<'a> {
         asked: Asked,
         credit: Credit<'_, Buffer>,
         result: PullResult,
-    ) {
-        let queue = self.queue;
-        match result {
-            Ok((PullStatus::OffsetReset | PullStatus::OffsetInvalid, _)) if !target.is_master() => {
-                self.leave_replica();
-                if queue.master().is_none() {
-                    self.absent();
+    ) -> StepEnd {
+        let (status, response) = match result {
+            Ok(responded) => responded,
+            Err(error) => return self.pull_failed(target, error),
+        };
+        if !target.is_master() {
+            let has_master = self.queue.master().is_some();
+            match status {
+                // A replica may be behind, so only the master may move the queue.
+                PullStatus::OffsetReset | PullStatus::OffsetInvalid => {
+                    let end = self.leave_replica();
+                    return if has_master { end } else { self.no_server() };
+                }
+                // The replica ends at the offset, and the master may not.
+                PullStatus::NotFound | PullStatus::NoneMatches
+                    if response.next_offset <= asked.offset && has_master =>
+                {
+                    return self.leave_replica();
+                }
+                PullStatus::Found(_) | PullStatus::NotFound | PullStatus::NoneMatches => {}
+            }
+        }
+        self.responded(&response, asked.flight.sent);
+        match status {
+            PullStatus::Found(body) => self.take_in(target, asked, body, &response),
+            PullStatus::NoneMatches => self.take_in(target, asked, Bytes::new(), &response),
+            PullStatus::NotFound => {
+                let end = self.take_in(target, asked, Bytes::new(), &response);
+                // After a trial, the pull that the broker holds follows at once.
+                if credit.is_trial { StepEnd::Progress } else { end }
+            }
+            // The target has already moved the queue.
+            PullStatus::OffsetReset => StepEnd::Interrupted,
+            PullStatus::OffsetInvalid => {
+                // The search can take many requests, during which other queues need the room.
+                drop(credit);
+                match boxed(self.loss.recover(target, asked.offset, response)).await {
+                    // The broker may reject the next offset as well.
+                    Ok(()) => StepEnd::Failed,
+                    Err(error) => self.request_failed(error),
                 }
             }
-            // The replica ends at the offset, and the master may not.
-            Ok((PullStatus::NotFound | PullStatus::NoneMatches, response))
-                if !target.is_master()
-                    && response.next_offset <= asked.offset
-                    && queue.master().is_some() =>
-            {
-                self.leave_replica();
-            }
-            Ok((status, response)) => {
-                self.responded(&response);
-                if credit.is_trial && status == PullStatus::NotFound {
-                    // The pull that the broker holds follows at once.
-                    self.next_request = self.last_in_route;
-                }
-                match status {
-                    PullStatus::Found(body) => self.take_in(target, asked, body, &response),
-                    PullStatus::NotFound | PullStatus::NoneMatches => {
-                        self.take_in(target, asked, Bytes::new(), &response)
-                    }
-                    PullStatus::OffsetReset => {}
-                    PullStatus::OffsetInvalid => {
-                        drop(credit);
-                        match boxed(self.loss.recover(target, asked.offset, response)).await {
-                            // The broker may reject the next offset as well.
-                            Ok(()) => self.next_request = Instant::now() + self.pauses.next(),
-                            Err(error) => self.request_failed(error),
-                        }
-                    }
-                }
-            }
-            Err(error) => self.pull_failed(target, error),
         }
     }
 
@@ -321,110 +339,117 @@ impl<'a> Puller<'a> {
             && self.loss.has_contact(&target.peer)
     }
 
-    /// Pulls with several requests in flight, until none is left, one fails, or another server is to be asked.
+    /// Pulls with several requests in flight, until none is left, one fails, or another server is to be
+    /// asked. `chosen` is when the server of `target` was chosen.
     async fn pull_backlog(
         &mut self,
         target: &PullTarget<'_>,
         backlog: Range<i64>,
         credit: Credit<'_, Buffer>,
-    ) {
-        let Some(stride) = self.forecast.stride else { return };
+        mut chosen: Instant,
+    ) -> StepEnd {
+        let Some(stride) = self.forecast.stride else { return StepEnd::Quiet };
         let mut pipeline = Pipeline::new(target, backlog, credit, (&self.forecast, stride));
         loop {
             let InOrder { pulled, response, round_trip, credit } =
                 match pipeline.next(&mut self.forecast).await {
                     Ok(Some(next)) => next,
-                    Ok(None) => return,
+                    Ok(None) => return StepEnd::Quiet,
                     Err(error) => return self.pull_failed(target, error),
                 };
-            self.responded(&response);
-            self.next_request = self.last_in_route;
+            self.responded(&response, chosen);
+            self.pacer.record_progress();
             self.add(target, pulled, &response, round_trip);
+            // Before the messages are buffered, another queue could take their room.
             drop(credit);
-            if self.server().is_none_or(|(id, peer)| id != target.id || peer != target.peer) {
-                return;
+            chosen = Instant::now();
+            match self.server(chosen) {
+                None => return self.no_server(),
+                Some((id, peer)) if id != target.id || peer != target.peer => return StepEnd::Progress,
+                Some(_) => {}
             }
         }
     }
 
-    fn responded(&mut self, response: &PullResponse) {
+    /// Records the response of a server that was chosen at `chosen`.
+    fn responded(&mut self, response: &PullResponse, chosen: Instant) {
         self.monitor.responded();
         self.end = Some(response.max_offset);
-        let follows_suggestion = self.last_in_route >= self.avoids_replicas_until;
-        self.source = if follows_suggestion { response.suggested_broker } else { BrokerData::MASTER };
+        self.choice.suggest(response.suggested_broker, chosen);
     }
 
-    /// Continues at the master, at once and for some time. The master suggests a replica for all old messages, whichever the replica has.
-    fn leave_replica(&mut self) {
-        self.source = BrokerData::MASTER;
-        self.avoids_replicas_until = Instant::now() + REPLICA_PAUSE;
-        self.next_request = self.last_in_route;
+    /// Continues at the master.
+    fn leave_replica(&mut self) -> StepEnd {
+        self.choice = ServerChoice::avoiding_replicas(Instant::now());
+        StepEnd::Progress
     }
 
-    fn pull_failed(&mut self, target: &PullTarget<'_>, error: OperationError) {
+    fn pull_failed(&mut self, target: &PullTarget<'_>, error: OperationError) -> StepEnd {
         self.end = None;
         self.forecast.depth.fall_back(Instant::now());
-        if !target.is_master() && target.id == self.source {
-            let (broker, id) = (self.queue.name.broker(), target.id);
-            tracing::warn!(broker, id, peer = %target.peer, %error, "a replica delivers no messages; the master is asked");
-            self.leave_replica();
-        } else {
-            self.request_failed(error);
+        if target.is_master() || target.id != self.choice.id() {
+            // A replica that nobody has suggested stands in for a server that is gone.
+            return self.request_failed(error);
         }
+        tracing::warn!(
+            broker = self.queue.name.broker(), id = target.id, peer = %target.peer, %error,
+            "a replica delivers no messages; the master is asked"
+        );
+        self.leave_replica()
     }
 
     /// Waits until the queue and the buffer have room for messages from `offset` on.
     async fn reserve(&mut self, offset: i64, has_backlog: bool) -> Credit<'a, Buffer> {
-        let (fetcher, max) = (&self.queue.fetcher, demand::wait(self.queue, offset).await);
+        let max = demand::wait(self.queue, offset).await;
         let expected = if has_backlog {
             let bytes = self.forecast.stride.map(|stride| stride.bytes).or(self.responses.bytes);
             Expected::Backlog(bytes.unwrap_or(0))
         } else {
             self.responses.expected()
         };
-        fetcher.window.reserve(max, expected).await
+        self.queue.fetcher.window.reserve(max, expected).await
     }
 
     /// The id and the address of the server to ask.
-    fn server(&mut self) -> Option<(i64, Peer)> {
+    fn server(&mut self, now: Instant) -> Option<(i64, Peer)> {
         let Queue { fetcher, name, .. } = self.queue;
-        let server = fetcher.client.routes.reader(name.topic(), name.broker(), self.source);
-        match server {
-            Some(_) => self.last_in_route = Instant::now(),
-            None => self.absent(),
-        }
-        server
+        let server = fetcher.client.routes.reader(name.topic(), name.broker(), self.choice.id())?;
+        self.last_in_route = now;
+        Some(server)
     }
 
-    fn absent(&mut self) {
+    fn no_server(&self) -> StepEnd {
         self.monitor.absent(self.last_in_route.elapsed());
         if self.last_in_route.elapsed() < MAX_ABSENCE {
             self.queue.fetcher.client.routes.request_refresh(&self.queue.topic().name);
         }
         self.loss.lose_contact();
-        self.next_request = Instant::now() + MAX_PAUSE;
+        StepEnd::NoServer
     }
 
-    fn request_failed(&mut self, error: OperationError) {
+    fn request_failed(&self, error: OperationError) -> StepEnd {
         if matches!(error, OperationError::Transport(_)) {
+            // The broker may have been killed, and have lost the last commits.
             self.queue.update(|state| state.stored.lose_contact(Instant::now()));
         }
         let error = ReceiveError::at(&self.monitor.broker, error);
         report_failure(error, &self.monitor, &self.queue.fetcher.window);
         self.queue.fetcher.client.routes.request_refresh(&self.queue.topic().name);
         self.loss.lose_contact();
-        self.next_request = Instant::now() + self.pauses.next();
+        StepEnd::Failed
     }
 
-    async fn check_filter(&mut self) {
-        let Some((_, peer)) = self.server() else { return };
+    async fn check_filter(&mut self) -> StepEnd {
+        let Some((_, peer)) = self.server(Instant::now()) else { return self.no_server() };
         match filter_check::check(self.queue, &peer).await {
             Ok(state) => self.filter = state,
-            Err(error) => self.request_failed(error),
+            Err(error) => return self.request_failed(error),
         }
+        StepEnd::Progress
     }
 
-    /// Pulls, with the checks that are due. The offset is also invalid if the messages before it are no longer those that were pulled.
+    /// Pulls, with the checks that are due. The offset is also invalid if the messages before it are no
+    /// longer those that were pulled.
     async fn request(
         &mut self,
         target: &PullTarget<'_>,
@@ -446,13 +471,18 @@ impl<'a> Puller<'a> {
     }
 
     /// Puts the messages of the response to a single pull into the buffer, and learns from it.
-    fn take_in(&mut self, target: &PullTarget<'_>, asked: Asked, body: Bytes, response: &PullResponse) {
-        let (bytes, now) = (body.len(), Instant::now());
+    fn take_in(
+        &mut self,
+        target: &PullTarget<'_>,
+        asked: Asked,
+        body: Bytes,
+        response: &PullResponse,
+    ) -> StepEnd {
+        let bytes = body.len();
+        let now = Instant::now();
         self.responses.record(bytes, &self.queue.fetcher.window);
         let pulled = read(self.queue, body, asked.offset, response);
-        if pulled.next_offset > asked.offset || !pulled.entries.is_empty() {
-            self.next_request = self.last_in_route;
-        }
+        let has_advanced = pulled.next_offset > asked.offset || !pulled.entries.is_empty();
         // The offsets of a static topic can have holes.
         if pulled.next_offset < pulled.end && response.offset_delta.is_none() {
             self.forecast.arrived(asked, self.queue.buffered(), now);
@@ -461,6 +491,7 @@ impl<'a> Puller<'a> {
             self.forecast.depth.rest();
         }
         self.add(target, pulled, response, now - asked.flight.sent);
+        if has_advanced { StepEnd::Progress } else { StepEnd::Quiet }
     }
 
     fn add(
@@ -475,7 +506,7 @@ impl<'a> Puller<'a> {
             // A failure that lasts is reported again.
             drop(self.queue.fetcher.window.take_failure());
         }
-        self.pauses.reset();
+        self.pacer.record_success();
         let bounds = pulled.bounds;
         let is_current = self.queue.update(|state| {
             if state.activity.server.replace(target.peer.clone()).is_some_and(|last| last != target.peer) {
@@ -486,11 +517,9 @@ impl<'a> Puller<'a> {
             state.add(target.epoch, pulled, Instant::now());
             is_current
         });
+        // After a seek, these messages say nothing about the new position.
         if is_current == Some(true) {
             self.loss.pulled(&target.peer, response, bounds, round_trip);
         }
     }
 }
-
-/// How long a queue stays at its master after a replica could not serve it. One request in this time costs hardly any rate.
-const REPLICA_PAUSE: Duration = Duration::from_secs(30);
