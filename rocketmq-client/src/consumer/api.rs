@@ -249,7 +249,7 @@ macro_rules! implement {
 
             /// Sets how many handlers each run has from now on: see [`MessageConsumer::set_concurrency`].
             pub fn set_concurrency(&self, concurrency: NonZeroUsize) {
-                self.source().concurrency().set(concurrency);
+                self.source().deliveries().concurrency.set(concurrency);
             }
         }
 

@@ -2,7 +2,8 @@
 //!
 //! An engine (`fetch/` or `pop/`) fills the buffer. It hands messages out as a
 //! [`DeliverySource`](receive::DeliverySource), and settles those of handlers as a
-//! [`Supervisor`](handler::supervisor::Supervisor). Nothing here knows which engine it serves.
+//! [`Supervisor`](handler::supervisor::Supervisor). Both engines have a
+//! [`DeliveryState`](state::DeliveryState), and nothing here knows which one it serves.
 //!
 //! # The life of a message
 //!
@@ -14,14 +15,15 @@
 //! 3. The engine acks the message, or [`retry`] makes it a retry or a dead letter. [`lost_acks`] warns if a
 //!    runtime ends before the broker has the ack.
 
-pub(super) mod concurrency;
+mod concurrency;
 pub(super) mod handler;
 pub(super) mod held;
-pub(super) mod lost_acks;
+mod lost_acks;
 pub(super) mod message_stream;
 pub(super) mod receive;
 pub(super) mod retry;
 pub(super) mod run;
 pub(super) mod run_handle;
+pub(super) mod state;
 pub(super) mod unreadable;
-pub(super) mod waiting_batches;
+mod waiting_batches;

@@ -447,12 +447,14 @@ fn close(member: &Arc<Member>, time: Option<Duration>) {
 
 /// Closes the member at once, and returns a future that waits for its end.
 fn shut_down(member: Arc<Member>, bound: Duration) -> impl Future<Output = GroupShutdownReport> {
-    member.fetcher.lost_acks.disable();
+    member.fetcher.deliveries.lost_acks.disable();
     close(&member, Some(stop_time(bound)));
     async move {
         drop(
-            timeout(bound, async { tokio::join!(member.running.wait(), member.fetcher.handlers.wait()) })
-                .await,
+            timeout(bound, async {
+                tokio::join!(member.running.wait(), member.fetcher.deliveries.handlers.wait())
+            })
+            .await,
         );
         let report = member.report();
         let GroupShutdownReport { processed, committed, uncommitted, unfinished, repeated, left, .. } =

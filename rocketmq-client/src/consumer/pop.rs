@@ -86,15 +86,13 @@ use super::{
     delivery::{
         handler::{
             context::HandlerContext,
-            report::{ConsumerReport, ConsumerShutdownReport, Counters},
-            supervisor::Supervisor,
+            report::{ConsumerReport, ConsumerShutdownReport},
         },
-        lost_acks::LostAcksWarning,
         message_stream::MessageStream,
         receive::{BatchLimit, DeliverySource, receive, receive_batch},
         retry::RetrySender,
         run::{run, run_batches},
-        waiting_batches::WaitingBatches,
+        state::DeliveryState,
     },
     error::ReceiveError,
     flow::window::Window,
@@ -104,7 +102,6 @@ use super::{
         store::OffsetStore,
     },
     status::{
-        load::Outcomes,
         monitor::Monitor,
         snapshot::{ConsumerState, ConsumerStatus},
     },
@@ -197,16 +194,13 @@ impl ConsumerBuilder {
             subscription,
             poller,
             polling: RestartableTask::default(),
-            held: Arc::default(),
-            filling: WaitingBatches::default(),
-            concurrency: Arc::default(),
             order: self.order,
             stop: CancellationToken::new(),
         });
         shared.set_max_rate(common.max_rate.and_then(NonZeroU32::new));
         shared.client.consumers.add(&shared);
         // The held messages are registered separately, since deliveries can outlive the handles.
-        shared.client.consumers.add(&shared.held);
+        shared.client.consumers.add(&shared.deliveries().held);
         Ok(Consumer(shared))
     }
 
@@ -246,16 +240,14 @@ impl ConsumerBuilder {
             topic: Arc::clone(topic),
             limit: self.ack_limit,
             closing: client.tasks.shutdown_token(),
+            deliveries: DeliveryState::default(),
             state: SettlerState {
                 attempts: AttemptLimit::new(self.retry.clone()),
-                counters: Counters::default(),
-                outcomes: Outcomes::default(),
                 background_acks: BackgroundAcks::default(),
                 finished: AtomicUsize::new(0),
                 has_abandoned_polls: AtomicBool::new(false),
                 batch_warning: Once::new(),
                 right_warning: Once::new(),
-                lost_acks: LostAcksWarning::new(),
             },
         }
     }
@@ -520,7 +512,11 @@ impl PopShared {
         self.stop.cancel();
         self.subscription.close();
         self.poller.release(self.poller.window.update(LeaseBuffer::close));
-        self.filling.close().into_iter().for_each(|batch| self.put_back(batch.into_deliveries()));
+        self.deliveries()
+            .waiting_batches
+            .close()
+            .into_iter()
+            .for_each(|batch| self.put_back(batch.into_deliveries()));
     }
 
     /// Waits for the responses that the brokers have sent so far. The response to a probe follows them on each connection.
@@ -543,7 +539,7 @@ impl PopShared {
         let Self { poller, handlers, .. } = self;
         poller.closing.cancel();
         poller.running.close();
-        poller.settler.state.lost_acks.disable();
+        poller.settler.deliveries.lost_acks.disable();
         let returned = async {
             let short_poll = Some(poller.settings.common.poll_time).filter(|time| *time <= MAX_AWAITED_POLL);
             let wait = RESPONSE_WAIT + short_poll.unwrap_or_default();
@@ -565,7 +561,7 @@ impl PopShared {
             self.close();
             handlers.stop().await;
         }
-        let report = poller.settler.state.counters.report();
+        let report = poller.settler.deliveries.counters.report();
         let ConsumerShutdownReport { processed, returned, unreturned, unconfirmed_acks, .. } = report;
         let ConsumerReport { acked, failed, stopped, unconfirmed } = processed;
         tracing::info!(group = %poller.settler.group, acked, failed, stopped, unconfirmed, unconfirmed_acks, returned, unreturned, "a consumer has shut down");
@@ -576,7 +572,7 @@ impl PopShared {
 impl DrainedConsumer for PopShared {
     fn drain(self: Arc<Self>, bound: Duration) -> Pin<Box<dyn Future<Output = ShutdownReport> + Send>> {
         self.poller.closing.cancel();
-        let before = self.poller.settler.state.counters.ended();
+        let before = self.poller.settler.deliveries.counters.ended();
         boxed(async move {
             let ConsumerShutdownReport { processed: after, unreturned, .. } = self.shut_down(bound).await;
             ShutdownReport {
@@ -587,7 +583,7 @@ impl DrainedConsumer for PopShared {
     }
 
     fn processing(&self) -> &TaskTracker {
-        self.handlers.handlers()
+        &self.deliveries().handlers
     }
 }
 

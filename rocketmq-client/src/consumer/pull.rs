@@ -382,21 +382,21 @@ impl PullConsumer {
 
 /// Closes the consumer at once, and returns a future that waits for its end.
 fn shut_down(fetcher: Arc<Fetcher>, bound: Duration) -> impl Future<Output = PullShutdownReport> {
-    fetcher.lost_acks.disable();
+    fetcher.deliveries.lost_acks.disable();
     fetcher.close();
     async move {
         let end = async {
-            if timeout(stop_time(bound), fetcher.handlers.wait()).await.is_err() {
+            if timeout(stop_time(bound), fetcher.deliveries.handlers.wait()).await.is_err() {
                 fetcher.update(|buffer| buffer.close(Phase::Released));
             }
-            tokio::join!(commit::commit_last(&fetcher), fetcher.handlers.wait())
+            tokio::join!(commit::commit_last(&fetcher), fetcher.deliveries.handlers.wait())
         };
         drop(timeout(bound, end).await);
         warn_of_repeats(&fetcher);
         let (commits, unacked) = fetcher.window.read(|buffer| {
             (buffer.commit_counts(), buffer.queues().map(|state| state.tracker.unacked()).sum())
         });
-        let counted = fetcher.counters.report();
+        let counted = fetcher.deliveries.counters.report();
         let (skipped, truncated) = fetcher.skipped_and_truncated();
         let repeated = fetcher.window.read(|buffer| buffer.leftovers().repeated);
         let ConsumerReport { acked, failed, stopped, .. } = counted.processed;
@@ -433,7 +433,7 @@ impl DrainedConsumer for Fetcher {
     }
 
     fn processing(&self) -> &TaskTracker {
-        &self.handlers
+        &self.deliveries.handlers
     }
 }
 

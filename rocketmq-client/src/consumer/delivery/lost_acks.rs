@@ -6,11 +6,13 @@ use std::sync::Once;
 #[derive(Debug)]
 pub(crate) struct LostAcksWarning(Once);
 
-impl LostAcksWarning {
-    pub(crate) const fn new() -> Self {
+impl Default for LostAcksWarning {
+    fn default() -> Self {
         Self(Once::new())
     }
+}
 
+impl LostAcksWarning {
     /// Called by a shutdown, whose report counts what was not confirmed.
     pub(crate) fn disable(&self) {
         self.0.call_once(|| ());

@@ -12,9 +12,9 @@ use tokio::{sync::futures::Notified, task::coop::consume_budget, time::Instant};
 use tracing::Instrument;
 
 use super::{
-    concurrency::Concurrency,
     handler::supervisor::Supervisor,
-    waiting_batches::{BatchId, WaitingBatch, WaitingBatches},
+    state::DeliveryState,
+    waiting_batches::{BatchId, WaitingBatch},
 };
 use crate::{
     consumer::error::ReceiveError,
@@ -62,12 +62,8 @@ pub(crate) trait DeliverySource: Sync {
 
     fn set_max_rate(&self, per_second: Option<NonZeroU32>);
 
-    fn concurrency(&self) -> &Concurrency;
-
     /// Waits for the next change of the buffer.
     fn changed(&self) -> Notified<'_>;
-
-    fn waiting_batches(&self) -> &WaitingBatches;
 
     /// Takes back messages that the application has not seen.
     fn put_back(&self, deliveries: Vec<Self::Delivery>);
@@ -82,6 +78,10 @@ pub(crate) trait DeliverySource: Sync {
     fn has_several_topics(&self) -> bool;
 
     fn supervisor(&self) -> &Arc<Self::Supervisor>;
+
+    fn deliveries(&self) -> &DeliveryState {
+        self.supervisor().deliveries()
+    }
 }
 
 /// Who gets a message: a call of `receive`, or a handler of `run`.
@@ -150,7 +150,7 @@ struct Filling<'a, S: DeliverySource> {
 impl<S: DeliverySource> Filling<'_, S> {
     /// Waits for `change` until `deadline`. The batch is empty afterwards if the consumer has taken its messages back.
     async fn wait(&mut self, deadline: Option<Instant>, change: Notified<'_>) {
-        self.deposited = self.source.waiting_batches().deposit(&mut self.batch.deliveries);
+        self.deposited = self.source.deliveries().waiting_batches.deposit(&mut self.batch.deliveries);
         if self.deposited.is_some() {
             until(deadline, change).await;
             self.withdraw();
@@ -161,7 +161,8 @@ impl<S: DeliverySource> Filling<'_, S> {
         if let Some(id) = self.deposited.take() {
             self.batch.deliveries = self
                 .source
-                .waiting_batches()
+                .deliveries()
+                .waiting_batches
                 .withdraw(id)
                 .map(WaitingBatch::into_deliveries)
                 .unwrap_or_default();

@@ -129,15 +129,20 @@ struct Run<'a, S> {
 
 impl<'a, S: DeliverySource> Run<'a, S> {
     fn new(source: &'a S, concurrency: NonZeroUsize) -> Self {
-        let limit = source.concurrency().add_run(concurrency);
-        Self { source, limit, counters: source.supervisor().counters().of_run(), tasks: JoinSet::new() }
+        let limit = source.deliveries().concurrency.add_run(concurrency);
+        Self {
+            source,
+            limit,
+            counters: source.supervisor().deliveries().counters.of_run(),
+            tasks: JoinSet::new(),
+        }
     }
 
     /// Waits until a further handler may run, and then for `next`, which has to be cancel safe: both waits begin anew if the application
     /// changes the concurrency. As long as there is room, a handler that ends does not wake the loop.
     async fn when_room<F: Future>(&mut self, mut next: impl FnMut() -> F) -> F::Output {
         consume_budget().await;
-        let setting = self.source.concurrency();
+        let setting = &self.source.deliveries().concurrency;
         loop {
             let limit = setting.get();
             while self.tasks.try_join_next().is_some() {}
@@ -163,7 +168,7 @@ impl<'a, S: DeliverySource> Run<'a, S> {
     {
         let supervisor = self.source.supervisor();
         // The token is taken first. So a shutdown either waits for it, or has begun before `admit` is asked.
-        let token = supervisor.handlers().token();
+        let token = supervisor.deliveries().handlers.token();
         let first = messages.first()?;
         if !supervisor.admit(messages) {
             return None;

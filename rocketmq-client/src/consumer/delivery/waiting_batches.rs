@@ -7,10 +7,10 @@ use crate::runtime::sync::Mutex;
 /// An application may keep the future of a batch without polling it. So the future leaves its messages here while it waits.
 ///
 /// The type of the deliveries is erased, because they refer to the consumer that has this value.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct WaitingBatches(Mutex<State>);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct State {
     batches: BTreeMap<BatchId, WaitingBatch>,
     next_id: u64,
@@ -21,6 +21,7 @@ struct State {
 pub(crate) struct BatchId(u64);
 
 /// The deliveries of one batch. Dropping this value drops them.
+#[derive(Debug)]
 pub(crate) struct WaitingBatch(Box<dyn Any + Send>);
 
 impl WaitingBatches {

@@ -81,8 +81,8 @@ impl Fetched {
 
     /// Passes the message to the application, which has to settle it.
     pub(super) fn lend(&mut self) {
-        let Fetcher { client, group, held, .. } = &*self.fetcher;
-        held.add();
+        let Fetcher { client, group, deliveries, .. } = &*self.fetcher;
+        deliveries.held.add();
         self.holder = Holder::Application;
         self.traced = TracedProcessing::begin(client.trace.as_ref(), group, &self.message).map(Box::new);
     }
@@ -95,7 +95,7 @@ impl Fetched {
 
     /// Marks the message as processed. Returns whether the consumer still had the queue. Only the first call has an effect.
     pub(crate) fn ack(&self) -> bool {
-        self.fetcher.outcomes.add_success();
+        self.fetcher.deliveries.outcomes.add_success();
         if let Some(began) = self.began {
             self.topic_of_queue().statistics.processed(Ok(()), began.elapsed());
         }
@@ -151,7 +151,7 @@ impl Fetched {
                 }
             }
             if is_dead {
-                fetcher.counters.add_dead_letter();
+                fetcher.deliveries.counters.add_dead_letter();
                 let text = if is_given_up {
                     "a broadcast message was given up"
                 } else {
@@ -189,7 +189,7 @@ impl Fetched {
 
     /// Counts a failure. Returns whether the message still needs an outcome. An operator's message needs none: the operator gets the result.
     fn record_failure(&mut self, reason: &str) -> bool {
-        self.fetcher.outcomes.add_failure(&self.message);
+        self.fetcher.deliveries.outcomes.add_failure(&self.message);
         if self.holder == Holder::Application {
             self.holder = Holder::Retry;
         }
@@ -237,7 +237,7 @@ impl Fetched {
         }
         let output = self.fetcher.update(|buffer| buffer.update(self.ticket.queue, end));
         if self.holder != Holder::Consumer {
-            self.fetcher.held.remove();
+            self.fetcher.deliveries.held.remove();
         }
         output
     }

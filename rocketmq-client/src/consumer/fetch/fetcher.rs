@@ -12,7 +12,7 @@ use std::{
 
 use rocketmq_transport::Peer;
 use tokio::time::Instant;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     buffer::{BrokerSignals, Buffer, Phase, QueueId, QueueSignals, QueueState},
@@ -23,15 +23,7 @@ use super::{
 };
 use crate::{
     consumer::{
-        delivery::{
-            concurrency::Concurrency,
-            handler::{context::HandlerContext, report::Counters},
-            held::HeldMessages,
-            lost_acks::LostAcksWarning,
-            retry::RetrySender,
-            unreadable,
-            waiting_batches::WaitingBatches,
-        },
+        delivery::{handler::context::HandlerContext, retry::RetrySender, state::DeliveryState, unreadable},
         filter::MessageFilter,
         flow::window::Window,
         offsets::{
@@ -40,7 +32,7 @@ use crate::{
             store::{OffsetFile, OffsetStore},
         },
         settings::ConsumerSettings,
-        status::{load::Outcomes, monitor::Monitor},
+        status::monitor::Monitor,
     },
     core::{ClientCore, DrainedConsumer, ShutdownReport},
     message::{queue::MessageQueue, received::CorruptMessage},
@@ -67,14 +59,7 @@ pub(crate) struct Fetcher {
     pub(crate) stopping: CancellationToken,
     /// The main task, which owns all other tasks of the consumer.
     pub(crate) task: RestartableTask,
-    pub(crate) lost_acks: LostAcksWarning,
-    /// Counts the handlers that a shutdown waits for.
-    pub(crate) handlers: TaskTracker,
-    pub(crate) held: Arc<HeldMessages>,
-    pub(super) filling: WaitingBatches,
-    pub(super) concurrency: Concurrency,
-    pub(crate) counters: Counters,
-    pub(super) outcomes: Outcomes,
+    pub(crate) deliveries: DeliveryState,
     // Counters of the report, which synchronise nothing.
     pub(crate) skipped: AtomicU64,
     pub(crate) truncated: AtomicU64,
@@ -160,13 +145,7 @@ impl Fetcher {
             closing: client.tasks.shutdown_token(),
             stopping: CancellationToken::new(),
             task: RestartableTask::default(),
-            lost_acks: LostAcksWarning::new(),
-            handlers: TaskTracker::new(),
-            held: Arc::default(),
-            filling: WaitingBatches::default(),
-            concurrency: Concurrency::default(),
-            counters: Counters::default(),
-            outcomes: Outcomes::default(),
+            deliveries: DeliveryState::default(),
             skipped: AtomicU64::new(0),
             truncated: AtomicU64::new(0),
             brokers: Mutex::default(),
@@ -236,8 +215,8 @@ impl Fetcher {
     pub(crate) fn close(&self) {
         self.update(|buffer| buffer.close(Phase::Draining));
         self.closing.cancel();
-        drop(self.filling.close());
-        self.handlers.close();
+        drop(self.deliveries.waiting_batches.close());
+        self.deliveries.handlers.close();
     }
 
     /// Ends this consumer for the shutdown of its client. `shut_down` closes the consumer and waits for its end. The returned future also waits
@@ -247,12 +226,13 @@ impl Fetcher {
         bound: Duration,
         shut_down: S,
     ) -> impl Future<Output = ShutdownReport> + use<F, S> {
-        let before = self.counters.ended();
-        let held = self.handlers.track_future(Arc::clone(&self.held).drain(stop_time(bound)));
+        let before = self.deliveries.counters.ended();
+        let held =
+            self.deliveries.handlers.track_future(Arc::clone(&self.deliveries.held).drain(stop_time(bound)));
         let ended = shut_down();
         async move {
             let (held, _) = tokio::join!(held, async { drop(ended.await) });
-            let run = self.counters.report().processed.since(before);
+            let run = self.deliveries.counters.report().processed.since(before);
             let left = self.window.read(Buffer::leftovers);
             let unfinished = left.unfinished as usize;
             let repeated = left.repeated as usize;
@@ -282,7 +262,7 @@ impl Fetcher {
     pub(super) fn report_unreadable(&self, topic: usize, error: &CorruptMessage) {
         let Topic { context, settings, .. } = &self.topics[topic];
         let text = "a message cannot be read and is skipped";
-        unreadable::report(error, text, &context.log, &self.counters, settings);
+        unreadable::report(error, text, &context.log, &self.deliveries.counters, settings);
     }
 
     pub(crate) fn skipped_and_truncated(&self) -> (u64, u64) {
@@ -298,14 +278,14 @@ struct AckGuard {
 
 impl Drop for AckGuard {
     fn drop(&mut self) {
-        let Fetcher { window, settings, lost_acks, group, .. } = &*self.fetcher;
+        let Fetcher { window, settings, deliveries, group, .. } = &*self.fetcher;
         if self.has_ended || settings.is_read_only {
             return;
         }
         let lacks_acks =
             |queue: &QueueState| queue.lifecycle.finished() > 0 && queue.is_committed() == Some(false);
         if window.read(|buffer| buffer.queues().any(lacks_acks)) {
-            lost_acks.write(group);
+            deliveries.lost_acks.write(group);
         }
     }
 }

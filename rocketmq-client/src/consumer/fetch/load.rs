@@ -21,10 +21,10 @@ pub(crate) async fn run(fetcher: &Arc<Fetcher>, awaits_queue: impl Fn() -> bool)
         let mut observation = Observation {
             max_rate: fetcher.window.max_rate(),
             is_throttled: fetcher.window.is_throttled(),
-            busy_handlers: fetcher.handlers.len(),
-            max_handlers: fetcher.concurrency.of_all_runs(),
+            busy_handlers: fetcher.deliveries.handlers.len(),
+            max_handlers: fetcher.deliveries.concurrency.of_all_runs(),
             awaited: awaits_queue().then_some(Bottleneck::HandOver),
-            outcomes: fetcher.outcomes.counts(),
+            outcomes: fetcher.deliveries.outcomes.counts(),
             ..Observation::default()
         };
         fetcher.window.read(|buffer| add_queues(&mut observation, fetcher, buffer));

@@ -13,7 +13,7 @@ use tokio::{
     sync::futures::Notified,
     time::{Instant, sleep_until},
 };
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     buffer::{BatchKeys, Buffer, Content, DueSignals, Phase, QueueState, Stall, Ticket},
@@ -23,14 +23,13 @@ use super::{
 use crate::{
     consumer::{
         delivery::{
-            concurrency::Concurrency,
             handler::{
                 context::HandlerContext,
-                report::{Counters, Handled, InProgress},
+                report::{Handled, InProgress},
                 supervisor::{Processed, Supervisor},
             },
             receive::{Batch, DeliverySource, Receiver},
-            waiting_batches::WaitingBatches,
+            state::DeliveryState,
         },
         error::ReceiveError,
     },
@@ -122,10 +121,6 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         self.fetcher.window.changed()
     }
 
-    fn waiting_batches(&self) -> &WaitingBatches {
-        &self.fetcher.filling
-    }
-
     fn put_back(&self, deliveries: Vec<Fetched>) {
         drop(deliveries);
     }
@@ -144,10 +139,6 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
 
     fn set_max_rate(&self, per_second: Option<NonZeroU32>) {
         self.fetcher.set_max_rate(per_second);
-    }
-
-    fn concurrency(&self) -> &Concurrency {
-        &self.fetcher.concurrency
     }
 
     fn observer(&self) -> &ConsumerObserver {
@@ -264,12 +255,8 @@ impl Supervisor for Fetcher {
         &delivery.topic_of_queue().context
     }
 
-    fn counters(&self) -> &Counters {
-        &self.counters
-    }
-
-    fn handlers(&self) -> &TaskTracker {
-        &self.handlers
+    fn deliveries(&self) -> &DeliveryState {
+        &self.deliveries
     }
 
     fn closing(&self) -> &CancellationToken {

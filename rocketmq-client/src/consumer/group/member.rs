@@ -233,7 +233,7 @@ impl Member {
 
     pub(super) fn report(&self) -> GroupShutdownReport {
         let has_left = self.state().has_left;
-        let counted = self.fetcher.counters.report();
+        let counted = self.fetcher.deliveries.counters.report();
         let (commits, leftovers) =
             self.fetcher.window.read(|buffer| (buffer.commit_counts(), buffer.leftovers()));
         let (skipped, truncated) = self.fetcher.skipped_and_truncated();

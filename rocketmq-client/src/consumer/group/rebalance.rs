@@ -78,7 +78,7 @@ pub(super) async fn run(member: Arc<Member>) {
     member.state().has_left = has_left;
     member.fetcher.store.flush().await;
     // The handlers of released queues may still run. They hold up no other member any more.
-    member.fetcher.stopping.run_until_cancelled(member.fetcher.handlers.wait()).await;
+    member.fetcher.stopping.run_until_cancelled(member.fetcher.deliveries.handlers.wait()).await;
 }
 
 /// Stores the start of a new group in the topic with this index, also if the member gets none of its queues, or only later.

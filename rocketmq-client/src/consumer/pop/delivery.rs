@@ -107,7 +107,7 @@ impl Delivery {
     /// If the future is dropped, the ack is not sent if it still waits for its request. Otherwise the broker may have accepted it. It can be
     /// repeated.
     pub async fn ack(&self) -> Result<(), SettleError> {
-        self.settler.state.outcomes.add_success();
+        self.settler.deliveries.outcomes.add_success();
         self.send_outcome(ConsumerOperation::Ack, Outcome::Ack).await
     }
 
@@ -121,14 +121,14 @@ impl Delivery {
     /// While 4,096 of them, or those of 16 MiB of bodies, are unconfirmed, the consumer hands out no further message.
     #[doc(alias("ack_async", "no_wait", "fire-and-forget"))]
     pub fn ack_in_background(self) {
-        self.settler.state.counters.begin_background_ack();
+        self.settler.deliveries.counters.begin_background_ack();
         self.ack_for(None);
     }
 
     /// Acks the message in the background, for the handler that has processed it, or for the application.
     pub(super) fn ack_for(self, handler: Option<InProgress>) {
         self.disarm();
-        self.settler.state.outcomes.add_success();
+        self.settler.deliveries.outcomes.add_success();
         let acks = Arc::clone(&self.settler.acks);
         let record = self.lease.record.clone();
         let deadline = self.settler.limit.begin();
@@ -203,7 +203,7 @@ impl Delivery {
 
     /// Marks the message as failed: the broker delivers it again after a delay, or it becomes a dead letter.
     pub(super) async fn fail(&self, action: FailureAction, reason: &str) -> Result<(), SettleError> {
-        self.settler.state.outcomes.add_failure(&self.message);
+        self.settler.deliveries.outcomes.add_failure(&self.message);
         let destination = self.settler.state.attempts.destination(&self.message, action);
         let outcome = Outcome::failed(&self.message, destination, reason);
         self.send_outcome(ConsumerOperation::RetryAfter, outcome).await
@@ -292,7 +292,7 @@ impl BackgroundAck {
         match (result, &mut self.handler) {
             (Err(error), _) => return self.delivery.warn_unconfirmed(error),
             (Ok(()), Some(handler)) => handler.outcome = Some(Handled::Acked),
-            (Ok(()), None) => settler.state.counters.confirm_background_ack(),
+            (Ok(()), None) => settler.deliveries.counters.confirm_background_ack(),
         }
         self.delivery.confirmed(true);
     }
@@ -302,7 +302,7 @@ impl Drop for BackgroundAck {
     fn drop(&mut self) {
         if self.observed.is_some() {
             // It has no result, so its task was dropped.
-            self.delivery.settler.state.lost_acks.write(&self.delivery.settler.group);
+            self.delivery.settler.deliveries.lost_acks.write(&self.delivery.settler.group);
         }
         // The outcome is counted first, because a task that waits for the acks reads the counters as soon as it wakes.
         drop(self.handler.take());
@@ -314,7 +314,7 @@ impl Drop for Delivery {
     fn drop(&mut self) {
         self.settler.state.count_finished();
         if *self.fails_on_drop.get_mut() {
-            self.settler.state.outcomes.add_failure(&self.message);
+            self.settler.deliveries.outcomes.add_failure(&self.message);
             self.settler.state.attempts.remember_failure(&self.message);
         }
     }

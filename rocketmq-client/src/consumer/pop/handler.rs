@@ -3,14 +3,17 @@
 use std::{pin::pin, time::Duration};
 
 use tokio::time::{sleep, timeout};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 use super::{builder::OnExpired, delivery::Delivery, lease::Outcome, poller::Poller, source::DeliveryOrder};
 use crate::{
-    consumer::delivery::handler::{
-        context::HandlerContext,
-        report::{Counters, Handled, InProgress},
-        supervisor::{HandlerFailure, Processed, Supervisor},
+    consumer::delivery::{
+        handler::{
+            context::HandlerContext,
+            report::{Counters, Handled, InProgress},
+            supervisor::{HandlerFailure, Processed, Supervisor},
+        },
+        state::DeliveryState,
     },
     runtime::futures::join_all,
 };
@@ -21,7 +24,6 @@ pub(super) struct Handlers {
     context: HandlerContext,
     on_expired: Option<OnExpired>,
     order: DeliveryOrder,
-    running: TaskTracker,
     /// Cancelled at the bound of a shutdown, which stops all handlers.
     stop: CancellationToken,
 }
@@ -33,12 +35,8 @@ impl Supervisor for Handlers {
         &self.context
     }
 
-    fn counters(&self) -> &Counters {
-        &self.poller.settler.state.counters
-    }
-
-    fn handlers(&self) -> &TaskTracker {
-        &self.running
+    fn deliveries(&self) -> &DeliveryState {
+        &self.poller.settler.deliveries
     }
 
     fn closing(&self) -> &CancellationToken {
@@ -132,14 +130,7 @@ impl Handlers {
         on_expired: Option<OnExpired>,
         order: DeliveryOrder,
     ) -> Self {
-        Self {
-            poller,
-            context,
-            on_expired,
-            order,
-            running: TaskTracker::new(),
-            stop: CancellationToken::new(),
-        }
+        Self { poller, context, on_expired, order, stop: CancellationToken::new() }
     }
 
     /// Extends the invisible times. Calls `on_expired` once for each message whose time has ended by then, and records that in `expired`.
@@ -188,8 +179,8 @@ impl Handlers {
 
     /// Waits until no message is processed.
     pub(super) async fn finished(&self) {
-        self.running.close();
-        self.running.wait().await;
+        self.deliveries().handlers.close();
+        self.deliveries().handlers.wait().await;
     }
 
     /// Stops all processing, and waits up to [`STOP_LIMIT`] for its end.

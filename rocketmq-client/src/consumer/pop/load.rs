@@ -3,12 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
-use tokio_util::task::TaskTracker;
 
 use super::{poller::Poller, progress::SourceProgress, source::Source};
 use crate::{
     consumer::{
-        delivery::concurrency::Concurrency,
         flow::window::Buffered,
         status::load::{self, Observation, QueueObservation},
     },
@@ -19,12 +17,7 @@ use crate::{
 };
 
 /// Keeps the load of the consumer up to date. Never ends.
-pub(super) async fn run(
-    poller: Poller,
-    handlers: TaskTracker,
-    concurrency: Arc<Concurrency>,
-    offsets: Offsets,
-) {
+pub(super) async fn run(poller: Poller, offsets: Offsets) {
     let lag = Mutex::new(None);
     let observe = || {
         let Poller { window, settler, settings, .. } = &poller;
@@ -33,10 +26,10 @@ pub(super) async fn run(
             has_ready: window.read(Buffered::has_ready),
             max_rate: window.max_rate(),
             is_throttled: window.is_throttled(),
-            busy_handlers: handlers.len(),
-            max_handlers: concurrency.of_all_runs(),
+            busy_handlers: settler.deliveries.handlers.len(),
+            max_handlers: settler.deliveries.concurrency.of_all_runs(),
             lag: *lag.lock(),
-            outcomes: settler.state.outcomes.counts(),
+            outcomes: settler.deliveries.outcomes.counts(),
             ..Observation::default()
         };
         settings

@@ -264,8 +264,14 @@ impl Poller {
     }
 
     fn report_unreadable(&self, error: &CorruptMessage) {
-        let Settler { log, state, .. } = &*self.settler;
-        unreadable::report(error, "a message cannot be read", log, &state.counters, &self.settings.common);
+        let Settler { log, deliveries, .. } = &*self.settler;
+        unreadable::report(
+            error,
+            "a message cannot be read",
+            log,
+            &deliveries.counters,
+            &self.settings.common,
+        );
     }
 
     /// Returns messages that nobody will receive here to their brokers, so that others get them at once.
@@ -279,7 +285,7 @@ impl Poller {
     /// Returns and counts a message that the application has not seen, unless its broker may take it back first.
     pub(super) fn release_buffered(&self, lease: &Lease) {
         if lease.record.has_time_left(Instant::now()) {
-            lease.record.begin_return(&self.settler.state.counters);
+            lease.record.begin_return(&self.settler.deliveries.counters);
             self.settle(lease, Outcome::Release);
         }
     }

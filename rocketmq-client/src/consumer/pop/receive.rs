@@ -23,13 +23,7 @@ use super::{
 };
 use crate::{
     consumer::{
-        delivery::{
-            concurrency::Concurrency,
-            handler::supervisor::Supervisor,
-            held::HeldMessages,
-            receive::{Batch, DeliverySource, Receiver},
-            waiting_batches::WaitingBatches,
-        },
+        delivery::receive::{Batch, DeliverySource, Receiver},
         error::ReceiveError,
         flow::window::Buffered,
     },
@@ -47,9 +41,6 @@ pub(super) struct PopShared {
     pub(super) starts: Arc<BrokerStarts>,
     pub(super) polling: RestartableTask,
     pub(super) handlers: Arc<Handlers>,
-    pub(super) held: Arc<HeldMessages>,
-    pub(super) filling: WaitingBatches,
-    pub(super) concurrency: Arc<Concurrency>,
     pub(super) order: DeliveryOrder,
     /// Ends the requests in flight.
     pub(super) stop: CancellationToken,
@@ -82,9 +73,8 @@ impl PopShared {
         client.tasks.ensure_running(&self.polling, || {
             starts.group.begin();
             let resets = follow_resets(Arc::clone(&self.subscription), Offsets::internal(Arc::clone(client)));
-            let handlers = self.handlers.handlers().clone();
             let offsets = Offsets::internal(Arc::clone(client)).unlogged();
-            let sampling = boxed(load::run(poller.clone(), handlers, Arc::clone(&self.concurrency), offsets));
+            let sampling = boxed(load::run(poller.clone(), offsets));
             poller.running.track_future(receive_from_all(
                 poller.clone(),
                 Arc::clone(starts),
@@ -181,16 +171,8 @@ impl DeliverySource for PopShared {
         self.poller.release(window.update(|buffer| buffer.take_surplus(max_waiting, |_| true)));
     }
 
-    fn concurrency(&self) -> &Concurrency {
-        &self.concurrency
-    }
-
     fn changed(&self) -> Notified<'_> {
         self.poller.window.changed()
-    }
-
-    fn waiting_batches(&self) -> &WaitingBatches {
-        &self.filling
     }
 
     fn put_back(&self, deliveries: Vec<Delivery>) {
@@ -202,7 +184,7 @@ impl DeliverySource for PopShared {
     }
 
     fn lend(&self, delivery: &mut Delivery) {
-        delivery.lend(&self.held, self.client.trace.as_ref());
+        delivery.lend(&self.deliveries().held, self.client.trace.as_ref());
     }
 
     fn observer(&self) -> &ConsumerObserver {

@@ -30,12 +30,11 @@ use crate::{
     },
     consumer::{
         delivery::{
-            handler::{message_log::MessageLog, report::Counters},
-            lost_acks::LostAcksWarning,
+            handler::message_log::MessageLog,
             retry::{Destination, RetrySender},
+            state::DeliveryState,
         },
         error::SettleError,
-        status::load::Outcomes,
     },
     error::operation::{OperationError, PeerFailure},
     message::received::{PackedMessage, Storage},
@@ -67,14 +66,13 @@ pub(super) struct Settler {
     pub(super) limit: TimeLimit,
     /// Cancelled when the consumer closes.
     pub(super) closing: CancellationToken,
+    pub(super) deliveries: DeliveryState,
     pub(super) state: SettlerState,
 }
 
 #[derive(Debug)]
 pub(super) struct SettlerState {
     pub(super) attempts: AttemptLimit,
-    pub(super) counters: Counters,
-    pub(super) outcomes: Outcomes,
     pub(super) background_acks: BackgroundAcks,
     /// How many deliveries have ended, up to [`MAX_COUNTED`]. `Relaxed`, because it guards no memory.
     pub(super) finished: AtomicUsize,
@@ -82,7 +80,6 @@ pub(super) struct SettlerState {
     pub(super) has_abandoned_polls: AtomicBool,
     pub(super) batch_warning: Once,
     pub(super) right_warning: Once,
-    pub(super) lost_acks: LostAcksWarning,
 }
 
 impl SettlerState {
@@ -185,7 +182,7 @@ impl Settler {
                 }
                 sent => sent?,
             }
-            record.confirm_return(&self.state.counters);
+            record.confirm_return(&self.deliveries.counters);
             Ok(())
         })
     }
@@ -201,7 +198,7 @@ impl Settler {
             Outcome::Release => self.change_in_turn(record, self.release_delay(), NextAttempt::Same).await?,
             Outcome::Retry(delay) => self.change_in_turn(record, delay, NextAttempt::Higher).await?,
         }
-        record.confirm_return(&self.state.counters);
+        record.confirm_return(&self.deliveries.counters);
         Ok(())
     }
 
@@ -250,7 +247,7 @@ impl Settler {
                 tracing::warn!(message_id, %error, certainty, "a message was not moved to the dead letters");
                 return Err(error);
             }
-            self.state.counters.add_dead_letter();
+            self.deliveries.counters.add_dead_letter();
             let (group, topic, attempts) = (&*self.group, &*self.topic, message.attempt());
             tracing::warn!(
                 message_id,

@@ -61,7 +61,7 @@ pub(super) async fn run(shared: Arc<PullShared>) {
     fetcher.close();
     tasks.shutdown().await;
     commit::commit_last(fetcher).await;
-    fetcher.handlers.wait().await;
+    fetcher.deliveries.handlers.wait().await;
     commit::commit_last(fetcher).await;
 }
 

@@ -2,7 +2,7 @@
 
 use std::{any::Any, fmt, ops::Deref, time::Duration};
 
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     context::HandlerContext,
@@ -10,7 +10,7 @@ use super::{
     message_log::{as_error, describe_error},
     report::{Counters, InProgress},
 };
-use crate::message::received::ReceivedMessage;
+use crate::{consumer::delivery::state::DeliveryState, message::received::ReceivedMessage};
 
 /// What a kind of consumer does for the messages of its handlers.
 pub(crate) trait Supervisor: Send + Sync + 'static {
@@ -18,10 +18,7 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
 
     fn context<'a>(&'a self, delivery: &'a Self::Delivery) -> &'a HandlerContext;
 
-    fn counters(&self) -> &Counters;
-
-    /// The handlers that a shutdown waits for.
-    fn handlers(&self) -> &TaskTracker;
+    fn deliveries(&self) -> &DeliveryState;
 
     /// Cancelled when the consumer closes.
     fn closing(&self) -> &CancellationToken;

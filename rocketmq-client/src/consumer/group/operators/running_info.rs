@@ -44,7 +44,7 @@ pub(super) fn running_info(member: &Member) -> RunningInfo {
     info.set("PROP_NAMESERVER_ADDR", name_servers);
     info.set("maxReconsumeTimes", settings.attempt_limit() - 1);
     info.set("orderedBy", order);
-    info.set("runningHandlers", member.fetcher.handlers.len());
+    info.set("runningHandlers", member.fetcher.deliveries.handlers.len());
     info.set(REPORTS_RESETS, true);
     for (queue, reset) in of_queues(member, |queue| Some((member.queue_name(&queue.name), queue.last_reset?)))
     {

@@ -1,0 +1,28 @@
+//! What each engine keeps about the messages that have left its buffer.
+
+use std::sync::Arc;
+
+use tokio_util::task::TaskTracker;
+
+use super::{
+    concurrency::Concurrency, handler::report::Counters, held::HeldMessages, lost_acks::LostAcksWarning,
+    waiting_batches::WaitingBatches,
+};
+use crate::consumer::status::load::Outcomes;
+
+/// An engine keeps this where its deliveries reach it, since an ack can outlive the handles of its consumer.
+/// So the drop of this value must not close anything.
+#[derive(Debug, Default)]
+pub(crate) struct DeliveryState {
+    pub(crate) waiting_batches: WaitingBatches,
+    /// The messages that the application has received and not settled.
+    pub(crate) held: Arc<HeldMessages>,
+    /// The handlers that a shutdown waits for.
+    pub(crate) handlers: TaskTracker,
+    pub(crate) concurrency: Concurrency,
+    /// For the reports of runs and shutdowns.
+    pub(crate) counters: Counters,
+    /// For the status, which also counts what the application settles itself.
+    pub(crate) outcomes: Outcomes,
+    pub(crate) lost_acks: LostAcksWarning,
+}
