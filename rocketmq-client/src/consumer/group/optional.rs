@@ -26,17 +26,17 @@ pub(super) enum OptionalRequest {
 
 /// Remembers which servers do not serve which requests of one member.
 #[derive(Default)]
-pub(super) struct OptionalRequests(Mutex<HashMap<OptionalRequest, History>>);
+pub(super) struct OptionalRequests(Mutex<HashMap<OptionalRequest, RequestHistory>>);
 
 #[derive(Default)]
-struct History {
+struct RequestHistory {
     has_warned: bool,
     /// The servers that have not served the last request.
-    paused: HashMap<Peer, Pause>,
+    paused: HashMap<Peer, ServerPause>,
 }
 
 /// The time in which a server is not asked.
-struct Pause {
+struct ServerPause {
     until: Instant,
     /// Why the last request has failed.
     error: OperationError,
@@ -70,12 +70,12 @@ impl OptionalRequests {
         result
     }
 
-    fn with<T>(&self, request: OptionalRequest, access: impl FnOnce(&mut History) -> T) -> T {
+    fn with<T>(&self, request: OptionalRequest, access: impl FnOnce(&mut RequestHistory) -> T) -> T {
         access(self.0.lock().entry(request).or_default())
     }
 }
 
-impl History {
+impl RequestHistory {
     fn error_during_pause(&self, peer: &Peer) -> Option<OperationError> {
         self.paused.get(peer).filter(|pause| Instant::now() < pause.until).map(|pause| pause.error.clone())
     }
@@ -87,7 +87,7 @@ impl History {
         self.paused.retain(|_, pause| now < pause.until + MAX_PAUSE);
         let mut lengths = self.paused.remove(peer).map_or(PAUSES, |pause| pause.lengths);
         self.paused
-            .insert(peer.clone(), Pause { until: now + lengths.next(), error: error.clone(), lengths });
+            .insert(peer.clone(), ServerPause { until: now + lengths.next(), error: error.clone(), lengths });
         !std::mem::replace(&mut self.has_warned, true)
     }
 }

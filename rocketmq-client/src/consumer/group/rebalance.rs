@@ -46,7 +46,7 @@ pub(super) async fn run(member: Arc<Member>) {
         let events = events.clone();
         watchers.spawn(boxed(routes::follow(Arc::clone(&member), topic, move |route| {
             has_route.notify_one();
-            drop(events.send(Event::Route(topic, route)));
+            drop(events.send(ClusterUpdate::Route(topic, route)));
         })));
     }
     watchers.spawn(boxed(sampling::run(Arc::clone(&member))));
@@ -92,7 +92,7 @@ async fn store_start(member: Arc<Member>, topic: usize, has_route: Arc<Notify>) 
     }
 }
 
-enum Event {
+enum ClusterUpdate {
     /// The current route of the topic with this index.
     Route(usize, Arc<TopicRoute>),
     Listed(Peer, Listing),
@@ -101,7 +101,7 @@ enum Event {
 /// The state of the main task.
 struct Rebalancer {
     member: Arc<Member>,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<ClusterUpdate>,
     topics: Vec<TopicView>,
     servers: BTreeMap<Peer, Server>,
     /// Each task returns its server, and whether that server has confirmed the unregistration.
@@ -139,7 +139,7 @@ impl Server {
 }
 
 impl Rebalancer {
-    fn new(member: Arc<Member>, events: mpsc::UnboundedSender<Event>) -> Self {
+    fn new(member: Arc<Member>, events: mpsc::UnboundedSender<ClusterUpdate>) -> Self {
         let topics = member.fetcher.topics.iter().map(|_| TopicView::default()).collect();
         Self {
             member,
@@ -160,10 +160,10 @@ impl Rebalancer {
         }
     }
 
-    fn apply(&mut self, event: Event) {
+    fn apply(&mut self, event: ClusterUpdate) {
         let has_changed = match event {
-            Event::Route(index, route) => self.set_route(index, route),
-            Event::Listed(peer, listing) => self.set_listing(&peer, listing),
+            ClusterUpdate::Route(index, route) => self.set_route(index, route),
+            ClusterUpdate::Listed(peer, listing) => self.set_listing(&peer, listing),
         };
         if has_changed {
             self.rebalance();
@@ -221,7 +221,7 @@ impl Rebalancer {
                 let membership = Membership::new(Arc::clone(&self.member), peer.clone());
                 let server = Server { listing: None, _leave_on_drop: leave.clone().drop_guard() };
                 self.memberships.spawn(boxed(async move {
-                    let report = |listing| drop(events.send(Event::Listed(peer.clone(), listing)));
+                    let report = |listing| drop(events.send(ClusterUpdate::Listed(peer.clone(), listing)));
                     let is_confirmed = membership.run(notice, leave, report).await;
                     (peer, is_confirmed)
                 }));
