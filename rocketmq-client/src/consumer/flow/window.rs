@@ -2,23 +2,27 @@
 //!
 //! # Parts
 //!
-//! | part | what it is | owner |
-//! |---|---|---|
-//! | [`Window`] | the lock, the limits, and the count of what is requested | the consumer, which shares it with its tasks |
-//! | a [`Buffered`] | the messages; each kind of consumer has its own type | the window |
-//! | a *requester* | a task that asks a broker for messages. It has a [`ResponseHistory`]. | the consumer |
-//! | [`Credit`] | the room that one request may fill | the requester, until it has stored the response |
-//! | a *receiver* | a call of `receive` or `run` that waits for a message | the application |
+//! - The [`Window`] has the lock, the limits, and the count of what is requested. The consumer shares the
+//!   window with its tasks.
+//! - A [`Buffered`] has the messages, and belongs to the window. Each kind of consumer has its own type.
+//! - A *requester* is a task of the consumer that asks a broker for messages. It has a [`ResponseHistory`].
+//! - A [`Credit`] is the room that one request may fill. The requester keeps the credit until the response is
+//!   stored.
+//! - A *receiver* is a call of `receive` or `run` in which the application waits for a message.
 //!
 //! # The life of a message
 //!
-//! 1. A requester waits in [`Window::reserve`] until the buffer and the requests in flight leave room, and gets a credit.
-//! 2. The requester asks for as many messages as the credit allows, and stores the response with [`Window::update`]. That wakes one receiver.
-//! 3. The requester drops the credit. From then on the message counts as buffered, and no longer as requested.
-//! 4. The receiver removes the message with [`Window::take`]. That wakes a further receiver if messages are left, and the waiting requester if
-//!    there is room for its request now.
+//! 1. A requester waits in [`Window::reserve`] until the buffer and the requests in flight leave room, and
+//!    gets a credit.
+//! 2. The requester asks for as many messages as the credit allows, and stores the response with
+//!    [`Window::update`]. That wakes one receiver.
+//! 3. The requester drops the credit. From then on the message counts as buffered, and no longer as
+//!    requested.
+//! 4. The receiver removes the message with [`Window::take`]. That wakes a further receiver if messages are
+//!    left, and the waiting requester if there is room for its request now.
 //!
-//! With a rate limit, each waiting receiver has a timer and is woken by each change, since any other one may be cancelled while it waits.
+//! With a rate limit, each waiting receiver has a timer and is woken by each change, since any other receiver
+//! may be cancelled while it waits.
 
 use std::{
     convert::Infallible,
@@ -43,16 +47,19 @@ use crate::{
 
 /// The buffer `B` of a consumer, with a limit by messages and by bytes.
 ///
-/// Requests ask for no more messages than there is room for. Everything that arrives is stored, also beyond the limits, so that no
-/// response has to wait for the application.
+/// Requests ask for no more messages than there is room for. Everything that arrives is stored, also beyond
+/// the limits, so that no response has to wait for the application.
 ///
-/// Each requester waits for the room for one request. Further requests in flight are *ahead*: they only take room that is free.
+/// Each requester waits for the room for one request. Further requests in flight are *ahead*: they only take
+/// room that is free.
 ///
-/// A request that a broker holds reserves no bytes, or idle queues would keep them from the others. So if the responses of all requesters
-/// together would exceed the limit, a requester that may have messages makes a *trial*: a request that reserves bytes and is not held.
+/// A broker *holds* a request for an empty queue until a message arrives or the poll time ends. A held
+/// request reserves no bytes, or idle queues would keep those bytes from the other queues. So if the
+/// responses of all requesters together would exceed the limit, a requester that may have messages makes a
+/// *trial*: a request that reserves bytes and is not held.
 ///
-/// The same holds for messages if the window is *crowded*: it has more requesters than room for messages. Each held request then asks for one
-/// message beyond the limit.
+/// The same applies to messages if the window is *crowded*: it has more requesters than room for messages.
+/// Each held request then asks for one message beyond the limit.
 #[derive(Debug)]
 pub(crate) struct Window<B> {
     /// No request is made while the buffer and the expected responses have this many bytes.
@@ -60,11 +67,11 @@ pub(crate) struct Window<B> {
     state: Mutex<WindowState<B>>,
     /// Wakes one receiver, because a message has become ready or a request has failed.
     arrived: Notify,
-    /// Wakes all who have called [`changed`](Self::changed).
+    /// Wakes all tasks that have called [`changed`](Self::changed).
     changed: Notify,
     /// Wakes the requester that waits for credit.
     freed: Notify,
-    /// Held by the requester that gets the next credit, so that all get theirs in order.
+    /// Held by the requester that gets the next credit, so that requesters are served in order.
     reserve_lock: tokio::sync::Mutex<()>,
 }
 
@@ -96,7 +103,7 @@ pub(crate) enum Prefetch {
 
 /// The messages in a window.
 pub(crate) trait Buffered {
-    /// What counts toward the limits.
+    /// The messages and bytes that count toward the limits.
     fn size(&self) -> Size;
 
     /// Whether a receiver may find a message.
@@ -109,8 +116,8 @@ pub(crate) trait Buffered {
 #[derive(Debug)]
 struct WindowState<B> {
     buffer: B,
-    /// The current limit by messages, which is lower than that of the settings if messages have waited for too long. Each requester may ask
-    /// for one in any case.
+    /// The current limit by messages, which is lower than that of the settings if messages have waited for
+    /// too long. Each requester may ask for one message in any case.
     max_messages: usize,
     /// A further limit by messages: as many as the rate limit hands out before they expire.
     max_at_rate: usize,
@@ -126,22 +133,25 @@ struct WindowState<B> {
     expected_backlog: usize,
     /// The expected length of all responses in flight that are not held.
     expected_bytes: usize,
-    /// The length that is expected of a response if its requester has had none with messages. It begins high and follows the responses.
+    /// The length that is expected of a response if its requester has had none with messages. It begins high
+    /// and follows the responses.
     usual_bytes: usize,
     /// The number of requesters that share the room.
     requesters: usize,
     /// The demand of the requester that waits for room. `None` once that requester is woken.
     wanted: Option<Demand>,
-    /// When a receiver may wake a further one. `None` once the receiver that was woken last runs.
+    /// When a receiver may wake a further receiver. `None` once the receiver that was woken last runs.
     next_wake: Option<Instant>,
-    /// Whether anybody waits for the next change.
+    /// Whether a task waits in [`Window::changed`]. If not, an update saves the cost of notifying.
     is_watched: bool,
+    /// The error for the next receiver that finds no message.
     failure: Option<ReceiveError>,
 }
 
 /// What a requester would like to ask for.
 #[derive(Clone, Copy, Debug)]
 struct Demand {
+    /// The most messages that the requester can ask for at once.
     max: usize,
     may_be_held: bool,
     expected: Expected,
@@ -173,21 +183,31 @@ pub(crate) struct ResponseHistory {
 impl ResponseHistory {
     /// Records a response with `bytes` of messages, here and in the `window` of the requester.
     pub(crate) fn record<B: Buffered>(&mut self, bytes: usize, window: &Window<B>) {
-        self.empty_at = (bytes == 0).then(Instant::now);
-        self.bytes = Some(bytes).filter(|bytes| *bytes > 0).or(self.bytes);
+        if bytes == 0 {
+            self.empty_at = Some(Instant::now());
+        } else {
+            self.empty_at = None;
+            self.bytes = Some(bytes);
+        }
         let mut state = window.state();
         // An empty queue says little about the messages of other queues.
         let decay = if bytes == 0 { state.usual_bytes / 8 } else { state.usual_bytes / 2 };
         state.usual_bytes = bytes.max(state.usual_bytes - decay);
+        // A lower estimate may let the request of the waiting requester fit.
         window.unlock(state, false);
     }
 
     /// What to expect if no backlog is known.
     pub(crate) fn expected(&self) -> Expected {
-        if self.empty_at.is_some_and(|at| at.elapsed() < EMPTY_LIFE) {
+        if let Some(empty_at) = self.empty_at
+            && empty_at.elapsed() < EMPTY_LIFE
+        {
             return Expected::Nothing;
         }
-        self.bytes.map_or(Expected::Unknown, Expected::Perhaps)
+        match self.bytes {
+            Some(bytes) => Expected::Perhaps(bytes),
+            None => Expected::Unknown,
+        }
     }
 }
 
@@ -196,7 +216,8 @@ impl ResponseHistory {
 pub(crate) struct Credit<'a, B: Buffered> {
     window: &'a Window<B>,
     pub(crate) messages: usize,
-    /// The part of [`WindowState::requested`] that belongs to this request. Atomic only because a request shares its credit.
+    /// The part of [`WindowState::requested`] that belongs to this request. Atomic only because a request
+    /// shares its credit. The lock of the window orders all changes.
     reserved: AtomicUsize,
     /// Whether that part also counts in [`WindowState::held`].
     may_be_held: bool,
@@ -244,7 +265,7 @@ impl<B: Buffered> Window<B> {
         read(&self.state().buffer)
     }
 
-    /// Changes the buffer, and wakes those who wait for that.
+    /// Changes the buffer, and wakes the tasks that wait for the change.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut B) -> T) -> T {
         let mut state = self.state();
         let had_ready = state.buffer.has_ready();
@@ -254,8 +275,11 @@ impl<B: Buffered> Window<B> {
     }
 
     fn unlock_changed(&self, mut state: MutexGuard<'_, WindowState<B>>, had_ready: bool) {
+        // Only the first ready message wakes a receiver here. `take` wakes the further receivers.
         let needs_receiver = !had_ready && state.buffer.has_ready();
         let is_watched = std::mem::take(&mut state.is_watched);
+        // With a rate limit, each receiver must set its own timer. If only one did and was then cancelled,
+        // the others would sleep beside a ready message.
         let needs_all = state.rate.is_some() && state.buffer.has_ready();
         self.unlock(state, needs_receiver);
         if needs_all {
@@ -266,9 +290,11 @@ impl<B: Buffered> Window<B> {
         }
     }
 
-    /// Lets a receiver take a message from the buffer at `now`, and wakes another receiver if messages are left.
+    /// Lets a receiver take a message from the buffer at `now`, and wakes another receiver if messages are
+    /// left.
     ///
-    /// `take` is told whether the rate limit allows a message now. One that it returns counts in either case.
+    /// `take` is told whether the rate limit allows a message now. A message that `take` returns counts
+    /// toward the rate in either case.
     pub(crate) fn take<T>(&self, now: Instant, take: impl FnOnce(&mut B, bool) -> Option<T>) -> Option<T> {
         let mut state = self.state();
         let is_due = state.rate.is_none_or(|rate| now >= rate.due);
@@ -278,12 +304,13 @@ impl<B: Buffered> Window<B> {
         {
             rate.count(now);
         }
+        // With a rate limit, the other receivers are woken by their own timers.
         let needs_receiver = state.rate.is_none() && state.buffer.has_ready() && state.needs_receiver(now);
         self.unlock(state, needs_receiver);
         output
     }
 
-    /// Counts `messages` toward the rate limit that have left the buffer together with another one.
+    /// Counts further `messages` toward the rate limit, since [`take`](Self::take) counts only one.
     pub(crate) fn count_further(&self, messages: usize) {
         if let Some(rate) = &mut self.state().rate {
             let now = Instant::now();
@@ -306,10 +333,12 @@ impl<B: Buffered> Window<B> {
         state.rate = per_second.map(|per_second| RateLimiter::new(per_second, state.rate, Instant::now()));
         state.max_at_rate = max_waiting;
         self.unlock(state, false);
+        // The waiting receivers have timers for the old rate, or none.
         self.arrived.notify_waiters();
     }
 
-    /// Releases the lock. Then wakes a receiver if one is needed, and the waiting requester if it has room now.
+    /// Releases the lock. Then wakes a receiver if one is needed, and the waiting requester if it has room
+    /// now.
     fn unlock(&self, mut state: MutexGuard<'_, WindowState<B>>, needs_receiver: bool) {
         let has_room = state.ends_wait(self.limits);
         drop(state);
@@ -321,24 +350,29 @@ impl<B: Buffered> Window<B> {
         }
     }
 
-    /// Sets the number of requesters, each of which gets an equal share of the room. So a request that is held because there is no message
-    /// leaves room for the others.
+    /// Sets the number of requesters, each of which gets an equal share of the room. So a request that is
+    /// held because there is no message leaves room for the others.
     pub(crate) fn set_requesters(&self, requesters: usize) {
         self.state().requesters = requesters.max(1);
+        // With a smaller share, the waiting requester may already have enough room.
         self.freed.notify_one();
     }
 
-    /// Waits for room for at least half of the requester's share or of `max`, and takes up to all of it. Cancel safe.
+    /// Waits for room for at least half of a full request, and takes up to a full one. A full request asks
+    /// for the requester's share, but for no more than `max` messages. Cancel safe.
     ///
-    /// A request for a [backlog](Expected::Backlog) is not held. It may exceed its share, so that many queues do not mean small requests.
+    /// A request for a [backlog](Expected::Backlog) is not held. It may exceed its share, so that many queues
+    /// do not mean small requests.
     pub(crate) async fn reserve(&self, max: usize, expected: Expected) -> Credit<'_, B> {
         let may_be_held = !matches!(expected, Expected::Backlog(_));
         self.wait_for_room(Demand { max, may_be_held, expected }).await
     }
 
-    /// Takes room for a request beside others of its requester, unless more than `backlog` messages wait for the application.
+    /// Takes room for a request beside others of its requester, unless more than `backlog` messages wait for
+    /// the application.
     ///
-    /// Such requests get at most half of each limit, so that a silent broker leaves room for the others.
+    /// These requests ahead get at most half of each limit, so that a silent broker leaves room for the
+    /// others.
     pub(crate) fn reserve_ahead(&self, wanted: Size, backlog: usize) -> Option<Credit<'_, B>> {
         let mut state = self.state();
         let limits = self.limits;
@@ -346,6 +380,8 @@ impl<B: Buffered> Window<B> {
         let ahead = state.ahead.add(wanted);
         let has_messages = match state.prefetch {
             Prefetch::Fixed => {
+                // A request ahead bypasses `reserve_lock`, so it must not take the room that another
+                // requester is waiting for.
                 ahead.messages <= limits.messages / 2
                     && state.free(limits) >= wanted.messages
                     && state.wanted.is_none()
@@ -354,6 +390,7 @@ impl<B: Buffered> Window<B> {
         };
         let has_bytes = ahead.bytes <= limits.bytes / 2
             && buffered.bytes + state.expected_bytes + wanted.bytes <= limits.bytes;
+        // If messages have expired in the buffer, or would at this rate, further ones would expire too.
         let keeps_up =
             state.max_messages == limits.messages && buffered.messages + ahead.messages <= state.max_at_rate;
         if !(has_messages && has_bytes && state.buffer.is_open() && keeps_up) {
@@ -377,6 +414,7 @@ impl<B: Buffered> Window<B> {
     }
 
     async fn wait_for_room(&self, demand: Demand) -> Credit<'_, B> {
+        // `wanted` has one place and `freed` wakes one task, so only one requester may wait at a time.
         let _first = self.reserve_lock.lock().await;
         loop {
             self.until_free(demand).await;
@@ -388,19 +426,25 @@ impl<B: Buffered> Window<B> {
             if let Some(credit) = self.try_reserve(demand, WindowState::least) {
                 return credit;
             }
+            // The state was unlocked since `until_free`, and the room is gone again.
         }
     }
 
-    /// Waits until there is room for the smallest request that is worth making. Only the holder of `reserve_lock` may call this.
+    /// Waits until there is room for the smallest request that is worth making. Only the holder of
+    /// `reserve_lock` may call this.
     async fn until_free(&self, demand: Demand) {
         loop {
             let freed = self.freed.notified();
             {
                 let mut state = self.state();
+                // The demand is stored and checked under one lock, so a task that makes room later sees the
+                // demand and wakes this requester.
                 state.wanted = Some(demand);
                 if state.ends_wait(self.limits) {
                     return;
                 }
+                // `is_full` may be true from now on. An ordered batch that waits for more messages must check
+                // that, since none can be requested.
                 if std::mem::take(&mut state.is_watched) {
                     drop(state);
                     self.changed.notify_waiters();
@@ -456,22 +500,29 @@ impl<B: Buffered> Window<B> {
         self.state().failure.take()
     }
 
-    /// Waits for a message or a failure. One of the receivers that wait is woken, and wakes the next one if there is more.
+    /// Waits for a message or a failure. One of the receivers that wait is woken, and wakes the next one if
+    /// there is more.
     pub(crate) fn arrived(&self) -> Notified<'_> {
         self.arrived.notified()
     }
 
-    /// Waits for `arrived` as a receiver that looks for a message next, or until the rate limit allows a buffered one.
+    /// Waits for `arrived` as a receiver that looks for a message next, or until the rate limit allows a
+    /// buffered one.
     pub(crate) async fn wait(&self, arrived: Notified<'_>) {
         let due = {
             let state = self.state();
-            state.rate.filter(|_| state.buffer.has_ready()).map(|rate| rate.due)
+            match state.rate {
+                Some(rate) if state.buffer.has_ready() => Some(rate.due),
+                // Without a ready message, a timer that is already due would make the receiver spin.
+                Some(_) | None => None,
+            }
         };
         match due {
             // Boxed, so that the future of every other receiver stays small.
             Some(due) => drop(Box::pin(timeout_at(due, arrived)).await),
             None => arrived.await,
         }
+        // This receiver runs now, so the next `take` may wake a further receiver at once.
         self.state().next_wake = None;
     }
 
@@ -484,15 +535,18 @@ impl<B: Buffered> Window<B> {
             && state.buffer.has_ready()
     }
 
-    /// Waits for the next [`update`](Self::update) after this call, or until the window may [be full](Self::is_full).
+    /// Waits for the next [`update`](Self::update) after this call, or until the window may [be
+    /// full](Self::is_full).
     pub(crate) fn changed(&self) -> Notified<'_> {
+        // The future must exist before the flag is set. Otherwise an update in between would clear the flag
+        // and wake nobody, and later updates would not notify.
         let changed = self.changed.notified();
         self.state().is_watched = true;
         changed
     }
 
-    /// Adapts the limit by messages to the receivers. The limit falls by the number of messages that have `expired` in the buffer. Zero
-    /// means that a receiver waits for a message, and raises the limit by one.
+    /// Adapts the limit by messages to the receivers. The limit falls by the number of messages that have
+    /// `expired` in the buffer. Zero means that a receiver waits for a message, and raises the limit by one.
     pub(crate) fn adapt(&self, expired: usize) {
         let mut state = self.state();
         state.max_messages = match expired {
@@ -512,6 +566,7 @@ impl<B: Buffered> Window<B> {
 }
 
 impl<B: Buffered> WindowState<B> {
+    /// The limit by messages that applies now. It leaves one message for each requester, within `limits`.
     fn max_messages(&self, limits: Size) -> usize {
         self.max_messages.min(self.max_at_rate).max(self.requesters.min(limits.messages))
     }
@@ -538,7 +593,8 @@ impl<B: Buffered> WindowState<B> {
         (limit / self.requesters).max(burst).min(max).max(1)
     }
 
-    /// The fewest messages that are worth a request. While many responses are on their way, a smaller request would only cost time.
+    /// The fewest messages that are worth a request. While many responses are on their way, a smaller request
+    /// would only cost time.
     fn least(&self, limits: Size, demand: Demand) -> usize {
         let share = self.share(limits, demand);
         if self.requested - self.held >= MANY_REQUESTS * share { share } else { share.div_ceil(2) }
@@ -556,7 +612,8 @@ impl<B: Buffered> WindowState<B> {
         self.max_messages(limits).saturating_sub(taken + self.requested)
     }
 
-    /// The bytes that a request reserves. Without a backlog these are none, as long as every requester could have such a response.
+    /// The bytes that a request reserves. Without a backlog it reserves none, as long as a response of the
+    /// expected length would fit for every requester at once.
     fn bytes_for(&self, limits: Size, demand: Demand) -> usize {
         let bytes = match demand.expected {
             Expected::Backlog(bytes) => return bytes,
@@ -567,7 +624,8 @@ impl<B: Buffered> WindowState<B> {
         if bytes > self.byte_share(limits) { bytes } else { 0 }
     }
 
-    /// The limit by bytes, divided among the requesters. A single one has no share to keep, since one response may exceed the limit.
+    /// The limit by bytes, divided among the requesters. A single requester has no share to keep, since one
+    /// response may exceed the limit.
     const fn byte_share(&self, limits: Size) -> usize {
         if self.requesters > 1 { limits.bytes / self.requesters } else { usize::MAX }
     }
@@ -580,8 +638,8 @@ impl<B: Buffered> WindowState<B> {
         self.buffer.is_open() && self.free(limits) >= messages && taken < limits.bytes && has_bytes
     }
 
-    /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer before the one that it has
-    /// woken runs, so more of them would find nothing.
+    /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer
+    /// before the one that it has woken runs, so further receivers would find nothing.
     fn needs_receiver(&mut self, now: Instant) -> bool {
         let is_due = self.next_wake.is_none_or(|at| now >= at);
         if is_due {
@@ -592,8 +650,13 @@ impl<B: Buffered> WindowState<B> {
 
     /// Whether a requester waits and now has its room. The caller then has to wake the requester.
     fn ends_wait(&mut self, limits: Size) -> bool {
-        self.wanted.is_some_and(|wanted| self.has_room(limits, self.least(limits, wanted), wanted))
-            && self.wanted.take().is_some()
+        let Some(wanted) = self.wanted else { return false };
+        if !self.has_room(limits, self.least(limits, wanted), wanted) {
+            return false;
+        }
+        // Further messages that are taken before the requester runs need not wake the requester again.
+        self.wanted = None;
+        true
     }
 }
 
@@ -602,17 +665,19 @@ impl<B: Buffered> Credit<'_, B> {
         Size { messages: self.messages, bytes: self.bytes }
     }
 
-    /// Gives back what only a trial reserves after [`TRIAL_TIME`], so that a silent broker does not keep it from the others. Waits longer
-    /// while the connection to `peer` delivers. Never ends.
+    /// Gives back what only a trial reserves after [`TRIAL_TIME`], so that a silent broker does not keep that
+    /// room from the other requesters. Waits longer while the connection to `peer` delivers. Never ends.
     pub(crate) async fn lapse(&self, bulk: &Transport, peer: &Peer) -> Infallible {
         if self.is_trial {
             // Boxed, so that the future of every other request stays small.
             Box::pin(sleep(TRIAL_TIME)).await;
-            // On a full link, further requests would only exceed the limit, and their messages could expire on the way.
+            // On a full link, further requests would only exceed the limit, and their messages could expire
+            // on the way.
             while bulk.generation(peer).is_some() && !bulk.needs_check(peer, TRIAL_TIME / 2) {
                 Box::pin(sleep(TRIAL_TIME / 2)).await;
             }
             let mut state = self.window.state();
+            // The swap leaves zero, so that the drop of the credit does not return these bytes again.
             state.expected_bytes -= self.trial_bytes.swap(0, Relaxed);
             if state.is_crowded(self.window.limits) {
                 self.return_messages(&mut state);
@@ -622,6 +687,7 @@ impl<B: Buffered> Credit<'_, B> {
         pending().await
     }
 
+    /// Gives back the reserved messages only once, although both the lapse and the drop may call this.
     fn return_messages(&self, state: &mut WindowState<B>) {
         let reserved = self.reserved.swap(0, Relaxed);
         state.requested -= reserved;
@@ -630,7 +696,8 @@ impl<B: Buffered> Credit<'_, B> {
         }
     }
 
-    /// Replaces the expected length of the response by the real one. Returns false if the response is longer than expected, and exceeds the limit.
+    /// Replaces the expected length of the response by the real one. Returns false if the response is longer
+    /// than expected, and exceeds the limit.
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
         let mut state = self.window.state();
         let before = std::mem::replace(&mut self.bytes, bytes);
@@ -655,7 +722,8 @@ impl<B: Buffered> Drop for Credit<'_, B> {
     }
 }
 
-/// The longest message that brokers accept by default (`maxMessageSize`). A response has at least one message, however long it is.
+/// The longest message that brokers accept by default (`maxMessageSize`). A response has at least one
+/// message, however long it is.
 pub(crate) const LONGEST_MESSAGE: usize = 4 << 20;
 /// How long a trial keeps its bytes at a silent broker.
 const TRIAL_TIME: Duration = Duration::from_secs(2);
