@@ -1,6 +1,11 @@
-//! The record of which peers of a consumer can be asked. The log, the status and the readiness of the consumer come from this record.
+//! The record of which peers of a consumer can be asked. The log, the status and the readiness of the
+//! consumer come from this record.
 //!
-//! A consumer has one [`Monitor`] for each topic. A *source* is a task that asks one broker, and reports to its [`SourceMonitor`].
+//! A consumer has one [`Monitor`] for each topic. A *source* is a task that asks one broker, and reports to
+//! its [`SourceMonitor`]. All of these monitors write to the one state in the [`ConsumerMonitor`].
+//!
+//! A consumer is *ready* when each required topic has a route whose brokers allow reading, and each source
+//! has its position, is refused by its broker, or is idle. The start waits for that in [`Monitor::ready`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,8 +33,8 @@ use crate::{
     runtime::sync::Mutex,
 };
 
-/// Records the outcome of the lookups and requests for one topic of a consumer. The status and the readiness are those of all its topics.
-/// Cheap to clone.
+/// Records the outcome of the lookups and requests for one topic of a consumer. The status and the readiness
+/// are those of the whole consumer. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Monitor {
     pub(crate) settings: Arc<MonitorSettings>,
@@ -43,6 +48,7 @@ pub(crate) struct Monitor {
 #[derive(Clone, Debug)]
 pub(crate) struct ConsumerMonitor {
     state: watch::Sender<MonitorState>,
+    /// Only moves forward, so that a source which is added later does not undo the start.
     progress: Arc<Mutex<ConsumerState>>,
     load: SharedLoad,
 }
@@ -52,14 +58,14 @@ pub(crate) struct MonitorSettings {
     pub(crate) log: FailureLogger,
     pub(crate) group: Arc<str>,
     pub(crate) topic: Arc<str>,
-    /// The brokers that the application has chosen. `None` for all of the topic.
+    /// The brokers that the application has chosen. `None` for all brokers of the topic.
     pub(crate) brokers: Option<BTreeSet<Arc<str>>>,
     pub(crate) wait_for_topic: bool,
     /// Whether the consumer is ready without this topic.
     pub(crate) is_optional: bool,
 }
 
-/// How a consumer has come by the first route of its topic.
+/// How a consumer has got the first route of its topic. A later variant overrides an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RouteHistory {
     /// No lookup has failed before.
@@ -79,7 +85,7 @@ struct MonitorState {
 #[derive(Debug)]
 struct TopicState {
     settings: Arc<MonitorSettings>,
-    /// Whether the sources of a route were added.
+    /// Whether the sources of a route were added. Until then, a lack of sources does not mean readiness.
     has_route: bool,
     route_error: Option<RouteError>,
     /// The brokers in the route, and whether the topic can be read there.
@@ -89,7 +95,8 @@ struct TopicState {
 #[derive(Debug)]
 struct SourceState {
     broker: Arc<str>,
-    /// Set once the start of the consumer need not wait for this source: its position is fixed, or its topic is optional.
+    /// Set once the start of the consumer need not wait for this source: its position is fixed, or its topic
+    /// is optional.
     is_positioned: bool,
     /// Whether nothing is expected of the source: it is paused or asks no more, or its broker has left.
     is_idle: bool,
@@ -113,6 +120,7 @@ impl ConsumerMonitor {
         Monitor { topic: self.add(&settings), settings, consumer: self.clone(), route_history }
     }
 
+    /// Adds the state of a topic, and returns its index.
     fn add(&self, settings: &Arc<MonitorSettings>) -> usize {
         let topic = TopicState {
             settings: Arc::clone(settings),
@@ -177,7 +185,7 @@ impl Monitor {
         SourceMonitor { monitor: self.clone(), id, broker: Arc::clone(broker) }
     }
 
-    /// Records the brokers of `route`. Returns whether the topic can be read at all of them.
+    /// Records the brokers of `route`. Returns whether the topic can be read at each of these brokers.
     pub(crate) fn set_route(&self, route: &TopicRoute) -> bool {
         let mut listed = BTreeMap::<Arc<str>, bool>::new();
         for queues in &route.queue_datas {
@@ -199,7 +207,8 @@ impl Monitor {
         self.update(|topic| topic.has_route = true);
     }
 
-    /// Records how the last lookup has ended. Returns the error of that lookup if it is permanent for this consumer.
+    /// Records how the last lookup has ended. Returns the error of that lookup if it is permanent for this
+    /// consumer.
     pub(crate) fn looked_up(&self, error: Option<RouteError>) -> Option<ReceiveError> {
         let MonitorSettings { log, group, topic, .. } = &*self.settings;
         let had_failed = self.consumer.state.borrow().topics[self.topic].route_error.is_some();
@@ -213,13 +222,12 @@ impl Monitor {
         self.update(|topic| topic.route_error = error);
         let state = self.consumer.state.borrow();
         let topic = &state.topics[self.topic];
+        // Only failures before the first route count. A topic that is missing later must not look newly
+        // created, since that moves a start from the latest message to the earliest.
         if topic.route_error.is_some() && topic.listed.is_empty() {
+            let seen = if topic.is_awaited() { RouteHistory::Created } else { RouteHistory::Delayed };
             let mut history = self.route_history.lock();
-            *history = (*history).max(if topic.is_awaited() {
-                RouteHistory::Created
-            } else {
-                RouteHistory::Delayed
-            });
+            *history = (*history).max(seen);
         }
         topic.final_error()
     }
@@ -228,7 +236,8 @@ impl Monitor {
         self.consumer.state.send_modify(|state| change(&mut state.topics[self.topic]));
     }
 
-    /// The status of the consumer. The consumer reaches the state `limit` if that is `Closed`, or if nothing holds up its start.
+    /// The status of the consumer. The consumer reaches the state `limit` if that is `Closed`, or if nothing
+    /// holds up its start.
     pub(crate) fn status(&self, limit: ConsumerState) -> ConsumerStatus {
         let state = self.consumer.state.borrow();
         let new = |name: &Arc<str>, since_response| BrokerStatus {
@@ -246,6 +255,7 @@ impl Monitor {
             brokers.entry(name).or_insert_with(|| new(name, None)).error = Some(error);
         }
         let is_started = state.is_ready() && state.final_error().is_none();
+        // `advance` never goes back, so `NotStarted` leaves the state as it is.
         let reached =
             if is_started || limit == ConsumerState::Closed { limit } else { ConsumerState::NotStarted };
         ConsumerStatus {
@@ -286,15 +296,20 @@ impl Monitor {
         }
     }
 
-    /// Waits until each source has its position, or its broker refuses it. Fails at once if the consumer cannot go on.
+    /// Waits until each source has its position, or is refused by its broker. Fails at once if the consumer
+    /// cannot go on.
     ///
-    /// Any other failure ends the wait after [`START_TIMEOUT`]. Without one it has no limit, since each request fails at a silent peer.
+    /// Any other failure ends the wait after [`START_TIMEOUT`]. Without a failure the wait has no limit,
+    /// since each request fails at a silent peer.
     pub(crate) async fn ready(&self) -> Result<(), ReceiveError> {
         let is_decided = |state: &MonitorState| state.is_ready() || state.final_error().is_some();
-        let result =
-            |state: &MonitorState| state.final_error().or_else(|| state.obstacle()).map_or(Ok(()), Err);
+        let result = |state: &MonitorState| match state.final_error().or_else(|| state.obstacle()) {
+            Some(error) => Err(error),
+            None => Ok(()),
+        };
         let mut changes = self.consumer.state.subscribe();
-        // The state that has ended the wait counts: another thread may add a source right after it.
+        // The result must come from the state that has ended the wait. Before a second read, another thread
+        // could add a source, and the consumer would no longer be ready.
         if let Ok(Ok(state)) = timeout(START_TIMEOUT, changes.wait_for(is_decided)).await {
             return result(&state);
         }
@@ -302,7 +317,8 @@ impl Monitor {
         result(&state.expect("the monitor has the sender"))
     }
 
-    /// Writes a line a minute for a broker that is down. One that refuses gets a line for each group and topic.
+    /// Writes a line a minute for a broker that is down. A broker that refuses gets a line for each group and
+    /// topic.
     fn log(&self, broker: &str, error: &ReceiveError) {
         let MonitorSettings { log, group, topic, .. } = &*self.settings;
         let is_due = match error {
@@ -345,24 +361,32 @@ impl MonitorState {
 
     /// Why the consumer cannot go on.
     fn final_error(&self) -> Option<ReceiveError> {
-        let mut errors = self.active().filter_map(|source| source.error.as_ref());
-        let error =
-            errors.find(|error| error.is_permanent() && (!error.is_refusal() || self.is_refused_by_all()));
-        error.cloned().or_else(|| self.required().find_map(TopicState::final_error))
+        for source in self.active() {
+            let Some(error) = &source.error else { continue };
+            // The refusal of one broker is not final while another broker may serve the consumer.
+            if error.is_permanent() && (!error.is_refusal() || self.is_refused_by_all()) {
+                return Some(error.clone());
+            }
+        }
+        self.required().find_map(TopicState::final_error)
     }
 
+    /// Whether each readable broker of each required topic refuses the consumer.
     fn is_refused_by_all(&self) -> bool {
         let refusing: BTreeSet<_> =
             self.active().filter(|source| source.is_refused()).map(|source| &source.broker).collect();
-        let refuse = |topic: &TopicState| {
+        let all_refuse = |topic: &TopicState| {
             topic.listed.iter().all(|(broker, is_readable)| !is_readable || refusing.contains(broker))
         };
-        // The route of another topic may have further brokers.
         self.required().all(|topic| {
-            (topic.has_route || topic.route_error.is_some() || !topic.listed.is_empty()) && refuse(topic)
+            // A refusal can arrive before the first lookup of another topic has ended. The route of that
+            // topic may have further brokers.
+            let is_looked_up = topic.has_route || topic.route_error.is_some() || !topic.listed.is_empty();
+            is_looked_up && all_refuse(topic)
         })
     }
 
+    /// The sources that the start of the consumer still waits for.
     fn awaited_sources(&self) -> impl Iterator<Item = &SourceState> {
         self.active().filter(|source| !source.is_positioned && !source.is_refused())
     }
@@ -372,34 +396,44 @@ impl MonitorState {
             && self.awaited_sources().next().is_none()
     }
 
-    /// A failure that keeps the consumer from being ready. `None` also if it only waits for responses.
+    /// A failure that keeps the consumer from being ready. `None` also if the consumer only waits for
+    /// responses.
     fn obstacle(&self) -> Option<ReceiveError> {
         if self.is_ready() {
             return None;
         }
         let route_error = |topic: &TopicState| topic.route_error.clone().map(ReceiveError::Route);
-        self.required()
-            .filter(|topic| !topic.has_route)
-            .find_map(route_error)
-            .or_else(|| self.awaited_sources().find_map(|source| source.error.clone()))
-            .or_else(|| self.required().find_map(|topic| Some(unreadable(&topic.listed).next()?.1)))
-            // Sources do not report that they lack a route.
-            .or_else(|| self.required().find_map(route_error))
+        if let Some(error) = self.required().filter(|topic| !topic.has_route).find_map(route_error) {
+            return Some(error);
+        }
+        if let Some(error) = self.awaited_sources().find_map(|source| source.error.clone()) {
+            return Some(error);
+        }
+        if let Some((_, error)) = self.required().find_map(|topic| unreadable(&topic.listed).next()) {
+            return Some(error);
+        }
+        // Sources do not report that they lack a route.
+        self.required().find_map(route_error)
     }
 }
 
 impl TopicState {
+    /// Whether the topic does not exist, and the application has chosen to wait for its creation.
     fn is_awaited(&self) -> bool {
         self.settings.wait_for_topic
             && self.route_error.as_ref().is_some_and(|error| error.kind() == RouteErrorKind::TopicNotFound)
     }
 
-    /// A topic that had a route may only be missing because a name server has restarted.
+    /// The error of the last lookup, if the consumer cannot go on after that error.
     fn final_error(&self) -> Option<ReceiveError> {
-        let error = self
-            .route_error
-            .as_ref()
-            .filter(|error| !self.has_route && error.is_permanent() && !self.is_awaited())?;
+        let error = self.route_error.as_ref()?;
+        if self.has_route {
+            // A topic that had a route may only be missing because a name server has restarted.
+            return None;
+        }
+        if !error.is_permanent() || self.is_awaited() {
+            return None;
+        }
         Some(ReceiveError::Route(error.clone()))
     }
 }
@@ -410,6 +444,7 @@ impl SourceState {
     }
 }
 
+/// The listed brokers at which the topic cannot be read, each with its error.
 fn unreadable(listed: &BTreeMap<Arc<str>, bool>) -> impl Iterator<Item = (&Arc<str>, ReceiveError)> {
     let brokers = listed.iter().filter(|(_, is_readable)| !**is_readable);
     brokers.map(|(broker, _)| (broker, ReceiveError::NotReadable { broker: Arc::clone(broker) }))
@@ -429,6 +464,7 @@ impl SourceMonitor {
             source.error.take().is_some()
         });
         let is_failing = |source: &SourceState| source.broker == self.broker && source.error.is_some();
+        // A broker can have many sources, and has recovered only when none of them fails.
         if had_failed && !self.monitor.consumer.state.borrow().active().any(is_failing) {
             let MonitorSettings { group, topic, .. } = &*self.monitor.settings;
             let broker = Excerpt::name(&self.broker);
@@ -436,13 +472,16 @@ impl SourceMonitor {
         }
     }
 
-    /// Records that another member has the lock of the queue. That is no failure, and says nothing about its messages.
+    /// Records that another member has the lock of the queue. That is no failure, and says nothing about the
+    /// queue's messages.
     pub(crate) fn locked_out(&self) {
+        // `responded` stays as it is, or the status would show the locked queue as empty.
         self.update(|source| source.error.take().is_some());
         self.positioned();
     }
 
-    /// Records and logs a failure. Returns whether the consumer cannot go on: the refusal of one broker does not end it.
+    /// Records and logs a failure. Returns whether the consumer cannot go on: the refusal of one broker does
+    /// not end the consumer.
     pub(crate) fn failed(&self, error: ReceiveError) -> bool {
         self.monitor.log(&self.broker, &error);
         let is_permanent = error.is_permanent();
@@ -461,8 +500,10 @@ impl SourceMonitor {
         let is_expected = settings.brokers.is_some()
             || consumer.state.borrow().topics[*topic].listed.contains_key(&self.broker);
         if is_expected || absence < MAX_ABSENCE {
+            // The broker may be restarting, or getting a new master.
             self.failed(ReceiveError::NoMaster { broker: Arc::clone(&self.broker) });
         } else {
+            // The broker has left the topic, and must not count as failing for ever.
             self.rest();
         }
     }
@@ -475,6 +516,8 @@ impl SourceMonitor {
     /// Waits for `resumed`. Meanwhile nothing is expected of the source.
     pub(crate) async fn paused_until<T>(&self, resumed: impl Future<Output = T>) -> T {
         let mut resumed = pin!(resumed);
+        // A source that is not paused must not be idle even briefly: a start on another thread could find the
+        // consumer ready before this source has its position.
         tokio::select! {
             biased;
             output = &mut resumed => return output,
@@ -486,7 +529,8 @@ impl SourceMonitor {
         output
     }
 
-    /// The poll time of the next request. After a failure it is zero, so that the recovery is known at once.
+    /// The poll time of the next request. After a failure that time is zero, so that the recovery is known at
+    /// once.
     pub(crate) fn poll_time(&self, usual: Duration) -> Duration {
         if self.monitor.consumer.state.borrow().sources[&self.id].error.is_some() {
             Duration::ZERO
@@ -497,10 +541,10 @@ impl SourceMonitor {
 
     /// Changes the entry. If `change` returns true, so does this method, and the readiness is checked again.
     fn update(&self, change: impl FnOnce(&mut SourceState) -> bool) -> bool {
-        self.monitor
-            .consumer
-            .state
-            .send_if_modified(|state| state.sources.get_mut(&self.id).is_some_and(change))
+        self.monitor.consumer.state.send_if_modified(|state| match state.sources.get_mut(&self.id) {
+            Some(source) => change(source),
+            None => false,
+        })
     }
 }
 
@@ -510,7 +554,8 @@ impl Drop for SourceMonitor {
     }
 }
 
-/// How long a broker that is not in the route any more is looked for. After that, it is found with the next regular lookup.
+/// How long a broker that is not in the route any more is looked for. After that, a broker that returns is
+/// found with the next regular lookup.
 pub(crate) const MAX_ABSENCE: Duration = Duration::from_secs(60);
 /// How long the start of a consumer waits for failures to pass.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(10);
