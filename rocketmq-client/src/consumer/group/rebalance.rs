@@ -1,4 +1,15 @@
 //! The main task of a member: from routes and lists of members to its share.
+//!
+//! The *share* is the set of queues that this member should read. Each member of a group calculates its own,
+//! so the shares only fit together if all members divide the same queues among the same members.
+//!
+//! 1. A task for each topic reports the route, which has the queues and the servers.
+//! 2. A [`Membership`] task for each server registers the member there, and reports the list of members.
+//! 3. The [`Rebalancer`] receives both as [`ClusterUpdate`]s, and divides each topic that has changed.
+//! 4. A [`BrokerAssignment`] task for each broker gets the changes of the share, and takes or releases
+//!    queues.
+//!
+//! The main task owns all of these tasks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,43 +46,52 @@ use crate::{
     runtime::{futures::boxed, tasks::joined},
 };
 
-/// Keeps the member in its group until it closes. Then it finishes, commits, unlocks and leaves, in this order.
+/// Keeps the member in its group until the close. Then the member finishes, commits, unlocks and leaves, in
+/// this order.
 pub(super) async fn run(member: Arc<Member>) {
-    let (events, mut received) = mpsc::unbounded_channel();
+    let (updates, mut received) = mpsc::unbounded_channel();
     let mut watchers = JoinSet::new();
     for topic in 0..member.fetcher.topics.len() {
         watchers.spawn(boxed(request_mode::watch(Arc::clone(&member), topic)));
         let has_route = Arc::new(Notify::new());
         watchers.spawn(boxed(store_start(Arc::clone(&member), topic, Arc::clone(&has_route))));
-        let events = events.clone();
+        let updates = updates.clone();
         watchers.spawn(boxed(routes::follow(Arc::clone(&member), topic, move |route| {
             has_route.notify_one();
-            drop(events.send(ClusterUpdate::Route(topic, route)));
+            drop(updates.send(ClusterUpdate::Route(topic, route)));
         })));
     }
     watchers.spawn(boxed(sampling::run(Arc::clone(&member))));
     watchers.spawn(boxed(Arc::clone(&member).stop_handlers_in_time()));
-    let mut rebalancer = Rebalancer::new(Arc::clone(&member), events);
+    let mut rebalancer = Rebalancer::new(Arc::clone(&member), updates);
     rebalancer.adopt();
-    while let Some(Some(event)) = member.fetcher.closing.run_until_cancelled(received.recv()).await {
-        rebalancer.apply(event);
+    while let Some(Some(update)) = member.fetcher.closing.run_until_cancelled(received.recv()).await {
+        rebalancer.apply(update);
     }
     member.close(None);
-    // Another member may join meanwhile, and waits no longer than for any other hand-over.
+    // The member stays in the group until its queues are released, or the others could take them before the
+    // last commits. It also keeps dividing, so that a member that joins meanwhile waits no longer than for
+    // any other hand-over.
     loop {
         tokio::select! {
-            ended = rebalancer.assignment_tasks.join_next() => if ended.map(joined).is_none() { break },
-            Some(event) = received.recv() => rebalancer.apply(event),
+            ended = rebalancer.assignment_tasks.join_next() => {
+                let Some(ended) = ended else { break };
+                joined(ended);
+            }
+            Some(update) = received.recv() => rebalancer.apply(update),
         }
     }
+    // The last commits have ended, so another member may now use the offset file of a broadcast.
     member.close_file();
     // Dropping a server ends the membership there.
     let listed = mem::take(&mut rebalancer.servers).into_keys().collect::<BTreeSet<_>>();
     let mut has_left = true;
     while let Some(ended) = rebalancer.memberships.join_next().await {
         has_left &= match joined(ended) {
-            // A server that has left the routes may be gone for good, and no member asks it for the others.
+            // A server that has left the routes may be gone for good, and no member asks that server for the
+            // list.
             Some((peer, is_confirmed)) => is_confirmed || !listed.contains(&peer),
+            // The task was aborted, so nothing confirms the unregistration.
             None => false,
         };
     }
@@ -81,31 +101,36 @@ pub(super) async fn run(member: Arc<Member>) {
     member.fetcher.stopping.run_until_cancelled(member.fetcher.deliveries.handlers.wait()).await;
 }
 
-/// Stores the start of a new group in the topic with this index, also if the member gets none of its queues, or only later.
+/// Stores the start of a new group in the topic with this index, also if the member gets none of the topic's
+/// queues, or only later.
 async fn store_start(member: Arc<Member>, topic: usize, has_route: Arc<Notify>) {
     let mut pauses = POLL_PAUSES;
-    // The reads run beside the registration. That creates the group at the brokers, usually before the first commit has to.
+    // The first route also starts the registration, so the offsets are read beside it. The registration
+    // creates the group at the brokers, usually before the first commit has to.
     has_route.notified().await;
-    // The pulls report a broker that fails.
+    // The error is not reported here, because the pulls report a broker that fails.
     while member.fetcher.topics[topic].start.decide().await.is_err() {
         sleep(pauses.next()).await;
     }
 }
 
+/// A report to the main task that may change the share.
 enum ClusterUpdate {
     /// The current route of the topic with this index.
     Route(usize, Arc<TopicRoute>),
+    /// The response of this server about the members.
     Listed(Peer, Listing),
 }
 
 /// The state of the main task.
 struct Rebalancer {
     member: Arc<Member>,
-    events: mpsc::UnboundedSender<ClusterUpdate>,
+    updates: mpsc::UnboundedSender<ClusterUpdate>,
     topics: Vec<TopicView>,
     servers: BTreeMap<Peer, Server>,
     /// Each task returns its server, and whether that server has confirmed the unregistration.
     memberships: JoinSet<(Peer, bool)>,
+    /// The channel to the task of each broker, by the name of the broker.
     assignments: BTreeMap<Arc<str>, mpsc::UnboundedSender<Vec<Change>>>,
     assignment_tasks: JoinSet<()>,
 }
@@ -115,9 +140,10 @@ struct Rebalancer {
 struct TopicView {
     route: Option<Arc<TopicRoute>>,
     queues: Vec<MessageQueue>,
-    /// When a route has last had other queues than the one before it.
+    /// When the queues of the topic have last changed. The first route is no change.
     queues_changed_at: Option<Instant>,
-    /// The masters and replicas at which the member registers. Java asks a replica for the members while its master is down.
+    /// The masters and replicas at which the member registers. Java asks a replica for the members while its
+    /// master is down.
     servers: BTreeSet<Peer>,
     /// The server of each broker whose list counts.
     listers: Vec<(Peer, SourceMonitor)>,
@@ -126,6 +152,7 @@ struct TopicView {
     share: BTreeSet<MessageQueue>,
 }
 
+/// A master, replica or proxy at which the member registers.
 struct Server {
     /// The last response about the members. `None` until the first request has ended.
     listing: Option<Listing>,
@@ -139,11 +166,11 @@ impl Server {
 }
 
 impl Rebalancer {
-    fn new(member: Arc<Member>, events: mpsc::UnboundedSender<ClusterUpdate>) -> Self {
+    fn new(member: Arc<Member>, updates: mpsc::UnboundedSender<ClusterUpdate>) -> Self {
         let topics = member.fetcher.topics.iter().map(|_| TopicView::default()).collect();
         Self {
             member,
-            events,
+            updates,
             topics,
             servers: BTreeMap::new(),
             memberships: JoinSet::new(),
@@ -152,16 +179,18 @@ impl Rebalancer {
         }
     }
 
-    /// Takes the queues of an earlier main task, whose runtime has ended, as the share until the first division.
+    /// Takes the queues of an earlier main task, whose runtime has ended, as the share until the first
+    /// division.
     fn adopt(&mut self) {
         for queue in self.member.fetcher.queues(|_| true) {
+            // An empty list of changes starts the task of the broker, which continues the queues there.
             self.send(Arc::clone(queue.name.shared_broker()), Vec::new());
             self.topics[queue.id.topic].share.insert(queue.name);
         }
     }
 
-    fn apply(&mut self, event: ClusterUpdate) {
-        let has_changed = match event {
+    fn apply(&mut self, update: ClusterUpdate) {
+        let has_changed = match update {
             ClusterUpdate::Route(index, route) => self.set_route(index, route),
             ClusterUpdate::Listed(peer, listing) => self.set_listing(&peer, listing),
         };
@@ -174,23 +203,28 @@ impl Rebalancer {
     fn set_route(&mut self, index: usize, route: Arc<TopicRoute>) -> bool {
         let view = &mut self.topics[index];
         let topic = &self.member.fetcher.topics[index];
-        if view.route.as_ref().is_some_and(|known| Arc::ptr_eq(known, &route)) {
+        if let Some(known) = &view.route
+            && Arc::ptr_eq(known, &route)
+        {
+            // The cached route is reported again at each check.
             return false;
         }
         let server = |broker: &BrokerData, id| {
-            Some(self.member.client.routes.reader(&topic.name, &broker.broker_name, id)?.1)
+            let (_, peer) = self.member.client.routes.reader(&topic.name, &broker.broker_name, id)?;
+            Some(peer)
         };
         let lister = |broker: &BrokerData| {
-            Some((
-                server(broker, BrokerData::MASTER)?,
-                topic.monitor.source(&broker.broker_name.as_str().into()),
-            ))
+            let peer = server(broker, BrokerData::MASTER)?;
+            let monitor = topic.monitor.source(&broker.broker_name.as_str().into());
+            Some((peer, monitor))
         };
         let brokers = route.broker_datas.iter();
         view.listers = brokers.clone().filter_map(lister).collect();
         view.servers = brokers
             .flat_map(|broker| broker.broker_addrs.keys().filter_map(|id| server(broker, *id)))
             .collect();
+        // `server` reads the cache of routes, which may have changed between the calls. Each lister must be
+        // among the servers, because `report` and `divide` look its listing up there.
         view.servers.extend(view.listers.iter().map(|(peer, _)| peer.clone()));
         let before = mem::replace(&mut view.queues, sorted_queues(&topic.name, &route));
         if view.route.is_some() && before != view.queues {
@@ -200,7 +234,9 @@ impl Rebalancer {
         view.route = Some(route);
         self.follow_servers();
         // The monitors are new, and lack what their servers have said so far.
-        self.topics[index].listers.iter().for_each(|(peer, monitor)| self.report(peer, monitor));
+        for (peer, monitor) in &self.topics[index].listers {
+            self.report(peer, monitor);
+        }
         true
     }
 
@@ -216,12 +252,12 @@ impl Rebalancer {
             self.servers.entry(peer.clone()).or_insert_with(|| {
                 let notice = Arc::clone(self.member.state().notices.entry(peer.clone()).or_default());
                 let leave = CancellationToken::new();
-                let events = self.events.clone();
+                let updates = self.updates.clone();
                 let peer = peer.clone();
                 let membership = Membership::new(Arc::clone(&self.member), peer.clone());
                 let server = Server { listing: None, _leave_on_drop: leave.clone().drop_guard() };
                 self.memberships.spawn(boxed(async move {
-                    let report = |listing| drop(events.send(ClusterUpdate::Listed(peer.clone(), listing)));
+                    let report = |listing| drop(updates.send(ClusterUpdate::Listed(peer.clone(), listing)));
                     let is_confirmed = membership.run(notice, leave, report).await;
                     (peer, is_confirmed)
                 }));
@@ -230,7 +266,8 @@ impl Rebalancer {
         }
     }
 
-    /// Records what the server `peer` has said. Returns whether this is its first listing, or the members have changed.
+    /// Records what the server `peer` has said. Returns whether this is its first listing, or the members
+    /// have changed.
     fn set_listing(&mut self, peer: &Peer, listing: Listing) -> bool {
         // The server may have left the routes while its listing was on the way.
         let Some(server) = self.servers.get_mut(peer) else { return false };
@@ -241,7 +278,8 @@ impl Rebalancer {
         for (view, topic) in self.topics.iter().zip(&self.member.fetcher.topics) {
             for (_, monitor) in view.listers.iter().filter(|(lister, _)| lister == peer) {
                 self.report(peer, monitor);
-                // A server that fails may have moved. A new member has a fresh route, and all must divide the same queues.
+                // A server that fails may have moved. A new member has a fresh route, and all members must
+                // divide the same queues.
                 if has_failed || (has_changed && !is_first) {
                     self.member.client.routes.request_refresh(&topic.name);
                 }
@@ -250,6 +288,7 @@ impl Rebalancer {
         is_first || has_changed
     }
 
+    /// Passes the last listing of `peer` to `monitor`, as a response or as a failure.
     fn report(&self, peer: &Peer, monitor: &SourceMonitor) {
         let error = match &self.servers[peer].listing {
             None => return,
@@ -257,7 +296,8 @@ impl Rebalancer {
                 monitor.positioned();
                 monitor.responded();
                 if self.member.is_broadcast() {
-                    // It reads no further lists, which must not make the broker look silent.
+                    // A broadcasting member reads no further lists, which must not make the broker look
+                    // silent.
                     monitor.rest();
                 }
                 return;
@@ -271,7 +311,8 @@ impl Rebalancer {
         report_failure(error, monitor, &self.member.fetcher.window);
     }
 
-    /// Divides each topic whose members or queues have changed, and passes the changes to the tasks of the brokers.
+    /// Divides each topic whose members or queues have changed, and passes the changes to the tasks of the
+    /// brokers.
     fn rebalance(&mut self) {
         let member = Arc::clone(&self.member);
         let mut changes = BTreeMap::<_, Vec<_>>::new();
@@ -292,7 +333,9 @@ impl Rebalancer {
             view.share = share;
             member.metrics[index].rebalanced();
         }
-        // The tasks of the brokers read both when they take a queue.
+        // A queue is taken according to the siblings, and pulled according to its room in the buffer. The
+        // tasks of the brokers may run at once on another thread, so both are set before the changes are
+        // sent.
         self.record_siblings();
         self.share_buffer();
         for (broker, changes) in changes {
@@ -300,6 +343,7 @@ impl Rebalancer {
         }
         // The retry topic comes last. It may not exist yet, so the start does not wait for it.
         let subscribed = &self.topics[..member.subscribed().count()];
+        // The new queues have their monitors by now, so a start that sees this flag waits for these queues.
         member.is_divided.send_replace(subscribed.iter().all(|view| view.divided.is_some()));
     }
 
@@ -321,16 +365,18 @@ impl Rebalancer {
         let fetcher = &self.member.fetcher;
         let all = self.topics.iter().map(|view| view.queues.len()).sum::<usize>();
         fetcher.update(|buffer| buffer.share_among(own.len()));
-        // Requests that brokers hold leave room for the queues that the member may get, and for those with a backlog.
+        // Requests that brokers hold leave room for the queues that the member may get, and for those with a
+        // backlog.
         fetcher.window.set_requesters(own.len().max((2 * all).min(fetcher.window.limits.messages)));
         self.member.state().share = own;
     }
 
-    /// Updates the other members that use advisory locks. A member that has left is remembered until its locks have expired.
+    /// Updates the *siblings*: the other members that use advisory locks. A member that has left is
+    /// remembered until its locks have expired.
     fn record_siblings(&self) {
         let members = self.topics.iter().flat_map(|view| &view.divided).flat_map(|(members, _)| members);
         let siblings = &mut self.member.state().siblings;
-        // Each one counts as gone, unless it is listed below.
+        // Each sibling counts as gone, unless it is listed below.
         siblings.retain(|_, left| left.get_or_insert_with(Instant::now).elapsed() < LOCK_LIFE);
         siblings.extend(
             members.filter(|id| hands_over(id) && **id != self.member.id).map(|id| (id.clone(), None)),
@@ -339,7 +385,8 @@ impl Rebalancer {
 }
 
 impl TopicView {
-    /// The new share, if members or queues have changed.
+    /// The new share. `None` keeps the old one: members and queues are unchanged, the members are not known
+    /// yet, or the strategy has panicked.
     fn divide(
         &mut self,
         member: &Member,
@@ -347,14 +394,16 @@ impl TopicView {
         servers: &BTreeMap<Peer, Server>,
     ) -> Option<BTreeSet<MessageQueue>> {
         let listers = self.listers.iter().map(|(peer, _)| &servers[peer]);
-        // The others may ask any broker, so this member registers at each broker before it takes its first queue.
+        // The other members may ask any broker for the list, so this member registers at each broker before
+        // it takes its first queue.
         if self.divided.is_none() && listers.clone().any(|server| server.listing.is_none()) {
             return None;
         }
         let mut members = merged_members(listers.filter_map(Server::members));
         if members.is_empty() {
             // No server has a complete list at the moment. That is no evidence that anyone has left.
-            members.clone_from(&self.divided.as_ref()?.0);
+            let (last_members, _) = self.divided.as_ref()?;
+            members.clone_from(last_members);
         }
         if let Some((known, queues)) = &self.divided
             && *known == members
@@ -381,10 +430,12 @@ impl TopicView {
 }
 
 fn log_division(member: &Member, topic: &Topic, members: usize, queues: usize, own: usize) {
-    let (group, name) = (&*member.group, &*topic.name);
-    // The retry topic usually has one queue, so it is normal to get none of it.
+    let group = &*member.group;
+    let name = &*topic.name;
+    // The retry topic usually has one queue, so most members get no queue there.
     let is_spare = own == 0 && members > queues && queues > 0 && !topic.settings.is_optional;
-    // A deployment divides the queues again for each member that joins or leaves.
+    // A deployment divides the queues again for each member that joins or leaves, so only the first division
+    // warns.
     if is_spare && member.client.log.is_first_of("spare member", &format!("{group} {name}")) {
         tracing::warn!(
             group,
