@@ -1,4 +1,12 @@
 //! The task that sends one batch of messages without keys.
+//!
+//! Callers of `send` or `submit` add messages to a [`Batch`], and one of the callers starts its
+//! [`BatchTask`].
+//!
+//! 1. The task waits for more messages, and for a [`Turn`], which counts the batches of a topic in flight.
+//! 2. The task sends the messages in one request, or in several if brokers have refused that size.
+//! 3. If a request is rejected or expires unsent, its messages are sent one by one.
+//! 4. The drop of the task records the end of the batch.
 
 use std::{iter, sync::Arc};
 
@@ -24,11 +32,13 @@ use crate::{
     runtime::futures::{boxed, join_all},
 };
 
-/// Sends a batch. If its runtime ends, it moves to that of another caller, or else fails the messages that are left.
+/// Sends a batch. If its runtime ends, the task moves to the runtime of another caller, or else fails the
+/// messages that are left.
 pub(crate) struct BatchTask {
     producer: Arc<ProducerState>,
     batch: Arc<Batch>,
     runtime: runtime::Id,
+    /// Set when the task ends normally. A drop without this flag means a panic or the end of the runtime.
     has_ended: bool,
 }
 
@@ -39,6 +49,7 @@ impl BatchTask {
     }
 
     fn spawn_in(runtime: &Handle, producer: &Arc<ProducerState>, batch: &Arc<Batch>, span: Span) {
+        // The task is built outside the future, so that its drop also runs if the future is never polled.
         let mut task = Self {
             producer: Arc::clone(producer),
             batch: Arc::clone(batch),
@@ -48,6 +59,8 @@ impl BatchTask {
         let sent = async move {
             tokio::select! {
                 biased;
+                // All callers have dropped their `send`. This comes first, so that no further request starts
+                // for their messages.
                 () = task.batch.is_abandoned.notified() => {}
                 () = task.run() => {}
             }
@@ -61,9 +74,11 @@ impl BatchTask {
         let _turn = self.gather().await;
         let _request = match self.batch.origin {
             Origin::Send => None,
+            // Submitted batches wait here, so that no limit of the transport refuses them.
             Origin::Submit(_) => self.producer.batcher.requests.acquire().await.ok(),
         };
-        // There is one part, unless brokers have refused its size.
+        // There is one part, unless brokers have refused the size of the batch. A part that is too large
+        // returns its messages to the batch, and the next round takes them in smaller parts.
         loop {
             let parts = Vec::from_iter(iter::from_fn(|| self.sender().take()));
             if parts.is_empty() {
@@ -73,13 +88,16 @@ impl BatchTask {
         }
     }
 
-    /// Sends messages in one request. If that is rejected or expires unsent, each has its own.
+    /// Sends messages in one request. If that request is rejected or expires unsent, each message gets a
+    /// request of its own.
     async fn send(&self, mut sending: Sending<'_>) {
         let mut end = sending.request().await;
         if !may_continue_alone(&end) {
             return sending.end_when_heard(end).await;
         }
         let now = Instant::now();
+        // A caller may have dropped its `send` during the request, which withdraws the message. Withdrawn
+        // messages, and those with too little time left, end with the error of the shared request.
         sending.end_except(&mut end, |entry| {
             self.batch.is_wanted(entry) && plan::is_worth_starting(entry.deadline.remaining(now))
         });
@@ -88,11 +106,12 @@ impl BatchTask {
         join_all(singles.into_iter().map(send_alone)).await;
     }
 
-    /// Waits until the batch is full, or its delay has passed and it is its turn.
+    /// Waits until the batch is full, or its delay has passed and it has a turn.
     async fn gather(&self) -> Turn {
         let mut max_delay = self.producer.batcher.limits.max_delay;
         if self.batch.origin != Origin::Send {
-            // A send that has too little time for the delay joins no batch.
+            // A long delay would let submitted messages expire unsent. A `send` needs no such limit: with too
+            // little time for the delay, it joins no batch.
             max_delay = max_delay.min(self.producer.settings.timeout / 2);
         }
         let turn = async {
@@ -108,7 +127,12 @@ impl BatchTask {
             turn = turn => turn,
             () = self.batch.is_due.notified() => None,
         };
-        turn.unwrap_or_else(|| self.batch.turns.take())
+        match turn {
+            Some(turn) => turn,
+            // The batch may wait no longer, but still counts as in flight. Otherwise partly filled batches
+            // would be sent beside the full ones on a busy link.
+            None => self.batch.turns.take(),
+        }
     }
 
     fn sender(&self) -> BatchSender<'_> {
@@ -121,6 +145,8 @@ impl Drop for BatchTask {
         if !self.has_ended
             && let Some(runtime) = self.sender().next_runtime()
         {
+            // The runtime has dropped the task, but another runtime has submitted messages to this batch. The
+            // new task owns the batch from now on, so this task must not finish the batch.
             return Self::spawn_in(&runtime, &self.producer, &self.batch, Span::none());
         }
         self.sender().finish();
@@ -135,7 +161,10 @@ async fn send_alone(mut sending: Sending<'_>) {
 /// Whether the messages of a request are not stored, and may succeed alone.
 fn may_continue_alone(end: &BatchEnd) -> bool {
     let Err(error) = &end.result else { return false };
+    // A request ends at the earliest deadline of its messages, so the other messages may still have time.
     let has_expired_unsent = error.certainty() == Certainty::NotSent
         && !plan::is_worth_starting(end.deadline.remaining(Instant::now()));
+    // A broker rejects a whole batch for one bad message. `keys` has the id of each message, and a single
+    // message has already been tried alone.
     end.keys.len() > 1 && (has_expired_unsent || end.is_rejected())
 }
