@@ -24,7 +24,7 @@ use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
 pub(crate) use self::{
-    backlog::{BatchKeys, Content, Entry},
+    backlog::{BatchKeys, BufferEntry, EntryContent},
     cursor::{Epoch, PullStart},
     lease::{LOCK_LIFE, QueueLease},
     lifecycle::Phase,
@@ -315,8 +315,8 @@ impl Buffer {
     pub(crate) fn next(
         &mut self,
         now: Instant,
-        accepts: impl Fn(&Content) -> bool,
-    ) -> Option<(Ticket, Content)> {
+        accepts: impl Fn(&EntryContent) -> bool,
+    ) -> Option<(Ticket, EntryContent)> {
         loop {
             let id = *self.ready.waiting.front()?;
             let mut is_ready = false;
@@ -362,7 +362,7 @@ impl Buffer {
         first: Ticket,
         keys: &mut BatchKeys,
         now: Instant,
-    ) -> Option<(Ticket, Content)> {
+    ) -> Option<(Ticket, EntryContent)> {
         self.update(first.queue, |queue| queue.is_current(first).then(|| queue.begin(Some(keys), now)))??
     }
 

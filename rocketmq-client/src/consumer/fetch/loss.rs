@@ -25,7 +25,7 @@ use rocketmq_transport::Peer;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    buffer::{Content, Epoch, QueueState, StoredMessage},
+    buffer::{EntryContent, Epoch, QueueState, StoredMessage},
     contact::{Contact, MAX_GAP},
     fetcher::Queue,
     request::PullTarget,
@@ -178,7 +178,7 @@ impl<'a> LossWatch<'a> {
                 let error =
                     ReceiveError::InvalidOffset { queue: queue.name.clone(), offset, earliest, latest };
                 tracing::warn!(%error, "a consumer receives no more messages of a queue");
-                queue.update(|state| state.fail(epoch, Content::Failure(Box::new(error))));
+                queue.update(|state| state.fail(epoch, EntryContent::Failure(Box::new(error))));
                 return Ok(());
             }
             (InvalidOffset::Latest, _) if !is_in_queue => latest,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    buffer::{Content, Entry, Pulled, StoredMessage},
+    buffer::{BufferEntry, EntryContent, Pulled, StoredMessage},
     fetcher::Queue,
 };
 use crate::{
@@ -20,30 +20,31 @@ pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullRespo
     let (settings, name) = (&queue.topic().settings, &queue.name);
     let in_response = response.offset_delta.is_none().then(|| settings.in_response(&body, name)).flatten();
     let (mut entries, next_offset) = match in_response {
-        Some(messages) => {
-            (messages.into_iter().map(|message| Entry::new(message, None)).collect(), response.next_offset)
-        }
+        Some(messages) => (
+            messages.into_iter().map(|message| BufferEntry::new(message, None)).collect(),
+            response.next_offset,
+        ),
         None => read_packed(settings.messages(body, name.shared_broker()), name, offset, response),
     };
     let bounds = entries.iter().find_map(stored).zip(entries.iter().rev().find_map(stored));
     entries.retain(|entry| match &entry.content {
-        Content::Message(BufferedMessage::Packed(message)) => settings.accepts(message),
-        Content::Message(BufferedMessage::InResponse(_)) | Content::Unreadable(_) | Content::Failure(_) => {
-            true
-        }
+        EntryContent::Message(BufferedMessage::Packed(message)) => settings.accepts(message),
+        EntryContent::Message(BufferedMessage::InResponse(_))
+        | EntryContent::Unreadable(_)
+        | EntryContent::Failure(_) => true,
     });
     if queue.fetcher.settings.is_ordered() {
-        let keyed = |entry: Entry| match entry.content {
-            Content::Message(message) => queue.fetcher.settings.order.entry(message),
-            Content::Unreadable(_) | Content::Failure(_) => entry,
+        let keyed = |entry: BufferEntry| match entry.content {
+            EntryContent::Message(message) => queue.fetcher.settings.order.entry(message),
+            EntryContent::Unreadable(_) | EntryContent::Failure(_) => entry,
         };
         entries = entries.into_iter().map(keyed).collect();
     }
     Pulled { entries, next_offset, end: response.max_offset, bounds }
 }
 
-fn stored(entry: &Entry) -> Option<StoredMessage> {
-    let Content::Message(message) = &entry.content else { return None };
+fn stored(entry: &BufferEntry) -> Option<StoredMessage> {
+    let EntryContent::Message(message) = &entry.content else { return None };
     Some(StoredMessage { offset: entry.offset, stored_at: message.stored_at() })
 }
 
@@ -56,7 +57,7 @@ fn read_packed(
     queue: &MessageQueue,
     offset: i64,
     response: &PullResponse,
-) -> (Vec<Entry>, i64) {
+) -> (Vec<BufferEntry>, i64) {
     let (mut entries, mut read_to) = (Vec::with_capacity(MAX_BATCH), offset);
     for message in messages {
         match message.and_then(PackedMessage::intact) {
@@ -65,7 +66,7 @@ fn read_packed(
                     message.header = message.header.located(queue, delta);
                 }
                 read_to = read_to.max(message.header.queue_offset().saturating_add(1));
-                entries.push(Entry::new(BufferedMessage::Packed(message), None));
+                entries.push(BufferEntry::new(BufferedMessage::Packed(message), None));
             }
             Err(error) => {
                 let hides_the_rest =
@@ -79,7 +80,11 @@ fn read_packed(
                     .map(|stored| stored.saturating_add(response.offset_delta.unwrap_or(0)));
                 let at = claimed.map_or(read_to, |claimed| claimed.min(read_to));
                 read_to = read_to.max(at.saturating_add(1));
-                entries.push(Entry { offset: at, key: None, content: Content::Unreadable(Box::new(error)) });
+                entries.push(BufferEntry {
+                    offset: at,
+                    key: None,
+                    content: EntryContent::Unreadable(Box::new(error)),
+                });
                 if hides_the_rest {
                     return (entries, read_to);
                 }
@@ -109,8 +114,8 @@ mod tests {
             offset,
             response,
         );
-        let readable = |entry: Entry| {
-            if let Content::Message(message) = entry.content { message.unpack().ok() } else { None }
+        let readable = |entry: BufferEntry| {
+            if let EntryContent::Message(message) = entry.content { message.unpack().ok() } else { None }
         };
         (entries.into_iter().filter_map(readable).collect(), next_offset)
     }

@@ -16,7 +16,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    buffer::{BatchKeys, Buffer, Content, DueSignals, Phase, QueueState, Stall, Ticket},
+    buffer::{BatchKeys, Buffer, DueSignals, EntryContent, Phase, QueueState, Stall, Ticket},
     delivery::Fetched,
     fetcher::{Fetcher, Queue},
 };
@@ -97,7 +97,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
                 return false;
             }
         } else {
-            let is_message = |content: &Content| !matches!(content, Content::Failure(_));
+            let is_message = |content: &EntryContent| !matches!(content, EntryContent::Failure(_));
             let now = Instant::now();
             while !batch.is_full()
                 && let Some(begun) = fetcher.take(now, |buffer, _| buffer.next(now, is_message))
@@ -182,16 +182,16 @@ impl Fetcher {
     /// Turns an entry that was taken from the buffer into a message or an error. An unreadable message is reported and finished, and gives `None`.
     fn open(
         self: &Arc<Self>,
-        (ticket, content): (Ticket, Content),
+        (ticket, content): (Ticket, EntryContent),
         now: Instant,
     ) -> Option<Result<Fetched, ReceiveError>> {
         let failure = match content {
-            Content::Message(message) => match message.unpack() {
+            EntryContent::Message(message) => match message.unpack() {
                 Ok(message) => return Some(Ok(Fetched::new(message, Arc::clone(self), ticket, now))),
                 Err(error) => Ok(Box::new(error)),
             },
-            Content::Unreadable(error) => Ok(error),
-            Content::Failure(error) => Err(*error),
+            EntryContent::Unreadable(error) => Ok(error),
+            EntryContent::Failure(error) => Err(*error),
         };
         if let Ok(error) = &failure {
             self.report_unreadable(ticket.queue.topic, error);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    buffer::{BufferRules, Entry},
+    buffer::{BufferEntry, BufferRules},
     hook::Hook,
 };
 use crate::{
@@ -145,7 +145,7 @@ impl Order {
     }
 
     /// The entry of `message` in the buffer of an ordered consumer. Keys with the same hash only lose their concurrency.
-    pub(super) fn entry(&self, message: BufferedMessage) -> Entry {
+    pub(super) fn entry(&self, message: BufferedMessage) -> BufferEntry {
         // The message may wait long for its key, and must not keep its whole response in memory meanwhile.
         let message = message.into_packed();
         let key = match self {
@@ -158,7 +158,7 @@ impl Order {
                 .and_then(|message| guarded("ordered_by", || key(&message)))
                 .unwrap_or(0),
         };
-        Entry::new(BufferedMessage::Packed(message), Some(key))
+        BufferEntry::new(BufferedMessage::Packed(message), Some(key))
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// Ordered by offset.
-    ready: VecDeque<Entry>,
+    ready: VecDeque<BufferEntry>,
     /// The keys that are held.
     keys: HashMap<u64, Key>,
     /// Failed messages by the end of their delay, and by offset.
@@ -26,15 +26,15 @@ pub(super) struct Backlog {
 
 /// What a pull has returned at one offset.
 #[derive(Debug)]
-pub(crate) struct Entry {
+pub(crate) struct BufferEntry {
     pub(crate) offset: i64,
     /// The hash of its key. `None` if it may run beside any other one.
     pub(crate) key: Option<u64>,
-    pub(crate) content: Content,
+    pub(crate) content: EntryContent,
 }
 
 #[derive(Debug)]
-pub(crate) enum Content {
+pub(crate) enum EntryContent {
     Message(BufferedMessage),
     /// It waits in the buffer, so that no commit passes it before it is reported. Its offset is the lowest that it can have.
     Unreadable(Box<CorruptMessage>),
@@ -47,12 +47,12 @@ struct Key {
     /// The number of its messages that are ready, in progress or delayed. Only a batch has more than one.
     holders: usize,
     /// Ordered by offset.
-    waiting: VecDeque<Entry>,
+    waiting: VecDeque<BufferEntry>,
 }
 
 #[derive(Debug)]
 enum Delayed {
-    Entry(Entry),
+    Entry(BufferEntry),
     /// The message is back among those that wait for this key, and holds it until the delay ends.
     Key(u64),
 }
@@ -61,15 +61,15 @@ enum Delayed {
 #[derive(Debug, Default)]
 pub(crate) struct BatchKeys(BinaryHeap<Reverse<(i64, u64)>>);
 
-impl Entry {
+impl BufferEntry {
     pub(crate) fn new(message: BufferedMessage, key: Option<u64>) -> Self {
-        Self { offset: message.queue_offset(), key, content: Content::Message(message) }
+        Self { offset: message.queue_offset(), key, content: EntryContent::Message(message) }
     }
 
     pub(super) fn len(&self) -> usize {
         match &self.content {
-            Content::Message(message) => message.stored_len(),
-            Content::Unreadable(_) | Content::Failure(_) => 0,
+            EntryContent::Message(message) => message.stored_len(),
+            EntryContent::Unreadable(_) | EntryContent::Failure(_) => 0,
         }
     }
 }
@@ -80,12 +80,12 @@ impl Backlog {
     }
 
     /// The first entry that may begin.
-    pub(super) fn peek(&self) -> Option<&Entry> {
+    pub(super) fn peek(&self) -> Option<&BufferEntry> {
         self.ready.front()
     }
 
     /// Adds an entry whose offset is not lower than any other of its key.
-    pub(super) fn push(&mut self, entry: Entry) {
+    pub(super) fn push(&mut self, entry: BufferEntry) {
         self.count(&entry);
         match entry.key.map(|key| self.keys.entry(key)) {
             Some(hash_map::Entry::Occupied(held)) => return held.into_mut().waiting.push_back(entry),
@@ -102,7 +102,7 @@ impl Backlog {
     }
 
     /// Takes the first entry that may begin. It holds its key until [`release`](Self::release).
-    pub(super) fn pop(&mut self) -> Option<Entry> {
+    pub(super) fn pop(&mut self) -> Option<BufferEntry> {
         let entry = self.ready.pop_front()?;
         self.discount(&entry);
         Some(entry)
@@ -114,7 +114,7 @@ impl Backlog {
     }
 
     /// Takes the first entry that is ready, or only waits for messages of the batch.
-    pub(super) fn pop_for(&mut self, BatchKeys(batch): &mut BatchKeys) -> Option<Entry> {
+    pub(super) fn pop_for(&mut self, BatchKeys(batch): &mut BatchKeys) -> Option<BufferEntry> {
         let entry = match batch.peek().copied() {
             Some(Reverse((offset, key))) if self.peek().is_none_or(|ready| offset < ready.offset) => {
                 batch.pop();
@@ -123,7 +123,7 @@ impl Backlog {
                 held.holders += 1;
                 entry
             }
-            _ if matches!(self.ready.front()?.content, Content::Failure(_)) => return None,
+            _ if matches!(self.ready.front()?.content, EntryContent::Failure(_)) => return None,
             _ => self.ready.pop_front()?,
         };
         self.discount(&entry);
@@ -148,7 +148,7 @@ impl Backlog {
     }
 
     /// Takes back an entry that has begun. It is ready again from `due` on, and before the later ones of its key.
-    pub(super) fn put_back(&mut self, entry: Entry, due: Option<Instant>) {
+    pub(super) fn put_back(&mut self, entry: BufferEntry, due: Option<Instant>) {
         self.count(&entry);
         let offset = entry.offset;
         let delayed = match entry.key.and_then(|key| Some((key, self.keys.get_mut(&key)?))) {
@@ -186,7 +186,7 @@ impl Backlog {
     /// Drops the entries from `offset` on, unless they are delayed. Returns the offset of the first one.
     pub(super) fn truncate(&mut self, offset: i64) -> Option<i64> {
         let split =
-            |list: &mut VecDeque<Entry>| list.split_off(list.partition_point(|it| it.offset < offset));
+            |list: &mut VecDeque<BufferEntry>| list.split_off(list.partition_point(|it| it.offset < offset));
         let mut dropped: Vec<_> = self.keys.values_mut().flat_map(|key| split(&mut key.waiting)).collect();
         for ready in split(&mut self.ready) {
             self.release(ready.key);
@@ -245,17 +245,17 @@ impl Backlog {
         self.keys.shrink_to_fit();
     }
 
-    fn count(&mut self, entry: &Entry) {
+    fn count(&mut self, entry: &BufferEntry) {
         self.size.messages += 1;
         self.size.bytes += entry.len();
     }
 
-    fn discount(&mut self, entry: &Entry) {
+    fn discount(&mut self, entry: &BufferEntry) {
         self.size.messages -= 1;
         self.size.bytes -= entry.len();
     }
 }
 
-fn insert(list: &mut VecDeque<Entry>, entry: Entry) {
+fn insert(list: &mut VecDeque<BufferEntry>, entry: BufferEntry) {
     list.insert(list.partition_point(|it| it.offset < entry.offset), entry);
 }

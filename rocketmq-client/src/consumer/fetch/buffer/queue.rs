@@ -23,7 +23,7 @@ use tokio::{sync::mpsc, time::Instant};
 
 use super::{
     activity::Activity,
-    backlog::{Backlog, BatchKeys, Content, Entry},
+    backlog::{Backlog, BatchKeys, BufferEntry, EntryContent},
     cursor::{Epoch, PullCursor, PullStart},
     deferred::DeferredKeys,
     lease::QueueLease,
@@ -90,7 +90,7 @@ pub(crate) struct Reset {
 #[derive(Debug)]
 pub(crate) struct Pulled {
     /// In the order of their offsets.
-    pub(crate) entries: Vec<Entry>,
+    pub(crate) entries: Vec<BufferEntry>,
     pub(crate) next_offset: i64,
     /// The offset that the next message of the queue will have.
     pub(crate) end: i64,
@@ -212,12 +212,12 @@ impl QueueState {
                 self.tracker.shrink();
             }
         }
-        if let Some(longest) = pulled.entries.iter().map(Entry::len).max() {
+        if let Some(longest) = pulled.entries.iter().map(BufferEntry::len).max() {
             self.activity.message_bytes = longest.max(1);
         }
         for mut entry in pulled.entries {
             // A batch that is stored as one record is returned as a whole.
-            if entry.offset < next && matches!(entry.content, Content::Message(_)) {
+            if entry.offset < next && matches!(entry.content, EntryContent::Message(_)) {
                 continue;
             }
             if entry.offset < next {
@@ -240,9 +240,9 @@ impl QueueState {
     }
 
     /// Ends the pulls of `epoch` with a `failure`, which comes after the buffered messages.
-    pub(crate) fn fail(&mut self, epoch: Epoch, failure: Content) {
+    pub(crate) fn fail(&mut self, epoch: Epoch, failure: EntryContent) {
         if let Some(offset) = self.cursor.fail(epoch) {
-            self.backlog.push(Entry { offset, key: None, content: failure });
+            self.backlog.push(BufferEntry { offset, key: None, content: failure });
         }
     }
 
@@ -342,12 +342,16 @@ impl QueueState {
 /// Processing.
 impl QueueState {
     /// Begins the first entry that is ready, or with `batch` the first one that may join it.
-    pub(super) fn begin(&mut self, batch: Option<&mut BatchKeys>, now: Instant) -> Option<(Ticket, Content)> {
-        let Entry { offset, key, content } = match batch {
+    pub(super) fn begin(
+        &mut self,
+        batch: Option<&mut BatchKeys>,
+        now: Instant,
+    ) -> Option<(Ticket, EntryContent)> {
+        let BufferEntry { offset, key, content } = match batch {
             Some(batch) => self.backlog.pop_for(batch),
             None => self.backlog.pop(),
         }?;
-        let is_message = matches!(content, Content::Message(_));
+        let is_message = matches!(content, EntryContent::Message(_));
         self.lifecycle.begin();
         self.activity.begun = now;
         if is_message {
@@ -392,7 +396,7 @@ impl QueueState {
             self.tracker.repeat();
         }
         if self.counts(ticket) && self.phase() < Phase::Released {
-            self.backlog.put_back(Entry::new(message, ticket.key), due);
+            self.backlog.put_back(BufferEntry::new(message, ticket.key), due);
             if due.is_some() {
                 self.signal(Signal::Delay);
             }

@@ -87,13 +87,13 @@ fn name() -> MessageQueue {
 fn pulled(offsets: impl IntoIterator<Item = i64>, end: i64, key: impl Fn(i64) -> Option<u64>) -> Pulled {
     let entry = |offset| {
         let message = Message::new("orders", "apples");
-        Entry::new(ReceivedMessage::builder(message).queue_offset(offset).build().into(), key(offset))
+        BufferEntry::new(ReceivedMessage::builder(message).queue_offset(offset).build().into(), key(offset))
     };
     Pulled { entries: offsets.into_iter().map(entry).collect(), next_offset: end, end, bounds: None }
 }
 
-fn message((ticket, content): (Ticket, Content)) -> Begun {
-    let Content::Message(message) = content else { panic!("{content:?}") };
+fn message((ticket, content): (Ticket, EntryContent)) -> Begun {
+    let EntryContent::Message(message) = content else { panic!("{content:?}") };
     (ticket, message)
 }
 
@@ -304,7 +304,9 @@ fn an_unreadable_record_before_the_position_does_not_set_the_offset_of_a_hand_ov
         .find_map(Result::err)
         .unwrap();
     let mut pulled = pulled(10..12, 12, |_| None);
-    pulled.entries.insert(0, Entry { offset: 9, key: None, content: Content::Unreadable(Box::new(error)) });
+    pulled
+        .entries
+        .insert(0, BufferEntry { offset: 9, key: None, content: EntryContent::Unreadable(Box::new(error)) });
     queue.update(|state| state.add(state.cursor.epoch(), pulled, Instant::now()));
     queue.update(|state| state.advance(Phase::Draining));
     assert_eq!(queue.offsets(), (10, 10));

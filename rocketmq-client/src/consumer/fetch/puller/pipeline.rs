@@ -13,7 +13,7 @@ use super::forecast::{Asked, Forecast, Stride};
 use crate::{
     consumer::{
         fetch::{
-            buffer::{Buffer, Content, Pulled},
+            buffer::{Buffer, EntryContent, Pulled},
             read::read,
             request::PullTarget,
         },
@@ -89,7 +89,7 @@ impl<'a> Pipeline<'a> {
             {
                 let (bytes, pulled) = (body.len(), read(self.target.queue, body, asked.offset, &response));
                 // The offset of an unreadable record is not known, and so neither whether it was reported before.
-                let is_unreadable = |content: &Content| matches!(content, Content::Unreadable(_));
+                let is_unreadable = |content: &EntryContent| matches!(content, EntryContent::Unreadable(_));
                 if asked.offset < offset && pulled.entries.iter().any(|entry| is_unreadable(&entry.content)) {
                     forecast.stride = None;
                     return Ok(None);

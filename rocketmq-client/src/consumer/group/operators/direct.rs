@@ -14,7 +14,7 @@ use crate::{
     consumer::{
         delivery::handler::supervisor::PANICKED,
         fetch::{
-            buffer::{Entry, Pulled, QueueLease, QueueSignals},
+            buffer::{BufferEntry, Pulled, QueueLease, QueueSignals},
             fetcher::Queue,
         },
         group::member::Member,
@@ -77,7 +77,7 @@ async fn process(member: &Member, message: ReceivedMessage) -> Result<Result<(),
             queue.operator = Some(operator);
             queue.lease = Some(QueueLease::begin());
             queue.cursor.begin_at(epoch, offset);
-            let entries = vec![Entry::new(message.into(), None)];
+            let entries = vec![BufferEntry::new(message.into(), None)];
             queue.add(epoch, Pulled { entries, next_offset: offset, end: offset, bounds: None }, now);
             fetcher.handle(queue)
         });
