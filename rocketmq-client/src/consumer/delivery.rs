@@ -11,7 +11,8 @@
 //!    its messages in [`waiting_batches`], where a shutdown takes them back. A message that cannot be decoded
 //!    ends in [`unreadable`].
 //! 2. Either the application gets the message, directly or through a [`message_stream`], and [`held`] counts
-//!    it until it is settled. Or [`run`] calls a [`handler`], as soon as [`concurrency`] allows.
+//!    it until it is settled. Or [`run`] has one of its [`workers`] call a [`handler`], as soon as
+//!    [`concurrency`] allows.
 //! 3. The engine acks the message, or [`retry`] makes it a retry or a dead letter. [`lost_acks`] warns if a
 //!    runtime ends before the broker has the ack.
 
@@ -27,3 +28,4 @@ pub(super) mod run_handle;
 pub(super) mod state;
 pub(super) mod unreadable;
 mod waiting_batches;
+mod workers;

@@ -1,14 +1,17 @@
-//! How many handlers a consumer may run: as many as each run was started with, or as the application has set since.
+//! How many handlers a consumer may run: as many as each run was started with, or as the application has set
+//! since.
 
 use std::{
     future::poll_fn,
     num::NonZeroUsize,
-    pin::{Pin, pin},
-    sync::atomic::{AtomicUsize, Ordering::SeqCst},
-    task::Poll,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    task::{Context, Poll},
 };
 
-use tokio::sync::Notify;
+use futures_util::task::AtomicWaker;
 
 use crate::runtime::sync::Mutex;
 
@@ -16,66 +19,75 @@ use crate::runtime::sync::Mutex;
 pub(crate) struct Concurrency {
     /// Zero until it is set.
     limit: AtomicUsize,
-    changed: Notify,
-    /// The number with which each current run was started.
-    runs: Mutex<Vec<NonZeroUsize>>,
+    runs: Mutex<Vec<Arc<RunEntry>>>,
 }
 
-/// Counts a run until it is dropped.
+#[derive(Debug)]
+struct RunEntry {
+    /// The number that the run was started with.
+    initial: NonZeroUsize,
+    /// Woken by a change of the limit. Unlike the waiter of a `Notify`, it is not removed after each message.
+    waker: AtomicWaker,
+}
+
+/// The limit of one run. Counts the run until it is dropped.
 pub(super) struct RunLimit<'a> {
     concurrency: &'a Concurrency,
-    /// The number that the run was started with.
-    pub(super) initial: NonZeroUsize,
-}
-
-impl Drop for RunLimit<'_> {
-    fn drop(&mut self) {
-        let mut runs = self.concurrency.runs.lock();
-        if let Some(index) = runs.iter().position(|initial| *initial == self.initial) {
-            runs.swap_remove(index);
-        }
-    }
+    run: Arc<RunEntry>,
 }
 
 impl Concurrency {
-    /// `None` while each run has the number that it was started with.
-    pub(crate) fn get(&self) -> Option<NonZeroUsize> {
-        NonZeroUsize::new(self.limit.load(SeqCst))
-    }
-
     pub(crate) fn set(&self, limit: NonZeroUsize) {
         if self.limit.swap(limit.get(), SeqCst) != limit.get() {
-            self.changed.notify_waiters();
+            // No waker is called under the lock.
+            let runs = self.runs.lock().clone();
+            runs.iter().for_each(|run| run.waker.wake());
         }
     }
 
     pub(super) fn add_run(&self, initial: NonZeroUsize) -> RunLimit<'_> {
-        self.runs.lock().push(initial);
-        RunLimit { concurrency: self, initial }
+        let run = Arc::new(RunEntry { initial, waker: AtomicWaker::new() });
+        self.runs.lock().push(Arc::clone(&run));
+        RunLimit { concurrency: self, run }
     }
 
     /// How many handlers may run in all.
     pub(crate) fn of_all_runs(&self) -> usize {
-        let limit = self.get();
-        self.runs.lock().iter().map(|initial| limit.unwrap_or(*initial).get()).fold(0, usize::saturating_add)
+        self.runs.lock().iter().map(|run| self.of_run(run)).fold(0, usize::saturating_add)
     }
 
-    /// Waits for `future` as long as the limit is the one that the caller has `seen`. Returns `None` after a change.
-    pub(super) async fn while_at<F: Future>(
+    fn of_run(&self, run: &RunEntry) -> usize {
+        NonZeroUsize::new(self.limit.load(SeqCst)).unwrap_or(run.initial).get()
+    }
+}
+
+impl RunLimit<'_> {
+    pub(super) fn get(&self) -> usize {
+        self.concurrency.of_run(&self.run)
+    }
+
+    /// Waits for `poll` as long as the limit is the one that the caller has `seen`. `None` after a change.
+    pub(super) fn while_at<T>(
         &self,
-        seen: Option<NonZeroUsize>,
-        mut future: Pin<&mut F>,
-    ) -> Option<F::Output> {
-        let mut changed = pin!(self.changed.notified());
-        poll_fn(|cx| {
+        seen: usize,
+        mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
+    ) -> impl Future<Output = Option<T>> {
+        poll_fn(move |cx| {
             if self.get() != seen {
                 return Poll::Ready(None);
             }
-            match future.as_mut().poll(cx) {
-                Poll::Ready(output) => Poll::Ready(Some(output)),
-                Poll::Pending => changed.as_mut().poll(cx).map(|()| None),
+            if let Poll::Ready(output) = poll(cx) {
+                return Poll::Ready(Some(output));
             }
+            self.run.waker.register(cx.waker());
+            // A change just before the registration has woken nobody.
+            if self.get() == seen { Poll::Pending } else { Poll::Ready(None) }
         })
-        .await
+    }
+}
+
+impl Drop for RunLimit<'_> {
+    fn drop(&mut self) {
+        self.concurrency.runs.lock().retain(|run| !Arc::ptr_eq(run, &self.run));
     }
 }

@@ -7,3 +7,4 @@ pub(crate) mod message_log;
 pub(super) mod narrowing;
 pub(crate) mod report;
 pub(crate) mod supervisor;
+pub(super) mod timer;

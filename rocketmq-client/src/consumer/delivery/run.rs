@@ -2,29 +2,25 @@
 //!
 //! # Parts
 //!
-//! | part | what it does | owner |
-//! |---|---|---|
-//! | the application's function | returns the future of a handler | the loop, so the function need not be `Send` or `'static` |
-//! | [`DeliverySource`] | hands out messages | the consumer |
-//! | [`Run`] | has one task for each handler, and limits their number | the loop; dropping the loop stops the handlers |
-//! | [`Call`] | runs one handler with its span and its timeout, and catches its panic | the task |
-//! | [`Supervisor`] | keeps the messages from other consumers meanwhile, and settles them | the consumer, which shares it with the tasks |
-//! | [`Narrowing`] | calls the handler again for parts of a failed batch | the tasks of one `run_batches` |
+//! - The loop keeps the application's function, which therefore need not be `Send` or `'static`.
+//! - The loop owns a [`WorkerPool`], whose tasks run one handler at a time. Dropping the loop stops them.
+//! - A [`Call`] runs one handler with its span and its timeout, and catches its panic.
+//! - The consumer is the [`DeliverySource`], which hands out messages. Its [`Supervisor`] keeps them from
+//!   other consumers while their handler runs, and settles them.
+//! - The workers of one `run_batches` share a [`Narrowing`], which calls the handler again for parts of a
+//!   failed batch.
 //!
 //! # The life of a message
 //!
 //! 1. The loop waits until fewer than `concurrency` handlers run, and then for a message.
-//! 2. The loop calls the application's function, and spawns a task for the future. From then on a shutdown waits for that task.
-//! 3. The task polls the future until it ends or times out, or until the supervisor stops it.
+//! 2. The loop calls the application's function, and passes the future to a worker. From then on a shutdown
+//!    waits for the handler.
+//! 3. The worker polls the future until it ends or times out, or until the supervisor stops it.
 //! 4. The supervisor acks the message, fails it or takes it back, and counts that outcome for the report.
 
 use std::{fmt, num::NonZeroUsize, pin::pin, sync::Arc};
 
-use futures_util::FutureExt;
-use tokio::{
-    sync::mpsc::UnboundedReceiver,
-    task::{JoinSet, coop::consume_budget},
-};
+use tokio::{sync::mpsc::UnboundedReceiver, task::coop::consume_budget};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
@@ -34,8 +30,10 @@ use super::{
         narrowing::{CallRequest, Narrowing, first_part},
         report::{ConsumerReport, Counters, InProgress},
         supervisor::Supervisor,
+        timer::HandlerTimer,
     },
     receive::{BatchLimit, DeliverySource, Receiver, next_batch},
+    workers::WorkerPool,
 };
 use crate::{consumer::error::ReceiveError, message::received::ReceivedMessage};
 
@@ -55,23 +53,26 @@ where
             Ok(delivery) => [delivery],
             Err(error) => return run.end(error).await,
         };
-        let Some((call, in_progress, token)) =
-            run.call(&deliveries, 1, || process(ReceivedMessage::clone(&deliveries[0])))
-        else {
+        let Some(job) = run.call(deliveries, 1, |part| process(ReceivedMessage::clone(&part[0]))) else {
             continue;
         };
-        let supervisor = Arc::clone(source.supervisor());
-        run.spawn(token, async move {
-            let processed = call.run(&*supervisor, &deliveries, 1).await;
-            let [delivery] = deliveries;
-            supervisor.conclude(delivery, &processed, in_progress).await;
+        run.workers.start(job, |mut worker| {
+            let supervisor = Arc::clone(source.supervisor());
+            async move {
+                let mut timer = HandlerTimer::default();
+                while let Some(Job { token: _token, call, deliveries, in_progress }) = worker.next().await {
+                    let processed = call.run(&*supervisor, &deliveries, 1, &mut timer).await;
+                    let [delivery] = deliveries;
+                    supervisor.conclude(delivery, &processed, in_progress).await;
+                }
+            }
         });
     }
 }
 
 /// Runs `process` for each batch, until the source is closed or fails.
-pub(crate) async fn run_batches<F, E>(
-    source: &impl DeliverySource,
+pub(crate) async fn run_batches<S: DeliverySource, F, E>(
+    source: &S,
     concurrency: NonZeroUsize,
     limit: BatchLimit,
     mut process: impl Fn(Vec<ReceivedMessage>) -> F,
@@ -89,17 +90,24 @@ where
             Err(error) => return answering(&mut requests, &mut process, run.end(error)).await,
         };
         let len = first_part(&**source.supervisor(), &deliveries);
-        let messages = || deliveries[..len].iter().map(|it| ReceivedMessage::clone(it)).collect();
-        let Some((call, in_progress, token)) = run.call(&deliveries, len, || process(messages())) else {
-            continue;
-        };
-        let supervisor = Arc::clone(source.supervisor());
-        let narrowing = Arc::clone(&narrowing);
-        run.spawn(token, async move { narrowing.process(&*supervisor, call, deliveries, in_progress).await });
+        let function =
+            |part: &[S::Delivery]| process(part.iter().map(|it| ReceivedMessage::clone(it)).collect());
+        let Some(job) = run.call(deliveries, len, function) else { continue };
+        run.workers.start(job, |mut worker| {
+            let supervisor = Arc::clone(source.supervisor());
+            let narrowing = Arc::clone(&narrowing);
+            async move {
+                let mut timer = HandlerTimer::default();
+                while let Some(Job { token: _token, call, deliveries, in_progress }) = worker.next().await {
+                    narrowing.search(&*supervisor, deliveries, in_progress).run(call, &mut timer).await;
+                }
+            }
+        });
     }
 }
 
-/// Waits for `future`, and meanwhile calls `process` for the parts of failed batches. `process` is borrowed mutably, so that it need not be `Sync`.
+/// Waits for `future`, and meanwhile calls `process` for the parts of failed batches. `process` is borrowed
+/// mutably, so that it need not be `Sync`.
 async fn answering<T, F, E>(
     requests: &mut UnboundedReceiver<CallRequest<F>>,
     process: &mut impl FnMut(Vec<ReceivedMessage>) -> F,
@@ -119,49 +127,61 @@ where
     }
 }
 
-/// The handlers of one run, each in a task. Dropping this value stops the handlers.
-struct Run<'a, S> {
+/// The handlers of one run: futures `F`, each for the deliveries `D`. Dropping this value stops the handlers.
+struct Run<'a, S, F, D> {
     source: &'a S,
     limit: RunLimit<'a>,
     counters: Counters,
-    tasks: JoinSet<()>,
+    workers: WorkerPool<Job<F, D>>,
 }
 
-impl<'a, S: DeliverySource> Run<'a, S> {
+/// A handler on its way to a worker.
+struct Job<F, D> {
+    call: Call<F>,
+    deliveries: D,
+    in_progress: InProgress,
+    /// A shutdown waits for this token and then reads the counters, so the token has to be dropped last, also
+    /// if the worker is aborted. Therefore it is the last field here, and the first one in a pattern.
+    token: TaskTrackerToken,
+}
+
+impl<'a, S: DeliverySource, F, D: AsRef<[S::Delivery]>> Run<'a, S, F, D> {
     fn new(source: &'a S, concurrency: NonZeroUsize) -> Self {
         let limit = source.deliveries().concurrency.add_run(concurrency);
-        Self {
-            source,
-            limit,
-            counters: source.supervisor().deliveries().counters.of_run(),
-            tasks: JoinSet::new(),
-        }
+        Self { source, limit, counters: source.deliveries().counters.of_run(), workers: WorkerPool::new() }
     }
 
-    /// Waits until a further handler may run, and then for `next`, which has to be cancel safe: both waits begin anew if the application
-    /// changes the concurrency. As long as there is room, a handler that ends does not wake the loop.
-    async fn when_room<F: Future>(&mut self, mut next: impl FnMut() -> F) -> F::Output {
+    /// Waits until a further handler may run, and then for `next`, which has to be cancel safe: both waits
+    /// begin anew if the application changes the concurrency. As long as there is room, a handler that ends
+    /// does not wake the loop.
+    async fn when_room<N: Future>(&mut self, mut next: impl FnMut() -> N) -> N::Output {
         consume_budget().await;
-        let setting = &self.source.deliveries().concurrency;
         loop {
-            let limit = setting.get();
-            while self.tasks.try_join_next().is_some() {}
-            if self.tasks.len() >= limit.unwrap_or(self.limit.initial).get() {
-                setting.while_at(limit, pin!(self.tasks.join_next())).await;
-            } else if let Some(output) = setting.while_at(limit, pin!(next())).await {
+            let limit = self.limit.get();
+            if self.limit.while_at(limit, |cx| self.workers.poll_below(limit, cx)).await.is_none() {
+                continue;
+            }
+            let mut next = pin!(next());
+            let received = self.limit.while_at(limit, |cx| {
+                let polled = next.as_mut().poll(cx);
+                if polled.is_pending() {
+                    self.workers.poll_dismissal(cx);
+                }
+                polled
+            });
+            if let Some(output) = received.await {
                 return output;
             }
         }
     }
 
-    /// Calls the function of the application for the first `len` of `messages`, unless no handler may begin.
-    /// A shutdown waits until the returned token is dropped.
-    fn call<F, E>(
+    /// Calls the application's `function` for the first `len` of `deliveries`, unless no handler may begin.
+    fn call<E>(
         &self,
-        messages: &[S::Delivery],
+        deliveries: D,
         len: usize,
-        process: impl FnOnce() -> F,
-    ) -> Option<(Call<F>, InProgress, TaskTrackerToken)>
+        function: impl FnOnce(&[S::Delivery]) -> F,
+    ) -> Option<Job<F, D>>
     where
         F: Future<Output = Result<(), E>> + Send,
         E: fmt::Display + Send + 'static,
@@ -169,28 +189,21 @@ impl<'a, S: DeliverySource> Run<'a, S> {
         let supervisor = self.source.supervisor();
         // The token is taken first. So a shutdown either waits for it, or has begun before `admit` is asked.
         let token = supervisor.deliveries().handlers.token();
+        let messages = deliveries.as_ref();
         let first = messages.first()?;
         if !supervisor.admit(messages) {
             return None;
         }
         messages.iter().for_each(|delivery| supervisor.context(delivery).operations.consumed());
         let in_progress = self.counters.begin_processing(messages.len());
-        Some((
-            Call::new(supervisor.context(first).propagation.extract(&messages[..len]), process),
-            in_progress,
-            token,
-        ))
-    }
-
-    /// Runs `handler` in a task. The token is dropped after the handler, also if the task is aborted.
-    fn spawn(&mut self, token: TaskTrackerToken, handler: impl Future<Output = ()> + Send + 'static) {
-        // Tokio copies the room for a task's future about ten times, which costs more than this allocation.
-        self.tasks.spawn(Box::pin(handler).inspect(move |()| drop(token)));
+        let part = &messages[..len];
+        let call = Call::new(supervisor.context(first).propagation.extract(part), || function(part));
+        Some(Job { call, deliveries, in_progress, token })
     }
 
     /// Waits for the handlers, and returns the result of the run. A close is no error.
     async fn end(mut self, cause: ReceiveError) -> Result<ConsumerReport, ReceiveError> {
-        while self.tasks.join_next().await.is_some() {}
+        self.workers.finish().await;
         self.source.supervisor().counted(&self.counters).await;
         if matches!(cause, ReceiveError::Closed) { Ok(self.counters.report().processed) } else { Err(cause) }
     }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::select_all;
+use futures_util::future::{Either, select, select_all};
 use tokio::{
     sync::futures::Notified,
     time::{Instant, sleep_until},
@@ -285,12 +285,10 @@ impl Supervisor for Fetcher {
         deliveries: &[Fetched],
         process: impl Future<Output = T> + Send,
     ) -> Option<T> {
-        let process = pin!(process);
-        let stopped = pin!(until_stopped(deliveries));
-        tokio::select! {
-            biased;
-            output = process => Some(output),
-            () = stopped => None,
+        // `select!` would do the same, with several times the instructions in each poll.
+        match select(pin!(process), pin!(until_stopped(deliveries))).await {
+            Either::Left((output, _)) => Some(output),
+            Either::Right(_) => None,
         }
     }
 

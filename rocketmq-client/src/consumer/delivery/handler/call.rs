@@ -3,20 +3,22 @@
 use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
-    pin::Pin,
+    pin::{Pin, pin},
     thread,
 };
 
 use futures_util::FutureExt;
-use tokio::time::timeout;
 
-use super::supervisor::{HandlerFailure, PANICKED, Processed, Supervisor};
+use super::{
+    supervisor::{HandlerFailure, PANICKED, Processed, Supervisor},
+    timer::HandlerTimer,
+};
 use crate::observe::SenderContext;
 
 /// A handler before its first poll.
 pub(crate) struct Call<F> {
-    /// The future is boxed, so that it is not copied into each future around it. The error is a panic of the application's function, which
-    /// counts as a panic of the future.
+    /// The future is boxed, so that it is not copied into each future around it. The error is a panic of the
+    /// application's function, which counts as a panic of the future.
     future: thread::Result<Pin<Box<F>>>,
     sender: SenderContext,
 }
@@ -27,22 +29,28 @@ impl<F: Future<Output = Result<(), E>> + Send, E: fmt::Display + Send + 'static>
         Self { future: catch_unwind(AssertUnwindSafe(|| Box::pin(sender.in_scope(function)))), sender }
     }
 
-    /// Runs the handler of the first `len` messages of `held`, all of which are kept from other consumers meanwhile.
+    /// Runs the handler of the first `len` messages of `held`, all of which are kept from other consumers
+    /// meanwhile.
     pub(crate) async fn run<S: Supervisor>(
         self,
         supervisor: &S,
         held: &[S::Delivery],
         len: usize,
+        timer: &mut HandlerTimer,
     ) -> Processed {
         let Self { future, sender } = self;
         let messages = &held[..len];
         let processed = async {
-            let context = supervisor.context(messages.first().filter(|_| supervisor.may_begin(messages))?);
+            if !supervisor.may_begin(messages) {
+                return None;
+            }
+            let context = supervisor.context(messages.first()?);
             let process = async { future.unwrap_or_else(|panic| resume_unwind(panic)).await };
-            let limited = timeout(context.timeout, context.observe(messages, sender, process));
+            let observed = pin!(context.observe(messages, sender, process));
+            let limited = timer.timeout(context.timeout, observed);
             Some(match supervisor.supervise(held, limited).await? {
-                Ok(result) => result.map_err(HandlerFailure::new),
-                Err(_) => {
+                Some(result) => result.map_err(HandlerFailure::new),
+                None => {
                     let reason = format!("it was stopped after the process_timeout of {:?}", context.timeout);
                     Err(HandlerFailure::without_choice(reason))
                 }

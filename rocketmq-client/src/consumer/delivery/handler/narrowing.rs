@@ -16,6 +16,7 @@ use super::{
     error::{Choice, FailureAction, NamedFailure},
     report::{Handled, InProgress},
     supervisor::{HandlerFailure, Processed, Supervisor},
+    timer::HandlerTimer,
 };
 use crate::{
     consumer::delivery::receive::RECEIVER_WAIT, message::received::ReceivedMessage, observe::SenderContext,
@@ -38,7 +39,7 @@ pub(crate) struct CallRequest<F> {
 }
 
 /// A batch whose parts are processed and settled one after the other.
-struct Search<'a, S: Supervisor, F> {
+pub(crate) struct Search<'a, S: Supervisor, F> {
     supervisor: &'a S,
     narrowing: &'a Narrowing<F>,
     /// The messages without an outcome. The current part comes first.
@@ -72,19 +73,16 @@ impl<F> Narrowing<F> {
         *next = now + OUTAGE_INTERVAL;
         true
     }
-}
 
-impl<F: Future<Output = Result<(), E>> + Send + 'static, E: fmt::Display + Send + 'static> Narrowing<F> {
-    /// Runs `call` for the [first part](first_part) of `batch`, and further calls as needed. Settles each message and counts its outcome.
-    pub(crate) async fn process<S: Supervisor>(
-        &self,
-        supervisor: &S,
-        call: Call<F>,
+    /// Prepares the calls for `batch`.
+    pub(crate) fn search<'a, S: Supervisor>(
+        &'a self,
+        supervisor: &'a S,
         batch: Vec<S::Delivery>,
         in_progress: InProgress,
-    ) {
+    ) -> Search<'a, S, F> {
         let max_failures = batch.len().next_power_of_two().ilog2() + 3;
-        let search = Search {
+        Search {
             supervisor,
             narrowing: self,
             rest: batch,
@@ -94,8 +92,7 @@ impl<F: Future<Output = Result<(), E>> + Send + 'static, E: fmt::Display + Send 
             failed_parts: 0,
             has_succeeded: false,
             max_failures,
-        };
-        search.run(call).await;
+        }
     }
 }
 
@@ -113,15 +110,16 @@ where
     F: Future<Output = Result<(), E>> + Send + 'static,
     E: fmt::Display + Send + 'static,
 {
-    /// Settles all messages. `call` is for the [first part](first_part).
-    async fn run(mut self, mut call: Call<F>) {
+    /// Runs `call` for the [first part](first_part), and further calls as needed. Settles each message and
+    /// counts its outcome.
+    pub(crate) async fn run(mut self, mut call: Call<F>, timer: &mut HandlerTimer) {
         let batch = self.rest.len();
         let mut len = first_part(self.supervisor, &self.rest);
         if len < batch {
             self.parts.push(batch - len);
         }
         loop {
-            let processed = call.run(self.supervisor, &self.rest, len).await;
+            let processed = call.run(self.supervisor, &self.rest, len, timer).await;
             match &processed {
                 None => return self.conclude(iter::repeat_n(&processed, self.rest.len())).await,
                 Some(Ok(())) => {

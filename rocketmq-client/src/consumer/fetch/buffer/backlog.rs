@@ -2,9 +2,10 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BinaryHeap, HashMap, VecDeque, hash_map},
+    collections::{BTreeMap, BinaryHeap, VecDeque, hash_map},
 };
 
+use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
 use crate::{
@@ -17,8 +18,8 @@ use crate::{
 pub(super) struct Backlog {
     /// Ordered by offset.
     ready: VecDeque<BufferEntry>,
-    /// The keys that are held.
-    keys: HashMap<u64, Key>,
+    /// The keys that are held. They are hashes already, and the buffer limits their number.
+    keys: FxHashMap<u64, Key>,
     /// Failed messages by the end of their delay, and by offset.
     delayed: BTreeMap<(Instant, i64), Delayed>,
     size: Size,
@@ -224,7 +225,7 @@ impl Backlog {
             (held.waiting.len() > held.holders).then(|| (*key, held.waiting.split_off(held.holders)))
         };
         let mut dropped = Vec::from_iter(self.keys.iter_mut().filter_map(split));
-        // The order of the hash table differs between runs.
+        // The result must not depend on the order of the hash table.
         dropped.sort_unstable_by_key(|(key, _)| *key);
         dropped.iter().flat_map(|(_, entries)| entries).for_each(|entry| self.discount(entry));
         dropped

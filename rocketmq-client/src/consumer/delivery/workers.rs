@@ -1,0 +1,230 @@
+//! The tasks that run the handlers of one run.
+//!
+//! Starting and ending a task costs more than a quick handler, so a task takes one job after the other. There
+//! is no queue of jobs: each goes to an idle worker or to a new one, and never waits for another job.
+
+use std::{
+    future::poll_fn,
+    mem,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
+use tokio::{
+    sync::oneshot,
+    task::JoinSet,
+    time::{Sleep, sleep},
+};
+
+use crate::runtime::sync::{Mutex, MutexGuard};
+
+/// The workers for jobs of the type `J`. Dropping the pool aborts them.
+pub(super) struct WorkerPool<J> {
+    state: Arc<Mutex<PoolState<J>>>,
+    tasks: JoinSet<()>,
+    /// When the idle workers are dismissed next. A pool without workers sets no timer.
+    next_dismissal: Option<Pin<Box<Sleep>>>,
+}
+
+/// The side of the pool that a task has.
+pub(super) struct Worker<J> {
+    state: Arc<Mutex<PoolState<J>>>,
+    first: Option<J>,
+}
+
+struct PoolState<J> {
+    workers: usize,
+    /// The way to each idle worker, which ends if its sender is dropped.
+    idle: Vec<oneshot::Sender<J>>,
+    /// Set while the owner of the pool waits for a job to end.
+    owner: Option<Waker>,
+}
+
+impl<J> WorkerPool<J> {
+    pub(super) fn new() -> Self {
+        let state = PoolState { workers: 0, idle: Vec::new(), owner: None };
+        Self { state: Arc::new(Mutex::new(state)), tasks: JoinSet::new(), next_dismissal: None }
+    }
+
+    /// Passes `job` to an idle worker. If there is none, spawns the future that `work` returns.
+    pub(super) fn start<F>(&mut self, mut job: J, work: impl FnOnce(Worker<J>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        while let Some(idle) = self.take_idle() {
+            match idle.send(job) {
+                Ok(()) => return,
+                // The worker has ended with its runtime.
+                Err(returned) => job = returned,
+            }
+        }
+        self.reap();
+        self.state.lock().workers += 1;
+        let worker = Worker { state: Arc::clone(&self.state), first: Some(job) };
+        // Tokio copies the room for a task's future about ten times, which costs more than this allocation.
+        self.tasks.spawn(Box::pin(work(worker)));
+    }
+
+    /// The worker that was busy last, whose memory is most likely still in the cache.
+    fn take_idle(&self) -> Option<oneshot::Sender<J>> {
+        self.state.lock().idle.pop()
+    }
+
+    /// Ready once fewer than `limit` workers are busy.
+    pub(super) fn poll_below(&self, limit: usize, cx: &Context<'_>) -> Poll<()> {
+        let mut state = self.state.lock();
+        if state.workers.saturating_sub(state.idle.len()) < limit {
+            return Poll::Ready(());
+        }
+        state.owner = Some(cx.waker().clone());
+        Poll::Pending
+    }
+
+    /// Ends the idle workers at intervals, so that a quiet consumer has none. The owner calls this whenever
+    /// it waits for a job.
+    pub(super) fn poll_dismissal(&mut self, cx: &mut Context<'_>) {
+        while !self.tasks.is_empty() {
+            let due = self.next_dismissal.get_or_insert_with(|| Box::pin(sleep(DISMISSAL_INTERVAL)));
+            if due.as_mut().poll(cx).is_pending() {
+                return;
+            }
+            self.next_dismissal = None;
+            self.dismiss_idle();
+            self.reap();
+        }
+    }
+
+    /// Waits until all jobs and all workers have ended.
+    pub(super) async fn finish(&mut self) {
+        poll_fn(|cx| self.poll_below(1, cx)).await;
+        self.dismiss_idle();
+        while self.tasks.join_next().await.is_some() {}
+    }
+
+    fn dismiss_idle(&self) {
+        let idle = mem::take(&mut self.state.lock().idle);
+        // This wakes the workers, so the lock is released first.
+        drop(idle);
+    }
+
+    /// Frees the memory of the tasks that have ended.
+    fn reap(&mut self) {
+        while self.tasks.try_join_next().is_some() {}
+    }
+}
+
+impl<J> Worker<J> {
+    /// Ends the last job, and waits for the next one. `None` if the worker has to end. Not cancel safe.
+    pub(super) async fn next(&mut self) -> Option<J> {
+        if self.first.is_some() {
+            return self.first.take();
+        }
+        let (sender, job) = oneshot::channel();
+        {
+            let mut state = self.state.lock();
+            state.idle.push(sender);
+            unlock_and_wake(state);
+        }
+        job.await.ok()
+    }
+}
+
+/// A worker that panics gives up its place, too.
+impl<J> Drop for Worker<J> {
+    fn drop(&mut self) {
+        let mut state = self.state.lock();
+        state.workers -= 1;
+        unlock_and_wake(state);
+    }
+}
+
+fn unlock_and_wake<J>(mut state: MutexGuard<'_, PoolState<J>>) {
+    let owner = state.owner.take();
+    drop(state);
+    if let Some(owner) = owner {
+        owner.wake();
+    }
+}
+
+const DISMISSAL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use tokio::{
+        runtime::Handle,
+        time::{Instant, timeout},
+    };
+
+    use super::*;
+
+    /// A job is the number of seconds that it takes. Zero panics.
+    async fn work(mut worker: Worker<u64>) {
+        while let Some(seconds) = worker.next().await {
+            assert_ne!(seconds, 0, "a planted panic");
+            sleep(Duration::from_secs(seconds)).await;
+        }
+    }
+
+    fn alive_tasks() -> usize {
+        Handle::current().metrics().num_alive_tasks()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_job_waits_while_there_is_room_and_workers_are_reused() {
+        for (limit, jobs, tasks, seconds) in [
+            (1, [1, 1, 1, 1], 1, 4),
+            (2, [9, 1, 1, 1], 2, 9),
+            (2, [1, 1, 1, 9], 2, 10),
+            (9, [1, 2, 3, 4], 4, 4),
+            (1, [1, 0, 0, 1], 1, 2),
+        ] {
+            let mut pool = WorkerPool::new();
+            let began = Instant::now();
+            for job in jobs {
+                poll_fn(|cx| pool.poll_below(limit, cx)).await;
+                pool.start(job, work);
+            }
+            assert_eq!(pool.tasks.len(), tasks, "{jobs:?}");
+            pool.finish().await;
+            assert_eq!((began.elapsed().as_secs(), alive_tasks()), (seconds, 0), "{jobs:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quiet_pool_keeps_only_its_busy_workers_and_at_last_no_timer() {
+        let mut pool = WorkerPool::new();
+        [1, 1, 15].into_iter().for_each(|job| pool.start(job, work));
+        for busy in [1, 0] {
+            let quiet = poll_fn(|cx| {
+                pool.poll_dismissal(cx);
+                Poll::<()>::Pending
+            });
+            timeout(Duration::from_secs(10), quiet).await.unwrap_err();
+            assert_eq!((alive_tasks(), pool.next_dismissal.is_some()), (busy, busy > 0));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_job_goes_to_a_new_worker_if_the_idle_one_is_gone() {
+        let mut pool = WorkerPool::new();
+        pool.start(1, work);
+        poll_fn(|cx| pool.poll_below(1, cx)).await;
+        pool.tasks.shutdown().await;
+        let began = Instant::now();
+        pool.start(5, work);
+        pool.finish().await;
+        assert_eq!(began.elapsed().as_secs(), 5);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn dropping_the_pool_ends_busy_and_idle_workers() {
+        let mut pool = WorkerPool::new();
+        [1, 99].into_iter().for_each(|job| pool.start(job, work));
+        poll_fn(|cx| pool.poll_below(2, cx)).await;
+        drop(pool);
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(alive_tasks(), 0);
+    }
+}
