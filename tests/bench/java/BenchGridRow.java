@@ -5,6 +5,8 @@ import java.time.temporal.ChronoUnit;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
@@ -14,6 +16,7 @@ import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.common.message.MessageQueue;
 
 /** Apache's push consumer in one cell of the grid. The commands are in src/grid/row.rs. */
 public final class BenchGridRow {
@@ -24,6 +27,7 @@ public final class BenchGridRow {
     private final DefaultMQPushConsumer consumer;
     private final AtomicLong handled = new AtomicLong();
     private final List<Long> delaysMicros = new ArrayList<>();
+    private final Map<MessageQueue, Long> nextOffsets = new ConcurrentHashMap<>();
     private long lastHandled;
     private long[] lastClocks = Clocks.now();
 
@@ -32,11 +36,16 @@ public final class BenchGridRow {
         consumer.setNamesrvAddr(server);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");
-        consumer.setConsumeMessageBatchMaxSize(handler.equals("batches") ? BATCH : 1);
+        consumer.setConsumeMessageBatchMaxSize(handler.endsWith("batches") ? BATCH : 1);
         // Otherwise its threads would go on with their buffered messages during the next run.
         consumer.setAwaitTerminationMillisWhenShutdown(5_000);
         boolean hasFailures = handler.equals("failing");
-        if (isOrdered) {
+        if (handler.equals("ordered-batches")) {
+            consumer.registerMessageListener((MessageListenerOrderly) (batch, context) -> {
+                handleInOrder(context.getMessageQueue(), batch);
+                return ConsumeOrderlyStatus.SUCCESS;
+            });
+        } else if (isOrdered) {
             consumer.registerMessageListener((MessageListenerOrderly) (batch, context) -> {
                 handle(batch);
                 return ConsumeOrderlyStatus.SUCCESS;
@@ -90,6 +99,20 @@ public final class BenchGridRow {
         }
         Thread.yield();
         handled.addAndGet(batch.size());
+    }
+
+    /** Counts the messages that continue the queue, so a lost or overtaken one leaves the total short. */
+    private void handleInOrder(MessageQueue queue, List<MessageExt> batch) {
+        Thread.yield();
+        long first = nextOffsets.getOrDefault(queue, 0L);
+        long next = first;
+        for (MessageExt message : batch) {
+            if (message.getQueueOffset() == next) {
+                next++;
+            }
+        }
+        nextOffsets.put(queue, next);
+        handled.addAndGet(next - first);
     }
 
     /** The number with which a body begins, or 0. */

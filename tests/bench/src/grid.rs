@@ -5,6 +5,7 @@ mod figures;
 mod picture;
 mod row;
 mod servers;
+mod variant;
 
 use std::{
     net::SocketAddr,
@@ -15,8 +16,9 @@ use std::{
 
 use self::{
     figures::{Figures, Steady},
-    row::{Kind, Row, RowProcess},
+    row::{Kind, PLAIN, Row, RowProcess},
     servers::{GridServers, RATE, Shape, Topic},
+    variant::Variant,
 };
 use crate::{Measurement, Result, jvm, musts::Check};
 
@@ -38,7 +40,9 @@ pub(crate) fn measure(
     };
     grid.warm_up(Kind::Java, warm_up_limit)?;
     grid.measure_rates(|kind| kind != Kind::Pop)?;
-    grid.measure_variants()?;
+    for variant in Variant::ALL {
+        grid.measure_variant(variant)?;
+    }
     for queues in QUEUES {
         grid.measure_steady(queues)?;
     }
@@ -63,9 +67,9 @@ impl Grid {
     /// Lets Java's processes compile their code, and the brokers that for the requests of `kind`.
     fn warm_up(&mut self, kind: Kind, limit: Duration) -> Result<()> {
         self.progress("warm-up");
-        let (namesrv, topic) = (self.servers.namesrv(), Topic::new(Shape::Backlog, QUEUES[1]));
+        let namesrv = self.servers.namesrv();
         for process in self.processes.iter_mut().filter(|process| process.row.kind == kind) {
-            let mut run = || process.drain(PLAIN, namesrv, topic);
+            let mut run = || process.drain(PLAIN, namesrv, Topic::WARM_UP);
             if kind == Kind::Java {
                 jvm::warm_up("java", limit, 1, run)?;
             } else {
@@ -78,9 +82,7 @@ impl Grid {
     fn measure_rates(&mut self, is_chosen: impl Fn(Kind) -> bool) -> Result<()> {
         for topic in Topic::with_rates() {
             self.progress(&topic.to_string());
-            // A round that reads a whole backlog takes up to a minute.
-            let rounds = if topic.is_read_whole() { self.rounds.min(2) } else { self.rounds };
-            for _ in 0..rounds {
+            for _ in 0..self.rounds_of(topic) {
                 for process in self.processes.iter_mut().filter(|process| is_chosen(process.row.kind)) {
                     let measured = process.drain(PLAIN, self.servers.namesrv(), topic)?;
                     self.figures.rates.entry((process.row, topic)).or_default().push(measured);
@@ -90,42 +92,45 @@ impl Grid {
         Ok(())
     }
 
-    fn measure_variants(&mut self) -> Result<()> {
-        let (namesrv, backlog) = (self.servers.namesrv(), Topic::new(Shape::Backlog, QUEUES[0]));
-        self.measure_variant("`run_batches`", "batches", namesrv, backlog)?;
-        self.measure_variant("compressed bodies", PLAIN, namesrv, Topic::COMPRESSED)?;
-        self.servers.set_slow_broker(true);
-        self.measure_variant("one slow broker", PLAIN, namesrv, Topic { is_half_read: true, ..backlog })?;
-        self.servers.set_slow_broker(false);
-        let proxy = self.servers.start_proxy()?;
-        // The proxy is a new JVM.
-        self.measure_pair(PLAIN, proxy.address(), backlog)?;
-        self.measure_variant("the proxy", PLAIN, proxy.address(), backlog)?;
-        drop(proxy);
-        self.measure_variant("2 % of failures", "failing", namesrv, backlog)
+    fn measure_variant(&mut self, variant: Variant) -> Result<()> {
+        self.progress(variant.title());
+        let namesrv = self.servers.namesrv();
+        match variant {
+            Variant::Batches | Variant::Compressed | Variant::Failures => {
+                self.measure_pairs(variant, namesrv)
+            }
+            Variant::OrderedBatches => {
+                // Java has compiled its orderly listener only for single messages so far.
+                self.process(variant.row().of_java())?.drain(variant.handler(), namesrv, Topic::WARM_UP)?;
+                self.measure_pairs(variant, namesrv)
+            }
+            Variant::SlowBroker => {
+                self.servers.set_slow_broker(true);
+                self.measure_pairs(variant, namesrv)?;
+                self.servers.set_slow_broker(false);
+                Ok(())
+            }
+            Variant::Proxy => {
+                let proxy = self.servers.start_proxy()?;
+                // The proxy is a new JVM.
+                self.measure_pair(variant, proxy.address())?;
+                self.measure_pairs(variant, proxy.address())
+            }
+        }
     }
 
-    fn measure_variant(
-        &mut self,
-        name: &'static str,
-        handler: &str,
-        namesrv: SocketAddr,
-        topic: Topic,
-    ) -> Result<()> {
-        self.progress(name);
-        let rounds =
-            (0..self.rounds).map(|_| self.measure_pair(handler, namesrv, topic)).collect::<Result<_>>()?;
-        self.figures.variants.push((name, rounds));
+    fn measure_pairs(&mut self, variant: Variant, namesrv: SocketAddr) -> Result<()> {
+        for _ in 0..self.rounds_of(variant.topic()) {
+            let pair = self.measure_pair(variant, namesrv)?;
+            self.figures.variants.entry(variant).or_default().push(pair);
+        }
         Ok(())
     }
 
-    /// Measures our unordered member, and then Java's.
-    fn measure_pair(&mut self, handler: &str, namesrv: SocketAddr, topic: Topic) -> Result<[Measurement; 2]> {
-        let [ours, java] = [Kind::Group, Kind::Java].map(|kind| {
-            let process = self.processes.iter_mut().find(|it| it.row == Row { kind, is_ordered: false });
-            process.ok_or("no such row")?.drain(handler, namesrv, topic)
-        });
-        Ok([ours?, java?])
+    /// Measures our member, and then Java's.
+    fn measure_pair(&mut self, variant: Variant, namesrv: SocketAddr) -> Result<[Measurement; 2]> {
+        let mut drain = |row| self.process(row)?.drain(variant.handler(), namesrv, variant.topic());
+        Ok([drain(variant.row())?, drain(variant.row().of_java())?])
     }
 
     /// All rows receive the same messages at the same time, each in a group of its own.
@@ -158,13 +163,20 @@ impl Grid {
         sender.try_join_next().map_or(Ok(()), |failed| failed?)
     }
 
+    fn rounds_of(&self, topic: Topic) -> usize {
+        // A round that reads a whole backlog takes up to a minute.
+        if topic.is_read_whole() { self.rounds.min(2) } else { self.rounds }
+    }
+
+    fn process(&mut self, row: Row) -> Result<&mut RowProcess> {
+        Ok(self.processes.iter_mut().find(|process| process.row == row).ok_or("no such row")?)
+    }
+
     fn progress(&self, step: &str) {
         eprintln!("  {:>4} s: {step}", self.began.elapsed().as_secs());
     }
 }
 
-/// The handler that only yields.
-const PLAIN: &str = "plain";
 /// Longer than the 35 s for which our consumers watch the stored offset of a new queue.
 const SETTLE_TIME: Duration = Duration::from_secs(42);
 /// A multiple of the 5 s at which Java commits, and about the time for which a broker holds a pull.

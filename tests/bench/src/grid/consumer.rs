@@ -1,6 +1,7 @@
 //! Our consumers as an application would use them, behind the commands of [`row`](super::row).
 
 use std::{
+    collections::HashMap,
     io, mem,
     num::NonZeroUsize,
     sync::{
@@ -13,7 +14,7 @@ use std::{
 
 use rocketmq_bench_client::cpu_ns;
 use rocketmq_client::{
-    Client, MessageConsumer, MessageFilter, QueuePosition, ReceivedMessage, StartPosition,
+    Client, MessageConsumer, MessageFilter, MessageQueue, QueuePosition, ReceivedMessage, StartPosition,
 };
 use serde_json::json;
 use tokio::{
@@ -21,6 +22,7 @@ use tokio::{
     task::yield_now,
 };
 
+use super::row;
 use crate::{Measurement, Result, loads::CONSUMER_LOAD, messages};
 
 /// Executes commands until standard input ends.
@@ -88,9 +90,13 @@ impl Cell<'_> {
 
     fn spawn(&self, consumer: &impl MessageConsumer, meter: Arc<Meter>) -> Result<()> {
         let concurrency = NonZeroUsize::try_from(CONSUMER_LOAD.in_flight)?;
-        let has_failures = self.handler == "failing";
+        let has_failures = self.handler == row::FAILING;
         // The run goes on without its handle.
-        drop(if self.handler == "batches" {
+        drop(if self.handler == row::ORDERED_BATCHES {
+            consumer.spawn_batches(concurrency, BATCH, BATCH_WAIT, move |batch| {
+                Arc::clone(&meter).handle_in_order(batch)
+            })
+        } else if self.handler == row::BATCHES {
             consumer.spawn_batches(concurrency, BATCH, BATCH_WAIT, move |batch| {
                 Arc::clone(&meter).handle(batch, false)
             })
@@ -106,6 +112,7 @@ struct Meter {
     handled: AtomicU64,
     /// From the send to the handler, for the messages of this lap that have the time of their send.
     delays_us: Mutex<Vec<i64>>,
+    next_offsets: Mutex<HashMap<MessageQueue, i64>>,
 }
 
 /// The handled messages, the clock and the processor time.
@@ -121,6 +128,26 @@ impl Meter {
         yield_now().await;
         self.handled.fetch_add(batch.len() as u64, Relaxed);
         if has_failures && batch[0].queue_offset() % FAILING == 0 { Err("no stock".into()) } else { Ok(()) }
+    }
+
+    async fn handle_in_order(self: Arc<Self>, batch: Vec<ReceivedMessage>) -> Result<()> {
+        yield_now().await;
+        // An ordered batch has the messages of one queue.
+        self.count_in_order(batch[0].queue(), batch.iter().map(ReceivedMessage::queue_offset));
+        Ok(())
+    }
+
+    /// Counts the offsets that continue `queue`, so a lost or overtaken message leaves the total short.
+    fn count_in_order(&self, queue: &MessageQueue, offsets: impl IntoIterator<Item = i64>) {
+        let mut next_offsets = self.next_offsets.lock().expect("no handler panics");
+        let next = next_offsets.entry(queue.clone()).or_default();
+        let first = *next;
+        for offset in offsets {
+            if offset == *next {
+                *next += 1;
+            }
+        }
+        self.handled.fetch_add(next.abs_diff(first), Relaxed);
     }
 
     fn wait(&self, messages: u64, limit: Duration) {
@@ -155,3 +182,24 @@ const BATCH_WAIT: Duration = Duration::from_millis(10);
 const FAILING: i64 = 50;
 /// A POP consumer waits this long for the requests that brokers hold. Its group is not used again.
 const SHUTDOWN_TIME: Duration = Duration::from_millis(500);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_messages_that_continue_their_queue_count() {
+        for (case, broker, offsets, total) in [
+            ("in order", "a", [2, 3], 4),
+            ("another queue", "b", [0, 1], 4),
+            ("repeated", "a", [1, 2], 3),
+            ("overtaken", "a", [3, 2], 3),
+            ("lost", "a", [3, 4], 2),
+        ] {
+            let meter = Meter::default();
+            meter.count_in_order(&MessageQueue::new("Topic", "a", 0), [0, 1]);
+            meter.count_in_order(&MessageQueue::new("Topic", broker, 0), offsets);
+            assert_eq!(meter.handled.load(Relaxed), total, "{case}");
+        }
+    }
+}

@@ -6,6 +6,7 @@ use super::{
     QUEUES,
     row::{Kind, Row},
     servers::{Shape, Topic},
+    variant::Variant,
 };
 use crate::{
     Measurement,
@@ -25,7 +26,7 @@ pub(super) struct Figures {
     /// By the number of queues.
     pub(super) steady: BTreeMap<(Row, u32), Steady>,
     /// Each round has our result, followed by Java's.
-    pub(super) variants: Vec<(&'static str, Vec<[Measurement; 2]>)>,
+    pub(super) variants: BTreeMap<Variant, Vec<[Measurement; 2]>>,
 }
 
 pub(super) struct Steady {
@@ -86,13 +87,13 @@ impl Figures {
     }
 
     pub(super) fn text(&self) -> String {
-        let variants = self.variants.iter().map(|(name, rounds)| {
+        let variants = self.variants.iter().map(|(variant, rounds)| {
             let of_java = Quartiles::of(rounds.iter().filter_map(|[_, java]| (RATE.of)(java)));
             let values = [of_java, ratio(rounds, RATE), ratio(rounds, CPU)].map(report::shown);
-            [(*name).to_owned()].into_iter().chain(values).collect()
+            [variant.title().to_owned(), variant.topic().to_string()].into_iter().chain(values).collect()
         });
         let headings =
-            ["group, backlog 4", "Java's messages a second", "rate ÷ Java", "CPU ÷ Java"].map(str::to_owned);
+            ["group", "load", "Java's messages a second", "rate ÷ Java", "CPU ÷ Java"].map(str::to_owned);
         let (tables, variants) =
             (self.tables().map(|table| table.text()).concat(), report::table(&headings, variants));
         let (compiler, method) = (self.compiler_text(), include_str!("method.md"));
@@ -121,7 +122,8 @@ impl Figures {
                 );
             }
         }
-        for (name, rounds) in &self.variants {
+        for (variant, rounds) in &self.variants {
+            let name = variant.title();
             checks.push(Check::new(format!("Rate ÷ Java: {name}"), LEAST_RATE, ratio(rounds, RATE)));
             checks.push(Check::new(format!("CPU ÷ Java: {name}"), MOST_CPU, ratio(rounds, CPU)));
         }

@@ -4,7 +4,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `join KIND IS_ORDERED HANDLER NAMESRV GROUP TOPIC` | starts a consumer; the handler is `plain`, `batches` or `failing` |
+//! | `join KIND IS_ORDERED HANDLER NAMESRV GROUP TOPIC` | starts a consumer with a handler such as [`PLAIN`] |
 //! | `lap MESSAGES MILLISECONDS` | waits until the consumer has handled that many messages in all, or for that time |
 //! | `leave` | shuts the consumer down |
 
@@ -56,12 +56,14 @@ pub(super) struct RowProcess {
     pub(super) row: Row,
     process: ClientProcess,
     groups: usize,
+    /// The messages that the last consumer has counted.
+    handled: u64,
 }
 
 impl RowProcess {
     pub(super) fn start(row: Row) -> Result<Self> {
         let program = if row.kind == Kind::Java { foreign::grid_row()? } else { ClientProgram::grid_row() };
-        Ok(Self { row, process: ClientProcess::start(&mut program.command())?, groups: 0 })
+        Ok(Self { row, process: ClientProcess::start(&mut program.command())?, groups: 0, handled: 0 })
     }
 
     /// The group of the last consumer.
@@ -72,6 +74,7 @@ impl RowProcess {
     /// Starts the only consumer of a new group.
     pub(super) fn join(&mut self, handler: &str, namesrv: SocketAddr, topic: Topic) -> Result<()> {
         self.groups += 1;
+        self.handled = 0;
         let (Row { kind, is_ordered }, group, topic) = (self.row, self.group(), topic.name());
         self.call(&format!("join {kind:?} {is_ordered} {handler} {namesrv} {group} {topic}")).map(drop)
     }
@@ -100,16 +103,30 @@ impl RowProcess {
             self.lap(topic.readable() / 5 * 4, RUN_TIME)?
         };
         self.leave()?;
+        let stored = u64::from(topic.readable());
+        if handler == ORDERED_BATCHES && self.handled != stored {
+            return Err(format!("{}: {} of {stored} messages came in order", self.row, self.handled).into());
+        }
         Ok(measured)
     }
 
     fn call(&mut self, command: &str) -> Result<Measurement> {
         let line =
             self.process.call(command).map_err(|error| format!("`{command}` of {}: {error}", self.row))?;
-        Ok(serde_json::from_str(&line)?)
+        let measured: Measurement = serde_json::from_str(&line)?;
+        self.handled += measured.requests;
+        Ok(measured)
     }
 }
 
+/// The handler that only yields.
+pub(super) const PLAIN: &str = "plain";
+/// Yields once for a batch.
+pub(super) const BATCHES: &str = "batches";
+/// As [`BATCHES`], but a message counts only if it is the next one of its queue.
+pub(super) const ORDERED_BATCHES: &str = "ordered-batches";
+/// As [`PLAIN`], but some messages fail.
+pub(super) const FAILING: &str = "failing";
 /// The messages of a full response.
 const RESPONSE: u32 = 32;
 const LIMIT: Duration = Duration::from_secs(60);

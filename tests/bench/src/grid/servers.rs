@@ -40,6 +40,7 @@ pub(super) struct Topic {
 
 impl Topic {
     pub(super) const COMPRESSED: Self = Self::new(Shape::Compressed, QUEUES[0]);
+    pub(super) const WARM_UP: Self = Self::new(Shape::Backlog, QUEUES[1]);
 
     pub(super) const fn new(shape: Shape, queues: u32) -> Self {
         Self { shape, queues, is_half_read: false }
