@@ -2,6 +2,7 @@
 
 pub(crate) mod consumer;
 mod figures;
+mod limits;
 mod picture;
 mod row;
 mod servers;

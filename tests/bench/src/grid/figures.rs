@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     QUEUES,
+    limits::Figure,
     row::{Kind, Row},
     servers::{Shape, Topic},
     variant::Variant,
@@ -46,9 +47,16 @@ pub(super) struct Table {
 
 pub(super) struct TableRow {
     pub(super) row: Row,
-    pub(super) must: Option<Limit>,
+    must: Option<Limit>,
     /// Java's rows have its own figures, and ours those that are judged.
-    pub(super) values: Vec<Option<Quartiles>>,
+    pub(super) cells: Vec<Cell>,
+}
+
+pub(super) struct Cell {
+    pub(super) value: Option<Quartiles>,
+    general_limit: Option<Limit>,
+    /// Replaces the general limit in a cell that is behind Java.
+    own_limit: Option<Limit>,
 }
 
 impl Figures {
@@ -59,15 +67,20 @@ impl Figures {
         };
         let unless_pop = |limit| move |row: Row| (row.kind != Kind::Pop).then_some(limit);
         let rate = Table::new("Messages a second ÷ Java", Topic::with_rates(), AtLeast(1.5))
-            .with_rows(beside_java(|row, topic| self.rounds(row, topic, RATE)), |row| {
-                Some(if row.kind == Kind::Pop && row.is_ordered { AtLeast(0.5) } else { LEAST_RATE })
-            });
+            .with_rows(beside_java(|row, topic| self.rounds(row, topic, RATE)), |_| {
+                Some(Figure::Rate.general_limit())
+            })
+            .with_own_limits(Figure::Rate);
         let delay = Table::new("p90 ms to the handler ÷ Java", steady(), AtMost(1.0))
             .with_rows(beside_java(of_steady(|it| Some(it.measured.p90_ns? as f64 / 1e6))), |row| {
                 Some(AtMost(if row.kind == Kind::Pop { 2.5 } else { 1.5 }))
             });
         let cpu = Table::new("CPU us for a message ÷ Java", Topic::with_rates().chain(steady()), AtMost(0.4))
-            .with_rows(beside_java(|row, topic| self.rounds(row, topic, CPU)), unless_pop(MOST_CPU));
+            .with_rows(
+                beside_java(|row, topic| self.rounds(row, topic, CPU)),
+                unless_pop(Figure::Cpu.general_limit()),
+            )
+            .with_own_limits(Figure::Cpu);
         let requests = Table::new("Requests for a message ÷ Java", steady(), AtMost(1.0)).with_rows(
             beside_java(of_steady(|it| Some(it.requests as f64 / it.measured.requests as f64))),
             unless_pop(AtMost(1.5)),
@@ -86,11 +99,21 @@ impl Figures {
         self.rates.get(&(row, topic)).into_iter().flatten().filter_map(metric.of).collect()
     }
 
+    /// The rate and the CPU time of a variant, divided by Java's.
+    pub(super) fn variant_cells(&self, variant: Variant) -> [Cell; 2] {
+        [(Figure::Rate, RATE), (Figure::Cpu, CPU)].map(|(figure, metric)| Cell {
+            value: self.variants.get(&variant).and_then(|rounds| ratio(rounds, metric)),
+            general_limit: Some(figure.general_limit()),
+            own_limit: figure.own_limit(variant.title(), variant.topic()),
+        })
+    }
+
     pub(super) fn text(&self) -> String {
-        let variants = self.variants.iter().map(|(variant, rounds)| {
-            let of_java = Quartiles::of(rounds.iter().filter_map(|[_, java]| (RATE.of)(java)));
-            let values = [of_java, ratio(rounds, RATE), ratio(rounds, CPU)].map(report::shown);
-            [variant.title().to_owned(), variant.topic().to_string()].into_iter().chain(values).collect()
+        let variants = Variant::ALL.into_iter().map(|variant| {
+            let rounds = self.variants.get(&variant).into_iter().flatten();
+            let of_java = Quartiles::of(rounds.filter_map(|[_, java]| (RATE.of)(java)));
+            let [rate, cpu] = self.variant_cells(variant).map(|cell| cell.text());
+            vec![variant.title().to_owned(), variant.topic().to_string(), report::shown(of_java), rate, cpu]
         });
         let headings =
             ["group", "load", "Java's messages a second", "rate ÷ Java", "CPU ÷ Java"].map(str::to_owned);
@@ -114,18 +137,16 @@ impl Figures {
     pub(super) fn checks(&self) -> Vec<Check> {
         let mut checks = Vec::new();
         for Table { title, columns, rows, .. } in self.tables() {
-            for TableRow { row, must, values } in rows {
-                let Some(must) = must else { continue };
-                let cells = columns.iter().zip(values);
-                checks.extend(
-                    cells.map(|(topic, value)| Check::new(format!("{title}: {row}, {topic}"), must, value)),
-                );
+            for TableRow { row, cells, .. } in rows {
+                for (topic, cell) in columns.iter().zip(cells) {
+                    checks.extend(cell.check(format!("{title}: {row}, {topic}")));
+                }
             }
         }
-        for (variant, rounds) in &self.variants {
-            let name = variant.title();
-            checks.push(Check::new(format!("Rate ÷ Java: {name}"), LEAST_RATE, ratio(rounds, RATE)));
-            checks.push(Check::new(format!("CPU ÷ Java: {name}"), MOST_CPU, ratio(rounds, CPU)));
+        for variant in Variant::ALL {
+            for (figure, cell) in ["Rate", "CPU"].into_iter().zip(self.variant_cells(variant)) {
+                checks.extend(cell.check(format!("{figure} ÷ Java: {}", variant.title())));
+            }
         }
         checks
     }
@@ -137,12 +158,25 @@ impl Table {
     }
 
     fn with_rows(self, rounds: impl Fn(Row, Topic) -> Vec<f64>, must: impl Fn(Row) -> Option<Limit>) -> Self {
-        let rows = Row::all().map(|row| TableRow {
-            row,
-            must: if row.kind == Kind::Java { None } else { must(row) },
-            values: self.columns.iter().map(|topic| Quartiles::of(rounds(row, *topic))).collect(),
+        let rows = Row::all().map(|row| {
+            let must = if row.kind == Kind::Java { None } else { must(row) };
+            let cells = self.columns.iter().map(|topic| Cell {
+                value: Quartiles::of(rounds(row, *topic)),
+                general_limit: must,
+                own_limit: None,
+            });
+            TableRow { row, must, cells: cells.collect() }
         });
         Self { rows: rows.collect(), ..self }
+    }
+
+    fn with_own_limits(mut self, figure: Figure) -> Self {
+        for TableRow { row, cells, .. } in &mut self.rows {
+            for (topic, cell) in self.columns.iter().zip(cells) {
+                cell.own_limit = figure.own_limit(&row.to_string(), *topic);
+            }
+        }
+        self
     }
 
     fn text(&self) -> String {
@@ -150,13 +184,9 @@ impl Table {
             .map(str::to_owned)
             .into_iter()
             .chain(self.columns.iter().map(Topic::to_string));
-        let rows = self.rows.iter().map(|TableRow { row, must, values }| {
-            let cell = |value: &Option<Quartiles>| match (must, value) {
-                (Some(must), Some(it)) if !must.allows(it.median) => format!("**{}**", report::shown(*value)),
-                _ => report::shown(*value),
-            };
+        let rows = self.rows.iter().map(|TableRow { row, must, cells }| {
             let must = must.map(|must| must.to_string()).unwrap_or_default();
-            [row.to_string(), must].into_iter().chain(values.iter().map(cell)).collect()
+            [row.to_string(), must].into_iter().chain(cells.iter().map(Cell::text)).collect()
         });
         format!(
             "## {}\n\nThe goal is {}.\n\n{}\n",
@@ -164,6 +194,29 @@ impl Table {
             self.goal,
             report::table(&Vec::from_iter(headings), rows)
         )
+    }
+}
+
+impl Cell {
+    pub(super) fn must(&self) -> Option<Limit> {
+        self.own_limit.or(self.general_limit)
+    }
+
+    pub(super) fn misses_must(&self) -> bool {
+        matches!((self.must(), self.value), (Some(must), Some(value)) if !must.allows(value.median))
+    }
+
+    fn check(&self, name: String) -> Option<Check> {
+        Some(Check::new(name, self.must()?, self.value))
+    }
+
+    fn text(&self) -> String {
+        let shown = report::shown(self.value);
+        let shown = if self.misses_must() { format!("**{shown}**") } else { shown };
+        match self.own_limit {
+            Some(limit) => format!("{shown} (must be {limit})"),
+            None => shown,
+        }
     }
 }
 
@@ -182,11 +235,10 @@ fn ratio(rounds: &[[Measurement; 2]], metric: Metric) -> Option<Quartiles> {
     Quartiles::of(rounds.iter().filter_map(|[ours, java]| Some((metric.of)(ours)? / (metric.of)(java)?)))
 }
 
-const LEAST_RATE: Limit = AtLeast(0.9);
-const MOST_CPU: Limit = AtMost(1.0);
 const INTRODUCTION: &str = "![All cells of the grid](grid.svg)
 
-A column names the shape of the load and the number of queues. Java's rows have its own figures, by which ours are divided. Bold figures miss their must.";
+A column names the shape of the load and the number of queues. Java's rows have its own figures, by which ours are divided. Bold figures miss their must.
+A cell [where Java is faster](../performance.md#where-java-is-faster) shows its own must, which replaces that of its row.";
 const COMPILER: &str = "## Java's compiler
 
 Its time does not count as Java's. But it shares the cores, so it lowers Java's rate where they are the limit: in a backlog of many queues.";
@@ -208,5 +260,18 @@ mod tests {
         let missed = Vec::from_iter(failures.iter().filter(|it| it.ends_with("but is 0.60")));
         assert!(missed.len() == 2 && missed[0].contains("group, ordered, hot 64"), "{missed:?}");
         assert_eq!(figures.text().matches("**0.60**").count(), 2);
+    }
+
+    #[test]
+    fn an_own_limit_replaces_the_general_one() {
+        for (own_limit, value, text, fails) in [
+            (None, 0.6, "**0.60**", true),
+            (Some(AtLeast(0.4)), 0.6, "0.60 (must be at least 0.40)", false),
+            (Some(AtLeast(0.4)), 0.3, "**0.30** (must be at least 0.40)", true),
+        ] {
+            let cell = Cell { value: Quartiles::of([value]), general_limit: Some(AtLeast(0.9)), own_limit };
+            assert_eq!(cell.text(), text);
+            assert_eq!(cell.check(String::new()).unwrap().failure().is_some(), fails, "{text}");
+        }
     }
 }

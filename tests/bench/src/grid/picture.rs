@@ -45,14 +45,14 @@ fn draw_table(area: &Area<'_>, table: &Table, (x, y): (i32, i32)) -> Result<()> 
         draw_cell(area, &topic.to_string(), WHITE, (x + column * CELL.0, y + CELL.1))?;
     }
     let ours = table.rows.iter().filter(|it| it.row.kind != Kind::Java);
-    for (line, TableRow { row, must, values }) in (2..).zip(ours) {
+    for (line, TableRow { row, cells, .. }) in (2..).zip(ours) {
         let y = y + line * CELL.1;
         if x == LEFT {
             write(area, &row.to_string(), 15, HPos::Right, (x - 8, y))?;
         }
-        for (column, value) in (0..).zip(values) {
-            let value = value.map_or(f64::NAN, |value| value.median);
-            let colour = match must {
+        for (column, cell) in (0..).zip(cells) {
+            let value = cell.value.map_or(f64::NAN, |value| value.median);
+            let colour = match cell.must() {
                 None => UNJUDGED,
                 Some(_) if table.goal.allows(value) => GOAL,
                 Some(must) if must.allows(value) => MET,
