@@ -5,6 +5,7 @@ mod figures;
 mod limits;
 mod picture;
 mod row;
+mod selection;
 mod servers;
 mod variant;
 
@@ -15,6 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub(crate) use self::selection::Selection;
 use self::{
     figures::{Figures, Steady},
     row::{Kind, PLAIN, Row, RowProcess},
@@ -26,33 +28,40 @@ use crate::{Measurement, Result, jvm, musts::Check};
 /// Over both brokers.
 const QUEUES: [u32; 3] = [4, 64, 256];
 
-/// Measures all cells, and draws them to `picture`. Returns the text of the page and the checks of its musts.
+/// Measures the chosen cells, and draws them to `picture`. Returns the page and the checks of its musts.
 pub(crate) fn measure(
+    selection: &Selection,
     max_rounds: usize,
     warm_up_limit: Duration,
     picture: &Path,
 ) -> Result<(String, Vec<Check>)> {
+    if selection.is_empty() {
+        return Ok((String::new(), Figures::default().checks(selection)));
+    }
+    let rows = Row::all().filter(|row| selection.has_row(*row));
     let mut grid = Grid {
         began: Instant::now(),
-        servers: GridServers::start()?,
-        processes: Row::all().map(RowProcess::start).collect::<Result<_>>()?,
+        servers: GridServers::start(|topic| selection.reads(topic))?,
+        processes: rows.map(RowProcess::start).collect::<Result<_>>()?,
         rounds: max_rounds.min(3),
         figures: Figures::default(),
     };
     grid.warm_up(Kind::Java, warm_up_limit)?;
-    grid.measure_rates(|kind| kind != Kind::Pop)?;
-    for variant in Variant::ALL {
+    grid.measure_rates(selection, |kind| kind != Kind::Pop)?;
+    for &variant in &selection.variants {
         grid.measure_variant(variant)?;
     }
     for queues in QUEUES {
-        grid.measure_steady(queues)?;
+        if selection.has_column(Topic::new(Shape::Steady, queues)) {
+            grid.measure_steady(queues)?;
+        }
     }
     // POP is the last, because its acks leave work at the brokers.
     grid.warm_up(Kind::Pop, warm_up_limit)?;
-    grid.measure_rates(|kind| kind == Kind::Pop)?;
+    grid.measure_rates(selection, |kind| kind == Kind::Pop)?;
     grid.progress("done");
     picture::draw(&grid.figures.tables(), picture)?;
-    Ok((grid.figures.text(), grid.figures.checks()))
+    Ok((grid.figures.text(), grid.figures.checks(selection)))
 }
 
 struct Grid {
@@ -80,8 +89,8 @@ impl Grid {
         Ok(())
     }
 
-    fn measure_rates(&mut self, is_chosen: impl Fn(Kind) -> bool) -> Result<()> {
-        for topic in Topic::with_rates() {
+    fn measure_rates(&mut self, selection: &Selection, is_chosen: impl Fn(Kind) -> bool) -> Result<()> {
+        for topic in Topic::with_rates().filter(|topic| selection.has_column(*topic)) {
             self.progress(&topic.to_string());
             for _ in 0..self.rounds_of(topic) {
                 for process in self.processes.iter_mut().filter(|process| is_chosen(process.row.kind)) {

@@ -59,10 +59,12 @@ pub(crate) struct RunOptions {
     /// Leaves out the published crates, which take long to build. The run still counts as full.
     #[arg(long)]
     no_published: bool,
-    /// Runs only the comparisons, or loads under trouble, with these names, as the progress shows them, such as backlog,old. Groups, grid and idle have none.
+    /// Runs only these comparisons, loads under trouble, or columns and variants of the grid, such as
+    /// backlog,old or hot4,orderedbatches. Groups and idle have none.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     parts: Vec<String>,
-    /// Runs only the clients with these names, as the pages show them, such as group-consumer,java. Not for groups, grid, idle and trouble.
+    /// Runs only these clients or rows of the grid, such as group-consumer,java or pull,pop-ordered. Not for
+    /// groups, idle and trouble.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     clients: Vec<String>,
     /// The most rounds of each comparison.
@@ -116,11 +118,18 @@ impl RunOptions {
         comparisons
     }
 
+    fn grid_selection(&self) -> grid::Selection {
+        grid::Selection::new(|part| is_chosen(&self.parts, part), |client| is_chosen(&self.clients, client))
+    }
+
     /// Refuses a name that selects nothing. Otherwise a typo would leave out the musts, and the run would pass.
     fn check_names<'a>(&self, planned: impl IntoIterator<Item = &'a Comparison>) -> Result<()> {
         let mut known = Vec::new();
         if self.sections().any(|section| section == Section::Trouble) {
             known.extend(trouble::load_names().map(str::to_owned));
+        }
+        if self.sections().any(|section| section == Section::Grid) {
+            known.extend(self.grid_selection().names());
         }
         for comparison in planned {
             known.push(comparison.part.name());
@@ -287,7 +296,8 @@ impl Suite {
             Section::Grid => {
                 self.servers.stop();
                 let picture = self.folder().join(GRID_PICTURE);
-                grid::measure(self.options.max_rounds(1), self.options.warm_up_limit(), &picture)?
+                let selection = self.options.grid_selection();
+                grid::measure(&selection, self.options.max_rounds(1), self.options.warm_up_limit(), &picture)?
             }
             Section::Idle => {
                 self.servers.stop();
@@ -396,6 +406,9 @@ mod tests {
             ("--clients jav", false),
             ("trouble --parts link", true),
             ("network --parts link", false),
+            ("grid --parts hot4,orderedbatches --clients pop,group-ordered", true),
+            ("grid --parts orderedbatches --clients pop", false),
+            ("network --parts hot4", false),
         ] {
             let options = options(arguments);
             let plan = options.plan(Section::Network, &Foreign::with_unbuilt_java());

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    QUEUES,
+    QUEUES, Selection,
     limits::Figure,
     row::{Kind, Row},
     servers::{Shape, Topic},
@@ -134,18 +134,23 @@ impl Figures {
         format!("{COMPILER}\n\n{}", report::table(&Vec::from_iter(headings), rows))
     }
 
-    pub(super) fn checks(&self) -> Vec<Check> {
+    pub(super) fn checks(&self, selection: &Selection) -> Vec<Check> {
         let mut checks = Vec::new();
         for Table { title, columns, rows, .. } in self.tables() {
             for TableRow { row, cells, .. } in rows {
                 for (topic, cell) in columns.iter().zip(cells) {
-                    checks.extend(cell.check(format!("{title}: {row}, {topic}")));
+                    let Some(mut check) = cell.check(format!("{title}: {row}, {topic}")) else { continue };
+                    check.is_left_out = !selection.has_row(row) || !selection.has_column(*topic);
+                    checks.push(check);
                 }
             }
         }
         for variant in Variant::ALL {
             for (figure, cell) in ["Rate", "CPU"].into_iter().zip(self.variant_cells(variant)) {
-                checks.extend(cell.check(format!("{figure} ÷ Java: {}", variant.title())));
+                let name = format!("{figure} ÷ Java: {}", variant.title());
+                let Some(mut check) = cell.check(name) else { continue };
+                check.is_left_out = !selection.variants.contains(&variant);
+                checks.push(check);
             }
         }
         checks
@@ -256,7 +261,8 @@ mod tests {
                 .rates
                 .insert((row, topic), vec![Measurement { requests, wall_ns: 1, ..Measurement::default() }]);
         }
-        let failures = Vec::from_iter(figures.checks().iter().filter_map(Check::failure));
+        let checks = figures.checks(&Selection::new(|_| true, |_| true));
+        let failures = Vec::from_iter(checks.iter().filter_map(Check::failure));
         let missed = Vec::from_iter(failures.iter().filter(|it| it.ends_with("but is 0.60")));
         assert!(missed.len() == 2 && missed[0].contains("group, ordered, hot 64"), "{missed:?}");
         assert_eq!(figures.text().matches("**0.60**").count(), 2);

@@ -103,8 +103,8 @@ pub(super) struct GridServers {
 }
 
 impl GridServers {
-    /// Starts the servers, and stores all backlogs.
-    pub(super) fn start() -> Result<Self> {
+    /// Starts the servers, and stores the backlogs that are needed.
+    pub(super) fn start(is_needed: impl Fn(Topic) -> bool) -> Result<Self> {
         let options = jvm::BROKER_OPTIONS.map(str::to_owned);
         let broker = |name| {
             BrokerSpec::new(name)
@@ -122,7 +122,7 @@ impl GridServers {
             relays: relays.collect::<Result<_, _>>()?,
             cluster,
         };
-        for topic in Topic::with_rates().chain([Topic::COMPRESSED]) {
+        for topic in Topic::with_rates().chain([Topic::COMPRESSED]).filter(|topic| is_needed(*topic)) {
             servers.create(topic)?;
             servers.runtime.block_on(servers.fill(topic))?;
         }
