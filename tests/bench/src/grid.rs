@@ -60,7 +60,7 @@ pub(crate) fn measure(
     grid.warm_up(Kind::Pop, warm_up_limit)?;
     grid.measure_rates(selection, |kind| kind == Kind::Pop)?;
     grid.progress("done");
-    picture::draw(&grid.figures.tables(), picture)?;
+    picture::draw(&grid.figures, picture)?;
     Ok((grid.figures.text(), grid.figures.checks(selection)))
 }
 

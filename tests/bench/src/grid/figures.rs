@@ -43,6 +43,8 @@ pub(super) struct Table {
     pub(super) columns: Vec<Topic>,
     pub(super) rows: Vec<TableRow>,
     pub(super) goal: Limit,
+    /// Whether our rows have figures that are not divided by Java's.
+    pub(super) is_absolute: bool,
 }
 
 pub(super) struct TableRow {
@@ -87,7 +89,7 @@ impl Figures {
         );
         let trail = Table::new("Seconds that the offset trails", steady(), AtMost(0.2))
             .with_rows(of_steady(|it| Some(it.trail)), |_| Some(AtMost(1.0)));
-        [rate, delay, cpu, requests, trail]
+        [rate, delay, cpu, requests, Table { is_absolute: true, ..trail }]
     }
 
     fn rounds(&self, row: Row, topic: Topic, metric: Metric) -> Vec<f64> {
@@ -159,7 +161,7 @@ impl Figures {
 
 impl Table {
     fn new(title: &'static str, columns: impl Iterator<Item = Topic>, goal: Limit) -> Self {
-        Self { title, columns: columns.collect(), rows: Vec::new(), goal }
+        Self { title, columns: columns.collect(), rows: Vec::new(), goal, is_absolute: false }
     }
 
     fn with_rows(self, rounds: impl Fn(Row, Topic) -> Vec<f64>, must: impl Fn(Row) -> Option<Limit>) -> Self {
@@ -184,6 +186,12 @@ impl Table {
         self
     }
 
+    /// The median of one of our cells, divided by Java's.
+    pub(super) fn ratio(&self, row: Row, column: usize) -> Option<f64> {
+        let median = |row| Some(self.rows.iter().find(|it| it.row == row)?.cells[column].value?.median);
+        if self.is_absolute { Some(median(row)? / median(row.of_java())?) } else { median(row) }
+    }
+
     fn text(&self) -> String {
         let headings = ["consumer", "must be"]
             .map(str::to_owned)
@@ -203,7 +211,7 @@ impl Table {
 }
 
 impl Cell {
-    pub(super) fn must(&self) -> Option<Limit> {
+    fn must(&self) -> Option<Limit> {
         self.own_limit.or(self.general_limit)
     }
 
@@ -279,5 +287,19 @@ mod tests {
             assert_eq!(cell.text(), text);
             assert_eq!(cell.check(String::new()).unwrap().failure().is_some(), fails, "{text}");
         }
+    }
+
+    #[test]
+    fn a_ratio_is_divided_by_java_once() {
+        let mut figures = Figures::default();
+        let ours = Row { kind: Kind::Group, is_ordered: true };
+        for (row, requests, trail) in [(ours, 6, 0.5), (ours.of_java(), 2, 0.125)] {
+            let measured = Measurement { requests: 1, ..Measurement::default() };
+            figures.steady.insert((row, QUEUES[0]), Steady { measured, requests, trail });
+        }
+        let [.., requests, trail] = figures.tables();
+        assert_eq!(requests.ratio(ours, 0), Some(3.0));
+        assert_eq!(trail.ratio(ours, 0), Some(4.0));
+        assert_eq!(trail.ratio(ours, 1), None);
     }
 }
