@@ -26,7 +26,7 @@ const BEHIND_JAVA: &[(Figure, &str, &str, f64)] = &[
     (Cpu, "pull, ordered", "backlog 256", 1.66),
 ];
 
-/// The margin for a rate that the round trip limits. The medians of three runs were at most 8 % apart.
+/// The margin for a rate that the round trip limits. The medians of two runs were at most 8 % apart.
 const NARROW_MARGIN: f64 = 0.1;
 /// The margin for a figure that depends on the shared cores. A wide backlog has only two rounds, which were
 /// up to a quarter from their median, and the figure in the table is as uncertain as that of a new run.

@@ -48,11 +48,11 @@ pub(super) fn draw(figures: &Figures, path: &Path) -> Result<()> {
 fn draw_legend(area: &Area<'_>, y: i32) -> Result<()> {
     write(area, "Ours ÷ Java", 19, HPos::Right, (LEFT - 8, y))?;
     let legend = [
-        (MUCH_BETTER, format!("≥ {MUCH}× better")),
+        (MUCH_BETTER, format!("≥{MUCH}× better")),
         (BETTER, "better".to_owned()),
         (LEVEL, format!("within {:.0} %", (NOTICEABLE - 1.0) * 100.0)),
         (WORSE, "worse".to_owned()),
-        (MUCH_WORSE, format!("≥ {MUCH}× worse")),
+        (MUCH_WORSE, format!("≥{MUCH}× worse")),
     ];
     let mut x = LEFT;
     for (colour, meaning) in legend {

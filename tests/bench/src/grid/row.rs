@@ -4,7 +4,7 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `join KIND IS_ORDERED HANDLER NAMESRV GROUP TOPIC` | starts a consumer with a handler such as [`PLAIN`] |
+//! | `join KIND IS_ORDERED HANDLER NAMESRV GROUP TOPIC` | starts a consumer; [`PLAIN`] is one handler |
 //! | `lap MESSAGES MILLISECONDS` | waits until the consumer has handled that many messages in all, or for that time |
 //! | `leave` | shuts the consumer down |
 
