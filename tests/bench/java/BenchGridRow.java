@@ -109,6 +109,10 @@ public final class BenchGridRow {
         for (MessageExt message : batch) {
             if (message.getQueueOffset() == next) {
                 next++;
+            } else if (message.getQueueOffset() > next) {
+                // The total alone would not tell a gap from a slow run.
+                System.err.println(queue + " has delivered " + message.getQueueOffset() + " before " + next);
+                break;
             }
         }
         nextOffsets.put(queue, next);

@@ -145,6 +145,10 @@ impl Meter {
         for offset in offsets {
             if offset == *next {
                 *next += 1;
+            } else if offset > *next {
+                // The total alone would not tell a gap from a slow run.
+                eprintln!("bench: {queue:?} has delivered offset {offset} before {next}");
+                break;
             }
         }
         self.handled.fetch_add(next.abs_diff(first), Relaxed);
@@ -193,7 +197,7 @@ mod tests {
             ("in order", "a", [2, 3], 4),
             ("another queue", "b", [0, 1], 4),
             ("repeated", "a", [1, 2], 3),
-            ("overtaken", "a", [3, 2], 3),
+            ("overtaken", "a", [3, 2], 2),
             ("lost", "a", [3, 4], 2),
         ] {
             let meter = Meter::default();

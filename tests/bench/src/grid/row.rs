@@ -105,7 +105,10 @@ impl RowProcess {
         self.leave()?;
         let stored = u64::from(topic.readable());
         if handler == ORDERED_BATCHES && self.handled != stored {
-            return Err(format!("{}: {} of {stored} messages came in order", self.row, self.handled).into());
+            let Self { row, handled, .. } = self;
+            return Err(
+                format!("{row}: {handled} of {stored} messages came in order within {LIMIT:?}").into()
+            );
         }
         Ok(measured)
     }
