@@ -14,7 +14,7 @@
 //! | what limits the consumer | `load.rs`, `progress.rs` | the task that follows the route |
 //! | the buffer | `buffer.rs` | the pollers, under the lock of their window |
 //! | the receipt handles and invisible times of a response | `lease.rs`, `batch_message.rs` | the messages of that response |
-//! | `Handlers`: keeps the messages of `run` invisible, and settles them | `handler.rs` | `PopShared`, and the task of each handler |
+//! | `Handlers`: keeps the messages of `run` invisible, and settles them | `handler.rs` | `PopShared`, and the tasks that run handlers |
 //! | `Settler`: tells brokers the outcomes | `settle.rs`, with `ack_queues.rs`, `background_acks.rs` and `dead_letters.rs` | the pollers and each delivery, so an ack works after the close |
 //!
 //! # The life of a message

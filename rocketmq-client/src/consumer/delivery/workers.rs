@@ -13,7 +13,6 @@ use std::{
 };
 
 use tokio::{
-    sync::oneshot,
     task::JoinSet,
     time::{Sleep, sleep},
 };
@@ -31,13 +30,26 @@ pub(super) struct WorkerPool<J> {
 /// The side of the pool that a task has.
 pub(super) struct Worker<J> {
     state: Arc<Mutex<PoolState<J>>>,
-    first: Option<J>,
+    mailbox: Arc<Mutex<Mailbox<J>>>,
+    is_busy: bool,
+}
+
+/// Where a worker finds its next job. A channel for each job would take twice the instructions.
+enum Mailbox<J> {
+    Empty,
+    Full(J),
+    /// The worker is dismissed, or has ended.
+    Closed,
+}
+
+struct IdleWorker<J> {
+    mailbox: Arc<Mutex<Mailbox<J>>>,
+    waker: Waker,
 }
 
 struct PoolState<J> {
     workers: usize,
-    /// The way to each idle worker, which ends if its sender is dropped.
-    idle: Vec<oneshot::Sender<J>>,
+    idle: Vec<IdleWorker<J>>,
     /// Set while the owner of the pool waits for a job to end.
     owner: Option<Waker>,
 }
@@ -49,26 +61,30 @@ impl<J> WorkerPool<J> {
     }
 
     /// Passes `job` to an idle worker. If there is none, spawns the future that `work` returns.
-    pub(super) fn start<F>(&mut self, mut job: J, work: impl FnOnce(Worker<J>) -> F)
+    pub(super) fn start<F>(&mut self, job: J, work: impl FnOnce(Worker<J>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         while let Some(idle) = self.take_idle() {
-            match idle.send(job) {
-                Ok(()) => return,
+            let mut mailbox = idle.mailbox.lock();
+            if matches!(*mailbox, Mailbox::Closed) {
                 // The worker has ended with its runtime.
-                Err(returned) => job = returned,
+                continue;
             }
+            *mailbox = Mailbox::Full(job);
+            drop(mailbox);
+            return idle.waker.wake();
         }
         self.reap();
         self.state.lock().workers += 1;
-        let worker = Worker { state: Arc::clone(&self.state), first: Some(job) };
+        let mailbox = Arc::new(Mutex::new(Mailbox::Full(job)));
+        let worker = Worker { state: Arc::clone(&self.state), mailbox, is_busy: false };
         // Tokio copies the room for a task's future about ten times, which costs more than this allocation.
         self.tasks.spawn(Box::pin(work(worker)));
     }
 
     /// The worker that was busy last, whose memory is most likely still in the cache.
-    fn take_idle(&self) -> Option<oneshot::Sender<J>> {
+    fn take_idle(&self) -> Option<IdleWorker<J>> {
         self.state.lock().idle.pop()
     }
 
@@ -105,8 +121,10 @@ impl<J> WorkerPool<J> {
 
     fn dismiss_idle(&self) {
         let idle = mem::take(&mut self.state.lock().idle);
-        // This wakes the workers, so the lock is released first.
-        drop(idle);
+        for worker in idle {
+            *worker.mailbox.lock() = Mailbox::Closed;
+            worker.waker.wake();
+        }
     }
 
     /// Frees the memory of the tasks that have ended.
@@ -116,24 +134,35 @@ impl<J> WorkerPool<J> {
 }
 
 impl<J> Worker<J> {
-    /// Ends the last job, and waits for the next one. `None` if the worker has to end. Not cancel safe.
-    pub(super) async fn next(&mut self) -> Option<J> {
-        if self.first.is_some() {
-            return self.first.take();
-        }
-        let (sender, job) = oneshot::channel();
-        {
-            let mut state = self.state.lock();
-            state.idle.push(sender);
-            unlock_and_wake(state);
-        }
-        job.await.ok()
+    /// Ends the last job, and waits for the next one. `None` if the worker has to end. The worker's task has
+    /// to await this directly, since only the waker of the first poll is kept.
+    pub(super) fn next(&mut self) -> impl Future<Output = Option<J>> {
+        poll_fn(|cx| {
+            if mem::take(&mut self.is_busy) {
+                let idle = IdleWorker { mailbox: Arc::clone(&self.mailbox), waker: cx.waker().clone() };
+                let mut state = self.state.lock();
+                state.idle.push(idle);
+                unlock_and_wake(state);
+                return Poll::Pending;
+            }
+            match mem::replace(&mut *self.mailbox.lock(), Mailbox::Empty) {
+                Mailbox::Full(job) => {
+                    self.is_busy = true;
+                    Poll::Ready(Some(job))
+                }
+                // An earlier job has left a timer or a waker behind.
+                Mailbox::Empty => Poll::Pending,
+                Mailbox::Closed => Poll::Ready(None),
+            }
+        })
     }
 }
 
-/// A worker that panics gives up its place, too.
+/// A worker that panics or is aborted gives up its place, too.
 impl<J> Drop for Worker<J> {
     fn drop(&mut self) {
+        // The drop of a job runs the application's code, so it comes last, and under no lock.
+        let _unstarted = mem::replace(&mut *self.mailbox.lock(), Mailbox::Closed);
         let mut state = self.state.lock();
         state.workers -= 1;
         unlock_and_wake(state);
@@ -216,6 +245,16 @@ mod tests {
         pool.start(5, work);
         pool.finish().await;
         assert_eq!(began.elapsed().as_secs(), 5);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_worker_that_is_woken_without_a_job_counts_once() {
+        let mut pool = WorkerPool::new();
+        pool.start(1, work);
+        poll_fn(|cx| pool.poll_below(1, cx)).await;
+        pool.state.lock().idle[0].waker.wake_by_ref();
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!((pool.state.lock().idle.len(), alive_tasks()), (1, 1));
     }
 
     #[tokio::test(start_paused = true)]

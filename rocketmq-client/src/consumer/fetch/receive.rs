@@ -275,7 +275,7 @@ impl Supervisor for Fetcher {
         delivery.release(pause);
     }
 
-    /// The queue may have been released while the handler waited for its task, and a lock can expire at any time.
+    /// The queue may have been released while the handler waited for its worker, and a lock can expire at any time.
     fn may_begin(&self, deliveries: &[Fetched]) -> bool {
         !deliveries.iter().any(Fetched::is_revoked)
     }
@@ -285,7 +285,7 @@ impl Supervisor for Fetcher {
         deliveries: &[Fetched],
         process: impl Future<Output = T> + Send,
     ) -> Option<T> {
-        // `select!` would do the same, with several times the instructions in each poll.
+        // The handler is polled first, so one that has ended does not count as stopped.
         match select(pin!(process), pin!(until_stopped(deliveries))).await {
             Either::Left((output, _)) => Some(output),
             Either::Right(_) => None,
@@ -309,7 +309,7 @@ impl Supervisor for Fetcher {
             &failure.reason,
         );
         let queue = queue_of(&delivery);
-        // This future is boxed below, so that the task of each message stays small.
+        // This future is boxed below, so that the task of each worker stays small.
         let failed = async {
             tokio::select! {
                 biased;
@@ -345,17 +345,18 @@ async fn until_stopped(deliveries: &[Fetched]) {
 
 /// Waits until the handler of `delivery` has to be stopped, because its queue was released or moved.
 async fn stopped(delivery: &Fetched) {
-    let (fetcher, ticket) = (&delivery.fetcher, delivery.ticket);
-    let signals = fetcher.window.read(|buffer| Some(Arc::clone(&buffer.get(ticket.queue)?.signals)));
-    while let Some(signals) = &signals {
-        let changed = signals.changed.notified();
-        match fetcher
-            .window
-            .read(|buffer| buffer.get(ticket.queue).map(|it| (it.phase(), it.stop_time(ticket))))
-        {
-            None | Some((Phase::Released | Phase::Lost, _)) => break,
-            Some((_, None)) => changed.await,
-            Some((_, Some(at))) => tokio::select! {
+    let Fetched { fetcher, ticket, .. } = delivery;
+    // The wait begins under the lock, so it misses no change after this look at the queue.
+    let watch = |buffer: &Buffer| match buffer.get(ticket.queue) {
+        Some(queue) if queue.phase() < Phase::Released => {
+            Some((Arc::clone(&queue.signals.changed).notified_owned(), queue.stop_time(*ticket)))
+        }
+        Some(_) | None => None,
+    };
+    while let Some((changed, stop_time)) = fetcher.window.read(watch) {
+        match stop_time {
+            None => changed.await,
+            Some(at) => tokio::select! {
                 () = changed => {}
                 () = Box::pin(sleep_until(at)) => return,
             },

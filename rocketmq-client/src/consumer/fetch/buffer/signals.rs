@@ -26,7 +26,7 @@ pub(crate) enum Signal {
 /// What the tasks of one queue wait for.
 #[derive(Debug, Default)]
 pub(crate) struct QueueSignals {
-    pub(crate) changed: Notify,
+    pub(crate) changed: Arc<Notify>,
     pub(crate) demand: Notify,
     pub(crate) delay: Notify,
     pub(crate) broker: Arc<BrokerSignals>,
