@@ -1,8 +1,7 @@
-//! What the transport costs in allocations, memory and instructions. The allocator of this program counts for each thread.
+//! What the transport costs in allocations and memory. The allocator of this program counts for each thread.
 
 mod calls;
 mod codec;
-mod instruction_gate;
 mod memory;
 mod peers;
 #[path = "../support/responder.rs"]

@@ -1,6 +1,5 @@
 //! The comparison of instruction counts with their figures.
 
-#[path = "../../benches/instructions/figures.rs"]
 mod figures;
 
 use figures::{Difference, Figure, Figures, Part, TOLERANCE, compare};

@@ -103,4 +103,4 @@ fn usage() -> Box<dyn Error> {
     format!("usage: instructions [run OPERATION COUNT], with one of the operations\n{names}").into()
 }
 
-const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions/figures.txt");
+const FIGURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/figures.txt");

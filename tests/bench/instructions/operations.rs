@@ -1,7 +1,9 @@
 //! The operations whose instructions are counted.
 
+mod broker;
 mod call;
 mod codec;
+mod consume;
 mod samples;
 mod table;
 
@@ -35,4 +37,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("call-256", [1_024, 3_072], call::many_in_flight),
     Operation::new("call-256-4k", [1_024, 3_072], call::large_frames),
     Operation::new("call-256-4k-by-1k", [1_024, 3_072], call::large_frames_over_a_small_pipe),
+    Operation::new("consume", [8_192, broker::MAX_MESSAGES], consume::unordered),
+    Operation::new("consume-ordered", [8_192, broker::MAX_MESSAGES], consume::ordered),
 ];

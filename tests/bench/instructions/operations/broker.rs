@@ -1,0 +1,153 @@
+//! A name server and broker in memory, with a backlog for one member. The embedded broker has sockets, and
+//! would add its own work to the counts. This one answers a pull with a slice of prepared records.
+
+use std::{
+    future::ready,
+    sync::{Arc, OnceLock},
+};
+
+use bytes::{BufMut, Bytes};
+use rocketmq_transport::{
+    Code, Command, Connector, Header, Response, ServerConfig, Stream, WriteReport, serve,
+    test_support::Network,
+};
+use serde_json::{Value, json};
+
+use super::samples::BODY;
+
+struct Broker {
+    /// The records of each queue. All are prepared whatever `end` is, so each run has the same set-up.
+    queues: Vec<Bytes>,
+    /// The number of messages in each queue.
+    end: usize,
+    member: OnceLock<Value>,
+}
+
+/// Serves `count` messages in all, until the runtime ends.
+pub(super) fn start(count: u64) -> Arc<dyn Connector> {
+    assert!(count <= MAX_MESSAGES && count.is_multiple_of(QUEUES.into()), "all queues have the same length");
+    let records = |queue| Vec::from_iter((0..QUEUE_LEN).map(|offset| record(queue, offset))).concat().into();
+    let end = count as usize / QUEUES as usize;
+    let broker = Broker { queues: (0..QUEUES).map(records).collect(), end, member: OnceLock::new() };
+    let handler = Arc::new(move |request: Command, _| ready(broker.respond(&request)));
+    let mut network = Network::new(1 << 20);
+    let connector = network.connector();
+    tokio::spawn(async move {
+        loop {
+            let stream = Stream::new(network.accept().await.into_stream(), WriteReport::Exact);
+            tokio::spawn(serve(
+                stream,
+                ([192, 0, 2, 2], 1).into(),
+                Arc::clone(&handler),
+                ServerConfig::default(),
+            ));
+        }
+    });
+    connector
+}
+
+impl Broker {
+    fn respond(&self, request: &Command) -> Option<Response> {
+        let body = || serde_json::from_slice::<Value>(request.body()).expect("a body in JSON");
+        Some(match request.code() {
+            PULL => return self.pull(request),
+            ROUTE => {
+                let queues = if is_of_topic(request) { QUEUES } else { 1 };
+                json_response(&json!({
+                    "brokerDatas": [{"brokerName": "a", "brokerAddrs": {"0": ADDRESS}}],
+                    "queueDatas": [{"brokerName": "a", "perm": 6, "readQueueNums": queues, "writeQueueNums": 1}],
+                }))
+            }
+            HEARTBEAT => {
+                self.member.get_or_init(|| body()["clientID"].take());
+                response((), Bytes::new())
+            }
+            MEMBERS => json_response(&json!({"consumerIdList": self.member.get().as_slice()})),
+            LOCK => json_response(&json!({"lockOKMQSet": body()["mqSet"]})),
+            COMMITTED_OFFSET | MIN_OFFSET => response([("offset", "0")], Bytes::new()),
+            COMMIT | UNLOCK | UNREGISTER => response((), Bytes::new()),
+            code => Response::not_supported(code),
+        })
+    }
+
+    /// A pull at the end of its queue gets no response.
+    fn pull(&self, request: &Command) -> Option<Response> {
+        let fields = request.select(["queueId", "queueOffset", "maxMsgNums"]);
+        let [queue, offset, max] = fields.map(|field| field.require::<usize>().expect("a number"));
+        if !is_of_topic(request) || offset >= self.end {
+            return None;
+        }
+        let next = self.end.min(offset + max);
+        let records = &self.queues[queue];
+        let record_len = records.len() / QUEUE_LEN as usize;
+        let header = [
+            ("suggestWhichBrokerId", 0),
+            ("nextBeginOffset", next),
+            ("minOffset", 0),
+            ("maxOffset", self.end),
+        ];
+        let header = header.map(|(name, number)| (name, number.to_string()));
+        Some(response(header, records.slice(offset * record_len..next * record_len)))
+    }
+}
+
+/// False for the retry topic, which is empty.
+fn is_of_topic(request: &Command) -> bool {
+    request.field("topic").as_deref() == Some(TOPIC)
+}
+
+fn response(header: impl Header + 'static, body: Bytes) -> Response {
+    Response { code: Code::SUCCESS, remark: None, header: Box::new(header), body }
+}
+
+fn json_response(body: &Value) -> Response {
+    response((), body.to_string().into())
+}
+
+/// A stored message (`MessageDecoder`).
+fn record(queue: u32, offset: u64) -> Vec<u8> {
+    let body = [b'.'; BODY];
+    let mut record = Vec::new();
+    record.put_u32(MAGIC);
+    record.put_u32(crc32fast::hash(&body) & 0x7FFF_FFFF);
+    record.put_u32(queue);
+    // The application's flag.
+    record.put_u32(0);
+    record.put_u64(offset);
+    // The offset in the log, and the system's flag.
+    record.put_bytes(0, 12);
+    // When and where the message was made, and stored.
+    for _ in 0..2 {
+        record.put_u64(1_700_000_000_000);
+        record.put_slice(&[192, 0, 2, 1, 0, 0, 0, 1]);
+    }
+    // The number of retries, and the offset of a transaction.
+    record.put_bytes(0, 12);
+    record.put_u32(BODY as u32);
+    record.put_slice(&body);
+    record.put_u8(TOPIC.len() as u8);
+    record.put_slice(TOPIC.as_bytes());
+    record.put_u16(PROPERTIES.len() as u16);
+    record.put_slice(PROPERTIES);
+    [&(4 + record.len() as u32).to_be_bytes()[..], &record].concat()
+}
+
+pub(super) const ADDRESS: &str = "192.0.2.1:10911";
+pub(super) const TOPIC: &str = "orders";
+pub(super) const MAX_MESSAGES: u64 = QUEUES as u64 * QUEUE_LEN;
+const QUEUES: u32 = 64;
+const QUEUE_LEN: u64 = 512;
+const MAGIC: u32 = 0xDAA3_20A7;
+const PROPERTIES: &[u8] = b"UNIQ_KEY\x017F0000010B2C18B4AAC216A5C5D20000\x02CLUSTER\x01DefaultCluster\x02";
+
+// From `RequestCode`.
+const PULL: Code = Code(11);
+const COMMITTED_OFFSET: Code = Code(14);
+const COMMIT: Code = Code(15);
+const MIN_OFFSET: Code = Code(31);
+const HEARTBEAT: Code = Code(34);
+const UNREGISTER: Code = Code(35);
+const MEMBERS: Code = Code(38);
+const LOCK: Code = Code(41);
+const UNLOCK: Code = Code(42);
+const ROUTE: Code = Code(105);
