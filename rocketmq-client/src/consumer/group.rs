@@ -293,7 +293,7 @@ impl GroupConsumer {
     /// chooses otherwise. A future is dropped when the time of a shutdown is up, or 5 s after a reset of the offsets. An ordered member, or one
     /// with `before_release`, also drops it if it loses its queue, or after the [`GroupConsumerBuilder::handover_timeout`].
     ///
-    /// Each future gets a task. One that blocks its thread delays other tasks, also those that renew locks: use `tokio::task::spawn_blocking`.
+    /// Each future has a task to itself while it runs. One that blocks its thread delays other tasks, also those that renew locks: use `tokio::task::spawn_blocking`.
     ///
     /// # Errors
     ///

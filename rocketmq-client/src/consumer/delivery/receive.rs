@@ -1,4 +1,5 @@
-//! Receiving single messages and batches from any kind of consumer. `fetch/receive.rs` and `pop/receive.rs` implement [`DeliverySource`].
+//! Receiving single messages and batches from any kind of consumer. `fetch/receive.rs` and `pop/receive.rs`
+//! implement [`DeliverySource`].
 
 use std::{
     mem,
@@ -48,8 +49,8 @@ pub(crate) trait DeliverySource: Sync {
         }
     }
 
-    /// Adds the buffered messages that may join `batch`, and puts back those that may no longer be delivered. Returns whether waiting can
-    /// bring more.
+    /// Adds the buffered messages that may join `batch`, and puts back those that may no longer be delivered.
+    /// Returns whether waiting can bring more.
     fn fill(&self, batch: &mut Batch<Self::Delivery>) -> bool;
 
     /// Until when a batch that begins with `first` may `wait` for more. `None` for no limit.
@@ -100,7 +101,8 @@ pub(crate) struct BatchLimit {
 }
 
 impl BatchLimit {
-    /// Only the first message of a batch waits for the `rate`, so a batch has at most the messages of one second.
+    /// Only the first message of a batch waits for the `rate`, so a batch has at most the messages of one
+    /// second.
     fn max_at(self, rate: Option<NonZeroU32>) -> NonZeroUsize {
         rate.and_then(|rate| rate.try_into().ok()).map_or(self.max, |rate| self.max.min(rate))
     }
@@ -148,7 +150,8 @@ struct Filling<'a, S: DeliverySource> {
 }
 
 impl<S: DeliverySource> Filling<'_, S> {
-    /// Waits for `change` until `deadline`. The batch is empty afterwards if the consumer has taken its messages back.
+    /// Waits for `change` until `deadline`. The batch is empty afterwards if the consumer has taken its
+    /// messages back.
     async fn wait(&mut self, deadline: Option<Instant>, change: Notified<'_>) {
         self.deposited = self.source.deliveries().waiting_batches.deposit(&mut self.batch.deliveries);
         if self.deposited.is_some() {
@@ -273,5 +276,6 @@ pub(crate) async fn next_batch<S: DeliverySource>(
     }
 }
 
-/// How long a closed consumer keeps messages for a receiver that does not ask for them. The application may no longer poll its future.
+/// How long a closed consumer keeps messages for a receiver that does not ask for them. The application may
+/// no longer poll its future.
 pub(crate) const RECEIVER_WAIT: Duration = Duration::from_secs(1);

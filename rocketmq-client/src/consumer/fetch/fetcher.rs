@@ -87,7 +87,8 @@ pub(crate) struct QueueSource {
     pub(crate) file: Option<Arc<OffsetFile>>,
 }
 
-/// A queue in the buffer of a consumer. Cheap to clone. Once the queue is removed, the methods of this handle return `None`.
+/// A queue in the buffer of a consumer. Cheap to clone. Once the queue is removed, the methods of this handle
+/// return `None`.
 #[derive(Clone)]
 pub(crate) struct Queue {
     pub(crate) fetcher: Arc<Fetcher>,
@@ -211,7 +212,8 @@ impl Fetcher {
         queues.into_iter().for_each(|queue| self.update(|buffer| buffer.set_paused(queue, is_paused)));
     }
 
-    /// Ends the pulls. The buffer is closed first, so that each queue that is released from now on is counted.
+    /// Ends the pulls. The buffer is closed first, so that each queue that is released from now on is
+    /// counted.
     pub(crate) fn close(&self) {
         self.update(|buffer| buffer.close(Phase::Draining));
         self.closing.cancel();
@@ -219,8 +221,9 @@ impl Fetcher {
         self.deliveries.handlers.close();
     }
 
-    /// Ends this consumer for the shutdown of its client. `shut_down` closes the consumer and waits for its end. The returned future also waits
-    /// for the messages that the application holds, and counts them with those of the handlers.
+    /// Ends this consumer for the shutdown of its client. `shut_down` closes the consumer and waits for its
+    /// end. The returned future also waits for the messages that the application holds, and counts them with
+    /// those of the handlers.
     pub(crate) fn drain_with<F: Future, S: FnOnce() -> F>(
         self: Arc<Self>,
         bound: Duration,
@@ -238,14 +241,16 @@ impl Fetcher {
             let repeated = left.repeated as usize;
             ShutdownReport {
                 finished: run.finished + held.finished,
-                // The counters and the buffer both include the messages that were in progress, so the numbers are not added.
+                // The counters and the buffer both include the messages that were in progress, so the numbers
+                // are not added.
                 unfinished: (run.unfinished + held.unfinished).max(unfinished) + repeated,
                 ..run
             }
         }
     }
 
-    /// Runs `main` as the main task. If its runtime drops it, the queues stay in the buffer for the next main task, which may never come.
+    /// Runs `main` as the main task. If its runtime drops it, the queues stay in the buffer for the next main
+    /// task, which may never come.
     pub(crate) fn guard_acks<F: Future<Output = ()>>(
         self: &Arc<Self>,
         main: F,
@@ -332,8 +337,8 @@ impl Queue {
         self.fetcher.update(|buffer| buffer.update(self.id, change))
     }
 
-    /// Waits until `check` returns a value. `check` runs again after each change of the epoch, the phase or the pause. `None` once the queue
-    /// is removed. Cancel safe.
+    /// Waits until `check` returns a value. `check` runs again after each change of the epoch, the phase or
+    /// the pause. `None` once the queue is removed. Cancel safe.
     pub(super) async fn until<T>(&self, check: impl Fn(&QueueState) -> Option<T>) -> Option<T> {
         loop {
             let changed = self.signals.changed.notified();
@@ -354,8 +359,8 @@ impl Window<Buffer> {
     }
 }
 
-/// After which time a shutdown within `bound` stops the messages in progress. The rest is for the commit, the unlock and the end of a
-/// membership.
+/// After which time a shutdown within `bound` stops the messages in progress. The rest is for the commit, the
+/// unlock and the end of a membership.
 pub(crate) fn stop_time(bound: Duration) -> Duration {
     bound - Duration::from_secs(1).min(bound / 4)
 }

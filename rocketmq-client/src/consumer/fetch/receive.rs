@@ -36,7 +36,8 @@ use crate::{
     observe::ConsumerObserver,
 };
 
-/// The buffer of a consumer, as receivers use it. Each receive first calls `ensure_running`, which starts the tasks of the consumer.
+/// The buffer of a consumer, as receivers use it. Each receive first calls `ensure_running`, which starts the
+/// tasks of the consumer.
 pub(crate) struct FetchSource<'a, F> {
     pub(crate) fetcher: &'a Arc<Fetcher>,
     pub(crate) ensure_running: F,
@@ -179,7 +180,8 @@ impl Fetcher {
         output
     }
 
-    /// Turns an entry that was taken from the buffer into a message or an error. An unreadable message is reported and finished, and gives `None`.
+    /// Turns an entry that was taken from the buffer into a message or an error. An unreadable message is
+    /// reported and finished, and gives `None`.
     fn open(
         self: &Arc<Self>,
         (ticket, content): (Ticket, EntryContent),
@@ -200,7 +202,8 @@ impl Fetcher {
         failure.err().map(Err)
     }
 
-    /// Adds the next messages of the batch's queue. Returns true after an unreadable message, which may have freed a key: the caller then calls again.
+    /// Adds the next messages of the batch's queue. Returns true after an unreadable message, which may have
+    /// freed a key: the caller then calls again.
     fn fill_in_order(self: &Arc<Self>, batch: &mut Batch<Fetched>) -> bool {
         let Some(first) = batch.iter().next().map(|it| it.ticket) else { return false };
         let now = Instant::now();
@@ -218,7 +221,8 @@ impl Fetcher {
         false
     }
 
-    /// Whether other queues would wait in vain for an ordered batch: the batch's queue has no more messages, or the others fill the buffer.
+    /// Whether other queues would wait in vain for an ordered batch: the batch's queue has no more messages,
+    /// or the others fill the buffer.
     fn delays_other_queues(&self, batch: &Batch<Fetched>) -> bool {
         let Some(id) = batch.iter().next().map(|first| first.ticket.queue) else { return false };
         let is_idle =
@@ -275,7 +279,8 @@ impl Supervisor for Fetcher {
         delivery.release(pause);
     }
 
-    /// The queue may have been released while the handler waited for its worker, and a lock can expire at any time.
+    /// The queue may have been released while the handler waited for its worker, and a lock can expire at any
+    /// time.
     fn may_begin(&self, deliveries: &[Fetched]) -> bool {
         !deliveries.iter().any(Fetched::is_revoked)
     }
@@ -363,7 +368,8 @@ async fn stopped(delivery: &Fetched) {
         }
     }
     if fetcher.settings.lets_handlers_finish {
-        // The next owner repeats the message anyway. Stopping the handler would only leave its work half done.
+        // The next owner repeats the message anyway. Stopping the handler would only leave its work half
+        // done.
         fetcher.stopping.cancelled().await;
     }
 }

@@ -72,8 +72,9 @@ impl Supervisor for Handlers {
         !self.stop.is_cancelled()
     }
 
-    /// The invisible time is extended each time that half of what is left has passed. So a message that has waited in the buffer is extended
-    /// in time, and an extension that fails is repeated. An extension is completed before the ack, because it replaces the receipt handle.
+    /// The invisible time is extended each time that half of what is left has passed. So a message that has
+    /// waited in the buffer is extended in time, and an extension that fails is repeated. An extension is
+    /// completed before the ack, because it replaces the receipt handle.
     async fn supervise<T: Send>(
         &self,
         deliveries: &[Delivery],
@@ -133,7 +134,8 @@ impl Handlers {
         Self { poller, context, on_expired, order, stop: CancellationToken::new() }
     }
 
-    /// Extends the invisible times. Calls `on_expired` once for each message whose time has ended by then, and records that in `expired`.
+    /// Extends the invisible times. Calls `on_expired` once for each message whose time has ended by then,
+    /// and records that in `expired`.
     async fn extend(&self, deliveries: &[Delivery], expired: &mut Vec<bool>) {
         let extended =
             join_all(deliveries.iter().map(|delivery| delivery.keep(self.poller.settings.invisible_time)))
@@ -195,5 +197,6 @@ fn time_left(delivery: &Delivery) -> Option<Duration> {
     delivery.invisible_for().filter(|left| !left.is_zero())
 }
 
-/// How long a shutdown waits for stopped handlers, which need one poll to end. A handler that blocks its thread cannot be stopped.
+/// How long a shutdown waits for stopped handlers, which need one poll to end. A handler that blocks its
+/// thread cannot be stopped.
 const STOP_LIMIT: Duration = Duration::from_millis(100);

@@ -85,8 +85,9 @@ impl PopShared {
         });
     }
 
-    /// Returns to the broker the `rest` of an ordered response, of which a receiver has taken the messages up to `last`. Messages that share a
-    /// record with `last` stay in the buffer, because a record is settled as a whole.
+    /// Returns to the broker the `rest` of an ordered response, of which a receiver has taken the messages up
+    /// to `last`. Messages that share a record with `last` stay in the buffer, because a record is settled as
+    /// a whole.
     fn leave(&self, last: Option<&Delivery>, mut rest: Vec<Leased>) {
         let is_of_record =
             |leased: &mut Leased| last.is_some_and(|last| last.lease().record == leased.lease.record);
@@ -161,7 +162,8 @@ impl DeliverySource for PopShared {
         self.poller.window.max_rate()
     }
 
-    /// The invisible time runs in the buffer. So it keeps no more messages than the limit hands out in a quarter of that time.
+    /// The invisible time runs in the buffer. So it keeps no more messages than the limit hands out in a
+    /// quarter of that time.
     fn set_max_rate(&self, per_second: Option<NonZeroU32>) {
         let Poller { window, settings, .. } = &self.poller;
         let seconds = settings.invisible_time.as_secs_f64() / 4.0;

@@ -23,7 +23,8 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     /// Cancelled when the consumer closes.
     fn closing(&self) -> &CancellationToken;
 
-    /// The messages of a batch with the same key are processed in their order. `None` if the consumer keeps no order.
+    /// The messages of a batch with the same key are processed in their order. `None` if the consumer keeps
+    /// no order.
     fn order_key(&self, delivery: &Self::Delivery) -> Option<u64>;
 
     /// Whether any failure makes this message a dead letter.
@@ -40,14 +41,16 @@ pub(crate) trait Supervisor: Send + Sync + 'static {
     /// Whether the future of a handler may get its first poll.
     fn may_begin(&self, deliveries: &[Self::Delivery]) -> bool;
 
-    /// Waits for `process`, and keeps the messages from other consumers meanwhile. `None` if it had to be stopped.
+    /// Waits for `process`, and keeps the messages from other consumers meanwhile. `None` if it had to be
+    /// stopped.
     fn supervise<T: Send>(
         &self,
         deliveries: &[Self::Delivery],
         process: impl Future<Output = T> + Send,
     ) -> impl Future<Output = Option<T>> + Send;
 
-    /// Settles a message, and counts its outcome. A failed message goes where `RetryPolicy::destination` says.
+    /// Settles a message, and counts its outcome. A failed message goes where `RetryPolicy::destination`
+    /// says.
     fn conclude(
         &self,
         delivery: Self::Delivery,
@@ -90,5 +93,6 @@ impl HandlerFailure {
     }
 }
 
-/// The reason after a panic. The text of the panic may contain the data of a user, so only the panic hook gets that text.
+/// The reason after a panic. The text of the panic may contain the data of a user, so only the panic hook
+/// gets that text.
 pub(crate) const PANICKED: &str = "the handler has panicked";

@@ -37,7 +37,8 @@ pub(crate) struct BufferEntry {
 #[derive(Debug)]
 pub(crate) enum EntryContent {
     Message(BufferedMessage),
-    /// It waits in the buffer, so that no commit passes it before it is reported. Its offset is the lowest that it can have.
+    /// It waits in the buffer, so that no commit passes it before it is reported. Its offset is the lowest
+    /// that it can have.
     Unreadable(Box<CorruptMessage>),
     /// Why the queue has no more messages.
     Failure(Box<ReceiveError>),
@@ -148,7 +149,8 @@ impl Backlog {
         }
     }
 
-    /// Takes back an entry that has begun. It is ready again from `due` on, and before the later ones of its key.
+    /// Takes back an entry that has begun. It is ready again from `due` on, and before the later ones of its
+    /// key.
     pub(super) fn put_back(&mut self, entry: BufferEntry, due: Option<Instant>) {
         self.count(&entry);
         let offset = entry.offset;
@@ -219,7 +221,8 @@ impl Backlog {
         self.keys.contains_key(&key)
     }
 
-    /// Drops the entries that wait for their keys. Those that have failed stay, with their attempts. Returns the offsets for each key.
+    /// Drops the entries that wait for their keys. Those that have failed stay, with their attempts. Returns
+    /// the offsets for each key.
     pub(super) fn drop_waiting(&mut self) -> Vec<(u64, Vec<i64>)> {
         let split = |(key, held): (&u64, &mut Key)| {
             (held.waiting.len() > held.holders).then(|| (*key, held.waiting.split_off(held.holders)))

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 
-/// A key that is stuck would fill the buffer with its later messages, and so stop all other keys. Those messages are dropped instead. Once
-/// the key is free, the queue goes back to the first one, and passes over the messages of other keys until it is where it was.
+/// A key that is stuck would fill the buffer with its later messages, and so stop all other keys. Those
+/// messages are dropped instead. Once the key is free, the queue goes back to the first one, and passes over
+/// the messages of other keys until it is where it was.
 #[derive(Debug, Default)]
 pub(super) struct DeferredKeys {
     keys: HashMap<u64, DeferredKey>,
@@ -29,21 +30,24 @@ impl DeferredKeys {
         offset < self.pulled_to
     }
 
-    /// Drops the messages of `key` from the offset `from` on. Returns where the pulls continue, which are at `next`.
+    /// Drops the messages of `key` from the offset `from` on. Returns where the pulls continue, which are at
+    /// `next`.
     pub(super) fn defer(&mut self, key: u64, from: i64, next: i64) -> i64 {
         self.keys.insert(key, DeferredKey { from, is_resumed: false });
         self.pulled_to = self.pulled_to.max(next);
         if self.keys.values().any(|key| key.is_resumed) { next } else { self.pulled_to }
     }
 
-    /// Takes the messages of `key` again. Returns the offset that the pulls have to go back to, if the key was deferred.
+    /// Takes the messages of `key` again. Returns the offset that the pulls have to go back to, if the key
+    /// was deferred.
     pub(super) fn resume(&mut self, key: u64) -> Option<i64> {
         let key = self.keys.get_mut(&key).filter(|key| !key.is_resumed)?;
         key.is_resumed = true;
         Some(key.from)
     }
 
-    /// Records that the messages of all keys from `offset` on were dropped, so that a later pull accepts them again.
+    /// Records that the messages of all keys from `offset` on were dropped, so that a later pull accepts them
+    /// again.
     pub(super) fn truncate(&mut self, offset: i64) {
         self.pulled_to = self.pulled_to.min(offset);
         self.keys.retain(|_, key| key.from < offset);

@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-/// Adjacent offsets are stored as a range, so that an application that never acks needs no memory for each message.
+/// Adjacent offsets are stored as a range, so that an application that never acks needs no memory for each
+/// message.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetSet {
     /// The ranges by their start, without the last one.
@@ -53,7 +54,8 @@ impl OffsetSet {
         }
     }
 
-    /// Takes back `offset` and all higher ones, as if they had never been added. No higher one may have been removed.
+    /// Takes back `offset` and all higher ones, as if they had never been added. No higher one may have been
+    /// removed.
     pub(super) fn truncate(&mut self, offset: i64) {
         let before = self.len();
         self.remove(offset);
@@ -86,7 +88,8 @@ impl OffsetSet {
         self.ranges().map(|range| range.end.min(end).abs_diff(range.start.min(end))).sum()
     }
 
-    /// How many offsets above the first one were removed. It is right if all from the first one on were added in their order.
+    /// How many offsets above the first one were removed. It is right if all from the first one on were added
+    /// in their order.
     pub(super) fn removed_after_first(&self) -> u64 {
         let Some((start, end)) = self.earlier.first_key_value() else { return 0 };
         (self.added.saturating_sub(end.added) + end.offset.abs_diff(*start)).saturating_sub(self.len())

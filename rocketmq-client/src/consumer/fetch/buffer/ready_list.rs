@@ -6,8 +6,9 @@ use tokio::time::Instant;
 
 use crate::consumer::long_poll::MAX_BATCH;
 
-/// The queues with a message that may begin. They are served round robin, one message each. While messages take only microseconds, a queue
-/// stays first for a whole response, whose messages are next to each other in memory.
+/// The queues with a message that may begin. They are served round robin, one message each. While messages
+/// take only microseconds, a queue stays first for a whole response, whose messages are next to each other in
+/// memory.
 #[derive(Debug)]
 pub(super) struct ReadyList<Q> {
     pub(super) waiting: VecDeque<Q>,
@@ -17,7 +18,8 @@ pub(super) struct ReadyList<Q> {
 }
 
 impl<Q> ReadyList<Q> {
-    /// Records that a message was handed out at `now`. `may_continue` tells whether the last of the waiting queues may be first again.
+    /// Records that a message was handed out at `now`. `may_continue` tells whether the last of the waiting
+    /// queues may be first again.
     pub(super) fn served(&mut self, now: Instant, may_continue: impl FnOnce(&Q) -> bool) {
         let is_quick = self.last_served.replace(now).is_some_and(|last| now - last < QUICK);
         self.served += 1;

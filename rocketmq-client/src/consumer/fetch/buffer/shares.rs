@@ -1,7 +1,8 @@
 //! How the queues of a consumer divide its buffer.
 //!
-//! Each queue can always fill an equal part, so one that is stuck holds up no other. While the buffer is less than half full, the queues with
-//! a backlog may borrow more, so a single hot one among many idle ones gets full responses.
+//! Each queue can always fill an equal part, so one that is stuck holds up no other. While the buffer is less
+//! than half full, the queues with a backlog may borrow more, so a single hot one among many idle ones gets
+//! full responses.
 
 use crate::consumer::flow::window::Size;
 

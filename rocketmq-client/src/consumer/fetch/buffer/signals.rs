@@ -1,4 +1,5 @@
-//! How the buffer wakes the tasks of a queue. It only collects the signals; they are sent after its lock is released.
+//! How the buffer wakes the tasks of a queue. It only collects the signals; they are sent after its lock is
+//! released.
 
 use std::sync::{
     Arc,
@@ -39,7 +40,8 @@ pub(crate) struct BrokerSignals {
     pub(crate) commit: Notify,
     /// Set before `commit` is notified, which publishes it.
     pub(crate) commits_soon: AtomicBool,
-    /// Held during a commit, so that none replaces a later one. True once the offsets were repeated after the close.
+    /// Held during a commit, so that none replaces a later one. True once the offsets were repeated after the
+    /// close.
     pub(crate) commit_lock: tokio::sync::Mutex<bool>,
     /// Wakes the task that releases queues, because one has drained or a commit has ended.
     pub(crate) progress: Notify,

@@ -1,7 +1,7 @@
 //! What a consumer knows about the offset that the broker has stored for a queue.
 //!
-//! The commits ask whether the broker has the current offset. The check for resets asks whether an offset is expected, and whether the
-//! queue is watched.
+//! The commits ask whether the broker has the current offset. The check for resets asks whether an offset is
+//! expected, and whether the queue is watched.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::consumer::offsets::start::Start;
 pub(crate) struct StoredOffset {
     /// The offset that the broker has. `None` if it is not known.
     confirmed: Option<i64>,
-    /// Whether the offset is committed again although it has not changed. An offset that was only read is not: it may be that of another
-    /// member, which has moved on since.
+    /// Whether the offset is committed again although it has not changed. An offset that was only read is
+    /// not: it may be that of another member, which has moved on since.
     is_repeated: bool,
     /// Whether the next regular commit has the offset in any case.
     is_repeat_due: bool,
@@ -25,13 +25,16 @@ pub(crate) struct StoredOffset {
     last_known: Option<i64>,
     /// An offset that the broker may have got since: that of a commit without a response, or of a reset.
     unconfirmed: Option<i64>,
-    /// Until when the broker may hold a pull whose response nobody reads. `None` once the offset was read after that time.
+    /// Until when the broker may hold a pull whose response nobody reads. `None` once the offset was read
+    /// after that time.
     watched_until: Option<Instant>,
-    /// The offset at which the queue has begun, and until when the broker may hold a pull of the previous owner.
+    /// The offset at which the queue has begun, and until when the broker may hold a pull of the previous
+    /// owner.
     start: Option<(i64, Instant)>,
     /// Whether a pull has failed, and no read of the offset has reached the broker since.
     pub(crate) is_unread: bool,
-    /// Whether the queue has begun at a replica, and the master has not been asked yet. The master may have a later offset.
+    /// Whether the queue has begun at a replica, and the master has not been asked yet. The master may have a
+    /// later offset.
     pub(crate) is_provisional: bool,
 }
 
@@ -57,7 +60,8 @@ impl StoredOffset {
         self.confirmed == Some(offset)
     }
 
-    /// Makes the offset part of the next regular commit, even if the broker has confirmed it. Returns false if it is not to be repeated.
+    /// Makes the offset part of the next regular commit, even if the broker has confirmed it. Returns false
+    /// if it is not to be repeated.
     pub(crate) const fn repeat(&mut self) -> bool {
         self.is_repeat_due = self.is_repeated;
         self.is_repeated
@@ -94,7 +98,8 @@ impl StoredOffset {
         self.in_flight = None;
     }
 
-    /// Records that the outcome of the commit will never be known. Does nothing if the commit has ended in another way.
+    /// Records that the outcome of the commit will never be known. Does nothing if the commit has ended in
+    /// another way.
     pub(crate) fn abandon(&mut self) {
         if let Some(commit) = self.in_flight.take() {
             self.unconfirmed = Some(commit.offset);
@@ -117,8 +122,9 @@ impl StoredOffset {
         }
         self.is_provisional = start.is_provisional;
         self.watch(now);
-        // A master that is down holds no pull, and returns with an offset from before the commits at its replica.
-        // A start that was not stored has nothing to go back to: version 4 may name 0 for a queue without an offset.
+        // A master that is down holds no pull, and returns with an offset from before the commits at its
+        // replica. A start that was not stored has nothing to go back to: version 4 may name 0 for a queue
+        // without an offset.
         if start.is_stored && !start.is_provisional {
             self.start = Some((start.offset, now + MAX_HOLD));
         }
@@ -137,13 +143,15 @@ impl StoredOffset {
         }
     }
 
-    /// Records that the application has chosen the position, which no offset from before that choice may replace.
+    /// Records that the application has chosen the position, which no offset from before that choice may
+    /// replace.
     pub(super) const fn chosen(&mut self) {
         self.start = None;
         self.is_provisional = false;
     }
 
-    /// Records that the queue has followed a reset to `offset`. The broker or the operator's tool may have stored that too.
+    /// Records that the queue has followed a reset to `offset`. The broker or the operator's tool may have
+    /// stored that too.
     pub(super) const fn followed(&mut self, offset: i64) {
         self.confirmed = None;
         self.unconfirmed = Some(offset);
@@ -172,7 +180,8 @@ impl StoredOffset {
         self.watched_until = Some(now + MAX_HOLD);
     }
 
-    /// Records that a pull has ended without a response at `now`. The broker may still hold the pull, or may have been replaced.
+    /// Records that a pull has ended without a response at `now`. The broker may still hold the pull, or may
+    /// have been replaced.
     pub(crate) fn lose_contact(&mut self, now: Instant) {
         self.forget();
         self.watch(now);
@@ -183,7 +192,8 @@ impl StoredOffset {
         self.watched_until.is_some()
     }
 
-    /// Records that the master's offset was `read_at` that time. The watch ends if no pull could be held any more.
+    /// Records that the master's offset was `read_at` that time. The watch ends if no pull could be held any
+    /// more.
     pub(crate) fn checked(&mut self, read_at: Instant) {
         self.is_provisional = false;
         self.watched_until.take_if(|until| *until <= read_at);

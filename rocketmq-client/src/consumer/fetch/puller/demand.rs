@@ -29,7 +29,8 @@ pub(super) async fn wait(queue: &Queue, offset: i64) -> usize {
     }
 }
 
-/// The room can be gone again when its signal is seen: a failing message leaves the buffer for each attempt, and returns.
+/// The room can be gone again when its signal is seen: a failing message leaves the buffer for each attempt,
+/// and returns.
 async fn until_room(queue: &Queue, offset: i64) -> usize {
     loop {
         if let Some(messages) = queue.fetcher.update(|buffer| buffer.demand(queue.id, offset)) {
@@ -41,13 +42,13 @@ async fn until_room(queue: &Queue, offset: i64) -> usize {
 
 /// Reports a span that holds the queue, and makes room if its keys are stuck.
 async fn watch(queue: &Queue) -> Infallible {
-    let (mut finished, mut stuck_for) = (queue.read(|state| state.lifecycle.finished()), Duration::ZERO);
+    let mut finished = queue.read(|state| state.lifecycle.finished());
+    let mut stuck_for = Duration::ZERO;
     loop {
-        let (stall, now_finished) = (
-            queue.fetcher.window.read(|buffer| buffer.stall(queue.id)),
-            queue.read(|state| state.lifecycle.finished()),
-        );
-        // Only a finished message is progress. A failed one that is ready for its next attempt just interrupts the stall.
+        let stall = queue.fetcher.window.read(|buffer| buffer.stall(queue.id));
+        let now_finished = queue.read(|state| state.lifecycle.finished());
+        // Only a finished message is progress. A failed one that is ready for its next attempt just
+        // interrupts the stall.
         if now_finished != finished {
             (finished, stuck_for) = (now_finished, Duration::ZERO);
         } else if stall.is_some() {
@@ -65,8 +66,10 @@ async fn watch(queue: &Queue) -> Infallible {
 }
 
 fn report_span(queue: &Queue) {
-    let (Queue { fetcher, name, .. }, offset) = (queue, queue.read(QueueState::offset).flatten());
-    let (group, max_span) = (&fetcher.group, fetcher.settings.max_span);
+    let Queue { fetcher, name, .. } = queue;
+    let offset = queue.read(QueueState::offset).flatten();
+    let group = &fetcher.group;
+    let max_span = fetcher.settings.max_span;
     if fetcher.client.log.is_due(&format!("span {group} {name}")) {
         tracing::warn!(%group, queue = %name, offset, max_span, "max_span holds a queue until its first message is finished");
     }
@@ -84,6 +87,6 @@ fn defer_keys(queue: &Queue) {
 }
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Keys count as stuck if no message of their queue has finished for this time. Keys that are only slow stay in the buffer, where a
-/// hand-over can finish them.
+/// Keys count as stuck if no message of their queue has finished for this time. Keys that are only slow stay
+/// in the buffer, where a hand-over can finish them.
 const STUCK: Duration = Duration::from_secs(10);

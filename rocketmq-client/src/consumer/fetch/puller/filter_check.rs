@@ -1,4 +1,5 @@
-//! Making sure that a broker can read an SQL filter. In a pull, a broker silently ignores an invalid filter and returns every message.
+//! Making sure that a broker can read an SQL filter. In a pull, a broker silently ignores an invalid filter
+//! and returns every message.
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Peer};

@@ -1,4 +1,5 @@
-//! What the responses of a queue say about the next ones: how far each will reach, and how many to ask for at once.
+//! What the responses of a queue say about the next ones: how far each will reach, and how many to ask for at
+//! once.
 
 use tokio::time::Instant;
 
@@ -43,7 +44,8 @@ impl Forecast {
     /// Learns from a response of `bytes` bytes that goes into the buffer.
     pub(super) fn learn(&mut self, asked: Asked, pulled: &Pulled, bytes: usize) {
         self.depth.add_response();
-        let (messages, offsets) = (pulled.entries.len(), pulled.next_offset.saturating_sub(asked.offset));
+        let messages = pulled.entries.len();
+        let offsets = pulled.next_offset.saturating_sub(asked.offset);
         // Neither the end of the queue nor a small request shows the limits of the broker.
         let was_small = self.stride.is_some_and(|stride| asked.messages < stride.messages.min(messages + 1));
         if pulled.next_offset >= pulled.end || offsets <= 0 || was_small {
@@ -57,7 +59,8 @@ impl Forecast {
             // Few messages pass the filter, so each response ends at the broker's limit of a search.
             Stride { messages: asked.messages, offsets, bytes }
         } else {
-            // The next response may cover fewer offsets. An overlap costs some bytes, but a gap costs a round trip.
+            // The next response may cover fewer offsets. An overlap costs some bytes, but a gap costs a round
+            // trip.
             Stride { messages: asked.messages, offsets: offsets - offsets / 4, bytes }
         });
     }
@@ -69,8 +72,8 @@ impl Stride {
         (self.offsets.saturating_mul(messages.min(self.messages) as i64) / self.messages as i64).max(1)
     }
 
-    /// A larger request, which finds out whether the broker returns more now: messages may be in its memory again, or its limits may be
-    /// raised. What it adds overlaps the next response.
+    /// A larger request, which finds out whether the broker returns more now: messages may be in its memory
+    /// again, or its limits may be raised. What it adds overlaps the next response.
     pub(super) fn probe(self) -> Self {
         let max = if self.bytes <= MAX_PROBED_BYTES { MAX_STRIDE } else { MAX_BATCH };
         let is_filtered = self.offsets > self.messages as i64;

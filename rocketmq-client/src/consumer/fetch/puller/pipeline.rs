@@ -1,7 +1,8 @@
 //! Several pulls of one queue in flight, at predicted offsets.
 //!
-//! A broker serves pulls in any order, and a response may end before or after the next pull begins. The pipeline returns the responses in
-//! the order of their offsets, and pulls what is missing between two of them. The buffer drops messages that it already has.
+//! A broker serves pulls in any order, and a response may end before or after the next pull begins. The
+//! pipeline returns the responses in the order of their offsets, and pulls what is missing between two of
+//! them. The buffer drops messages that it already has.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -23,14 +24,16 @@ use crate::{
     protocol::consume::pull::{PullResponse, PullResult, PullStatus},
 };
 
-/// The pulls for the backlog of a queue. Its drop abandons them; a reset that is told to one is still followed.
+/// The pulls for the backlog of a queue. Its drop abandons them; a reset that is told to one is still
+/// followed.
 pub(super) struct Pipeline<'a> {
     target: &'a PullTarget<'a>,
     /// Each returns its offset.
     in_flight: FuturesUnordered<BoxFuture<'a, (i64, PullResult)>>,
     /// The pulls in flight and those whose responses wait for earlier ones, by offset.
     pulls: BTreeMap<i64, Pull<'a>>,
-    /// From where the next pull would begin to the known end of the queue. The broker would reject a later offset.
+    /// From where the next pull would begin to the known end of the queue. The broker would reject a later
+    /// offset.
     unrequested: Range<i64>,
     sent: u32,
 }
@@ -65,8 +68,8 @@ impl<'a> Pipeline<'a> {
         pipeline
     }
 
-    /// Keeps pulls in flight, and waits for the response that continues the queue. `None` if there is no pull left, or the responses cannot be
-    /// used. A single pull then finds out why.
+    /// Keeps pulls in flight, and waits for the response that continues the queue. `None` if there is no pull
+    /// left, or the responses cannot be used. A single pull then finds out why.
     pub(super) async fn next(
         &mut self,
         forecast: &mut Forecast,
@@ -87,8 +90,10 @@ impl<'a> Pipeline<'a> {
             } else if let Pull { asked, credit, arrived: Some((body, response, round_trip)) } = first.remove()
                 && (asked.offset == offset || response.next_offset > offset)
             {
-                let (bytes, pulled) = (body.len(), read(self.target.queue, body, asked.offset, &response));
-                // The offset of an unreadable record is not known, and so neither whether it was reported before.
+                let bytes = body.len();
+                let pulled = read(self.target.queue, body, asked.offset, &response);
+                // The offset of an unreadable record is not known, and so neither whether it was reported
+                // before.
                 let is_unreadable = |content: &EntryContent| matches!(content, EntryContent::Unreadable(_));
                 if asked.offset < offset && pulled.entries.iter().any(|entry| is_unreadable(&entry.content)) {
                     forecast.stride = None;
@@ -119,7 +124,8 @@ impl<'a> Pipeline<'a> {
 
     /// Makes further pulls, up to the depth and as long as the application keeps up.
     fn add_pulls(&mut self, offset: i64, forecast: &Forecast) {
-        let (queue, fetcher) = (self.target.queue, &self.target.queue.fetcher);
+        let queue = self.target.queue;
+        let fetcher = &self.target.queue.fetcher;
         let depth = forecast.depth.requests().min(self.target.max_pulls());
         let Some(stride) = forecast.stride.filter(|_| depth > 1) else { return };
         self.unrequested.start =
@@ -127,7 +133,8 @@ impl<'a> Pipeline<'a> {
         while self.pulls.len() < depth && !self.unrequested.is_empty() {
             let Stride { messages, offsets, bytes } =
                 if self.sent.is_multiple_of(PROBE_INTERVAL) { stride.probe() } else { stride };
-            let (from, to) = (self.unrequested.start, self.unrequested.start.saturating_add(offsets));
+            let from = self.unrequested.start;
+            let to = self.unrequested.start.saturating_add(offsets);
             let wanted = Size { messages, bytes };
             let requested = self.pulls.values().map(|pull| pull.credit.size()).fold(wanted, Size::add);
             let has_room =
@@ -146,14 +153,16 @@ impl<'a> Pipeline<'a> {
     }
 
     fn send(&mut self, offset: i64, credit: Credit<'a, Buffer>, forecast: &Forecast) {
-        let (target, messages) = (self.target, credit.messages);
+        let target = self.target;
+        let messages = credit.messages;
         let asked = Asked { offset, messages, flight: forecast.depth.begin(Instant::now()) };
         self.sent = self.sent.wrapping_add(1);
         self.pulls.insert(offset, Pull { asked, credit, arrived: None });
         self.in_flight.push(Box::pin(async move { (offset, target.pull_stored(offset, messages).await) }));
     }
 
-    /// Keeps the response to the pull at `from` until its turn. Returns false if it is no part of a backlog, or too long to wait.
+    /// Keeps the response to the pull at `from` until its turn. Returns false if it is no part of a backlog,
+    /// or too long to wait.
     fn keep(
         &mut self,
         from: i64,
@@ -167,7 +176,8 @@ impl<'a> Pipeline<'a> {
             PullStatus::OffsetReset | PullStatus::OffsetInvalid => return false,
         };
         let is_first = self.pulls.first_key_value().is_some_and(|(first, _)| *first == from);
-        let (Some(pull), now) = (self.pulls.get_mut(&from), Instant::now()) else { return false };
+        let Some(pull) = self.pulls.get_mut(&from) else { return false };
+        let now = Instant::now();
         if !pull.credit.resize(body.len()) && !is_first {
             return false;
         }
