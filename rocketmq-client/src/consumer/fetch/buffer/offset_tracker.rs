@@ -182,12 +182,12 @@ mod tests {
 
     #[test]
     fn the_begin_times_are_bounded_whether_or_not_messages_finish() {
-        for (finishes, kept) in [(true, 2), (false, MAX_BEGIN_TIMES)] {
+        for (per_second, finishes, kept) in [(1, true, 2), (1, false, MAX_BEGIN_TIMES), (100, false, 20)] {
             let mut tracker = OffsetTracker::new();
             let start = Instant::now();
             for number in 0..2_000 {
                 tracker.insert(number.into());
-                tracker.begin(number.into(), start + TIME_RESOLUTION * number);
+                tracker.begin(number.into(), start + TIME_RESOLUTION * number / per_second);
                 if finishes {
                     tracker.finish(number.into());
                 }
