@@ -20,6 +20,8 @@ const BEHIND_JAVA: &[(Figure, &str, &str, f64)] = &[
     (Rate, "POP, ordered", "backlog 4", 0.47),
     (Rate, "POP, ordered", "backlog 64", 0.38),
     (Rate, "POP, ordered", "backlog 256", 0.36),
+    (Rate, "`run_batches`, ordered", "backlog 256", 0.42),
+    (Cpu, "`run_batches`, ordered", "backlog 256", 1.27),
     (Cpu, "group, ordered", "backlog 64", 1.25),
     (Cpu, "group, ordered", "backlog 256", 1.74),
     (Cpu, "pull, ordered", "backlog 64", 1.25),
