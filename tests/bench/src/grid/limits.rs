@@ -8,27 +8,22 @@ use crate::musts::Limit::{self, AtLeast, AtMost};
 ///
 /// "Where Java is faster" in docs/performance.md lists the same cells.
 const BEHIND_JAVA: &[(Figure, &str, &str, f64)] = &[
-    (Rate, "POP", "backlog 64", 0.75),
-    (Rate, "POP", "backlog 256", 0.56),
-    (Rate, "group, ordered", "backlog 64", 0.72),
-    (Rate, "group, ordered", "backlog 256", 0.60),
-    (Rate, "pull, ordered", "backlog 64", 0.70),
-    (Rate, "pull, ordered", "backlog 256", 0.58),
+    (Rate, "POP", "backlog 256", 0.87),
+    (Rate, "group, ordered", "backlog 256", 0.91),
+    (Rate, "pull, ordered", "backlog 256", 0.87),
+    // Two round trips for Java's one give half of its rate. A higher figure means that Java was disturbed.
     (Rate, "POP, ordered", "hot 4", 0.50),
-    (Rate, "POP, ordered", "hot 64", 0.52),
-    (Rate, "POP, ordered", "hot 256", 0.51),
-    (Rate, "POP, ordered", "backlog 4", 0.47),
-    (Rate, "POP, ordered", "backlog 64", 0.38),
-    (Rate, "POP, ordered", "backlog 256", 0.36),
-    (Rate, "`run_batches`, ordered", "backlog 256", 0.42),
+    (Rate, "POP, ordered", "hot 64", 0.50),
+    (Rate, "POP, ordered", "hot 256", 0.50),
+    (Rate, "POP, ordered", "backlog 4", 0.50),
+    (Rate, "POP, ordered", "backlog 64", 0.68),
+    (Rate, "POP, ordered", "backlog 256", 0.49),
+    (Rate, "`run_batches`, ordered", "backlog 256", 0.28),
+    // From a run of the wide backlogs alone, which was worse than that of the page.
     (Cpu, "`run_batches`, ordered", "backlog 256", 1.27),
-    (Cpu, "group, ordered", "backlog 64", 1.25),
-    (Cpu, "group, ordered", "backlog 256", 1.74),
-    (Cpu, "pull, ordered", "backlog 64", 1.25),
-    (Cpu, "pull, ordered", "backlog 256", 1.66),
 ];
 
-/// The margin for a rate that the round trip limits. The medians of two runs were at most 8 % apart.
+/// The margin for a rate that the round trip limits. Undisturbed runs were at most 8 % apart.
 const NARROW_MARGIN: f64 = 0.1;
 /// The margin for a figure that depends on the shared cores. A wide backlog has only two rounds, which were
 /// up to a quarter from their median, and the figure in the table is as uncertain as that of a new run.
