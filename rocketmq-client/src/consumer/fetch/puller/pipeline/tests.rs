@@ -12,7 +12,6 @@ use crate::{
     client::Client,
     consumer::{
         fetch::{
-            buffer::QueueState,
             fetcher::{Fetcher, Queue, QueueSource},
             settings::{FetchSettings, Rules},
         },
