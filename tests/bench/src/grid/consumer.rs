@@ -1,4 +1,4 @@
-//! Our consumers as an application would use them, behind the commands of [`row`](super::row).
+//! Our consumers as an application would use them, behind the commands of [`row`].
 
 use std::{
     collections::HashMap,
