@@ -34,7 +34,7 @@ pub(super) struct Worker<J> {
     is_busy: bool,
 }
 
-/// Where a worker finds its next job. A channel for each job would take twice the instructions.
+/// Where a worker finds its next job. A channel for each job would allocate, and copy the job often.
 enum Mailbox<J> {
     Empty,
     Full(J),
@@ -91,6 +91,7 @@ impl<J> WorkerPool<J> {
     /// Ready once fewer than `limit` workers are busy.
     pub(super) fn poll_below(&self, limit: usize, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state.lock();
+        // A worker that has ended with its runtime may still be listed as idle.
         if state.workers.saturating_sub(state.idle.len()) < limit {
             return Poll::Ready(());
         }

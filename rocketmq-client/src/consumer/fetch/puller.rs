@@ -292,16 +292,16 @@ impl<'a> Puller<'a> {
             Err(error) => return self.pull_failed(target, error),
         };
         if !target.is_master() {
-            let has_master = self.queue.master().is_some();
+            let has_master = || target.queue.master().is_some();
             match status {
                 // A replica may be behind, so only the master may move the queue.
                 PullStatus::OffsetReset | PullStatus::OffsetInvalid => {
                     let end = self.leave_replica();
-                    return if has_master { end } else { self.no_server() };
+                    return if has_master() { end } else { self.no_server() };
                 }
                 // The replica ends at the offset, and the master may not.
                 PullStatus::NotFound | PullStatus::NoneMatches
-                    if response.next_offset <= asked.offset && has_master =>
+                    if response.next_offset <= asked.offset && has_master() =>
                 {
                     return self.leave_replica();
                 }
@@ -317,7 +317,7 @@ impl<'a> Puller<'a> {
                 // After a trial, the pull that the broker holds follows at once.
                 if credit.is_trial { StepEnd::Progress } else { end }
             }
-            // The target has already moved the queue.
+            // The request has already moved the queue to the operator's offset.
             PullStatus::OffsetReset => StepEnd::Interrupted,
             PullStatus::OffsetInvalid => {
                 // The search can take many requests, during which other queues need the room.
@@ -360,7 +360,7 @@ impl<'a> Puller<'a> {
             self.responded(&response, chosen);
             self.pacer.record_progress();
             self.add(target, pulled, &response, round_trip);
-            // Before the messages are buffered, another queue could take their room.
+            // The credit is kept until here, or another queue could take the room of these messages.
             drop(credit);
             chosen = Instant::now();
             match self.server(chosen) {

@@ -13,9 +13,9 @@ use crate::{
 pub(super) enum StepEnd {
     /// The next request differs from this one: in its kind, its offset or its server.
     Progress,
-    /// The broker has nothing more for now.
+    /// A pull has brought nothing, or a pipeline has no pull left.
     Quiet,
-    /// A seek or a hand-over has cancelled the step, or the wait before it.
+    /// A seek, a reset or a hand-over has ended the step, or the wait before it.
     Interrupted,
     /// The request has failed, or the broker has rejected its offset.
     Failed,
