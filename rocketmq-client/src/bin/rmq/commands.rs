@@ -112,6 +112,9 @@ pub(crate) enum Subcommand {
     /// program at once with code 130; these messages are delivered again a minute after they were received. Brokers that
     /// cannot be read get a warning on standard error and are tried again. Without a route, the run ends after 10 seconds.
     ///
+    /// In group mode, --filter applies to all topics. --idle-timeout covers only this member's queues, and
+    /// the run fails if another member still has the lock of one.
+    ///
     /// Exit code: 0 success, 1 fewer messages than --count, an ack failed, a broker or the route could not be read when
     /// --idle-timeout or Ctrl-C ended the run, or an error, 2 invalid arguments.
     Consume(Box<ConsumeArgs>),
@@ -123,6 +126,10 @@ pub(crate) enum Subcommand {
     /// Run it where the application runs, with the same connection options. It changes nothing and joins no group. What a
     /// server does not tell is listed as skipped.
     ///
+    /// Checking the right to send needs version 5.3.2. In the check for reading, brokers since 5.3 accept GET
+    /// in place of SUB. --group needs the rights of `rmq group describe`, and at version 5 --producer-group
+    /// needs GET on the cluster. Add your options for keys and TLS to the commands in remedies.
+    ///
     /// Exit code: 0 no finding, 1 a finding, 2 invalid arguments.
     Doctor(DoctorArgs),
     /// Explains the failures in a log, or a code: cause, time per stage, whether the message may be stored, next command
@@ -130,6 +137,14 @@ pub(crate) enum Subcommand {
     /// Reads the client's lines in tracing's text and JSON formats, and the texts of its errors, also with colours,
     /// with prefixes of kubectl, journald or Docker, and among other lines. Failures are grouped by cause, broker and
     /// stage. Ctrl-C ends an endless input and prints the report. Makes no request.
+    ///
+    /// CSV and indented JSON are read, too. Times are in ISO 8601 or syslog's form, are local unless they
+    /// have a zone, and are printed in UTC. Lines over 128 KiB count as unreadable. Memory stays under 64
+    /// MiB, since a log with very many brokers, topics or causes has them merged. Add your name servers and
+    /// keys to the commands in the report.
+    ///
+    /// The JSON summary has `warnings` and the ordered `findings`. A `party` is application, client, network,
+    /// broker, name-server or unknown.
     ///
     /// Exit code: 0 explained, whatever the log says, 1 a file was not read to its end or the page was not written, 2
     /// invalid arguments.
@@ -149,6 +164,10 @@ pub(crate) enum Subcommand {
     /// Exit code: 0 all printed, 1 some missing, 2 invalid arguments.
     Offsets(OffsetsArgs),
     /// Sends messages and reports the outcome of each
+    ///
+    /// With --sharding-key, up to 256 messages share a request and its outcome, except with a delay, --rate,
+    /// --compress, --transaction or --oneway. A message that is reported as Unknown can be stored after later
+    /// ones.
     ///
     /// Exit code: 0 all stored, 1 some not stored or not sent, 2 invalid arguments. After Ctrl-C no further sends
     /// start, those in flight end within their timeouts, and the summary is printed; a second Ctrl-C ends the program

@@ -29,6 +29,9 @@ pub(crate) enum GroupCommand {
     /// LAG TIME is the age of the oldest message that is not committed. The rates in and out take a second look at the group. The group is
     /// neither created nor joined.
     ///
+    /// A queue without a committed offset shows no lag, where mqadmin counts from offset 0. The rates include
+    /// messages that a filter excludes. JSON has them as `flow`, but only with --interval or --watch.
+    ///
     /// Exit code: 0 printed, 1 no such group, or a broker has failed, 2 invalid arguments.
     Describe(DescribeGroupArgs),
     /// Prints the consumer groups, with their brokers and the number of their members
@@ -43,6 +46,10 @@ pub(crate) enum GroupCommand {
     /// applies to the plan, again to the change, and to each request to the members.
     ///
     /// It waits until the running members have followed, and names those that have not, and those that it cannot check.
+    ///
+    /// In JSON, the line of each broker has `members`, with `id`, `queue_ids` and a `status`: `followed`,
+    /// `not_followed`, or `unchecked` with a `reason`. In the plan, `may_repeat` counts the later messages
+    /// that members may process again.
     ///
     /// Exit code: 0 reset everywhere, 1 not reset at some brokers, a member has not followed, or no --yes, 2 invalid arguments.
     Reset(ResetGroupArgs),

@@ -42,6 +42,9 @@ pub(crate) struct ProduceArgs {
     /// A message from an object has its body, tag, keys, sharding key, flag and the application's properties, unless
     /// options replace them. It gets a new id. An object may also have tag, keys, sharding_key, priority, delay and delay_level; other
     /// members get a warning. The run ends at a line that is no such object.
+    ///
+    /// The body is in `body` or `body_base64`, the flag in `flag`, and the properties in `properties`.
+    /// Names of members can be in upper or lower case.
     #[arg(long, value_enum, value_name = "FORMAT", requires = "file")]
     #[arg(conflicts_with_all = ["base64", "raw", "body", "size", "count"])]
     pub(crate) input: Option<OutputFormat>,
