@@ -57,6 +57,11 @@ impl Client {
     /// A group names all producers that do the same work. It has 1 to 120 characters: ASCII letters, digits, `%`, `|`,
     /// `_` and `-`. Several producers of a client may have the same group. The settings of the connections are those of
     /// the client; setting them on the producer is a [`BuildError::ClientSetting`].
+    ///
+    /// Heartbeats register the group every 30 s at the writable brokers of each topic that it has sent to in
+    /// the last 10 minutes. With a transaction checker, or after a transaction or a request, it stays
+    /// registered at all brokers of the topic as long as the producer runs; after a request, at those of its
+    /// cluster as well.
     pub fn producer(&self, group: impl Into<String>) -> ProducerBuilder {
         ProducerBuilder::of_client(group.into(), Arc::clone(&self.0))
     }
@@ -121,6 +126,8 @@ impl Client {
     }
 
     /// The resources in use, by all requests and the bodies kept for retries.
+    ///
+    /// The two connections to a broker share one entry.
     #[must_use]
     pub fn usage(&self) -> Usage {
         self.0.transport.usage()
@@ -330,6 +337,10 @@ impl ClientBuilder {
     ///
     /// They are sent in the background, after a second at the latest, and by [`shutdown`](Client::shutdown). No operation waits for them or
     /// fails because of them. Records that cannot be sent, or are more than 2,048, are dropped, and a log line has their number.
+    ///
+    /// The records are `Pub` when a broker has stored the message, `EndTransaction`, `SubBefore` when the
+    /// application gets it, and `SubAfter` when it is settled. Messages of a broker with `traceOn=false` have
+    /// none.
     pub fn trace_topic(mut self, topic: impl Into<Arc<str>>) -> Self {
         self.0.trace_topic = Some(topic.into());
         self

@@ -87,6 +87,9 @@ features! {
 /// A server lacks what an operation needs, so nothing was sent. The text names the version that has it, if any, and what works instead.
 ///
 /// `docs/reference/compatibility.md` lists the features. A repetition fails in the same way until the server is replaced.
+///
+/// A server that names no version is tried. Behind a proxy, the highest version among the proxy and its
+/// brokers counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnsupportedFeature(Lack);
 

@@ -67,6 +67,9 @@ impl Admin {
     /// The letters of a broker are resent one at a time, so that they keep their order. The timeout applies to each. After one that has
     /// timed out, the others of that broker fail as [`NotSent`](rocketmq_transport::Certainty::NotSent).
     ///
+    /// If a POP consumer has dropped the last attempt of a message that another one has then made a dead
+    /// letter, the first consumer makes the resent copy a dead letter, too. Resend it again.
+    ///
     /// # Errors
     ///
     /// As for [`dead_letters`](Self::dead_letters); nothing was resent. Nor has a broker whose outcome is an error resent anything.

@@ -95,6 +95,8 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
     /// tried alone: during an outage, 0.1 s apart.
     ///
     /// In an ordered consumer, the messages after a failed one wait for it.
+    ///
+    /// From its third attempt on, an ordered message that holds up its whole batch is tried alone.
     fn run_batches<F, E>(
         &self,
         concurrency: NonZeroUsize,
@@ -152,8 +154,10 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
     ///
     /// Two kinds of message do not wait, and the next ones make up for them, for up to 10 s:
     ///
-    /// - Those that join a batch. A batch has at most the messages of one second.
+    /// - Those that join a batch. With a rate of 50, a batch holds at most 50 messages.
     /// - Those that a [`GroupConsumer`] has to finish before a hand-over, because others have overtaken them.
+    ///
+    /// The further calls of a handler for the halves of a failed batch do not count.
     fn set_max_rate(&self, per_second: Option<NonZeroU32>);
 
     /// Replaces the `concurrency` of each run of this consumer, also of runs that begin later.

@@ -132,6 +132,9 @@ impl ProducerBuilder {
     /// is used up, and survives the restart of the only broker. With 1, the first failed dial ends the send, unless the
     /// broker has moved. Requests that are throttled (status 215) count in the same way, and so does a lookup that
     /// reaches no name server.
+    ///
+    /// The pause after a busy broker's refusal doubles from 100 ms up to a fifth of the timeout (1 to 5 s),
+    /// with jitter. A last request is made just before the deadline.
     #[doc(alias("retry", "backoff", "failover"))]
     pub const fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
@@ -150,6 +153,12 @@ impl ProducerBuilder {
     ///
     /// The earlier attempt continues until the deadline, and the first confirmation wins. No further attempt begins
     /// while all other brokers are just as slow, or after a written one if duplicates are forbidden.
+    ///
+    /// A further attempt goes to a broker whose sends take less than half as long as this one has waited, or
+    /// that has had no send lately. The receipt lists all attempts, with the confirmed one last.
+    ///
+    /// A request that is still unwritten after half of the time, because the link is full, moves to such a
+    /// broker. If its answer would come too late, it lets younger requests go first.
     pub const fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
         self

@@ -35,6 +35,8 @@ impl Producer {
     /// If the outcome of the send is unknown, the request still waits for its reply until the deadline. If the send is repeated, a
     /// consumer may receive the request twice. The first reply counts.
     ///
+    /// The request first waits up to 500 ms for the producer to be registered at the brokers.
+    ///
     /// # Errors
     ///
     /// [`RequestError`] says whether a consumer may have received the request, and whether a broker has stored it. A broker cannot

@@ -75,6 +75,10 @@ impl Producer {
     /// A batch whose connection is lost is repeated, unless [`Duplicates`](crate::Duplicates) forbids it. The first copies of its messages
     /// are in order. Second copies have the same ids, and can follow later messages.
     ///
+    /// A batch that a broker rejects is sent again key by key, and then message by message, so only the keys
+    /// of rejected messages are paused. A FIFO topic behind a proxy takes one key in a request, which is
+    /// slower with many keys.
+    ///
     /// # Errors
     ///
     /// The message is invalid, its key is paused or selects no queue, its topic has no route, or the producer was shut down. The message is not submitted then,

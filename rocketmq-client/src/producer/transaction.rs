@@ -66,6 +66,9 @@ impl Producer {
     /// A broker usually confirms a commit before it returns. Otherwise, and always behind Apache's proxy, a commit is confirmed when
     /// the broker has asked about it and the answer was accepted. That takes up to a minute with default settings.
     ///
+    /// The proxy confirms only that it has accepted the answer to a check. It also carries out a commit that
+    /// follows an unanswered check, and that commit stays unconfirmed.
+    ///
     /// # Errors
     ///
     /// The commits that are still unconfirmed. One may have taken effect all the same, if its response was lost or the broker has asked

@@ -98,6 +98,12 @@ impl TcpConnector {
     /// It has an effect on Linux and Android only. If the system refuses the option, connections are made without it, and the
     /// connector logs one warning.
     ///
+    /// Requests in the buffers of a proxy or sidecar cannot be withdrawn either.
+    ///
+    /// On loopback the limit costs no throughput, but TLS with bodies of 1 MiB takes about a quarter more CPU
+    /// time. Limits of 32 and 128 KiB cost nearly as much (medians of nine alternating rounds against no
+    /// limit, with bodies of 1 KiB to 1 MiB).
+    ///
     /// # Examples
     ///
     /// ```

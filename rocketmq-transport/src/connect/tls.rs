@@ -36,6 +36,10 @@ use crate::{
 ///
 /// The handshake is part of the dial and of its deadline. Its error is an [`io::Error`] that holds a [`TlsError`].
 ///
+/// With TLS 1.3, a server checks the client's certificate after the handshake. The dial waits a round trip
+/// and 200 ms for the result. A later refusal ends the connection, and a request that has left by then has an
+/// unknown outcome.
+///
 /// # Examples
 ///
 /// ```no_run

@@ -133,6 +133,9 @@ impl GroupConsumerBuilder {
     ///
     /// Each member needs a file of its own that outlives it. A missing one is created. `<file>.lock` and `<file>.tmp` lie beside it. There are no
     /// retry topic and no dead letters: a failed message is repeated in place, and one that is given up is logged and skipped.
+    ///
+    /// A broker with `enableBroadcastOffsetStore` does not record the member's progress, because the member
+    /// does not pull on the connection on which it has registered.
     pub fn broadcast(mut self, file: impl Into<PathBuf>) -> Self {
         self.settings.broadcast = Some(file.into());
         self.fetch.rules = BROADCASTING;
@@ -181,6 +184,9 @@ impl GroupConsumerBuilder {
     /// queues it waits up to 35 s longer.
     ///
     /// In an ordered member the time begins anew with each message that is finished, since the next owner waits for the lock.
+    ///
+    /// At a slow broker, an unordered member also waits for the time that its requests for the lock take, and
+    /// four round trips for each 8 queues of its share, since the previous owner is slowed down as well.
     pub const fn handover_timeout(mut self, timeout: Duration) -> Self {
         self.settings.handover_timeout = timeout;
         self
@@ -212,7 +218,10 @@ impl GroupConsumerBuilder {
     /// [further pulls](Self::max_pulls_per_queue) while the application keeps up. A number that is set covers those too.
     ///
     /// Use at least twice as many as the member has queues. With fewer than queues, each that was quiet can bring one further message.
-    /// A queue whose messages all wait for an earlier one counts with no more than its share, here and in the limit by bytes.
+    ///
+    /// A stuck ordered queue does not hold up the others: what it has buffered beyond its equal share counts
+    /// neither here nor in the limit by bytes. So stuck queues together can exceed this limit by half, or by
+    /// one response each if it is not set.
     pub const fn max_buffered(mut self, messages: usize) -> Self {
         self.common.set_max_buffered(messages);
         self
@@ -222,6 +231,9 @@ impl GroupConsumerBuilder {
     ///
     /// It covers the buffer and the responses in flight, the first ones included. Responses to requests that a broker has held, or that are much
     /// longer than the last one, can exceed it.
+    ///
+    /// Small messages count twice, because they stay in the memory of their response, which can be twice as
+    /// large as its content. Bodies stay compressed in the buffer.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.common.limits.bytes = bytes;
         self
@@ -232,6 +244,9 @@ impl GroupConsumerBuilder {
     /// A broker returns 32 messages for a pull, or 8 old ones. So while a queue has a backlog, the consumer makes as many pulls at once as the
     /// application takes responses in two round trips. Messages are delivered in their order all the same. An idle queue or a slow application
     /// has one pull, and so has a queue for 3 s after a pull has failed.
+    ///
+    /// With a filter that passes more than about one message in 25, these pulls overlap, and fetch about a
+    /// third more than is needed.
     #[doc(alias("pipelining", "depth"))]
     pub const fn max_pulls_per_queue(mut self, pulls: usize) -> Self {
         self.fetch.max_pulls = pulls;

@@ -96,6 +96,11 @@ impl Master {
 }
 
 /// Where a group continues whose `offset` is past the end of a queue with the offsets `stored`, if it is not known which messages it has had.
+///
+/// A queue that lacks more than a fifth of its length counts as created again, and begins at its first
+/// message. Otherwise the group continues after the last message that is proved old. If the master's address
+/// is unknown (no right on the cluster, a proxy, or a host name in `brokerIP1`), an election only shows once
+/// the new master has stored a message.
 pub(crate) async fn first_after_outage<F: Future<Output = Result<Option<Origin>, OperationError>>>(
     offset: i64,
     stored: Range<i64>,

@@ -91,6 +91,10 @@ impl ConsumerBuilder {
 
     /// Sets how long a message is kept from other consumers after its delivery. If it is not acked by then, it is delivered again. Default
     /// 60 s, at least 5 s, at most 3 days.
+    ///
+    /// A buffered message is no longer handed out once less than a tenth of this time and less than 3 s are
+    /// left, because its ack could be late. In an ordered consumer, each delivery has about 85 % of this time
+    /// or more.
     pub const fn invisible_time(mut self, time: Duration) -> Self {
         self.invisible_time = time;
         self
@@ -167,6 +171,9 @@ impl ConsumerBuilder {
     /// longer than the last one, can exceed it.
     ///
     /// Bodies and properties count as they are stored. A compressed body is decompressed when its message is handed out.
+    ///
+    /// A request is sized by the last response. If messages suddenly get much larger, one response can have
+    /// up to 32 of them.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.common.limits.bytes = bytes;
         self
@@ -194,6 +201,8 @@ impl ConsumerBuilder {
     /// letter.
     ///
     /// The function should not block. Its panic is caught.
+    ///
+    /// A record whose header is corrupt is reported, but can be neither acked nor made a dead letter.
     pub fn on_unreadable(mut self, report: impl Fn(&CorruptMessage) + Send + Sync + 'static) -> Self {
         self.common.on_unreadable = Some(Arc::new(report));
         self

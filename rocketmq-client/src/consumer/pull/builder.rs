@@ -48,6 +48,9 @@ impl PullConsumerBuilder {
     }
 
     /// Sets which messages are received. Default: all. The others count as acked.
+    ///
+    /// Apache's proxy checks no filter. Behind it, the error of an invalid SQL filter comes in place of the
+    /// first message.
     pub fn filter(mut self, filter: MessageFilter) -> Self {
         self.settings.filter = filter;
         self
@@ -137,6 +140,9 @@ impl PullConsumerBuilder {
     ///
     /// It covers the buffer and the responses in flight, the first ones included. Responses to requests that a broker has held, or that are much
     /// longer than the last one, can exceed it.
+    ///
+    /// Small messages count twice, because they stay in the memory of their response, which can be twice as
+    /// large as its content. Bodies stay compressed in the buffer.
     pub const fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.settings.limits.bytes = bytes;
         self

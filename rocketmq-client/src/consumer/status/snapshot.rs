@@ -9,6 +9,9 @@ use crate::{cluster::routes::RouteError, consumer::error::ReceiveError, observe:
 /// The state of the peers follows the requests for messages. So it is empty before the first one, and does not change while the buffer is full. A silent
 /// broker is noticed 10 s after the poll time, and silent name servers within 45 s.
 ///
+/// A name server that has just restarted knows only some brokers. The status and the consumer's `start` cover
+/// those, and the consumer finds the others later.
+///
 /// # Examples
 ///
 /// ```no_run

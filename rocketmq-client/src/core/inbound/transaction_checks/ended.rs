@@ -133,6 +133,7 @@ impl EndedTransactions {
 
 /// Behind a proxy, a minute of 1,000 commits a second.
 const MAX_UNCONFIRMED: usize = 65_536;
+/// Brokers of version 5 record the end of a transaction up to 3 s later, and may ask about it until then.
 const MAX_SETTLED: usize = 8_192;
 /// The number of ids in a text.
 const MAX_LISTED: usize = 20;
