@@ -207,6 +207,9 @@ impl Message {
     /// The broker stores the message in the queue with this number, or in its last one. By default, an unordered [`Consumer`](crate::Consumer)
     /// receives higher numbers first. Other consumers read all queues alike.
     ///
+    /// The order is not strict, because the broker passes over a queue while it serves another request from
+    /// it, or commits its offset.
+    ///
     /// Brokers ignore the priority of a message with a sharding key or a delay, in a transaction, or in an explicit batch. Those before version
     /// 5.4.0 ignore every priority, and the client warns once for each.
     ///

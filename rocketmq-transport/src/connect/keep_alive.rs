@@ -7,6 +7,9 @@ use tokio::net::TcpStream;
 
 /// How the operating system checks connections on which nothing is sent, so that the end of a peer's machine is noticed.
 ///
+/// Load balancers commonly drop an idle connection after 50 to 60 s (HAProxy, AWS, nginx), 4 minutes (Azure)
+/// or 350 s (AWS network load balancers).
+///
 /// With the defaults a connection ends after two minutes without any sign of the peer's machine. On Linux, bytes that the peer's machine
 /// does not acknowledge end it after the same time (`TCP_USER_TIMEOUT`).
 ///

@@ -130,6 +130,10 @@ pub(crate) enum Subcommand {
     /// in place of SUB. --group needs the rights of `rmq group describe`, and at version 5 --producer-group
     /// needs GET on the cluster. Add your options for keys and TLS to the commands in remedies.
     ///
+    /// In JSON, a `step` has a name such as discovery, resolve, dial, tls, brokers, route, agreement,
+    /// masters, permissions, settings, credentials, access, version, disk, pop, replicas, features,
+    /// producers, group, members, member, owners, offsets or dlq.
+    ///
     /// Exit code: 0 no finding, 1 a finding, 2 invalid arguments.
     Doctor(DoctorArgs),
     /// Explains the failures in a log, or a code: cause, time per stage, whether the message may be stored, next command
@@ -142,6 +146,8 @@ pub(crate) enum Subcommand {
     /// have a zone, and are printed in UTC. Lines over 128 KiB count as unreadable. Memory stays under 64
     /// MiB, since a log with very many brokers, topics or causes has them merged. Add your name servers and
     /// keys to the commands in the report.
+    ///
+    /// Some error texts without a code, such as those of invalid settings, count as unrelated lines.
     ///
     /// The JSON summary has `warnings` and the ordered `findings`. A `party` is application, client, network,
     /// broker, name-server or unknown.
@@ -168,6 +174,8 @@ pub(crate) enum Subcommand {
     /// With --sharding-key, up to 256 messages share a request and its outcome, except with a delay, --rate,
     /// --compress, --transaction or --oneway. A message that is reported as Unknown can be stored after later
     /// ones.
+    ///
+    /// The JSON summary of --transaction commit has `unconfirmed_commits`, if there are any.
     ///
     /// Exit code: 0 all stored, 1 some not stored or not sent, 2 invalid arguments. After Ctrl-C no further sends
     /// start, those in flight end within their timeouts, and the summary is printed; a second Ctrl-C ends the program

@@ -2,6 +2,8 @@
 //!
 //! A server lists an id once for each connection that has sent a heartbeat, and the share of a second entry has no owner. An old connection
 //! cannot always be told to leave, because that connection may be silent. So a new connection registers only when the id is no longer listed.
+//!
+//! To leave before that, the member closes the old connection, on which sends then get no late responses.
 
 mod differences;
 pub(super) mod request_mode;

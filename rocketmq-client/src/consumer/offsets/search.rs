@@ -101,6 +101,8 @@ impl Master {
 /// message. Otherwise the group continues after the last message that is proved old. If the master's address
 /// is unknown (no right on the cluster, a proxy, or a host name in `brokerIP1`), an election only shows once
 /// the new master has stored a message.
+///
+/// If no message is proved old, the group begins at the first one.
 pub(crate) async fn first_after_outage<F: Future<Output = Result<Option<Origin>, OperationError>>>(
     offset: i64,
     stored: Range<i64>,

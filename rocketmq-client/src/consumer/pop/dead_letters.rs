@@ -2,6 +2,8 @@
 //!
 //! Brokers count deliveries, also those that have ended in a buffer. So the count alone makes no dead letter: the application must have
 //! failed the message in this consumer.
+//!
+//! The consumer moves the message itself, because brokers make no dead letters for POP.
 
 use std::{
     collections::VecDeque,

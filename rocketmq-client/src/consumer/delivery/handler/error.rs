@@ -84,7 +84,7 @@ impl Choice {
 pub enum FailureAction {
     /// It is delivered again after the consumer's [retry delay](crate::ConsumerBuilder::retry_delays).
     Retry,
-    /// It is delivered again after this time, or after 3 days at most.
+    /// It is delivered again after this time. The time is at most 2 hours, or 3 days in a `Consumer`.
     RetryAfter(Duration),
     /// It is moved to the dead letters now, as by [`Delivery::dead_letter`](crate::Delivery::dead_letter).
     DeadLetter,
