@@ -37,7 +37,7 @@ async fn name_server(request: Command, _: SocketAddr) -> Option<Response> {
         return Some(Response::not_supported(request.code()));
     }
     let route = r#"{"brokerDatas":[{"brokerName":"broker-a","brokerAddrs":{"0":"10.0.0.7:10911"}}]}"#;
-    Some(Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body: route.into() })
+    Some(Response::success().with_body(route))
 }
 
 #[test]

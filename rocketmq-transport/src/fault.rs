@@ -41,7 +41,7 @@
 //!
 //! # #[cfg(feature = "test-support")] rocketmq_transport::test_support::steady_clock();
 //! let done = |_: Command, _: SocketAddr| async {
-//!     Some(Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body: Bytes::new() })
+//!     Some(Response::success())
 //! };
 //! let script = FaultScript::new([Fault::on(Code(310), RequestFault::Never).times(1)]);
 //! let address = SocketAddr::from(([127, 0, 0, 1], 0));

@@ -43,12 +43,11 @@ use crate::{core::failure::CloseCause, io::stream::Stream};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> std::io::Result<()> {
 /// use std::{net::SocketAddr, sync::Arc};
-/// use bytes::Bytes;
 /// use rocketmq_transport::{Code, Command, Response, Server, ServerConfig};
 ///
 /// let echo = |request: Command, _: SocketAddr| async move {
 ///     let body = request.body_bytes();
-///     Some(Response { code: Code::SUCCESS, remark: None, header: Box::new(()), body })
+///     Some(Response::success().with_body(body))
 /// };
 /// let address = SocketAddr::from(([127, 0, 0, 1], 0));
 /// let server = Server::bind(address, Arc::new(echo), ServerConfig::default()).await?;

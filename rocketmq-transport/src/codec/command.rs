@@ -83,6 +83,12 @@ impl<'a> Request<'a> {
         Self { code, header, body: Bytes::new() }
     }
 
+    /// Sets the body.
+    #[must_use]
+    pub fn with_body(self, body: impl Into<Bytes>) -> Self {
+        Self { body: body.into(), ..self }
+    }
+
     /// The fields of the header in the order in which brokers sign them: by name, compared in UTF-16 units. A name that
     /// the header writes twice is returned once, with its last value, as brokers read it.
     ///
@@ -127,6 +133,15 @@ impl fmt::Debug for Request<'_> {
 /// A response to be sent by a [server](crate::Server), or to a [request of a peer](crate::PeerRequestHandler).
 ///
 /// `Debug` shows the names of the fields and the length of the body, never a value.
+///
+/// # Examples
+///
+/// ```
+/// use rocketmq_transport::{Code, Response};
+///
+/// let found = Response::success().with_header([("offset", "42")]).with_body("two apples");
+/// let refused = Response::new(Code::SYSTEM_BUSY).with_remark("try again later");
+/// ```
 pub struct Response {
     /// The status.
     pub code: Code,
@@ -139,15 +154,42 @@ pub struct Response {
 }
 
 impl Response {
+    /// A response with the status `code`, and without a remark, fields or a body.
+    #[must_use]
+    pub fn new(code: Code) -> Self {
+        Self { code, remark: None, header: Box::new(()), body: Bytes::new() }
+    }
+
+    /// An empty response with the status [`Code::SUCCESS`].
+    #[must_use]
+    #[doc(alias = "ok")]
+    pub fn success() -> Self {
+        Self::new(Code::SUCCESS)
+    }
+
     /// The response to a request with a `code` that this side does not know: [`Code::REQUEST_CODE_NOT_SUPPORTED`].
     #[must_use]
     pub fn not_supported(code: Code) -> Self {
-        Self {
-            code: Code::REQUEST_CODE_NOT_SUPPORTED,
-            remark: Some(format!("request code {code} is not supported").into()),
-            header: Box::new(()),
-            body: Bytes::new(),
-        }
+        Self::new(Code::REQUEST_CODE_NOT_SUPPORTED)
+            .with_remark(format!("request code {code} is not supported"))
+    }
+
+    /// Sets the remark.
+    #[must_use]
+    pub fn with_remark(self, remark: impl Into<Cow<'static, str>>) -> Self {
+        Self { remark: Some(remark.into()), ..self }
+    }
+
+    /// Replaces the fields with a list such as `[("offset", "42")]`, or with a type of your own.
+    #[must_use]
+    pub fn with_header(self, header: impl Header + 'static) -> Self {
+        Self { header: Box::new(header), ..self }
+    }
+
+    /// Sets the body.
+    #[must_use]
+    pub fn with_body(self, body: impl Into<Bytes>) -> Self {
+        Self { body: body.into(), ..self }
     }
 }
 

@@ -104,6 +104,9 @@ impl FromStr for Admission {
 ///
 /// A budget becomes a deadline when the call is first polled; [`Duration::MAX`] means never, and zero means already expired. It saves the
 /// clock reading of a deadline that is created just before. The conversion should be fast: the clock is not read after it.
+#[diagnostic::on_unimplemented(
+    note = "pass a `Duration`, a `RequestDeadline` or `CallOptions`; for an `Instant`, use `RequestDeadline::until`"
+)]
 pub trait IntoCallOptions: Copy + Send + Unpin {
     /// The options of a call that is first polled at `now`.
     fn into_call_options(self, now: Instant) -> CallOptions;

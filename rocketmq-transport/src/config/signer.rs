@@ -17,6 +17,36 @@ use crate::codec::{Command, command::Request};
 /// request to be signed, with [`SigningFailed`](crate::TransportErrorKind::SigningFailed) and a [`Panicked`](crate::Panicked) as its
 /// source, and nothing of the request is sent. The next request is signed as usual. A panic of a [`Header`](crate::Header) is not
 /// caught: it unwinds the task that polls the request, to which the header belongs.
+///
+/// # Examples
+///
+/// For Apache's access control, use [`AclSigner`]. This signer adds a token, as a gateway might ask for. The
+/// package's example `signer` has one that waits for its token.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::sync::Arc;
+/// use rocketmq_transport::{Request, Signer, Signing, Transport, TransportConfig};
+///
+/// #[derive(Debug)]
+/// struct TokenSigner;
+///
+/// impl Signer for TokenSigner {
+///     fn max_header_bytes(&self) -> usize {
+///         256
+///     }
+///
+///     fn sign<'a>(&'a self, _: &'a Request<'a>) -> Signing<'a> {
+///         match std::env::var("GATEWAY_TOKEN") {
+///             Ok(token) => Signing::Ready(Ok(vec![("Token".into(), token)])),
+///             Err(_) => Signing::Ready(Err(Arc::new(std::io::Error::other("GATEWAY_TOKEN is not set")))),
+///         }
+///     }
+/// }
+///
+/// let transport = Transport::builder(TransportConfig::default()).signer(Arc::new(TokenSigner)).build()?;
+/// # Ok(()) }
+/// ```
 pub trait Signer: Send + Sync + fmt::Debug {
     /// The maximum number of bytes that [`sign`](Self::sign) adds to a header: names and values, without the overhead of the
     /// encoding. Admission charges it before the request is signed.

@@ -57,6 +57,17 @@ impl RequestDeadline {
         Self::from(Instant::now(), budget)
     }
 
+    /// A deadline at `instant`, which is an `Instant` of tokio or of the standard library.
+    ///
+    /// Its [budget](Self::budget) is the time that is left now. An instant in the past gives a deadline that
+    /// has expired.
+    #[must_use]
+    #[doc(alias("from_instant", "timeout_at"))]
+    pub fn until(instant: impl Into<Instant>) -> Self {
+        let at = instant.into();
+        Self { at: Some(at), budget: at.saturating_duration_since(Instant::now()) }
+    }
+
     /// The instant `budget` after `start`, for callers that have just read the clock.
     #[must_use]
     #[inline]
@@ -140,6 +151,17 @@ mod tests {
     fn a_duration_beyond_the_range_of_the_clock_never_expires() {
         let beyond = RequestDeadline::from(Instant::now(), Duration::from_secs(u64::MAX));
         assert_eq!(beyond.at(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_at_an_instant_has_the_remaining_time_as_its_budget() {
+        let budget = Duration::from_secs(3);
+        let at = Instant::now() + budget;
+        assert_eq!(RequestDeadline::until(at), RequestDeadline::after(budget));
+        assert_eq!(RequestDeadline::until(at.into_std()), RequestDeadline::after(budget));
+        tokio::time::advance(2 * budget).await;
+        let passed = RequestDeadline::until(at);
+        assert_eq!((passed.at(), passed.budget()), (Some(at), Duration::ZERO));
     }
 
     proptest! {
