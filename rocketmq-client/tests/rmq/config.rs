@@ -96,3 +96,118 @@ async fn a_file_that_is_not_understood_names_the_key_and_never_a_secret() {
         assert!(ended.err.contains(expected) && !ended.err.contains("31337"), "{expected}: {ended:?}");
     }
 }
+
+/// Sends a message with a YAML file. `line` has options, and variables as `NAME=value`. The file `sk` has the
+/// secret key `hush`.
+async fn produce(content: &str, line: &str) -> ProcessOutput {
+    let folder = tempdir().expect("a folder");
+    fs::write(folder.path().join("a.yaml"), content).expect("a file");
+    fs::write(folder.path().join("sk"), "hush\n").expect("a file");
+    let words = "produce --topic orders --body x --config a.yaml".split(' ');
+    let mut rmq = command(words.chain(line.split_whitespace().filter(|word| !word.contains('='))));
+    rmq.envs(line.split_whitespace().filter_map(|word| word.split_once('=')));
+    rmq.current_dir(&folder).output().await.expect("the program starts").into()
+}
+
+#[tokio::test]
+async fn options_and_the_environment_fill_in_single_credentials() {
+    let broker = EmbeddedBroker::builder().credentials("me", "hush").start().await.unwrap();
+    for (credentials, line) in [
+        ("access_key: me", "RMQ_SECRET_KEY=hush"),
+        ("access_key: me", "--secret-key-file sk RMQ_SECRET_KEY=wrong"),
+        ("access_key: me, secret_key: ''", "RMQ_SECRET_KEY=hush"),
+        ("access_key: me, secret_key: hush", "RMQ_SECRET_KEY=wrong"),
+        ("access_key: me, secret_key: wrong", "--secret-key-file sk"),
+        ("access_key: me, secret_key: wrong", "--access-key me RMQ_SECRET_KEY=hush"),
+        ("secret_key: hush", "--access-key me"),
+        ("access_key: you, secret_key: yours, security_token: t", "--access-key me RMQ_SECRET_KEY=hush"),
+        ("access_key: '${T_AK}', secret_key: '${T_SK}'", "T_AK=me T_SK=hush RMQ_SECRET_KEY=wrong"),
+        ("access_key: '${T_AK}', secret_key: '${T_SK}'", "--access-key me --secret-key-file sk"),
+        ("access_key: '${T_AK:me}', secret_key: '${T_SK}'", "RMQ_SECRET_KEY=hush"),
+        ("access_key: me, secret_key: '${T_SK:-hush}', security_token: '${T_TOKEN:}'", ""),
+    ] {
+        let sent =
+            produce(&format!("namesrv: {}\ncredentials: {{{credentials}}}", broker.namesrv()), line).await;
+        assert_eq!(sent.code, Some(0), "{credentials}, {line}: {sent:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_secret_that_only_contains_a_placeholder_stays_as_it_is() {
+    let broker = EmbeddedBroker::builder().credentials("me", "${a}b${").start().await.unwrap();
+    for (secret, line) in [("${a}b${", ""), ("${T_SK}", "T_SK=${a}b${")] {
+        let file =
+            format!("namesrv: {}\ncredentials: {{access_key: me, secret_key: '{secret}'}}", broker.namesrv());
+        let sent = produce(&file, line).await;
+        assert_eq!(sent.code, Some(0), "{sent:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_file_needs_no_address_and_no_variable_that_an_option_replaces() {
+    let broker = EmbeddedBroker::builder().topic("shop%orders", 1).start().await.unwrap();
+    let namesrv = broker.namesrv().as_str();
+    let (_, port) = namesrv.split_once(':').unwrap();
+    let cases = [
+        ("namespace: shop", format!("-n {namesrv}")),
+        ("namespace: shop", format!("NAMESRV_ADDR={namesrv}")),
+        ("namespace: shop, namesrv: '${T_NS}'", format!("NAMESRV_ADDR={namesrv}")),
+        (
+            "namespace: shop, namesrv: ['${T_HOST:127.0.0.1}:${T_PORT}']",
+            format!("T_PORT={port} NAMESRV_ADDR=127.0.0.1:1"),
+        ),
+        (
+            "namespace: '${T_A}', namesrv: '${T_B}', instance_name: '${T_C}'",
+            format!("-n {namesrv} --namespace shop"),
+        ),
+    ];
+    for (keys, line) in &cases {
+        let sent = produce(&format!("db: {{url: '${{T_DB}}', tls: true}}\nmq: {{{keys}}}"), line).await;
+        assert_eq!(sent.code, Some(0), "{keys}, {line}: {sent:?}");
+        assert_eq!(sent.err.contains("using the section `mq`"), !keys.contains("namesrv"), "{sent:?}");
+    }
+    assert_eq!(broker.stored_count("shop%orders"), cases.len());
+}
+
+#[tokio::test]
+async fn what_nothing_fills_in_is_named() {
+    for (content, line, expected) in [
+        ("mq: {namesrv: '${T_NS}'}", "", "`mq.namesrv`: the environment variable T_NS is not set"),
+        ("namespace: '${T_A}'", "T_A=", "T_A is empty"),
+        ("namespace: '${T_A'", "", "expected ${NAME}"),
+        ("namespace: shop", "", "--namesrv is missing"),
+        ("a: {namespace: x}\nb: {tls: true}", "", "choose one with --config-section: a, b"),
+        ("credentials: {access_key: me, secret_key: '${T_SK}'}", "", "T_SK is not set; --secret-key-file or"),
+        ("credentials: {access_key: me, secret_key: '${T_SK:${T_B:31337}}'}", "", "cannot be nested"),
+        ("credentials: {secret_key: '31337'}", "", "pass --access-key"),
+        (
+            "credentials: {access_key: you, secret_key: '31337'}",
+            "--access-key me",
+            "no `secret_key` for this",
+        ),
+        ("namespace: shop", "--secret-key-file sk", "needs --access-key, or `credentials.access_key`"),
+    ] {
+        let ended = produce(content, line).await;
+        assert_eq!(ended.code, Some(2), "{ended:?}");
+        assert!(ended.err.contains(expected) && !ended.err.contains("31337"), "{expected}: {ended:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_first_error_for_a_spring_file_has_our_keys() {
+    let unknown = list("a.yaml", "namesrv: a:1\nx: 1", "").await.err;
+    let (_, all_keys) = unknown.split_once("expected one of ").unwrap();
+    let yaml =
+        "nacos:\n  namespace: prod\nrocketmq:\n  name-server: a:1\n  consumer:\n    secret-key: 31337\n";
+    for (name, content, more) in [
+        ("application.yml", yaml, ""),
+        ("application.yml", yaml, "-n 127.0.0.1:1"),
+        ("application.yml", yaml, "--config-section rocketmq"),
+        ("application.yml", "rocketmq.nameServer: a:1\n---\nprofile: test\n", ""),
+        ("application.properties", "rocketmq.name-server=a:1\n", ""),
+    ] {
+        let ended = list(name, content, more).await;
+        assert!(ended.err.contains("`namesrv` replaces `rocketmq.name-server`"), "{ended:?}");
+        assert!(ended.err.ends_with(all_keys) && !ended.err.contains("31337"), "{ended:?}");
+    }
+}

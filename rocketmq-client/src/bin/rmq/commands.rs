@@ -286,11 +286,6 @@ mod tests {
             ("rmq produce --embedded --duplicates maybe", ErrorKind::InvalidValue, "allow, forbid"),
             ("rmq produce --embedded --compress gzip", ErrorKind::InvalidValue, "zlib, lz4, zstd"),
             ("rmq produce --embedded --header xml", ErrorKind::InvalidValue, "json, binary"),
-            (
-                "rmq produce --embedded --secret-key-file x",
-                ErrorKind::MissingRequiredArgument,
-                "--access-key",
-            ),
             ("rmq produce --embedded --secret-key x", ErrorKind::UnknownArgument, "--secret-key"),
             ("rmq produce --embedded --tls-ca x", ErrorKind::ArgumentConflict, "--tls-ca"),
             (

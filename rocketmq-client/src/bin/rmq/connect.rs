@@ -11,6 +11,7 @@ use rocketmq_client::{Admin, BuildError, Client, ClientBuilder};
 use rocketmq_transport::ErrorChain;
 
 use self::{
+    access::AccessKeys,
     args::{ClientArgs, ConnectArgs, NameServerArgs},
     network::{address_map, connector},
 };
@@ -28,10 +29,11 @@ pub(crate) fn admin(args: &ClientArgs) -> Result<Admin, CommandError> {
 
 /// The settings of a client with these arguments.
 pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError> {
-    let mut file = config::read(&args.config)?;
-    if !args.name_servers.namesrv.is_empty() || args.name_servers.namesrv_url.is_some() {
-        file.namesrv = None;
-        file.namesrv_url = None;
+    let keys = AccessKeys::read(&args.access)?;
+    let mut file = config::read(&args.config, &replaced_keys(args), &keys)?;
+    // Credentials from the file already include what the options give.
+    if file.credentials.is_none() {
+        file.credentials = keys.signer()?;
     }
     let has_name_servers = file.namesrv.is_some() || file.namesrv_url.is_some();
     let builder = Client::builder().config(&file).connector(connector(&args.network)?);
@@ -44,10 +46,6 @@ pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError>
         NameServerArgs { namesrv, .. } => {
             builder.name_servers(namesrv.iter().flat_map(|peers| &peers.0).cloned())
         }
-    };
-    let builder = match access::signer(&args.access)? {
-        Some(signer) => builder.signer(signer),
-        None => builder,
     };
     let builder = match &args.access.namespace {
         Some(namespace) => builder.namespace(namespace),
@@ -65,6 +63,20 @@ pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError>
         Some(tls) => builder.tls(tls),
         None => builder,
     })
+}
+
+/// The keys of `--config` that options replace. Their values need not be valid, nor their variables set.
+fn replaced_keys(args: &ConnectArgs) -> Vec<&'static str> {
+    let has_name_servers = !args.name_servers.namesrv.is_empty() || args.name_servers.namesrv_url.is_some();
+    let keys = [
+        ("namesrv", has_name_servers),
+        ("namesrv_url", has_name_servers),
+        ("address_map", !args.network.map.is_empty()),
+        ("namespace", args.access.namespace.is_some()),
+        ("namespace_v2", args.access.namespace_v2.is_some()),
+        ("tls", tls::config(&args.tls).is_some()),
+    ];
+    keys.into_iter().filter(|(_, is_replaced)| *is_replaced).map(|(key, _)| key).collect()
 }
 
 /// Builds a client. An error is one of the arguments.

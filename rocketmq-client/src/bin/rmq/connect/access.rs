@@ -3,7 +3,6 @@
 use std::{
     env, fs,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use clap::Args;
@@ -17,8 +16,8 @@ pub(crate) struct AccessArgs {
     #[arg(long, value_name = "KEY", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) access_key: Option<String>,
 
-    /// File with the secret key; white space around it is ignored
-    #[arg(long, value_name = "PATH", requires = "access_key")]
+    /// File with the secret key for --access-key or --config; white space around it is ignored
+    #[arg(long, value_name = "PATH")]
     pub(crate) secret_key_file: Option<PathBuf>,
 
     /// Namespace of the topics and groups; all names are then given and printed without it [default: the instance of a
@@ -35,23 +34,54 @@ pub(crate) struct AccessArgs {
     pub(crate) instance_name: Option<String>,
 }
 
-/// The signer of requests. `None` without an access key.
-pub(crate) fn signer(access: &AccessArgs) -> Result<Option<Arc<AclSigner>>, CommandError> {
-    let Some(access_key) = &access.access_key else { return Ok(None) };
-    let secret = match &access.secret_key_file {
-        Some(path) => secret_in(path)?,
-        None => env::var(SECRET_KEY_VARIABLE).map_err(|error| match error {
-            env::VarError::NotPresent => CommandError::usage(format_args!(
-                "--access-key needs --secret-key-file or {SECRET_KEY_VARIABLE}"
-            )),
+/// The keys that options and the environment give.
+pub(super) struct AccessKeys<'a> {
+    pub(super) access_key: Option<&'a str>,
+    /// The content of `--secret-key-file`.
+    file_secret: Option<String>,
+}
+
+impl<'a> AccessKeys<'a> {
+    pub(super) fn read(args: &'a AccessArgs) -> Result<Self, CommandError> {
+        let file_secret = args.secret_key_file.as_deref().map(secret_in).transpose()?;
+        Ok(Self { access_key: args.access_key.as_deref(), file_secret })
+    }
+
+    /// Whether the command line has an option for one of the keys.
+    pub(super) const fn has_option(&self) -> bool {
+        self.access_key.is_some() || self.file_secret.is_some()
+    }
+
+    /// The secret key of `--secret-key-file`, or else of the environment.
+    pub(super) fn secret_key(&self) -> Result<Option<String>, String> {
+        if let Some(secret) = &self.file_secret {
+            return Ok(Some(secret.clone()));
+        }
+        match env::var(SECRET_KEY_VARIABLE) {
+            Ok(secret) => Ok(Some(secret)),
+            Err(env::VarError::NotPresent) => Ok(None),
             // The text of the error would contain the value.
-            env::VarError::NotUnicode(_) => {
-                CommandError::usage(format_args!("{SECRET_KEY_VARIABLE} is not UTF-8"))
-            }
-        })?,
-    };
-    let signer = AclSigner::new(access_key, &secret).map_err(CommandError::usage)?;
-    Ok(Some(Arc::new(signer)))
+            Err(env::VarError::NotUnicode(_)) => Err(format!("{SECRET_KEY_VARIABLE} is not UTF-8")),
+        }
+    }
+
+    /// The signer with these keys alone. `None` if no option asks for one.
+    pub(super) fn signer(&self) -> Result<Option<AclSigner>, CommandError> {
+        if !self.has_option() {
+            return Ok(None);
+        }
+        let Some(access_key) = self.access_key else {
+            return Err(CommandError::usage(
+                "--secret-key-file needs --access-key, or `credentials.access_key` in --config",
+            ));
+        };
+        let Some(secret) = self.secret_key().map_err(CommandError::usage)? else {
+            return Err(CommandError::usage(format_args!(
+                "--access-key needs --secret-key-file or {SECRET_KEY_VARIABLE}"
+            )));
+        };
+        AclSigner::new(access_key, secret).map(Some).map_err(CommandError::usage)
+    }
 }
 
 /// The secret key in a file, without white space around it: `echo key > file` in `cmd` writes a blank after it.
@@ -71,4 +101,4 @@ fn secret_in(path: &Path) -> Result<String, CommandError> {
 }
 
 /// The environment variable with the secret key, if no file is named.
-const SECRET_KEY_VARIABLE: &str = "RMQ_SECRET_KEY";
+pub(super) const SECRET_KEY_VARIABLE: &str = "RMQ_SECRET_KEY";

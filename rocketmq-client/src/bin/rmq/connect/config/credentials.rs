@@ -1,0 +1,51 @@
+//! Completing the table `credentials` from options and the environment, one key at a time.
+
+use serde_json::Value;
+
+use super::{section::Table, variables::expand_secret};
+use crate::connect::access::{AccessKeys, SECRET_KEY_VARIABLE};
+
+/// Fills in the keys of `table`, and replaces its placeholders.
+pub(super) fn complete(table: &mut Table, given: &AccessKeys<'_>) -> Result<(), String> {
+    if table.keys().any(|key| !["access_key", "secret_key", "security_token"].contains(&key.as_str())) {
+        // Deserializing reports the misspelt key, which helps more than calling the right one missing.
+        return Ok(());
+    }
+    let access_key = match (given.access_key, take(table, "access_key")) {
+        (Some(given), Ok(Some(stored))) if stored != given => {
+            // The secret and the token in the file are those of another account.
+            table.clear();
+            given.into()
+        }
+        (Some(given), _) => given.into(),
+        (None, stored) => stored?.ok_or("`access_key` is missing, so pass --access-key")?,
+    };
+    let secret_key = secret_key(take(table, "secret_key"), given)?;
+    let security_token = take(table, "security_token")?;
+    table.insert("access_key".into(), access_key);
+    table.insert("secret_key".into(), secret_key);
+    table.insert("security_token".into(), security_token.into());
+    Ok(())
+}
+
+/// Chooses among the secret keys of the option, the file (`stored`) and the environment.
+fn secret_key(stored: Result<Option<Value>, String>, given: &AccessKeys<'_>) -> Result<Value, String> {
+    // A variable that is left in the shell must not replace the file's secret, unless an option asks for it.
+    if let (Ok(Some(stored)), false) = (&stored, given.has_option()) {
+        return Ok(stored.clone());
+    }
+    let problem = match (given.secret_key()?, stored) {
+        (Some(given), _) => return Ok(given.into()),
+        (None, Ok(Some(stored))) => return Ok(stored),
+        (None, Ok(None)) => "there is no `secret_key` for this access key".to_owned(),
+        (None, Err(problem)) => problem,
+    };
+    Err(format!("{problem}; --secret-key-file or {SECRET_KEY_VARIABLE} can give the secret key"))
+}
+
+/// Removes `key`, and returns its expanded value. An empty value counts as missing.
+fn take(table: &mut Table, key: &str) -> Result<Option<Value>, String> {
+    let mut value = table.remove(key).unwrap_or_default();
+    expand_secret(&mut value)?;
+    Ok(Some(value).filter(|value| !value.is_null() && value != ""))
+}

@@ -1,0 +1,45 @@
+//! Reading a settings file in one of its formats. A syntax error has only its line, since the file has
+//! secrets.
+
+use std::{fs::File, io::Read as _, path::Path};
+
+use rocketmq_transport::text;
+use serde_json::Value;
+
+pub(super) fn read(path: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("it cannot be read: {error}"))? as u64 > MAX_BYTES {
+        return Err("it is longer than 1 MiB".to_owned());
+    }
+    let decoded = text::decode(&bytes).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    decoded.ok_or_else(|| "it is neither UTF-8 nor UTF-16".to_owned())
+}
+
+/// Parses `text` in the format that the extension of `path` names.
+pub(super) fn parse(path: &Path, text: &str) -> Result<Value, String> {
+    let extension = path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+    let (format, parsed) = match &*extension {
+        "json" => ("JSON", serde_json::from_str(text).map_err(|error| Some(error.line()))),
+        "toml" => {
+            let line = |start| text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;
+            ("TOML", toml::from_str(text).map_err(|error| error.span().map(|span| line(span.start))))
+        }
+        "yaml" | "yml" => ("YAML", parse_yaml(text)),
+        _ => return Err("its name has to end with .toml, .yaml, .yml or .json".to_owned()),
+    };
+    parsed.map_err(|line| match line {
+        Some(line) => format!("it is not valid {format} in line {line}"),
+        None => format!("it is not one valid document of {format}"),
+    })
+}
+
+/// An error has its line.
+fn parse_yaml(text: &str) -> Result<Value, Option<usize>> {
+    let line = |error: yaml_serde::Error| error.location().map(|at| at.line());
+    let mut yaml: yaml_serde::Value = yaml_serde::from_str(text).map_err(line)?;
+    yaml.apply_merge().map_err(line)?;
+    serde_json::to_value(yaml).map_err(|_| None)
+}
+
+const MAX_BYTES: u64 = 1 << 20;

@@ -1,0 +1,95 @@
+//! Finding the client's section among the other settings of a service.
+
+use rocketmq_transport::Excerpt;
+use serde_json::{Map, Value};
+
+use crate::output::stderr;
+
+pub(super) type Table = Map<String, Value>;
+
+/// A table of the file.
+pub(super) struct Section {
+    /// The keys that lead to the table, each with a dot after it.
+    pub(super) prefix: String,
+    pub(super) table: Table,
+}
+
+impl Section {
+    /// The section that `--config-section` names.
+    pub(super) fn named(file: &Value, name: &str) -> Result<Self, String> {
+        let keys = Vec::from_iter(name.split('.').filter(|key| !key.is_empty()));
+        let table = keys.iter().try_fold(file, |table, key| table.get(key)).and_then(Value::as_object);
+        let table = table.ok_or_else(|| format!("it has no section `{}`", Excerpt::name(name)))?;
+        Ok(Self { prefix: keys.iter().flat_map(|key| [key, "."]).collect(), table: table.clone() })
+    }
+
+    /// The section with name servers, if the file has one.
+    pub(super) fn with_name_servers(file: &Value) -> Result<Option<Self>, String> {
+        Self::only(file, "name servers", |table| NAME_SERVERS.iter().any(|key| table.contains_key(*key)))
+    }
+
+    /// The section that has nothing but keys of a client.
+    pub(super) fn with_known_keys(file: &Value) -> Result<Self, String> {
+        let is_known =
+            |table: &Table| !table.is_empty() && table.keys().all(|key| KEYS.contains(&key.as_str()));
+        let Some(section) = Self::only(file, "only keys of a client", is_known)? else {
+            return Err(format!(
+                "no section has `namesrv`, or only keys of a client, so name one with --config-section. {}",
+                known_keys()
+            ));
+        };
+        // Another part of the service can have a `namespace` or `tls`, too, so the operator has to see the
+        // choice.
+        stderr::print(&format!("note: using the section `{}` of --config", Excerpt::name(section.name())));
+        Ok(section)
+    }
+
+    /// The one section that `matches` accepts. `what` says what it has, for the error if there are several.
+    fn only(file: &Value, what: &str, matches: impl Fn(&Table) -> bool) -> Result<Option<Self>, String> {
+        let mut found = Vec::new();
+        let mut open = vec![(String::new(), file)];
+        while let Some((prefix, value)) = open.pop() {
+            let Some(table) = value.as_object() else { continue };
+            open.extend(table.iter().map(|(key, inner)| (format!("{prefix}{key}."), inner)));
+            if matches(table) {
+                found.push(Self { prefix, table: table.clone() });
+            }
+        }
+        if found.len() > 1 {
+            let names = Vec::from_iter(found.iter().rev().map(Self::name)).join(", ");
+            return Err(format!(
+                "several sections have {what}, so choose one with --config-section: {}",
+                Excerpt::text(names)
+            ));
+        }
+        Ok(found.pop())
+    }
+
+    /// The name for `--config-section`.
+    fn name(&self) -> &str {
+        self.prefix.strip_suffix('.').unwrap_or(".")
+    }
+}
+
+/// A sentence for errors.
+pub(super) fn known_keys() -> String {
+    format!("These keys are read: `{}`", KEYS.join("`, `"))
+}
+
+pub(super) const CREDENTIALS: &str = "credentials";
+const NAME_SERVERS: [&str; 2] = ["namesrv", "namesrv_url"];
+/// The keys of `ClientConfig`. A test compares them with those that it accepts.
+const KEYS: [&str; 12] = [
+    "namesrv",
+    "namesrv_url",
+    "address_map",
+    "namespace",
+    "namespace_v2",
+    "instance_name",
+    "header_encoding",
+    CREDENTIALS,
+    "tls",
+    "trace_topic",
+    "max_reads_per_broker",
+    "transport",
+];
