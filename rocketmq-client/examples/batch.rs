@@ -2,12 +2,13 @@
 
 use std::{error::Error, time::Duration};
 
-use rocketmq_client::{BatchLimits, EmbeddedBroker, Message, Producer, SendOptions};
+use rocketmq_client::{BatchLimits, Client, EmbeddedBroker, Message, SendOptions};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().topic("lines", 4).start().await?;
-    let producer = Producer::builder("importer").namesrv(broker.namesrv().as_str()).build()?;
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    let producer = client.producer("importer").build()?;
 
     let lines: Vec<_> = (0..2_500).map(|number| Message::new("lines", format!("line {number}"))).collect();
     for sent in producer.send_batches(&lines, BatchLimits::default(), SendOptions::default()).await? {
@@ -20,7 +21,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             Err(error) => println!("messages {:?}, {}: {error}", sent.messages, error.certainty()),
         }
     }
-    producer.shutdown(Duration::from_secs(3)).await;
+    client.shutdown(Duration::from_secs(3)).await;
     println!("{} messages are stored", broker.stored_count("lines"));
     broker.close().await;
     Ok(())

@@ -2,17 +2,15 @@
 
 use std::{error::Error, thread, time::Duration};
 
-use rocketmq_client::{EmbeddedBroker, Message, Producer};
+use rocketmq_client::{Client, EmbeddedBroker, Message};
 use tokio::runtime::Builder;
 
 fn main() -> Result<(), Box<dyn Error>> {
     // The worker keeps connections, heartbeats and submitted messages going between the calls. A current-thread runtime would not.
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let broker = runtime.block_on(EmbeddedBroker::start())?;
-    let producer = Producer::builder("shop")
-        .namesrv(broker.namesrv().as_str())
-        .timeout(Duration::from_secs(30))
-        .build()?;
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    let producer = client.producer("shop").timeout(Duration::from_secs(30)).build()?;
 
     // Any thread that is not one of a runtime may block on a send.
     let send = |body| runtime.block_on(producer.send(Message::new("orders", body)));
@@ -26,6 +24,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     runtime.block_on(producer.flush())?;
     assert_eq!(broker.stored_count("orders"), 101);
 
-    runtime.block_on(producer.shutdown(Duration::from_secs(3)));
+    runtime.block_on(client.shutdown(Duration::from_secs(3)));
     Ok(())
 }

@@ -33,12 +33,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // One insert at a time for each of the four queues.
     let (concurrency, max_rows) = (NonZeroUsize::try_from(4)?, NonZeroUsize::try_from(100)?);
     let wait = Duration::from_millis(50);
-    let writing = consumer.run_batches(concurrency, max_rows, wait, |rows| insert(database.clone(), rows));
+    let table = database.clone();
+    let writing =
+        consumer.spawn_batches(concurrency, max_rows, wait, move |rows| insert(table.clone(), rows));
     // A service would wait for a signal instead.
     let stopping = async {
         drop(database.subscribe().wait_for(|table| table.rows >= BACKLOG).await);
         let elapsed = began.elapsed();
-        // Waits for the inserts in progress, and commits. That ends `run_batches`.
+        // Waits for the inserts in progress, and commits. That ends `writing`.
         client.shutdown(Duration::from_secs(10)).await;
         Ok(elapsed)
     };

@@ -42,16 +42,13 @@ async fn join(
         .build()?;
     member.start().await?;
 
-    let (running, concurrency) = (member.clone(), NonZeroUsize::try_from(16)?);
+    let work = member.spawn(NonZeroUsize::try_from(16)?, move |message| {
+        let log = log.clone();
+        let line = format!("{name} has processed {:?} from {}", message.body(), message.topic());
+        async move { log.send(line) }
+    });
     tokio::spawn(async move {
-        let run =
-            running.run(concurrency, move |message| {
-                let log = log.clone();
-                async move {
-                    log.send(format!("{name} has processed {:?} from {}", message.body(), message.topic()))
-                }
-            });
-        if let Err(error) = run.await {
+        if let Err(error) = work.await {
             eprintln!("{name} has failed: {error}");
         }
     });

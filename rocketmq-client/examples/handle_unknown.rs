@@ -3,8 +3,8 @@
 use std::{error::Error, time::Duration};
 
 use rocketmq_client::{
-    Duplicates, EmbeddedBroker, FaultSite, LateOutcome, Message, Producer, Resolution, SendError,
-    transport::Certainty,
+    Certainty, Client, Duplicates, EmbeddedBroker, FaultSite, LateOutcome, Message, Producer, Resolution,
+    SendError,
 };
 
 /// Sends a message to a broker that stores it, and responds too late or not at all.
@@ -20,11 +20,9 @@ async fn send(producer: &Producer) -> Result<SendError, Box<dyn Error>> {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().topic("payments", 1).start().await?;
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
     // A payment must not be sent twice, so the producer does not repeat a send with an unknown outcome.
-    let producer = Producer::builder("bank")
-        .namesrv(broker.namesrv().as_str())
-        .duplicates(Duplicates::Forbid)
-        .build()?;
+    let producer = client.producer("bank").duplicates(Duplicates::Forbid).build()?;
 
     // Sends have the request code 310. The first response comes after four seconds: it is too late for the send, which has three, but not lost.
     broker.set_faults(FaultSite::EveryBroker, ["code=310,delay=4000".parse()?])?;
@@ -45,6 +43,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
         resolution => return Err(format!("{resolution:?}").into()),
     }
     assert_eq!(broker.stored_count("payments"), 2);
-    producer.shutdown(Duration::from_secs(3)).await;
+    client.shutdown(Duration::from_secs(3)).await;
     Ok(())
 }

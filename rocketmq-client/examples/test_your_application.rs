@@ -5,7 +5,7 @@
 
 use std::error::Error;
 
-use rocketmq_client::{EmbeddedBroker, FaultSite, Message, Producer, SendError};
+use rocketmq_client::{Client, EmbeddedBroker, FaultSite, Message, Producer, SendError};
 
 /// The application: it takes orders, and keeps those that it could not send.
 struct Shop {
@@ -35,7 +35,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 /// A broker with the topic of the application, and the application.
 async fn start() -> Result<(EmbeddedBroker, Shop), Box<dyn Error>> {
     let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 1).start().await?;
-    let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build()?;
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    let producer = client.producer("shop").build()?;
     Ok((broker, Shop { producer, kept: Vec::new() }))
 }
 

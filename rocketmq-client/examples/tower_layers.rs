@@ -29,14 +29,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .map_err(HandlerError::into_boxed)
         .service_fn(bill);
     let consumer = client.group_consumer("billing").subscribe("orders", MessageFilter::All).build()?;
-    let work = consumer.run(NonZeroUsize::try_from(16)?, |order| service.clone().oneshot(order));
+    let work = consumer.spawn(NonZeroUsize::try_from(16)?, move |order| service.clone().oneshot(order));
 
-    let (report, dead) = tokio::join!(work, async {
-        let dead = broker.wait_for_stored("%DLQ%billing", 1, Duration::from_secs(30)).await;
-        client.shutdown(Duration::from_secs(3)).await;
-        dead
-    });
-    report?;
+    let dead = broker.wait_for_stored("%DLQ%billing", 1, Duration::from_secs(30)).await;
+    client.shutdown(Duration::from_secs(3)).await;
+    work.await?;
     println!("gave up {:?} in its first attempt", dead?[0].body);
     Ok(())
 }

@@ -32,7 +32,7 @@
 //! |---|---|
 //! | connect, and [shut down](Client::shutdown) | [`Client`] |
 //! | send | [`Producer`], [`Message`] |
-//! | know whether a failed send was stored | [`SendError`], [`Certainty`](transport::Certainty) |
+//! | know whether a failed send was stored | [`SendError`], [`Certainty`], [`Stage`] |
 //! | receive | [`GroupConsumer`], [`MessageFilter`], [`QueuePosition`] |
 //! | write a handler | [`ReceivedMessage`], [`HandlerError`] |
 //! | answer a health check | [`ConsumerStatus`] |
@@ -53,7 +53,7 @@
 //! | `opentelemetry` | traces that continue from a send to its handler: [`ClientBuilder`]`::opentelemetry` | no |
 //! | `serde` | settings from configuration files: [`config`] | no |
 //! | `embedded-broker` | a name server and a broker in memory, for demos and for tests of applications | no |
-//! | `cli` | the command line `rmq`; includes all other features but `metrics`, `opentelemetry` and `serde` | no |
+//! | `cli` | the command line `rmq`; includes all other features but `metrics` and `opentelemetry` | no |
 //!
 //! # Logs
 //!

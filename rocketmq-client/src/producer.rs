@@ -341,7 +341,7 @@ impl Producer {
     ///
     /// ```no_run
     /// use std::time::Duration;
-    /// use rocketmq_client::{Message, Producer, Resolution, transport::Certainty};
+    /// use rocketmq_client::{Certainty, Message, Producer, Resolution};
     ///
     /// # async fn doc(producer: Producer) -> Result<(), Box<dyn std::error::Error>> {
     /// match producer.send(Message::new("orders", "two apples")).await {

@@ -6,7 +6,7 @@ mod billing;
 use std::{collections::HashMap, fs, path::Path, process::Stdio, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use rocketmq_client::{Client, EmbeddedBroker, FailureAction, FaultSite, Message, Producer, ReceivedMessage};
+use rocketmq_client::{Client, EmbeddedBroker, FailureAction, FaultSite, Message, ReceivedMessage};
 use tokio::{
     process::Command,
     time::{sleep, timeout},
@@ -20,7 +20,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 #[tokio::test]
 async fn an_invalid_order_is_given_up_and_an_unknown_item_waits() -> Result<()> {
     let broker = EmbeddedBroker::start().await?;
-    let producer = Producer::builder("billing").namesrv(broker.namesrv().as_str()).build()?;
+    let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    let producer = client.producer("billing").build()?;
     let billing = Arc::new(Billing::new(HashMap::new(), producer));
     let in_an_hour = FailureAction::RetryAfter(Duration::from_secs(3_600));
     for (body, action) in [("no JSON", FailureAction::DeadLetter), (ORDER, in_an_hour)] {

@@ -108,7 +108,7 @@ use crate::{
 ///     .subscribe("orders", MessageFilter::tags(["paid"]))
 ///     .subscribe("refunds", MessageFilter::All)
 ///     .build()?;
-/// consumer.run(NonZeroUsize::new(20).unwrap(), bill).await?;
+/// consumer.spawn(NonZeroUsize::new(20).unwrap(), bill).await?;
 /// # Ok(())
 /// # }
 /// ```

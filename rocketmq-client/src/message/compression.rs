@@ -19,11 +19,12 @@ pub(crate) use self::{
 /// # Examples
 ///
 /// ```
-/// use rocketmq_client::{Compression, CompressionFormat, Producer};
+/// use rocketmq_client::{Client, Compression, CompressionFormat};
 ///
 /// let mut compression = Compression::from(CompressionFormat::Lz4);
 /// compression.min_bytes = 1_024;
-/// let producer = Producer::builder("orders").namesrv("127.0.0.1:9876").compression(compression).build()?;
+/// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+/// let producer = client.producer("orders").compression(compression).build()?;
 /// # Ok::<(), rocketmq_client::BuildError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

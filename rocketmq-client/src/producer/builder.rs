@@ -203,10 +203,12 @@ impl ProducerBuilder {
     /// # Examples
     ///
     /// ```
-    /// use rocketmq_client::Producer;
+    /// use rocketmq_client::Client;
     ///
-    /// let builder = Producer::builder("shop")
+    /// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+    /// let builder = client.producer("shop")
     ///     .select_queue(|order_id, queues| order_id.parse::<usize>().unwrap_or(0) % queues.len());
+    /// # Ok::<(), rocketmq_client::BuildError>(())
     /// ```
     #[doc(alias("MessageQueueSelector", "partitioner"))]
     pub fn select_queue(
@@ -263,13 +265,14 @@ impl ProducerBuilder {
     ///
     /// ```
     /// use std::time::Duration;
-    /// use rocketmq_client::{Producer, ReceivedMessage, TransactionState};
+    /// use rocketmq_client::{Client, ReceivedMessage, TransactionState};
     ///
     /// async fn order_exists(message: &ReceivedMessage) -> Option<bool> {
     ///     Some(message.keys().any(|key| key == "order-17"))
     /// }
     ///
-    /// let builder = Producer::builder("shop").topics(["orders"]).transaction_checker(|message| async move {
+    /// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+    /// let builder = client.producer("shop").topics(["orders"]).transaction_checker(|message| async move {
     ///     // Another instance may still be storing the order, unless that would have timed out long ago.
     ///     let is_old = message.born_at().elapsed().is_ok_and(|age| age > Duration::from_secs(120));
     ///     match order_exists(&message).await {
@@ -278,6 +281,7 @@ impl ProducerBuilder {
     ///         Some(false) | None => TransactionState::Unknown,
     ///     }
     /// });
+    /// # Ok::<(), rocketmq_client::BuildError>(())
     /// ```
     pub fn transaction_checker<F>(
         mut self,
@@ -403,12 +407,14 @@ impl ProducerBuilder {
     /// # Examples
     ///
     /// ```
-    /// use rocketmq_client::Producer;
+    /// use rocketmq_client::Client;
     ///
-    /// let builder = Producer::builder("shop").before_send(|message| {
+    /// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+    /// let builder = client.producer("shop").before_send(|message| {
     ///     // The name and the value are valid.
     ///     let _ = message.set_property("origin", "shop-7");
     /// });
+    /// # Ok::<(), rocketmq_client::BuildError>(())
     /// ```
     pub fn before_send(mut self, change: impl Fn(&mut Message) + Send + Sync + 'static) -> Self {
         self.before_send = Some(Arc::new(change));
@@ -425,9 +431,11 @@ impl ProducerBuilder {
     /// # Examples
     ///
     /// ```
-    /// use rocketmq_client::{Producer, transport::Limit};
+    /// use rocketmq_client::{Client, transport::Limit};
     ///
-    /// let builder = Producer::builder("shop").max_in_flight(Limit { requests: 1_024, bytes: 64 << 20 });
+    /// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+    /// let builder = client.producer("shop").max_in_flight(Limit { requests: 1_024, bytes: 64 << 20 });
+    /// # Ok::<(), rocketmq_client::BuildError>(())
     /// ```
     #[doc(alias("backpressure"))]
     pub const fn max_in_flight(mut self, limit: Limit) -> Self {

@@ -28,13 +28,14 @@ use super::state::ProducerState;
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use rocketmq_client::{Message, Producer};
+/// use rocketmq_client::{Client, Message};
 ///
 /// # async fn doc() -> Result<(), Box<dyn std::error::Error>> {
-/// let producer = Producer::builder("orders").namesrv("127.0.0.1:9876").build()?;
+/// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+/// let producer = client.producer("orders").build()?;
 /// let receipt = producer.send(Message::new("orders", "two apples")).await?;
 /// println!("{} is at {}", receipt.message_id(), receipt.queue());
-/// producer.shutdown(Duration::from_secs(3)).await;
+/// client.shutdown(Duration::from_secs(3)).await;
 /// # Ok(())
 /// # }
 /// ```

@@ -2,7 +2,9 @@
 
 use std::{future::ready, num::NonZeroUsize, time::Duration};
 
-use rocketmq_client::{Client, EmbeddedBroker, Message, ReceivedMessage};
+use rocketmq_client::{
+    Certainty, Client, EmbeddedBroker, FaultSite, Message, ReceivedMessage, Stage, StageClock,
+};
 use rocketmq_transport::test_support::steady_clock;
 
 use crate::pop::scenarios::{PATIENCE, build, next};
@@ -80,4 +82,15 @@ fn built_messages_need_no_runtime_and_have_ids_of_their_own() {
     let (one, other) = (builder().build(), builder().build());
     assert_ne!(one.message_id(), other.message_id());
     assert_eq!((one.attempt(), one.queue_offset(), one.topic()), (3, 9, "orders"));
+}
+
+#[tokio::test]
+async fn the_parts_of_a_failure_are_at_the_root_of_the_crate() {
+    let broker = EmbeddedBroker::builder().topic("orders", 1).start().await.unwrap();
+    let client = send(&broker, order()).await;
+    broker.set_faults(FaultSite::EveryBroker, ["code=310,never".parse().unwrap()]).unwrap();
+    let producer = client.producer("shop").attempts(1).timeout(Duration::from_secs(1)).build().unwrap();
+    let error = producer.send(order()).await.unwrap_err();
+    assert_eq!((error.certainty(), error.stage()), (Certainty::Unknown, Stage::AwaitingResponse));
+    let _: &StageClock = error.stage_clock();
 }

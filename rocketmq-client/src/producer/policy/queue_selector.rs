@@ -17,9 +17,11 @@ use crate::{
 /// # Examples
 ///
 /// ```
-/// use rocketmq_client::{Producer, QueueSelector};
+/// use rocketmq_client::{Client, QueueSelector};
 ///
-/// let builder = Producer::builder("shop").queue_selector(QueueSelector::Go);
+/// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+/// let builder = client.producer("shop").queue_selector(QueueSelector::Go);
+/// # Ok::<(), rocketmq_client::BuildError>(())
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

@@ -56,11 +56,12 @@ use crate::{
 /// # Examples
 ///
 /// ```
-/// use rocketmq_client::{AutoBatch, Producer};
+/// use rocketmq_client::{AutoBatch, Client};
 ///
 /// let mut limits = AutoBatch::default();
 /// limits.max_bytes = 32 << 10;
-/// let producer = Producer::builder("orders").namesrv("127.0.0.1:9876").auto_batch(limits).build()?;
+/// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
+/// let producer = client.producer("orders").auto_batch(limits).build()?;
 /// # Ok::<(), rocketmq_client::BuildError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
