@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `builder` | settings, and the start of the servers |
 //! | `outages` | stopping and freezing single servers |
+//! | `consumption` | the wait until a group has consumed a topic |
 //! | `broker` | the other public methods of a running broker |
 //! | `server` | one listening server: start, stop, freeze |
 //! | `handlers` | the handler of each operation, by request code |
@@ -23,6 +24,7 @@
 mod access;
 mod broker;
 mod builder;
+mod consumption;
 mod error;
 mod faults;
 mod handlers;

@@ -5,6 +5,7 @@ mod application_tests;
 mod auto_traits;
 pub(crate) mod clients;
 mod config;
+mod consumed;
 mod cuts;
 mod deprecated;
 mod error_codes;

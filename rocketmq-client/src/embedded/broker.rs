@@ -58,7 +58,8 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// a copy or sends them back (36).
 ///
 /// Delayed messages are delivered when they are due. The message of a transaction is delivered when it is committed. Signatures are checked only if there are [credentials]. All memory is bounded; see [`max_retained_bytes`].
-/// [`stored`](Self::stored) returns the messages without a request.
+/// [`stored`](Self::stored) returns the messages without a request, and
+/// [`wait_for_consumed`](Self::wait_for_consumed) waits until a group has processed them.
 ///
 /// Each of the servers can have [faults](Self::set_faults), and can be [stopped](Self::stop) or [frozen](Self::freeze).
 ///
@@ -75,10 +76,11 @@ use crate::message::{OffsetMessageId, properties, queue::MessageQueue};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # rocketmq_transport::test_support::steady_clock();
-/// use rocketmq_client::{EmbeddedBroker, Message, Producer};
+/// use rocketmq_client::{Client, EmbeddedBroker, Message};
 ///
 /// let broker = EmbeddedBroker::start().await?;
-/// let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build()?;
+/// let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+/// let producer = client.producer("shop").build()?;
 /// producer.send(Message::new("orders", "two apples").with_tag("fruit")).await?;
 ///
 /// let stored = broker.stored("orders");
@@ -201,11 +203,12 @@ impl EmbeddedBroker {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # rocketmq_transport::test_support::steady_clock();
-    /// use rocketmq_client::{EmbeddedBroker, FaultSite, Message, Producer};
+    /// use rocketmq_client::{Client, EmbeddedBroker, FaultSite, Message};
     ///
     /// let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 1).start().await?;
     /// broker.set_faults(FaultSite::Broker(0), ["code=310,answer=2:busy".parse()?])?;
-    /// let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build()?;
+    /// let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    /// let producer = client.producer("shop").build()?;
     /// for _ in 0..2 {
     ///     let receipt = producer.send(Message::new("orders", "two apples")).await?;
     ///     assert_eq!(receipt.broker(), "broker-1");

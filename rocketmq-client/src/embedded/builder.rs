@@ -26,6 +26,7 @@ use crate::{
             clients::Clients,
             committed_offsets::CommittedOffsets,
             deliveries::Deliveries,
+            filter::GroupFilters,
             group_settings::GroupSettings,
             half_messages::HalfMessages,
             ordered_deliveries::OrderedDeliveries,
@@ -37,6 +38,7 @@ use crate::{
         },
     },
     runtime::futures::boxed,
+    runtime::sync::Mutex,
 };
 
 impl EmbeddedBroker {
@@ -182,6 +184,7 @@ impl EmbeddedBrokerBuilder {
 
     /// Makes the brokers refuse every request that is not signed with these keys, with code 16, as brokers with access
     /// control do. The name server needs no signature. By default the brokers need none either.
+    /// There is one account, and it has all permissions.
     pub fn credentials(mut self, access_key: impl Into<String>, secret_key: impl AsRef<str>) -> Self {
         self.access = Some(AccessControl::new(access_key.into(), secret_key.as_ref()));
         self
@@ -262,7 +265,7 @@ impl EmbeddedBrokerBuilder {
         let script = FaultScript::default();
         let faults = self.faults.iter().filter(|(site, _)| site.includes(role));
         script.set(faults.map(|(_, fault)| fault.clone()));
-        EmbeddedServer::start(port, ServerHandler { state: Arc::clone(state), role }, script).await
+        EmbeddedServer::start(port, ServerHandler::new(Arc::clone(state), role), script).await
     }
 
     /// The nodes of `servers`: the masters by index, then the first replica of each, and so on.
@@ -304,6 +307,8 @@ impl EmbeddedBrokerBuilder {
             deliveries: Deliveries::default(),
             ordered_deliveries: OrderedDeliveries::default(),
             scheduled: ScheduledMessages::default(),
+            moving: Mutex::default(),
+            filters: GroupFilters::default(),
             half_messages: HalfMessages::new(self.transaction_check_interval),
             clients: Clients::default(),
             group_settings: GroupSettings::default(),

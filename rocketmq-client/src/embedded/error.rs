@@ -67,6 +67,23 @@ pub enum EmbeddedBrokerError {
         /// How long the wait was.
         timeout: Duration,
     },
+    /// A group has not consumed the messages that a test waits for.
+    #[error(
+        "group {:?} has not consumed topic {:?} after {timeout:?}: {reason}",
+        Excerpt::name(group),
+        Excerpt::name(topic)
+    )]
+    #[non_exhaustive]
+    NotConsumed {
+        /// The name of the group.
+        group: String,
+        /// The name of the topic.
+        topic: String,
+        /// What the wait was still for, as a text for people.
+        reason: String,
+        /// How long the wait was.
+        timeout: Duration,
+    },
 }
 
 impl EmbeddedBrokerError {

@@ -4,7 +4,6 @@ mod ack;
 mod clients;
 mod context;
 mod fastjson;
-mod filter;
 mod groups;
 mod offsets;
 mod pop;
@@ -20,7 +19,7 @@ mod send_back;
 mod topics;
 mod transactions;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use rocketmq_transport::{ClientHandle, Code, Command, Handler, Response};
 
@@ -32,6 +31,7 @@ use crate::{
         state::{BrokerNode, ClusterState, ServerRole},
     },
     protocol::served::code,
+    runtime::sync::Mutex,
 };
 
 /// Handles the requests to one server.
@@ -39,9 +39,23 @@ use crate::{
 pub(crate) struct ServerHandler {
     pub(crate) state: Arc<ClusterState>,
     pub(crate) role: ServerRole,
+    connections: Mutex<BTreeMap<SocketAddr, ClientHandle>>,
 }
 
 impl ServerHandler {
+    pub(crate) fn new(state: Arc<ClusterState>, role: ServerRole) -> Self {
+        Self { state, role, connections: Mutex::default() }
+    }
+
+    /// Completes when the client at `remote` has closed its side of the connection. Its held requests end
+    /// then: they would keep our side open, and a client that shuts down waits for that to close.
+    async fn client_closed(&self, remote: SocketAddr) {
+        let client = self.connections.lock().get(&remote).cloned();
+        if let Some(client) = client {
+            client.closed().await;
+        }
+    }
+
     fn name_server(&self, request: &Command) -> Result<Response, RequestRefusal> {
         let nodes = nodes(&self.state)?;
         match request.code() {
@@ -54,8 +68,7 @@ impl ServerHandler {
         }
     }
 
-    /// Each operation has a line here, and an entry in the documentation of
-    /// [`EmbeddedBroker`](crate::EmbeddedBroker).
+    /// Handles a request to the broker with this index. Only pulls and POPs can be held.
     async fn broker(
         &self,
         index: usize,
@@ -64,6 +77,25 @@ impl ServerHandler {
     ) -> Result<Response, RequestRefusal> {
         let broker = BrokerContext { state: &self.state, index, node: &nodes(&self.state)?[index] };
         match request.code() {
+            // Boxed, so that the future of every other request is not as large as that of a held pull.
+            code::PULL_MESSAGE | code::LITE_PULL_MESSAGE => {
+                Box::pin(pull::pull_message(broker, request, self.client_closed(remote))).await
+            }
+            code::POP_MESSAGE => {
+                Box::pin(pop::pop_message(broker, request, self.client_closed(remote))).await
+            }
+            _ => Self::answer_at_once(broker, request, remote),
+        }
+    }
+
+    /// Each operation has a line here, and an entry in the documentation of
+    /// [`EmbeddedBroker`](crate::EmbeddedBroker).
+    fn answer_at_once(
+        broker: BrokerContext<'_>,
+        request: &Command,
+        remote: SocketAddr,
+    ) -> Result<Response, RequestRefusal> {
+        match request.code() {
             code::SEND_MESSAGE | code::SEND_MESSAGE_V2 | code::SEND_BATCH_MESSAGE => {
                 send::send_message(broker, request, remote)
             }
@@ -71,11 +103,6 @@ impl ServerHandler {
             code::SEND_REPLY_MESSAGE | code::SEND_REPLY_MESSAGE_V2 => {
                 replies::send_reply(broker, request, remote)
             }
-            // Boxed, so that the future of every other request is not as large as that of a held pull.
-            code::PULL_MESSAGE | code::LITE_PULL_MESSAGE => {
-                Box::pin(pull::pull_message(broker, request)).await
-            }
-            code::POP_MESSAGE => Box::pin(pop::pop_message(broker, request, remote)).await,
             code::ACK_MESSAGE => ack::ack_message(broker, request),
             code::BATCH_ACK_MESSAGE => ack::ack_batch(broker, request),
             code::CHANGE_MESSAGE_INVISIBLETIME => ack::change_invisible_time(broker, request),
@@ -130,12 +157,14 @@ impl Handler for ServerHandler {
     }
 
     fn connected(&self, remote: SocketAddr, client: ClientHandle) {
+        self.connections.lock().insert(remote, client.clone());
         if let ServerRole::Broker { index, id: 0 } = self.role {
             self.state.clients.connect((index, remote), client);
         }
     }
 
     fn disconnected(&self, remote: SocketAddr) {
+        self.connections.lock().remove(&remote);
         if let ServerRole::Broker { index, id: 0 } = self.role {
             clients::notify_members(&self.state.clients.disconnect((index, remote)));
         }

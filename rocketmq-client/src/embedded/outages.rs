@@ -23,10 +23,11 @@ impl EmbeddedBroker {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # rocketmq_transport::test_support::steady_clock();
-    /// use rocketmq_client::{EmbeddedBroker, FaultSite, Message, Producer};
+    /// use rocketmq_client::{Client, EmbeddedBroker, FaultSite, Message};
     ///
     /// let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 4).start().await?;
-    /// let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str()).build()?;
+    /// let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    /// let producer = client.producer("shop").build()?;
     /// producer.send(Message::new("orders", "two apples")).await?;
     ///
     /// # let _keeps_the_port = tokio::net::TcpStream::connect(broker.brokers().next().ok_or("no broker")?.1.as_str()).await?;
@@ -74,11 +75,11 @@ impl EmbeddedBroker {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # rocketmq_transport::test_support::steady_clock();
     /// use std::time::Duration;
-    /// use rocketmq_client::{EmbeddedBroker, FaultSite, LateOutcome, Message, Producer, transport::Certainty};
+    /// use rocketmq_client::{Certainty, Client, EmbeddedBroker, FaultSite, LateOutcome, Message};
     ///
     /// let broker = EmbeddedBroker::builder().topic("orders", 4).start().await?;
-    /// let producer = Producer::builder("shop").namesrv(broker.namesrv().as_str());
-    /// let producer = producer.timeout(Duration::from_millis(500)).build()?;
+    /// let client = Client::builder().namesrv(broker.namesrv().as_str()).build()?;
+    /// let producer = client.producer("shop").timeout(Duration::from_millis(500)).build()?;
     /// producer.send(Message::new("orders", "two apples")).await?;
     ///
     /// broker.freeze(FaultSite::Broker(0))?;

@@ -19,18 +19,23 @@ use crate::runtime::time::until;
 /// Moves each message whose delivery expires. Runs until it is aborted.
 pub(super) async fn run(state: Arc<ClusterState>) {
     loop {
-        let now = Instant::now();
-        while let Some((queue, offset, delivery)) = state.deliveries.take_expired(now) {
-            if move_message(&state, &queue, offset, delivery).is_err() {
-                // The store is full, or has too many topics.
-                state.deliveries.postpone(
-                    queue,
-                    offset,
-                    Delivery { expires: now + FULL_STORE_PAUSE, ..delivery },
-                );
-            }
-        }
+        move_expired(&state);
         until(state.deliveries.next_expiry(), state.deliveries.expiry_changed()).await;
+    }
+}
+
+fn move_expired(state: &ClusterState) {
+    let _moving = state.moving.lock();
+    let now = Instant::now();
+    while let Some((queue, offset, delivery)) = state.deliveries.take_expired(now) {
+        if move_message(state, &queue, offset, delivery).is_err() {
+            // The store is full, or has too many topics.
+            state.deliveries.postpone(
+                queue,
+                offset,
+                Delivery { expires: now + FULL_STORE_PAUSE, ..delivery },
+            );
+        }
     }
 }
 

@@ -52,13 +52,18 @@ pub(super) fn level_delay(state: &ClusterState, level: u64) -> Duration {
 /// Delivers each message when it is due. Runs until it is aborted.
 pub(super) async fn run(state: Arc<ClusterState>) {
     loop {
-        while let Some(message) = state.scheduled.take_due(Instant::now()) {
-            if deliver(&state, &TopicName::of_delayed(), message.clone()).is_err() {
-                // The store is full, or has too many topics.
-                state.scheduled.add(Instant::now() + FULL_STORE_PAUSE, message);
-            }
-        }
+        deliver_due(&state);
         until(state.scheduled.next_due(), state.scheduled.added()).await;
+    }
+}
+
+fn deliver_due(state: &ClusterState) {
+    let _moving = state.moving.lock();
+    while let Some(message) = state.scheduled.take_due(Instant::now()) {
+        if deliver(state, &TopicName::of_delayed(), message.clone()).is_err() {
+            // The store is full, or has too many topics.
+            state.scheduled.add(Instant::now() + FULL_STORE_PAUSE, message);
+        }
     }
 }
 

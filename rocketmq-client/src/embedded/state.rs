@@ -3,6 +3,7 @@
 pub(crate) mod clients;
 pub(crate) mod committed_offsets;
 pub(crate) mod deliveries;
+pub(crate) mod filter;
 pub(crate) mod group_settings;
 pub(crate) mod half_messages;
 pub(crate) mod ordered_deliveries;
@@ -21,12 +22,20 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    clients::Clients, committed_offsets::CommittedOffsets, deliveries::Deliveries,
-    group_settings::GroupSettings, half_messages::HalfMessages, ordered_deliveries::OrderedDeliveries,
-    queue_locks::QueueLocks, scheduled::ScheduledMessages, stopped::StoppedServers, store::Store,
+    clients::Clients,
+    committed_offsets::CommittedOffsets,
+    deliveries::{Deliveries, GroupQueue},
+    filter::GroupFilters,
+    group_settings::GroupSettings,
+    half_messages::HalfMessages,
+    ordered_deliveries::OrderedDeliveries,
+    queue_locks::QueueLocks,
+    scheduled::ScheduledMessages,
+    stopped::StoppedServers,
+    store::Store,
     topic::AutoCreateTopics,
 };
-use crate::embedded::access::AccessControl;
+use crate::{embedded::access::AccessControl, runtime::sync::Mutex};
 
 /// The state that the name server and all brokers share.
 #[derive(Debug)]
@@ -38,6 +47,10 @@ pub(crate) struct ClusterState {
     pub(crate) deliveries: Deliveries,
     pub(crate) ordered_deliveries: OrderedDeliveries,
     pub(crate) scheduled: ScheduledMessages,
+    /// Held while a message moves from `scheduled` or `deliveries` to a queue, since it is in neither place
+    /// meanwhile. Taken before any other lock.
+    pub(crate) moving: Mutex<()>,
+    pub(crate) filters: GroupFilters,
     pub(crate) half_messages: HalfMessages,
     pub(crate) clients: Clients,
     pub(crate) group_settings: GroupSettings,
@@ -53,6 +66,14 @@ pub(crate) struct ClusterState {
     pub(crate) access: Option<AccessControl>,
     /// Cancelled at the close, which ends the wait of held requests.
     pub(crate) closing: CancellationToken,
+}
+
+impl ClusterState {
+    /// The offset that a group has committed, or has reached by acks.
+    pub(crate) fn committed(&self, queue: &GroupQueue) -> Option<i64> {
+        let acked = self.deliveries.acked_offset(queue);
+        acked.max(self.committed_offsets.get(&queue.group, queue.key()))
+    }
 }
 
 /// What a server is.

@@ -44,8 +44,7 @@ impl BrokerContext<'_> {
 
     /// The offset that `group` has committed, or has reached by acks.
     pub(super) fn committed(self, group: &str, queue: QueueKey<'_>) -> Option<i64> {
-        let acked = self.state.deliveries.acked_offset(&self.group_queue(group, queue));
-        acked.max(self.state.committed_offsets.get(group, queue))
+        self.state.committed(&self.group_queue(group, queue))
     }
 
     /// Removes the offsets and deliveries of each group and topic that `matches` accepts.

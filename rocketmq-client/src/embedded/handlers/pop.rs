@@ -1,17 +1,18 @@
 //! Receiving messages for a consumer group, with a wait for messages that have not arrived yet.
 
-use std::{future::Future, net::SocketAddr, pin::pin, time::Duration};
+use std::{future::Future, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use rocketmq_transport::{Code, Command, Response};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{context::BrokerContext, filter::Filter, response::record};
+use super::{context::BrokerContext, response::record};
 use crate::{
     embedded::{
         refusal::RequestRefusal,
         state::{
             deliveries::{Delivery, GroupQueue},
+            filter::Filter,
             ordered_deliveries::REVIVE_QUEUE,
             store::{RetainedMessage, Scan},
             topic::{TopicConfig, TopicName},
@@ -33,17 +34,14 @@ use crate::{
 pub(super) async fn pop_message(
     broker: BrokerContext<'_>,
     request: &Command,
-    remote: SocketAddr,
+    client_closed: impl Future<Output = ()>,
 ) -> Result<Response, RequestRefusal> {
     let header = PopRequest::decode(request)?;
     let poll_ms = u64::try_from(header.poll_ms).unwrap_or(0);
     let pop = GroupPop::new(broker, header)?;
     let mut response = pop.read()?;
-    if response.body.is_empty()
-        && poll_ms > 0
-        && let Some(client) = broker.state.clients.handle((broker.index, remote))
-    {
-        response = pop.wait(timeout(Duration::from_millis(poll_ms), client.closed())).await?;
+    if response.body.is_empty() && poll_ms > 0 {
+        response = pop.wait(timeout(Duration::from_millis(poll_ms), client_closed)).await?;
     }
     let (code, remark) = match response.body.is_empty() {
         true => (code::POLLING_TIMEOUT, "no new message"),
@@ -77,6 +75,7 @@ impl<'a> GroupPop<'a> {
             return Err(RequestRefusal::invalid_parameter(remark));
         };
         let filter = Filter::parse(&request.expression, &request.expression_type)?;
+        broker.state.filters.record(&request.group, &request.topic, &filter);
         let queue = broker.group_queue(&request.group, queue);
         let retries = GroupQueue { topic: queue.retry_topic(), queue_id: 0, ..queue.clone() };
         if broker.state.store.config(broker.index, &retries.topic).is_none() {

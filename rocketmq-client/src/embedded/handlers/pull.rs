@@ -3,18 +3,17 @@
 use std::{future::Future, pin::pin, time::Duration};
 
 use rocketmq_transport::{Code, Command, Response};
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use super::{
     context::BrokerContext,
-    filter::Filter,
     offsets,
     response::{encode_messages, success},
 };
 use crate::{
     embedded::{
         refusal::RequestRefusal,
-        state::{store::Scan, topic::QueueKey},
+        state::{filter::Filter, store::Scan, topic::QueueKey},
     },
     protocol::{
         consume::{
@@ -29,10 +28,12 @@ use crate::{
     },
 };
 
-/// The messages of a queue from an offset on. At the end of the queue the request is held as long as it allows.
+/// The messages of a queue from an offset on. At the end of the queue the request is held as long as
+/// it allows, or until its client has gone.
 pub(super) async fn pull_message(
     broker: BrokerContext<'_>,
     request: &Command,
+    client_closed: impl Future<Output = ()>,
 ) -> Result<Response, RequestRefusal> {
     let header = PullRequest::decode(request)?;
     let queue = broker.queue(&header.topic, header.queue_id);
@@ -44,6 +45,7 @@ pub(super) async fn pull_message(
         max_messages: usize::try_from(header.max_messages).unwrap_or(0).clamp(1, MAX_MESSAGES),
         filter: filter(broker, &header)?,
     };
+    broker.state.filters.record(&header.group, &header.topic, &pull.filter);
     if header.sys_flag & PullRequest::COMMIT != 0 {
         offsets::commit(broker, &header.group, pull.queue, header.commit_offset)?;
     }
@@ -51,7 +53,8 @@ pub(super) async fn pull_message(
     let suspend_ms = u64::try_from(header.suspend_ms).unwrap_or(0);
     let may_hold = header.sys_flag & PullRequest::SUSPEND != 0 && suspend_ms > 0;
     if result.code == code::PULL_NOT_FOUND && may_hold {
-        result = pull.wait(header.queue_offset, sleep(Duration::from_millis(suspend_ms))).await;
+        result =
+            pull.wait(header.queue_offset, timeout(Duration::from_millis(suspend_ms), client_closed)).await;
         // Reading may have been turned off meanwhile.
         broker.readable_topic(&header.group, queue, "pulling")?;
     }
@@ -145,7 +148,7 @@ impl QueuePull<'_> {
     }
 
     /// Reads again after each message that arrives, until one matches, `timeout` completes or the broker closes.
-    async fn wait(&self, mut offset: i64, timeout: impl Future<Output = ()>) -> PullResult {
+    async fn wait(&self, mut offset: i64, timeout: impl Future) -> PullResult {
         let arrivals = self.broker.state.store.arrivals(self.queue);
         let mut timeout = pin!(timeout);
         let mut unmatched = None;
@@ -164,7 +167,7 @@ impl QueuePull<'_> {
             }
             tokio::select! {
                 () = arrival => {}
-                () = &mut timeout => break,
+                _ = &mut timeout => break,
                 () = self.broker.state.closing.cancelled() => break,
             }
         }

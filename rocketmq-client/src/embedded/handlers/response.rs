@@ -11,7 +11,7 @@ use crate::{
 
 /// A response with status 0.
 pub(super) fn success(header: impl Header + 'static, body: impl Into<Bytes>) -> Response {
-    Response { code: Code::SUCCESS, remark: None, header: Box::new(header), body: body.into() }
+    Response::success().with_header(header).with_body(body)
 }
 
 /// Messages of `topic` as a response body, in the format of the commit log.

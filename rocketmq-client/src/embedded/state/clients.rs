@@ -61,11 +61,6 @@ impl Clients {
         self.lock().entry(connection).or_default().handle = Some(handle);
     }
 
-    /// The handle of a connection that is open.
-    pub(crate) fn handle(&self, connection: ConnectionKey) -> Option<ClientHandle> {
-        self.lock().get(&connection)?.handle.clone()
-    }
-
     /// Adds `groups` to those of a client.
     pub(crate) fn register(
         &self,

@@ -47,6 +47,11 @@ impl ScheduledMessages {
         self.messages.lock().retain(|(_, kept_by, kept_at), _| (*kept_by, *kept_at) != (broker, offset));
     }
 
+    /// When the first message that `matches` accepts is due.
+    pub(crate) fn first_due(&self, matches: impl Fn(&ScheduledMessage) -> bool) -> Option<Instant> {
+        self.messages.lock().iter().find(|(_, message)| matches(message)).map(|((due, ..), _)| *due)
+    }
+
     /// When the next message is due.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.messages.lock().first_key_value().map(|((due, ..), _)| *due)

@@ -199,6 +199,18 @@ impl Store {
         Scan::new(self.lock().queue(queue), from, max_messages, matches)
     }
 
+    /// The offset of the first message from `from` on that `matches` accepts. It examines the whole queue.
+    pub(crate) fn first_match(
+        &self,
+        queue: QueueKey<'_>,
+        from: i64,
+        matches: impl Fn(&MessageContent) -> bool,
+    ) -> Option<i64> {
+        let contents = self.lock();
+        let mut messages = contents.queue(queue).skip(usize::try_from(from).unwrap_or(0));
+        messages.find(|message| matches(&message.content)).map(|message| message.position.queue_offset)
+    }
+
     /// Notified of each message that arrives in a queue, or in any queue of the topic if the number is negative. The
     /// queue must exist.
     pub(crate) fn arrivals(&self, queue: QueueKey<'_>) -> Arc<Notify> {

@@ -1,5 +1,7 @@
 //! Pulls that are held until a message arrives.
 
+use tokio::io::AsyncWriteExt as _;
+
 use super::*;
 
 /// A pull of messages with the tag `wanted`, from offset 0 on, that can be held for `suspend_ms`.
@@ -70,4 +72,17 @@ async fn held_pulls_delay_neither_other_requests_nor_the_close_of_the_broker() {
         assert_eq!(outcome(&client.read().await), (19, false, "0".into()));
     }
     closed.await.unwrap();
+}
+
+/// A client that shuts down waits for the broker to close its side, too.
+#[tokio::test]
+async fn a_held_pull_ends_when_its_client_closes_the_connection() {
+    let (broker, ..) = one_broker(EmbeddedBroker::builder().topic("t", 4).replicas(1)).await;
+    for master_or_replica in &broker.servers[..2] {
+        let mut client = TestClient::connect(&master_or_replica.peer).await;
+        client.send_all([(code::PULL_MESSAGE, &held(i64::MAX) as &dyn Header)]).await;
+        client.stream.shutdown().await.unwrap();
+        assert_eq!(outcome(&client.read().await), (19, false, "0".into()));
+        assert_eq!(client.stream.read(&mut [0]).await.unwrap(), 0);
+    }
 }

@@ -1,4 +1,6 @@
-//! The filter of a subscription.
+//! The filters of subscriptions.
+
+use std::collections::BTreeMap;
 
 use rocketmq_transport::Code;
 
@@ -6,19 +8,21 @@ use crate::{
     embedded::{refusal::RequestRefusal, state::store::MessageContent},
     message::properties,
     protocol::{heartbeat::tags_of, served::code},
+    runtime::sync::Mutex,
 };
 
 /// A filter by tags (`FilterAPI`).
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Filter {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Filter {
     All,
     /// Messages that have one of these tags.
     Tags(Vec<String>),
 }
 
 impl Filter {
-    /// Parses `expression`, such as `a || b`. Its language `kind` must be `TAG` or empty, which means the same.
-    pub(super) fn parse(expression: &str, kind: &str) -> Result<Self, RequestRefusal> {
+    /// Parses `expression`, such as `a || b`. Its language `kind` must be `TAG` or empty, which means the
+    /// same.
+    pub(crate) fn parse(expression: &str, kind: &str) -> Result<Self, RequestRefusal> {
         if !matches!(kind, "" | "TAG") {
             let remark = format!("the embedded broker does not support consumers that filter by {kind}");
             return Err(RequestRefusal::new(Code::SYSTEM_ERROR, remark));
@@ -33,7 +37,7 @@ impl Filter {
         Ok(Self::Tags(tags_of(expression).map(str::to_owned).collect()))
     }
 
-    pub(super) fn matches(&self, content: &MessageContent) -> bool {
+    pub(crate) fn matches(&self, content: &MessageContent) -> bool {
         match self {
             Self::All => true,
             Self::Tags(tags) => {
@@ -42,6 +46,29 @@ impl Filter {
         }
     }
 }
+
+/// The filter with which each group has last read each topic. Unlike a heartbeat, it outlasts the consumer.
+#[derive(Debug, Default)]
+pub(crate) struct GroupFilters(Mutex<BTreeMap<(String, String), Filter>>);
+
+impl GroupFilters {
+    /// Notes the filter of a read. Beyond the limit, further groups count as reading all messages.
+    pub(crate) fn record(&self, group: &str, topic: &str, filter: &Filter) {
+        let key = (group.to_owned(), topic.to_owned());
+        let mut filters = self.0.lock();
+        if filters.len() < MAX_FILTERS || filters.contains_key(&key) {
+            filters.insert(key, filter.clone());
+        }
+    }
+
+    /// [`Filter::All`] if the group has not read the topic.
+    pub(crate) fn get(&self, group: &str, topic: &str) -> Filter {
+        self.0.lock().get(&(group.to_owned(), topic.to_owned())).cloned().unwrap_or(Filter::All)
+    }
+}
+
+/// A limit of the embedded broker: it bounds the memory that invented groups can take.
+const MAX_FILTERS: usize = 10_000;
 
 #[cfg(test)]
 mod tests {
