@@ -1,14 +1,15 @@
 # shellcheck shell=bash
 # Makes applications of the programs in the documents. For scripts that have the root of the repository in $ROOT.
 
-readonly PLACEHOLDER='git = "<repository URL>"'
+# How the documents name one of the crates in a clone.
+readonly SOURCE_PATTERN='path = "\.\./rocketmq-rust/rocketmq-[a-z]+"'
 
-# Takes a folder, a document, and the text that replaces the placeholder. Writes the document's first program and its dependencies.
+# Takes a folder, a document, and the text that replaces that path. Writes the document's first program and its dependencies.
 write_application() {
     local dependencies
     dependencies=$(code_block "$2" toml)
-    if [[ $dependencies != *"$PLACEHOLDER"* ]]; then
-        printf 'the first toml block of %s lacks %s\n' "$2" "$PLACEHOLDER" >&2
+    if [[ ! $dependencies =~ $SOURCE_PATTERN ]]; then
+        printf 'the first toml block of %s lacks %s\n' "$2" "$SOURCE_PATTERN" >&2
         return 1
     fi
     mkdir -p "$1/src"
@@ -20,7 +21,7 @@ write_application() {
 name = "${1##*/}"
 edition = "2024"
 
-${dependencies//"$PLACEHOLDER"/"$3"}
+${dependencies//"${BASH_REMATCH[0]}"/"$3"}
 END
 }
 

@@ -1,7 +1,7 @@
 //! The musts: the figures that fail a run when they are beyond their limits.
 //!
-//! They are counts, memory, and the ratios in the project's README. A ratio of times moves by a fifth between
-//! runs of the same code, so its limit is a third worse than the README's figure.
+//! They are counts, memory, and the main ratios to Java. A ratio of times moves by a fifth between
+//! runs of the same code, so its limit is a third worse than the measured figure.
 //!
 //! A [`Must`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups, the grid,
 //! the idle member and the loads under trouble have no comparisons, so they make their own checks.
@@ -42,7 +42,7 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
         ],
         Section::Network => vec![
             // The processors limit our rate here, and the round trip limits Java's. So the ratio depends on the
-            // machine, and the limit follows the README's figure for slow cores.
+            // machine, and the limit follows the measured figure for slow cores.
             consumer(Scenario::Backlog, GROUP, RATE, Limit::third_below(7.4)).divided_by("java"),
             consumer(Scenario::Backlog, PULL, RATE, Limit::third_below(8.2)).divided_by("java"),
             consumer(Scenario::Old, GROUP, RATE, Limit::third_below(14.4)).divided_by("java"),
@@ -130,12 +130,12 @@ pub(crate) enum Limit {
 }
 
 impl Limit {
-    fn third_below(in_readme: f64) -> Self {
-        AtLeast(in_readme * 2.0 / 3.0)
+    fn third_below(measured: f64) -> Self {
+        AtLeast(measured * 2.0 / 3.0)
     }
 
-    fn third_above(in_readme: f64) -> Self {
-        AtMost(in_readme * 4.0 / 3.0)
+    fn third_above(measured: f64) -> Self {
+        AtMost(measured * 4.0 / 3.0)
     }
 
     pub(crate) fn allows(self, value: f64) -> bool {
