@@ -71,7 +71,7 @@ documents! {
     Simulation = "docs/maintainers/simulation.md",
     Matrix = "docs/maintainers/matrix.md",
     Errors = "docs/errors.md",
-    Faults = "tests/faults.md",
+    Tests = "tests/README.md",
     Networks = "docs/networks.md",
     Observability = "docs/observability.md",
     Performance = "docs/performance.md",
@@ -161,6 +161,17 @@ mod tests {
                 0 => assert_eq!(untranslated(english), untranslated(chinese)),
                 _ => assert_eq!(english, chinese),
             }
+        }
+    }
+
+    #[test]
+    fn the_readme_of_the_tests_has_a_row_for_each_entry_of_its_folder() {
+        for entry in fs::read_dir(root().join("tests")).expect("a folder") {
+            let entry = entry.expect("a file");
+            let slash = if entry.path().is_dir() { "/" } else { "" };
+            let name = format!("{}{slash}", entry.file_name().display());
+            let has_row = include_str!("../README.md").contains(&format!("\n| `{name}` |"));
+            assert!(has_row || name == "README.md" || name.starts_with('.'), "{name}");
         }
     }
 
