@@ -14,7 +14,7 @@ async fn a_page_of_100_000_failures_is_drawn_and_filtered_and_text_stays_text() 
     let temporary = tempdir().expect("a temporary folder");
     let folder = temporary.path();
     fs::write(folder.join("app.log"), log()).unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_rmq-under-test"))
+    let output = Command::new(rocketmq_tests::rmq::program())
         .args(["explain", "app.log", "--html", "page.html"])
         .current_dir(folder)
         .output()

@@ -212,14 +212,13 @@ const INCIDENTS: &[Incident] = &[
 
 const MEMBER: Kind = Kind::Member(Order::Concurrent);
 const ORDERED: Kind = Kind::Member(Order::ByQueue);
-const RMQ: &str = env!("CARGO_BIN_EXE_rmq-under-test");
 
 #[test]
 fn the_first_finding_names_the_party_of_each_incident() {
     let mut wrong = Vec::new();
     for incident in INCIDENTS {
         for log in logs_of(incident.plant) {
-            let report = explain(RMQ, "text", &log);
+            let report = explain("text", &log);
             if let Err(fault) = check(incident, &log, &report) {
                 wrong.push(format!("== {}: {fault}\n{report}", incident.name));
                 break;
@@ -230,7 +229,7 @@ fn the_first_finding_names_the_party_of_each_incident() {
 }
 
 fn check(incident: &Incident, log: &str, report: &str) -> Result<(), String> {
-    let (_, summary) = explain_json(RMQ, log);
+    let (_, summary) = explain_json(log);
     let first = &summary["findings"][0];
     if first["party"].as_str().zip(first["finding"].as_str()) != incident.first {
         return Err(format!("the first finding is {first}"));

@@ -98,7 +98,7 @@ async fn check_send(row: &Row, cause: &str) {
 
 /// Checks the group of the row's request. A request that only prepares the row may fail in another stage.
 fn check(row: &Row, cause: &str, log: &str) {
-    let (mut groups, _) = explain_json(env!("CARGO_BIN_EXE_rmq-under-test"), log);
+    let (mut groups, _) = explain_json(log);
     let name = format!("{}:\n{log}\n{groups:#?}", row.name());
     groups.retain(|group| {
         group["stage"] == row.stage.as_str() && group["example"].as_str().unwrap().starts_with("A send")

@@ -8,3 +8,4 @@ mod documents;
 pub mod log_text;
 pub mod member;
 pub mod relay;
+pub mod rmq;

@@ -41,8 +41,8 @@ impl MakeWriter<'_> for LogText {
 
 /// The report of the program `rmq` about `log`, in the format `output`. Panics if the program fails.
 #[must_use]
-pub fn explain(rmq: &str, output: &str, log: &str) -> String {
-    let mut command = Command::new(rmq);
+pub fn explain(output: &str, log: &str) -> String {
+    let mut command = Command::new(crate::rmq::program());
     command.args(["explain", "--output", output]).env_clear().stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn().expect("the program starts");
     child.stdin.take().expect("a pipe").write_all(log.as_bytes()).expect("it reads");
@@ -53,8 +53,8 @@ pub fn explain(rmq: &str, output: &str, log: &str) -> String {
 
 /// The groups of failures in `log`, and the summary. Panics if a line is unreadable.
 #[must_use]
-pub fn explain_json(rmq: &str, log: &str) -> (Vec<Value>, Value) {
-    let report = explain(rmq, "json", log);
+pub fn explain_json(log: &str) -> (Vec<Value>, Value) {
+    let report = explain("json", log);
     let mut groups: Vec<Value> = report.lines().map(|line| line.parse().expect(line)).collect();
     let summary = groups.pop().expect("a summary");
     assert_eq!(summary["unreadable_lines"], 0, "{log}");

@@ -61,7 +61,7 @@ impl LoggedProducer {
 impl ProducerLog {
     /// Checks that the log is explained with one of `causes`, which names `fault`, perhaps among those that look the same.
     pub(crate) fn assert_explained(&self, causes: &[&str], fault: &str) {
-        let (groups, _) = explain_json(rmq::PROGRAM, &self.text);
+        let (groups, _) = explain_json(&self.text);
         println!("{}{groups:?}", self.text);
         let group =
             groups.iter().find(|group| causes.iter().any(|cause| group["cause"] == *cause)).expect(fault);

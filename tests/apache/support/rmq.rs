@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_rmq-under-test");
+use rocketmq_tests::rmq::program;
 
 /// The program, without settings from the environment.
 pub(crate) fn command() -> Command {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(program());
     command.env_clear();
     command
 }

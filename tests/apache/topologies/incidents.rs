@@ -52,7 +52,7 @@ async fn assert_broker_is_named(version: &str, refusal: &str, status: &str) {
     cluster.freeze(FAULTY).expect("a running process");
     let log = log_of_sends(&cluster).await;
     cluster.thaw(FAULTY).expect("a frozen process");
-    let (_, summary) = explain_json(rmq::PROGRAM, &log);
+    let (_, summary) = explain_json(&log);
     // A heartbeat may have failed, too.
     assert_eq!(summary["findings"][0]["party"], "broker", "{summary}");
     let warning = &summary["warnings"][0];
@@ -125,7 +125,7 @@ fn logging() -> (LogText, DefaultGuard) {
 }
 
 fn assert_first(log: &str, finding: &str, part: &str) {
-    let (_, summary) = explain_json(rmq::PROGRAM, log);
+    let (_, summary) = explain_json(log);
     let first = &summary["findings"][0];
     let found = json!([first["party"], first["broker"], first["finding"]]);
     assert_eq!(found, json!(["broker", "broker-b", finding]), "{log}");

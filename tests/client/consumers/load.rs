@@ -215,6 +215,7 @@ async fn check_causes(kind: Kind, order: Order, own: &[Bottleneck]) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_names_each_cause() {
     check_causes(Kind::Group, Order::Concurrent, &[Bottleneck::Message]).await;
 }
@@ -225,26 +226,31 @@ async fn an_ordered_member_names_each_cause() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_member_in_order_by_key_names_each_cause() {
     check_causes(Kind::Group, Order::ByKey, &[Bottleneck::Message, Bottleneck::Key]).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_pull_consumer_names_each_cause() {
     check_causes(Kind::Pull, Order::Concurrent, &[Bottleneck::Message]).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_pull_consumer_names_each_cause() {
     check_causes(Kind::Pull, Order::ByQueue, &[Bottleneck::Message, Bottleneck::QueueOrder]).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_pop_consumer_names_each_cause() {
     check_causes(Kind::Pop, Order::Concurrent, &[]).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn an_ordered_pop_consumer_names_each_cause() {
     check_causes(Kind::Pop, Order::ByQueue, &[Bottleneck::Message, Bottleneck::QueueOrder]).await;
 }
@@ -306,6 +312,7 @@ async fn a_backlog_behind_a_slow_link_is_the_fault_of_the_link() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "long: tests/run has it"]
 async fn a_consumer_that_is_idle_busy_or_catching_up_stays_silent() {
     let busy = Script { time: 700 * MS, ..HEALTHY };
     for (kind, (stored, script)) in KINDS.into_iter().flat_map(|kind| {
