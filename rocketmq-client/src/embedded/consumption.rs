@@ -44,8 +44,9 @@ impl EmbeddedBroker {
     /// # Examples
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>>
-    /// { # rocketmq_transport::test_support::steady_clock(); use std::{num::NonZeroUsize, time::Duration};
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # rocketmq_transport::test_support::steady_clock();
+    /// use std::{num::NonZeroUsize, time::Duration};
     /// use rocketmq_client::{Client, EmbeddedBroker, HandlerError, Message, MessageFilter};
     ///
     /// let broker = EmbeddedBroker::builder().topic("orders", 4).start().await?;
