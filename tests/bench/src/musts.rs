@@ -43,11 +43,11 @@ pub(crate) fn of(section: Section) -> Vec<Must> {
         Section::Network => vec![
             // The processors limit our rate here, and the round trip limits Java's. So the ratio depends on the
             // machine, and the limit follows the measured figure for slow cores.
-            consumer(Scenario::Backlog, GROUP, RATE, Limit::third_below(7.4)).divided_by("java"),
-            consumer(Scenario::Backlog, PULL, RATE, Limit::third_below(8.2)).divided_by("java"),
+            consumer(Scenario::Backlog, GROUP, RATE, Limit::third_below(10.8)).divided_by("java"),
+            consumer(Scenario::Backlog, PULL, RATE, Limit::third_below(9.9)).divided_by("java"),
             consumer(Scenario::Old, GROUP, RATE, Limit::third_below(14.4)).divided_by("java"),
-            consumer(Scenario::Old, PULL, RATE, Limit::third_below(13.1)).divided_by("java"),
-            consumer(Scenario::Pop, POP, RATE, Limit::third_below(3.4)).divided_by("java"),
+            consumer(Scenario::Old, PULL, RATE, Limit::third_below(15.0)).divided_by("java"),
+            consumer(Scenario::Pop, POP, RATE, Limit::third_below(3.6)).divided_by("java"),
             // These are not ratios, because Java's memory depends on that of the machine.
             consumer(Scenario::Backlog, GROUP, PEAK_MEMORY, AtMost(24.0)),
             consumer(Scenario::Backlog, PULL, PEAK_MEMORY, AtMost(22.7)),
