@@ -119,6 +119,7 @@ async fn options_and_the_environment_fill_in_single_credentials() {
         ("access_key: me, secret_key: hush", "RMQ_SECRET_KEY=wrong"),
         ("access_key: me, secret_key: wrong", "--secret-key-file sk"),
         ("access_key: me, secret_key: wrong", "--access-key me RMQ_SECRET_KEY=hush"),
+        ("access_key: me, secret_key: x, security_token: '${T_T}'", "--access-key me RMQ_SECRET_KEY=hush"),
         ("secret_key: hush", "--access-key me"),
         ("access_key: you, secret_key: yours, security_token: t", "--access-key me RMQ_SECRET_KEY=hush"),
         ("access_key: '${T_AK}', secret_key: '${T_SK}'", "T_AK=me T_SK=hush RMQ_SECRET_KEY=wrong"),
@@ -164,6 +165,7 @@ async fn a_file_needs_no_address_and_no_variable_that_an_option_replaces() {
     for (keys, line) in &cases {
         let sent = produce(&format!("db: {{url: '${{T_DB}}', tls: true}}\nmq: {{{keys}}}"), line).await;
         assert_eq!(sent.code, Some(0), "{keys}, {line}: {sent:?}");
+        assert_eq!(sent.err.contains("NAMESRV_ADDR replaces"), keys.contains("T_NS"), "{sent:?}");
         assert_eq!(sent.err.contains("using the section `mq`"), !keys.contains("namesrv"), "{sent:?}");
     }
     assert_eq!(broker.stored_count("shop%orders"), cases.len());

@@ -30,7 +30,7 @@ pub(crate) fn admin(args: &ClientArgs) -> Result<Admin, CommandError> {
 /// The settings of a client with these arguments.
 pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError> {
     let keys = AccessKeys::read(&args.access)?;
-    let mut file = config::read(&args.config, &replaced_keys(args), &keys)?;
+    let mut file = config::read(&args.config, &replaced_keys(args, &keys), &keys)?;
     // Credentials from the file already include what the options give.
     if file.credentials.is_none() {
         file.credentials = keys.signer()?;
@@ -66,7 +66,7 @@ pub(crate) fn builder(args: &ConnectArgs) -> Result<ClientBuilder, CommandError>
 }
 
 /// The keys of `--config` that options replace. Their values need not be valid, nor their variables set.
-fn replaced_keys(args: &ConnectArgs) -> Vec<&'static str> {
+fn replaced_keys(args: &ConnectArgs, given: &AccessKeys<'_>) -> Vec<&'static str> {
     let has_name_servers = !args.name_servers.namesrv.is_empty() || args.name_servers.namesrv_url.is_some();
     let keys = [
         ("namesrv", has_name_servers),
@@ -74,6 +74,7 @@ fn replaced_keys(args: &ConnectArgs) -> Vec<&'static str> {
         ("address_map", !args.network.map.is_empty()),
         ("namespace", args.access.namespace.is_some()),
         ("namespace_v2", args.access.namespace_v2.is_some()),
+        ("credentials", matches!(given.signer(), Ok(Some(_)))),
         ("tls", tls::config(&args.tls).is_some()),
     ];
     keys.into_iter().filter(|(_, is_replaced)| *is_replaced).map(|(key, _)| key).collect()

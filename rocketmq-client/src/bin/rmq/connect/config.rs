@@ -22,7 +22,7 @@ use serde_json::Value;
 
 use self::section::{CREDENTIALS, Section};
 use super::access::AccessKeys;
-use crate::error::CommandError;
+use crate::{error::CommandError, output::stderr};
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArgs {
@@ -92,10 +92,14 @@ fn fill_in(key: &str, value: &mut Value, keys: &AccessKeys<'_>) -> Result<(), St
     match (key, value) {
         (CREDENTIALS, Value::Object(table)) => credentials::complete(table, keys),
         ("namesrv", value) if env::var_os("NAMESRV_ADDR").is_some() => {
-            if variables::expand(value).is_err() || value == "" {
-                // The file has no address here, so that of the variable applies.
-                *value = Value::Null;
-            }
+            let reason = match variables::expand(value) {
+                Err(reason) => reason,
+                Ok(()) if value == "" => "it is empty".to_owned(),
+                Ok(()) => return Ok(()),
+            };
+            // NAMESRV_ADDR may name another cluster than the file means, so the operator has to know.
+            stderr::print(&format!("note: NAMESRV_ADDR replaces `namesrv` of --config: {reason}"));
+            *value = Value::Null;
             Ok(())
         }
         (_, value) => variables::expand(value),
