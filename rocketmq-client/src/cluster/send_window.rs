@@ -40,7 +40,7 @@ impl SendWindow {
             initial,
             period: timeout / 4 / PERIODS,
             period_start: None,
-            confirmed: [0; _],
+            confirmed: [0; PERIODS as usize],
             size: initial,
             unfinished: 0,
             was_full: false,
