@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{Client, EmbeddedBroker, Message, MessageConsumer, MessageFilter, QueuePosition};
+use rocketmq_client::{
+    Client, EmbeddedBroker, FaultSite, Message, MessageConsumer, MessageFilter, QueuePosition,
+};
 use rocketmq_transport::test_support::steady_clock;
 use tokio::time::sleep;
 
@@ -64,6 +66,22 @@ async fn check(broker: &EmbeddedBroker, client: &Client, consumer: impl MessageC
 async fn the_wait_covers_the_retries_of_a_group_and_leaves_out_what_it_filters() {
     let (broker, client) = start(RETRY_DELAY).await;
     let member = client.group_consumer("billing").subscribe("orders", fruit()).commit_interval(5 * SHORT);
+    check(&broker, &client, member.build().unwrap()).await;
+}
+
+#[tokio::test]
+async fn the_wait_covers_hundreds_of_quiet_queues_at_slow_servers() {
+    steady_clock();
+    let broker = EmbeddedBroker::builder().brokers(2).topic("orders", 128).delay_levels([RETRY_DELAY]);
+    let broker = broker.start().await.unwrap();
+    for site in [FaultSite::NameServer, FaultSite::EveryBroker] {
+        // Longer than `RETRY_DELAY`, so a retry is due before its member knows that the broker has it.
+        broker.set_faults(site, ["delay=400".parse().unwrap()]).unwrap();
+    }
+    // A new group reads several offsets of each queue. By default, that would take a hundred round trips.
+    let client = Client::builder().max_reads_per_broker(NonZeroUsize::new(128).unwrap());
+    let client = client.namesrv(broker.namesrv().as_str()).build().unwrap();
+    let member = client.group_consumer("billing").subscribe("orders", fruit());
     check(&broker, &client, member.build().unwrap()).await;
 }
 
