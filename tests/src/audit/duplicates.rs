@@ -22,7 +22,8 @@ pub(super) enum Cause {
     MemberKilled,
     /// The broker was killed before it had saved the commit or ack.
     BrokerKilled,
-    /// The broker was frozen or down when it had to match a POP with its ack, at the end of the invisible time.
+    /// The broker was frozen or down when it had to match a POP with its ack, at the end of the invisible time, or was killed before it had
+    /// saved that match.
     AckOverlooked,
     /// A cut or a freeze has held up an ack, the return of a failed message, or the commit of a queue that then changed its owner.
     Unreachable,
@@ -112,11 +113,14 @@ impl<'a> MessageHistory<'a> {
     /// the clock while the ack is still on its way (`PopReviveService`).
     fn ack_overlooked(self, earlier: &Call, later: &Call) -> Option<Cause> {
         let due = earlier.began + INVISIBLE;
-        let mut faults = self.timeline.faults(earlier.broker(), due - 2 * IN_FLIGHT..=due + IN_FLIGHT);
+        let has_fault = |kind: FaultKind, until: u64| {
+            let mut faults = self.timeline.faults(earlier.broker(), due - 2 * IN_FLIGHT..=until);
+            faults.any(|it| it.kind == kind && it.began <= later.began)
+        };
+        let matched = due + IN_FLIGHT;
+        // A broker that is killed before it has saved its progress matches them again after its restart, when both are overdue.
         let is_explained = self.group == POP_GROUP
-            && faults.any(|it| {
-                matches!(it.kind, FaultKind::Frozen | FaultKind::Killed) && it.began <= later.began
-            });
+            && (has_fault(FaultKind::Frozen, matched) || has_fault(FaultKind::Killed, matched + SAVE));
         is_explained.then_some(Cause::AckOverlooked)
     }
 
@@ -378,6 +382,13 @@ mod tests {
             ("69s 74s", "60s 65s"),
             ("76s", "60s"),
         ];
+        assert_needs(AckOverlooked, run, &changes);
+    }
+
+    #[test]
+    fn only_a_kill_undoes_the_match_of_an_ack_and_only_until_it_is_saved() {
+        let run = "50s pop.a handled 5; fault 73s 99s killed x; 100s pop.b handled 0";
+        let changes = [("pop.", "g."), ("killed x", "killed y"), ("killed", "frozen"), ("73s", "78s")];
         assert_needs(AckOverlooked, run, &changes);
     }
 }
