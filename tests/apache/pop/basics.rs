@@ -13,7 +13,7 @@ use rocketmq_tests::apache::{Cluster, Dumped, run_java};
 use sha2::{Digest, Sha256};
 use tokio::{
     task::JoinSet,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::support::{
@@ -158,16 +158,18 @@ pub(crate) async fn wait_until_passed(client: &Client, group: &str, topic: &str)
     let offsets = client.offsets().timeout(BUDGET);
     let queues = offsets.queues(topic).await.expect("the topic exists");
     let latest = offsets.latest(queues.clone()).await.into_complete().expect("a running broker");
-    let has_passed = async || {
+    let began = Instant::now();
+    loop {
         let all = offsets.committed(group, queues.clone()).await.into_complete().expect("a running broker");
-        all.iter().zip(&latest).all(|((_, committed), (_, latest))| committed.unwrap_or(0) >= *latest)
-    };
-    let passed = async {
-        while !has_passed().await {
-            sleep(Duration::from_millis(100)).await;
+        if all.iter().zip(&latest).all(|((_, committed), (_, latest))| committed.unwrap_or(0) >= *latest) {
+            return;
         }
-    };
-    timeout(PATIENCE, passed).await.expect("offsets at the ends of the queues");
+        assert!(
+            began.elapsed() < PATIENCE,
+            "{group} has committed {all:?}, but the queues end at {latest:?}"
+        );
+        sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Checks that the broker has nothing more for `consumer`, however slowly it works through the topic.
