@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::{
     pop::basics::{PATIENCE, assert_drained, from_start, next, send, wait_until_passed},
-    support::setup::{client, cluster_for_consumers},
+    support::setup::{BUDGET, client, cluster_for_consumers},
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,6 +16,15 @@ async fn a_group_of_apaches_push_consumer_continues_with_ours_and_its_retries_ca
     let cluster = cluster_for_consumers();
     cluster.create_topic("replaced", 4).expect("a running broker");
     let client = client(cluster);
+
+    // A broker can lose some of a group's first commits if it handles them at the same time. Java's shutdown sends its commits together and
+    // only once, so they must not be the first.
+    cluster.create_group("replaced").expect("a running broker");
+    let offsets = client.offsets().timeout(BUDGET);
+    let starts =
+        offsets.queues("replaced").await.expect("the topic exists").into_iter().map(|queue| (queue, 0));
+    offsets.commit("replaced", starts).await.into_complete().expect("a running broker");
+
     let texts = |texts: [&str; 3]| BTreeSet::from(texts.map(str::to_owned));
     send(&client, ["one", "two", "later"].map(|body| Message::new("replaced", body))).await;
     let printed = run_java("5.5.0", "Push", &[&cluster.namesrv().to_string(), "replaced", "replaced", "3"]);
