@@ -8,10 +8,10 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
-use rocketmq_client::{Client, GroupConsumerBuilder, MessageFilter, QueuePosition};
+use rocketmq_client::{Client, GroupConsumerBuilder, Message, MessageFilter, QueuePosition, ReceivedMessage};
 use tokio::{
     task::yield_now,
     time::{Instant, sleep},
@@ -31,6 +31,9 @@ pub(super) fn ordered(count: u64) {
 }
 
 async fn consume(count: u64, configure: fn(GroupConsumerBuilder) -> GroupConsumerBuilder) {
+    // A lease on a queue also ends by the wall clock. With the real one, a slow run would lose its queues and repeat their messages.
+    #[cfg(rocketmq_simulation)]
+    let _system = rocketmq_client::SimulatedSystem::enter(1, SystemTime::UNIX_EPOCH + START);
     let client =
         Client::builder().namesrv(ADDRESS).connector(broker::start(count)).build().expect("a client");
     let builder = client.group_consumer("billing").subscribe(TOPIC, MessageFilter::All);
@@ -51,9 +54,22 @@ async fn consume(count: u64, configure: fn(GroupConsumerBuilder) -> GroupConsume
         assert!(began.elapsed() < TIME_LIMIT, "{handled:?} of {count} messages: {:?}", consumer.status());
         sleep(Duration::from_millis(100)).await;
     }
+    let paused_time = SystemTime::UNIX_EPOCH + START + began.elapsed();
+    assert_eq!(
+        client_wall_clock(),
+        paused_time,
+        "the wall clock is not paused: use the flags of tests/instructions"
+    );
     client.shutdown(TIME_LIMIT).await;
     assert_eq!(run.await.expect("the run ends without an error").acked, count);
 }
 
+/// The wall clock as the client reads it, in whole milliseconds.
+fn client_wall_clock() -> SystemTime {
+    ReceivedMessage::builder(Message::new(TOPIC, "")).build().born_at()
+}
+
+/// The wall clock at the beginning of a run, since the Unix epoch.
+const START: Duration = Duration::from_secs(1_700_000_000);
 const HANDLERS: NonZeroUsize = NonZeroUsize::new(20).expect("not zero");
 const TIME_LIMIT: Duration = Duration::from_secs(60);
