@@ -183,6 +183,26 @@ async fn no_message_begins_once_the_lock_may_have_expired() {
     }
 }
 
+/// Only the wall clock shows that a machine was suspended.
+#[cfg(rocketmq_simulation)]
+#[tokio::test(start_paused = true)]
+async fn a_lease_ends_while_the_monotonic_clock_stands_still() {
+    use rocketmq_client::SimulatedSystem;
+
+    let (log, cluster) = (LogSink::install(), Cluster::with(1, 10));
+    let start = std::time::SystemTime::now();
+    let _before = SimulatedSystem::enter(1, start);
+    let consumer = started(cluster.host().member().ordered_by_key()).await;
+    let begun = receive(&consumer).await;
+    let _resumed = SimulatedSystem::enter(2, start + LOCK_LIFE);
+    // Another member has had the queue meanwhile.
+    cluster.brokers().queue(&queue(0)).committed = Some(7);
+    assert!(begun.is_revoked());
+    begun.ack();
+    assert_eq!(receive(&consumer).await.queue_offset(), 7);
+    assert!(logged(&log, "its lock was not renewed in time"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn after_a_refused_renewal_nothing_is_delivered_committed_or_sent_back() {
     let (log, cluster) = (LogSink::install(), Cluster::with(1, 10));
