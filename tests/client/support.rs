@@ -6,3 +6,4 @@ pub(crate) mod link;
 pub(crate) mod network;
 pub(crate) mod records;
 pub(crate) mod values;
+pub(crate) mod wall_clock;

@@ -13,6 +13,7 @@ use crate::support::{
     link::Link,
     network::{MS, SEND},
     values::{SECOND, count},
+    wall_clock::PausedWallClock,
 };
 
 const MESSAGES: usize = 3_000;
@@ -61,6 +62,7 @@ async fn assert_each_is_retried_once(cluster: &Cluster, client: &Client, consume
 
 #[tokio::test(start_paused = true)]
 async fn thousands_of_copies_on_a_slow_link_cause_no_duplicate_and_no_failed_send() {
+    let _wall_clock = PausedWallClock::enter();
     let cluster = backlog(4, MESSAGES);
     let client = client_with_upstream(&cluster, 1_000_000);
     assert_each_is_retried_once(&cluster, &client, member(&client).build().unwrap()).await;

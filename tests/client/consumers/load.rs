@@ -21,6 +21,7 @@ use crate::support::{
     group_network::{Cluster, Fault, GROUP, Host, Order, member, run, started, within},
     network::{MS, POP, PULL, lock},
     values::{MINUTE, SECOND, count, queue},
+    wall_clock::PausedWallClock,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +57,13 @@ struct Service {
     is_ordered: bool,
     script: Arc<Mutex<Script>>,
     _traffic: JoinSet<()>,
+    _wall_clock: PausedWallClock,
 }
 
 impl Service {
     /// The consumer receives nothing yet.
     fn new(kind: Kind, order: Order, stored: usize) -> Self {
+        let wall_clock = PausedWallClock::enter();
         let cluster = Cluster::with(4, stored);
         cluster.brokers().responses = PullResponses::Apache;
         cluster.brokers().allows_skips = true;
@@ -94,6 +97,7 @@ impl Service {
             is_ordered,
             script,
             _traffic: traffic,
+            _wall_clock: wall_clock,
         }
     }
 

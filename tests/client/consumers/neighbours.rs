@@ -22,6 +22,7 @@ use crate::{
         group_brokers::PullResponses,
         group_network::{Cluster, GROUP, Order, logged, member, owned, receive, record_of, started, within},
         network::{MS, POP, PULL, lock},
+        wall_clock::PausedWallClock,
     },
 };
 
@@ -293,6 +294,7 @@ async fn a_batch_does_not_wait_for_messages_that_are_stored() {
 
 #[tokio::test(start_paused = true)]
 async fn an_ordered_batch_does_not_wait_while_other_queues_fill_the_buffer() {
+    let _wall_clock = PausedWallClock::enter();
     let cluster = Cluster::with(16, 2_000);
     let consumer = started(cluster.distant_host().member().ordered()).await;
     let time = time_of_batches(&consumer, 1_000, 16_000).await;

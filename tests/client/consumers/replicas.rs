@@ -15,6 +15,7 @@ use crate::{
     support::{
         group_network::{Cluster, GROUP, logged, receive_all, started, within},
         network::COMMIT,
+        wall_clock::PausedWallClock,
     },
 };
 
@@ -37,6 +38,7 @@ async fn read_backlog(cluster: &Cluster, is_member: bool) -> Duration {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_replica_that_the_master_suggests_neither_slows_an_old_backlog_nor_skips_it() {
+    let _wall_clock = PausedWallClock::enter();
     for (is_member, corrects_offsets) in [(true, false), (false, false), (true, true), (false, true)] {
         let [plain, suggesting] = [(); 2].map(|()| with_replica(BACKLOG as usize));
         suggesting.brokers().suggests_replicas = true;
