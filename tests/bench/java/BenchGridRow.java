@@ -21,6 +21,8 @@ import org.apache.rocketmq.common.message.MessageQueue;
 /** Apache's push consumer in one cell of the grid. The commands are in src/grid/row.rs. */
 public final class BenchGridRow {
     private static final int BATCH = 32;
+    private static final int SLOW_BATCH = 100;
+    private static final int SLOW_BATCH_MILLIS = 20;
     /** One message in this many fails. */
     private static final int FAILING = 50;
 
@@ -36,13 +38,17 @@ public final class BenchGridRow {
         consumer.setNamesrvAddr(server);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "*");
-        consumer.setConsumeMessageBatchMaxSize(handler.endsWith("batches") ? BATCH : 1);
+        boolean isSlow = handler.equals("slow-batches");
+        if (handler.endsWith("batches")) {
+            consumer.setConsumeMessageBatchMaxSize(isSlow ? SLOW_BATCH : BATCH);
+        }
         // Otherwise its threads would go on with their buffered messages during the next run.
         consumer.setAwaitTerminationMillisWhenShutdown(5_000);
         boolean hasFailures = handler.equals("failing");
-        if (handler.equals("ordered-batches")) {
+        if (isSlow || handler.equals("ordered-batches")) {
             consumer.registerMessageListener((MessageListenerOrderly) (batch, context) -> {
-                handleInOrder(context.getMessageQueue(), batch);
+                work(isSlow);
+                countInOrder(context.getMessageQueue(), batch);
                 return ConsumeOrderlyStatus.SUCCESS;
             });
         } else if (isOrdered) {
@@ -101,9 +107,20 @@ public final class BenchGridRow {
         handled.addAndGet(batch.size());
     }
 
+    private static void work(boolean isSlow) {
+        if (!isSlow) {
+            Thread.yield();
+            return;
+        }
+        try {
+            Thread.sleep(SLOW_BATCH_MILLIS);
+        } catch (InterruptedException shutdown) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
     /** Counts the messages that continue the queue, so a lost or overtaken one leaves the total short. */
-    private void handleInOrder(MessageQueue queue, List<MessageExt> batch) {
-        Thread.yield();
+    private void countInOrder(MessageQueue queue, List<MessageExt> batch) {
         long first = nextOffsets.getOrDefault(queue, 0L);
         long next = first;
         for (MessageExt message : batch) {

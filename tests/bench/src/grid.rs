@@ -106,13 +106,14 @@ impl Grid {
         self.progress(variant.title());
         let namesrv = self.servers.namesrv();
         match variant {
-            Variant::Batches | Variant::Compressed | Variant::Failures => {
+            Variant::Batches | Variant::SlowBatches | Variant::Compressed | Variant::Failures => {
                 self.measure_pairs(variant, namesrv)
             }
             Variant::OrderedBatches => {
                 // Java has compiled its orderly listener only for single messages so far.
                 self.process(variant.row().of_java())?.drain(variant.handler(), namesrv, Topic::WARM_UP)?;
-                self.measure_pairs(variant, namesrv)
+                self.measure_pairs(variant, namesrv)?;
+                self.compare_with_single_messages(variant)
             }
             Variant::SlowBroker => {
                 self.servers.set_slow_broker(true);
@@ -137,9 +138,23 @@ impl Grid {
         Ok(())
     }
 
+    /// Measures our consumer with the variant's batches and with single messages in turn.
+    fn compare_with_single_messages(&mut self, variant: Variant) -> Result<()> {
+        let namesrv = self.servers.namesrv();
+        for _ in 0..self.rounds {
+            let process = self.process(variant.row())?;
+            let batches = process.drain(variant.handler(), namesrv, variant.topic())?;
+            let singles = process.drain(PLAIN, namesrv, variant.topic())?;
+            self.figures.batches_and_singles.push([batches, singles]);
+        }
+        Ok(())
+    }
+
     /// Measures our member, and then Java's.
     fn measure_pair(&mut self, variant: Variant, namesrv: SocketAddr) -> Result<[Measurement; 2]> {
-        let mut drain = |row| self.process(row)?.drain(variant.handler(), namesrv, variant.topic());
+        let mut drain = |row| {
+            self.process(row)?.drain_after(variant.lead_time(), variant.handler(), namesrv, variant.topic())
+        };
         Ok([drain(variant.row())?, drain(variant.row().of_java())?])
     }
 

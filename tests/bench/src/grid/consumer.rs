@@ -20,6 +20,7 @@ use serde_json::json;
 use tokio::{
     runtime::{Builder, Runtime},
     task::yield_now,
+    time::sleep,
 };
 
 use super::row;
@@ -92,16 +93,19 @@ impl Cell<'_> {
         let concurrency = NonZeroUsize::try_from(CONSUMER_LOAD.in_flight)?;
         let has_failures = self.handler == row::FAILING;
         // The run goes on without its handle.
-        drop(if self.handler == row::ORDERED_BATCHES {
-            consumer.spawn_batches(concurrency, BATCH, BATCH_WAIT, move |batch| {
-                Arc::clone(&meter).handle_in_order(batch)
-            })
-        } else if self.handler == row::BATCHES {
-            consumer.spawn_batches(concurrency, BATCH, BATCH_WAIT, move |batch| {
+        drop(match self.handler {
+            row::ORDERED_BATCHES => consumer.spawn_batches(concurrency, BATCH, BATCH_WAIT, move |batch| {
+                Arc::clone(&meter).handle_in_order(batch, yield_now())
+            }),
+            row::SLOW_BATCHES => consumer.spawn_batches(concurrency, SLOW_BATCH, BATCH_WAIT, move |batch| {
+                Arc::clone(&meter).handle_in_order(batch, sleep(SLOW_BATCH_TIME))
+            }),
+            row::BATCHES => consumer.spawn_batches(concurrency, BATCH, BATCH_WAIT, move |batch| {
                 Arc::clone(&meter).handle(batch, false)
-            })
-        } else {
-            consumer.spawn(concurrency, move |message| Arc::clone(&meter).handle([message], has_failures))
+            }),
+            _ => {
+                consumer.spawn(concurrency, move |message| Arc::clone(&meter).handle([message], has_failures))
+            }
         });
         Ok(())
     }
@@ -130,8 +134,12 @@ impl Meter {
         if has_failures && batch[0].queue_offset() % FAILING == 0 { Err("no stock".into()) } else { Ok(()) }
     }
 
-    async fn handle_in_order(self: Arc<Self>, batch: Vec<ReceivedMessage>) -> Result<()> {
-        yield_now().await;
+    async fn handle_in_order(
+        self: Arc<Self>,
+        batch: Vec<ReceivedMessage>,
+        work: impl Future<Output = ()>,
+    ) -> Result<()> {
+        work.await;
         // An ordered batch has the messages of one queue.
         self.count_in_order(batch[0].queue(), batch.iter().map(ReceivedMessage::queue_offset));
         Ok(())
@@ -181,6 +189,8 @@ impl Meter {
 }
 
 const BATCH: NonZeroUsize = NonZeroUsize::new(32).expect("not zero");
+const SLOW_BATCH: NonZeroUsize = NonZeroUsize::new(100).expect("not zero");
+const SLOW_BATCH_TIME: Duration = Duration::from_millis(20);
 const BATCH_WAIT: Duration = Duration::from_millis(10);
 /// One message in this many fails.
 const FAILING: i64 = 50;

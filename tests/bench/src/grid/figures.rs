@@ -13,7 +13,7 @@ use crate::{
     Measurement,
     metric::{CPU, JIT, Metric, RATE},
     musts::{
-        Check,
+        self, Check,
         Limit::{self, AtLeast, AtMost},
     },
     quartiles::Quartiles,
@@ -28,6 +28,8 @@ pub(super) struct Figures {
     pub(super) steady: BTreeMap<(Row, u32), Steady>,
     /// Each round has our result, followed by Java's.
     pub(super) variants: BTreeMap<Variant, Vec<[Measurement; 2]>>,
+    /// Each round has the result of our ordered `run_batches`, followed by that of our ordered `run`.
+    pub(super) batches_and_singles: Vec<[Measurement; 2]>,
 }
 
 pub(super) struct Steady {
@@ -110,6 +112,11 @@ impl Figures {
         })
     }
 
+    fn batches_to_singles(&self) -> Check {
+        let figure = "Rate of ordered `run_batches` ÷ our ordered `run`, backlog 256".to_owned();
+        Check::new(figure, AtLeast(0.9), ratio(&self.batches_and_singles, RATE))
+    }
+
     pub(super) fn text(&self) -> String {
         let variants = Variant::ALL.into_iter().map(|variant| {
             let rounds = self.variants.get(&variant).into_iter().flatten();
@@ -122,7 +129,8 @@ impl Figures {
         let (tables, variants) =
             (self.tables().map(|table| table.text()).concat(), report::table(&headings, variants));
         let (compiler, method) = (self.compiler_text(), include_str!("method.md"));
-        format!("{INTRODUCTION}\n\n{tables}## Variants\n\n{variants}\n{compiler}\n{method}")
+        let batches = musts::table(&[self.batches_to_singles()]);
+        format!("{INTRODUCTION}\n\n{tables}## Variants\n\n{variants}\n{batches}\n{compiler}\n{method}")
     }
 
     /// Shows how warm Java was in each cell with a rate.
@@ -155,6 +163,9 @@ impl Figures {
                 checks.push(check);
             }
         }
+        let mut batches = self.batches_to_singles();
+        batches.is_left_out = !selection.variants.contains(&Variant::OrderedBatches);
+        checks.push(batches);
         checks
     }
 }
@@ -245,7 +256,9 @@ fn beside_java(rounds: impl Fn(Row, Topic) -> Vec<f64>) -> impl Fn(Row, Topic) -
 }
 
 fn ratio(rounds: &[[Measurement; 2]], metric: Metric) -> Option<Quartiles> {
-    Quartiles::of(rounds.iter().filter_map(|[ours, java]| Some((metric.of)(ours)? / (metric.of)(java)?)))
+    Quartiles::of(
+        rounds.iter().filter_map(|[first, second]| Some((metric.of)(first)? / (metric.of)(second)?)),
+    )
 }
 
 const INTRODUCTION: &str = "![All cells of the grid](grid.svg)

@@ -27,7 +27,8 @@ type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
 /// Draws the legend, then the tables from left to right in as many lines as they need, and then the variants.
 pub(super) fn draw(figures: &Figures, path: &Path) -> Result<()> {
-    let area = SVGBackend::new(path, (WIDTH as u32, (TOP + 3 * TABLE_HEIGHT) as u32)).into_drawing_area();
+    let area =
+        SVGBackend::new(path, (WIDTH as u32, (TOP + 3 * TABLE_HEIGHT + CELL.1) as u32)).into_drawing_area();
     area.fill(&WHITE)?;
     draw_legend(&area, 10)?;
     let mut x = LEFT;

@@ -90,6 +90,17 @@ impl RowProcess {
 
     /// Measures a new consumer in a backlog, after its start.
     pub(super) fn drain(&mut self, handler: &str, namesrv: SocketAddr, topic: Topic) -> Result<Measurement> {
+        self.drain_after(LEAD_TIME, handler, namesrv, topic)
+    }
+
+    /// Like [`Self::drain`], with another lead time. A backlog that is read whole has none.
+    pub(super) fn drain_after(
+        &mut self,
+        lead_time: Duration,
+        handler: &str,
+        namesrv: SocketAddr,
+        topic: Topic,
+    ) -> Result<Measurement> {
         self.join(handler, namesrv, topic)?;
         // Java's orderly consumer starts its queues one after the other, and pulls none of them a second time before the last has started.
         let measured = if topic.is_read_whole() {
@@ -99,12 +110,12 @@ impl RowProcess {
             self.lap(topic.readable(), LIMIT)?
         } else {
             self.lap(2 * RESPONSE * topic.busy_queues(), LIMIT)?;
-            self.lap(topic.readable() / 4, LEAD_TIME)?;
+            self.lap(topic.readable() / 4, lead_time)?;
             self.lap(topic.readable() / 5 * 4, RUN_TIME)?
         };
         self.leave()?;
         let stored = u64::from(topic.readable());
-        if handler == ORDERED_BATCHES && self.handled != stored {
+        if matches!(handler, ORDERED_BATCHES | SLOW_BATCHES) && self.handled != stored {
             let Self { row, handled, .. } = self;
             return Err(
                 format!("{row}: {handled} of {stored} messages came in order within {LIMIT:?}").into()
@@ -128,11 +139,13 @@ pub(super) const PLAIN: &str = "plain";
 pub(super) const BATCHES: &str = "batches";
 /// As [`BATCHES`], but a message counts only if it is the next one of its queue.
 pub(super) const ORDERED_BATCHES: &str = "ordered-batches";
+/// As [`ORDERED_BATCHES`], but with larger batches, for each of which the handler sleeps.
+pub(super) const SLOW_BATCHES: &str = "slow-batches";
 /// As [`PLAIN`], but some messages fail.
 pub(super) const FAILING: &str = "failing";
 /// The messages of a full response.
 const RESPONSE: u32 = 32;
 const LIMIT: Duration = Duration::from_secs(60);
 /// From the start of all queues to the measurement.
-const LEAD_TIME: Duration = Duration::from_millis(700);
+pub(super) const LEAD_TIME: Duration = Duration::from_millis(700);
 const RUN_TIME: Duration = Duration::from_secs(1);

@@ -93,7 +93,7 @@ mod tests {
             ("backlog256", "pull-ordered", 2),
             ("hot4", "pop", 1),
             ("steady64", "group", 4),
-            ("orderedbatches", "group-ordered", 2),
+            ("orderedbatches", "group-ordered", 3),
             ("orderedbatches", "group", 0),
         ] {
             let selection = Selection::new(|name| name == part, |name| name == client);
