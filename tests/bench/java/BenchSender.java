@@ -14,7 +14,7 @@ import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.remoting.exception.RemotingException;
 
-/** Apache's producer under trouble. The argument is its sendLatencyFaultEnable, and the commands are in src/trouble/sender.rs. */
+/** Apache's producer in the failure scenarios. The argument is its sendLatencyFaultEnable, and the commands are in src/trouble/sender.rs. */
 public final class BenchSender {
     /** It grows, so that no send waits for a thread. */
     private static final ExecutorService THREADS = Executors.newCachedThreadPool();

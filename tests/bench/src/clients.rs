@@ -52,7 +52,7 @@ pub(crate) enum Kind {
     Transactions,
     /// Like `raw`, but sends messages with unique keys to a broker, and reads the fields of the response.
     RawProducer,
-    /// `rocketmq_client::Consumer`.
+    /// `rocketmq_client::PopConsumer`.
     Consumer,
     /// `rocketmq_client::PullConsumer`.
     PullConsumer,

@@ -81,7 +81,7 @@ pub(crate) fn grid_row() -> Result<ClientProgram> {
     java("BenchGridRow", &jvm::OPTIONS)
 }
 
-/// Java's producer under trouble.
+/// Java's producer in the failure scenarios.
 pub(crate) fn sender() -> Result<ClientProgram> {
     // At these low rates the optimizing compiler would work for minutes, and take the processors from the sends.
     java("BenchSender", &["-XX:TieredStopAtLevel=1"])
@@ -131,7 +131,7 @@ pub(crate) fn output() -> PathBuf {
     root().join("target/bench")
 }
 
-/// The Java client when the broker distributes the messages, as it does for [`Consumer`](rocketmq_client::Consumer).
+/// The Java client when the broker distributes the messages, as it does for [`PopConsumer`](rocketmq_client::PopConsumer).
 pub(crate) const JAVA_POP: &str = "java-pop";
 /// The Java client with its `autoBatch`.
 pub(crate) const JAVA_BATCHES: &str = "java-batches";

@@ -1,4 +1,4 @@
-//! Each consumer in each shape of load, beside Java's listener of the same order. `grid/method.md` describes the measurements.
+//! Each consumer in each workload, beside Java's listener of the same order. `grid/method.md` describes the measurements.
 
 pub(crate) mod consumer;
 mod figures;
@@ -23,12 +23,12 @@ use self::{
     servers::{GridServers, RATE, Shape, Topic},
     variant::Variant,
 };
-use crate::{Measurement, Result, jvm, musts::Check};
+use crate::{Measurement, Result, jvm, thresholds::Check};
 
 /// Over both brokers.
 const QUEUES: [u32; 3] = [4, 64, 256];
 
-/// Measures the chosen cells, and draws them to `picture`. Returns the page and the checks of its musts.
+/// Measures the chosen cells, and draws them to `picture`. Returns the page and the checks of its thresholds.
 pub(crate) fn measure(
     selection: &Selection,
     max_rounds: usize,

@@ -17,8 +17,8 @@ use self::{
     topics::{BACKLOG, KEYED, LIVE, STORED},
 };
 use crate::{
-    Measurement, Result, broker::Broker, foreign, jvm, loads::CONSUMER_LOAD, musts::Check,
-    program::ClientProgram,
+    Measurement, Result, broker::Broker, foreign, jvm, loads::CONSUMER_LOAD, program::ClientProgram,
+    thresholds::Check,
 };
 
 /// The rounds of one load. Each has our result, followed by Java's.
@@ -33,7 +33,7 @@ struct Figures {
     moves: Pairs<[Move; 2]>,
 }
 
-/// Measures both clients, and returns the text of the page and the check of its must.
+/// Measures both clients, and returns the text of the page and the check of its threshold.
 pub(crate) fn measure(
     broker: &Broker,
     max_rounds: usize,

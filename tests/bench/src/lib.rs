@@ -15,7 +15,6 @@ mod jvm;
 mod loads;
 mod messages;
 mod metric;
-mod musts;
 mod network;
 mod open_loop;
 mod pending;
@@ -29,6 +28,7 @@ mod server;
 mod servers;
 mod suite;
 mod syscalls;
+mod thresholds;
 mod trouble;
 mod wire;
 
@@ -55,7 +55,7 @@ enum Command {
     Members { namesrv: String },
     /// Runs the consumers of a row of the grid, as the commands on standard input say.
     GridRow,
-    /// Runs a producer for the loads under trouble, as the commands on standard input say.
+    /// Runs a producer for the failure scenarios, as the commands on standard input say.
     Sender,
     /// Measures sections of the benchmark in alternating rounds, and writes a page of figures for each.
     ///

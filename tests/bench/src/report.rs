@@ -20,9 +20,9 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
     let title = match section {
         Section::Tls => "TLS".to_owned(),
         Section::Network => "Across a network".to_owned(),
-        Section::Grid => "Shapes of load".to_owned(),
+        Section::Grid => "Consumer workloads".to_owned(),
         Section::Idle => "An idle member".to_owned(),
-        Section::Trouble => "Under trouble".to_owned(),
+        Section::Trouble => "Failures and overload".to_owned(),
         section => format!("{section:?}"),
     };
     let jit = match section {
@@ -34,7 +34,7 @@ pub(crate) fn page(section: Section, stamp: &str, tables: &str, failures: &[Stri
             "Apache's broker ran with only the first tier of the JIT compiler.\n"
         }
     };
-    let rounds = if section == Section::Trouble { "Each load runs once." } else { MEDIANS };
+    let rounds = if section == Section::Trouble { "Each scenario runs once." } else { MEDIANS };
     let mut page = format!("# Figures: {title}\n\n{HEAD}\n{rounds}\n\n{stamp}\n{jit}\n{tables}");
     if !failures.is_empty() {
         page += &format!("\n## Failed runs\n\nThe figures leave them out.\n\n- {}\n", failures.join("\n- "));
@@ -53,7 +53,7 @@ pub(crate) fn transport(all: &[Rounds], operations: &[CodecOperation]) -> String
         ("Heap of pending requests", part(all, Part::Heap, &[metric::HEAP], &[])),
         ("Requests beside pending ones", beside_pending(all)),
         ("Counts", part(all, Part::Counts, &[metric::WRITES, metric::ALLOCATIONS], &[])),
-        ("Codec against code made by hand", codec(operations)),
+        ("Codec against hand-written code", codec(operations)),
     ])
 }
 

@@ -1,4 +1,4 @@
-//! Runs the sections, saves their pages, and fails if a must is not met.
+//! Runs the sections, saves their pages, and fails if a threshold is not met.
 
 use std::{
     fs,
@@ -15,13 +15,12 @@ use crate::{
     foreign::{self, Foreign},
     grid, groups,
     jvm::Jvms,
-    messages, metric,
-    musts::{self, Check, Must},
-    network, plan, plot,
+    messages, metric, network, plan, plot,
     program::ClientProgram,
     report,
     server::Backend,
     servers::Servers,
+    thresholds::{self, Check, Threshold},
     trouble,
 };
 
@@ -44,8 +43,9 @@ impl Section {
         format!("{self:?}.md").to_lowercase()
     }
 
-    fn has_musts(self) -> bool {
-        matches!(self, Self::Groups | Self::Grid | Self::Idle | Self::Trouble) || !musts::of(self).is_empty()
+    fn has_thresholds(self) -> bool {
+        matches!(self, Self::Groups | Self::Grid | Self::Idle | Self::Trouble)
+            || !thresholds::of(self).is_empty()
     }
 }
 
@@ -53,13 +53,13 @@ impl Section {
 pub(crate) struct RunOptions {
     /// The sections. All by default. Those of producers, consumers, network, groups, grid, idle and trouble need a JDK, Maven and a few minutes.
     sections: Vec<Section>,
-    /// Measures only the musts, unless other sections, parts or clients are named. Leaves out Go and the published crates.
+    /// Measures only the thresholds, unless other sections, parts or clients are named. Leaves out Go and the published crates.
     #[arg(long)]
     quick: bool,
     /// Leaves out the published crates, which take long to build. The run still counts as full.
     #[arg(long)]
     no_published: bool,
-    /// Runs only these comparisons, loads under trouble, or columns and variants of the grid, such as
+    /// Runs only these comparisons, failure scenarios, or columns and variants of the grid, such as
     /// backlog,old or hot4,orderedbatches. Groups and idle have none.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     parts: Vec<String>,
@@ -80,14 +80,14 @@ impl RunOptions {
         let all = Section::value_variants().iter().copied();
         all.filter(|section| {
             if self.sections.is_empty() {
-                section.has_musts() || !self.wants_only_musts()
+                section.has_thresholds() || !self.wants_only_thresholds()
             } else {
                 self.sections.contains(section)
             }
         })
     }
 
-    fn wants_only_musts(&self) -> bool {
+    fn wants_only_thresholds(&self) -> bool {
         self.quick && !self.is_selective()
     }
 
@@ -105,9 +105,9 @@ impl RunOptions {
     /// The comparisons of a section, with the chosen parts and clients.
     fn plan(&self, section: Section, foreign: &Foreign) -> Vec<Comparison> {
         let mut comparisons = plan::of(section, foreign);
-        // A section without musts was asked for by name, so it keeps its comparisons.
-        if self.wants_only_musts() && section.has_musts() {
-            musts::retain_needed(&musts::of(section), &mut comparisons);
+        // A section without thresholds was asked for by name, so it keeps its comparisons.
+        if self.wants_only_thresholds() && section.has_thresholds() {
+            thresholds::retain_needed(&thresholds::of(section), &mut comparisons);
         }
         comparisons.retain_mut(|comparison| {
             comparison.clients.retain(|client| {
@@ -122,7 +122,7 @@ impl RunOptions {
         grid::Selection::new(|part| is_chosen(&self.parts, part), |client| is_chosen(&self.clients, client))
     }
 
-    /// Refuses a name that selects nothing. Otherwise a typo would leave out the musts, and the run would pass.
+    /// Refuses a name that selects nothing. Otherwise a typo would leave out the thresholds, and the run would pass.
     fn check_names<'a>(&self, planned: impl IntoIterator<Item = &'a Comparison>) -> Result<()> {
         let mut known = Vec::new();
         if self.sections().any(|section| section == Section::Trouble) {
@@ -145,11 +145,11 @@ impl RunOptions {
         Ok(())
     }
 
-    fn check(&self, must: &Must, rounds: &[Rounds]) -> Check {
-        let has_clients = must.clients().all(|client| is_chosen(&self.clients, client));
-        let mut check = must.check(rounds);
+    fn check(&self, threshold: &Threshold, rounds: &[Rounds]) -> Check {
+        let has_clients = threshold.clients().all(|client| is_chosen(&self.clients, client));
+        let mut check = threshold.check(rounds);
         // The options decide this, and not the plan, which also lacks the clients that could not be built.
-        check.is_left_out = !has_clients || !is_chosen(&self.parts, &must.part.name());
+        check.is_left_out = !has_clients || !is_chosen(&self.parts, &threshold.part.name());
         check
     }
 
@@ -193,7 +193,7 @@ pub(crate) fn run(options: RunOptions) -> Result<()> {
         fs::remove_dir_all(&folder)?;
     }
     fs::create_dir_all(&folder)?;
-    let mut verdicts = format!("# Musts\n\n{stamp}\n");
+    let mut verdicts = format!("# Thresholds\n\n{stamp}\n");
     for (section, comparisons) in plans {
         let earlier = suite.failures.len();
         let Some((tables, checks)) = suite.measure_or_repeat(section, &comparisons) else { continue };
@@ -275,11 +275,12 @@ impl Suite {
         None
     }
 
-    /// Returns the tables of a section and the checks of its musts, both from the same rounds.
+    /// Returns the tables of a section and the checks of its thresholds, both from the same rounds.
     fn measure(&mut self, section: Section, plan: Vec<Comparison>) -> Result<(String, Vec<Check>)> {
         self.progress(&format!("{section:?}"));
         let rounds = self.compare(plan)?;
-        let checks = musts::of(section).iter().map(|must| self.options.check(must, &rounds)).collect();
+        let checks =
+            thresholds::of(section).iter().map(|threshold| self.options.check(threshold, &rounds)).collect();
         Ok(match section {
             Section::Transport => {
                 let codec = codec::compare()?;
@@ -333,9 +334,9 @@ impl Suite {
     fn judge(&mut self, section: Section, checks: &[Check]) -> String {
         self.failures.extend(checks.iter().filter_map(Check::failure));
         if checks.is_empty() {
-            format!("\n## {section:?}\n\nThis section has no musts.\n")
+            format!("\n## {section:?}\n\nThis section has no thresholds.\n")
         } else {
-            format!("\n## {section:?}\n\n{}", musts::table(checks))
+            format!("\n## {section:?}\n\n{}", thresholds::table(checks))
         }
     }
 
@@ -370,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_fails_if_a_chosen_must_is_missed_or_not_measured() {
+    fn a_run_fails_if_a_chosen_threshold_is_missed_or_not_measured() {
         for (arguments, allocations, passes) in [
             ("", Some(1), true),
             ("", Some(9), false),
@@ -392,7 +393,7 @@ mod tests {
                 })]],
             };
             let mut suite = Suite::new(options(arguments));
-            let check = suite.options.check(&musts::of(Section::Transport)[2], &[rounds]);
+            let check = suite.options.check(&thresholds::of(Section::Transport)[2], &[rounds]);
             suite.judge(Section::Transport, &[check]);
             assert_eq!(suite.finish().is_ok(), passes, "{arguments}: {allocations:?}");
         }

@@ -29,7 +29,7 @@ use self::{
     sender::{SENDERS, SenderProcess},
     servers::{Stage, start_cluster},
 };
-use crate::{Result, messages, musts::Check};
+use crate::{Result, messages, thresholds::Check};
 
 /// The names by which `--parts` chooses loads.
 pub(crate) fn load_names() -> impl Iterator<Item = &'static str> {
@@ -37,15 +37,15 @@ pub(crate) fn load_names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Measures the chosen loads, and draws the burst to `picture`. Returns the text of the page and the checks of
-/// its musts.
+/// its thresholds.
 pub(crate) fn measure(is_chosen: impl Fn(&str) -> bool, picture: &Path) -> Result<(String, Vec<Check>)> {
     let (chosen, left_out): (Vec<_>, Vec<_>) = LOADS.into_iter().partition(|load| is_chosen(load.name));
     let records = if chosen.is_empty() { Vec::new() } else { run_all(&chosen)? };
     if let Some(burst) = records.iter().find(|record| record.load.is_drawn()) {
         picture::draw(burst, picture)?;
     }
-    let musts = records.iter().flat_map(|record| targets::of(record).musts);
-    Ok((page::text(&records), musts.chain(left_out.iter().map(targets::left_out)).collect()))
+    let thresholds = records.iter().flat_map(targets::of);
+    Ok((page::text(&records), thresholds.chain(left_out.iter().map(targets::left_out)).collect()))
 }
 
 fn run_all(loads: &[TroubleLoad]) -> Result<Vec<LoadRecord>> {

@@ -1,4 +1,4 @@
-//! The measurements of the grid as tables, and their musts.
+//! The measurements of the grid as tables, and their thresholds.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ use super::{
 use crate::{
     Measurement,
     metric::{CPU, JIT, Metric, RATE},
-    musts::{
+    quartiles::Quartiles,
+    report,
+    thresholds::{
         self, Check,
         Limit::{self, AtLeast, AtMost},
     },
-    quartiles::Quartiles,
-    report,
 };
 
 #[derive(Default)]
@@ -44,14 +44,21 @@ pub(super) struct Table {
     pub(super) title: &'static str,
     pub(super) columns: Vec<Topic>,
     pub(super) rows: Vec<TableRow>,
-    pub(super) goal: Limit,
+    pub(super) better: Better,
     /// Whether our rows have figures that are not divided by Java's.
     pub(super) is_absolute: bool,
 }
 
+/// The direction in which a figure improves.
+#[derive(Clone, Copy)]
+pub(super) enum Better {
+    Higher,
+    Lower,
+}
+
 pub(super) struct TableRow {
     pub(super) row: Row,
-    must: Option<Limit>,
+    threshold: Option<Limit>,
     /// Java's rows have its own figures, and ours those that are judged.
     pub(super) cells: Vec<Cell>,
 }
@@ -70,26 +77,26 @@ impl Figures {
             move |row, topic: Topic| Vec::from_iter(self.steady.get(&(row, topic.queues)).and_then(of))
         };
         let unless_pop = |limit| move |row: Row| (row.kind != Kind::Pop).then_some(limit);
-        let rate = Table::new("Messages a second ÷ Java", Topic::with_rates(), AtLeast(1.5))
+        let rate = Table::new("Messages a second ÷ Java", Topic::with_rates(), Better::Higher)
             .with_rows(beside_java(|row, topic| self.rounds(row, topic, RATE)), |_| {
                 Some(Figure::Rate.general_limit())
             })
             .with_own_limits(Figure::Rate);
-        let delay = Table::new("p90 ms to the handler ÷ Java", steady(), AtMost(1.0))
+        let delay = Table::new("p90 ms to the handler ÷ Java", steady(), Better::Lower)
             .with_rows(beside_java(of_steady(|it| Some(it.measured.p90_ns? as f64 / 1e6))), |row| {
                 Some(AtMost(if row.kind == Kind::Pop { 2.5 } else { 1.5 }))
             });
-        let cpu = Table::new("CPU us for a message ÷ Java", Topic::with_rates().chain(steady()), AtMost(0.4))
+        let cpu = Table::new("CPU us per message ÷ Java", Topic::with_rates().chain(steady()), Better::Lower)
             .with_rows(
                 beside_java(|row, topic| self.rounds(row, topic, CPU)),
                 unless_pop(Figure::Cpu.general_limit()),
             )
             .with_own_limits(Figure::Cpu);
-        let requests = Table::new("Requests for a message ÷ Java", steady(), AtMost(1.0)).with_rows(
+        let requests = Table::new("Requests per message ÷ Java", steady(), Better::Lower).with_rows(
             beside_java(of_steady(|it| Some(it.requests as f64 / it.measured.requests as f64))),
             unless_pop(AtMost(1.5)),
         );
-        let trail = Table::new("Seconds that the offset trails", steady(), AtMost(0.2))
+        let trail = Table::new("Seconds that the offset trails", steady(), Better::Lower)
             .with_rows(of_steady(|it| Some(it.trail)), |_| Some(AtMost(1.0)));
         [rate, delay, cpu, requests, Table { is_absolute: true, ..trail }]
     }
@@ -124,12 +131,12 @@ impl Figures {
             let [rate, cpu] = self.variant_cells(variant).map(|cell| cell.text());
             vec![variant.title().to_owned(), variant.topic().to_string(), report::shown(of_java), rate, cpu]
         });
-        let headings =
-            ["group", "load", "Java's messages a second", "rate ÷ Java", "CPU ÷ Java"].map(str::to_owned);
+        let headings = ["variant", "workload", "Java's messages a second", "rate ÷ Java", "CPU ÷ Java"]
+            .map(str::to_owned);
         let (tables, variants) =
             (self.tables().map(|table| table.text()).concat(), report::table(&headings, variants));
         let (compiler, method) = (self.compiler_text(), include_str!("method.md"));
-        let batches = musts::table(&[self.batches_to_singles()]);
+        let batches = thresholds::table(&[self.batches_to_singles()]);
         format!("{INTRODUCTION}\n\n{tables}## Variants\n\n{variants}\n{batches}\n{compiler}\n{method}")
     }
 
@@ -171,19 +178,23 @@ impl Figures {
 }
 
 impl Table {
-    fn new(title: &'static str, columns: impl Iterator<Item = Topic>, goal: Limit) -> Self {
-        Self { title, columns: columns.collect(), rows: Vec::new(), goal, is_absolute: false }
+    fn new(title: &'static str, columns: impl Iterator<Item = Topic>, better: Better) -> Self {
+        Self { title, columns: columns.collect(), rows: Vec::new(), better, is_absolute: false }
     }
 
-    fn with_rows(self, rounds: impl Fn(Row, Topic) -> Vec<f64>, must: impl Fn(Row) -> Option<Limit>) -> Self {
+    fn with_rows(
+        self,
+        rounds: impl Fn(Row, Topic) -> Vec<f64>,
+        threshold: impl Fn(Row) -> Option<Limit>,
+    ) -> Self {
         let rows = Row::all().map(|row| {
-            let must = if row.kind == Kind::Java { None } else { must(row) };
+            let threshold = if row.kind == Kind::Java { None } else { threshold(row) };
             let cells = self.columns.iter().map(|topic| Cell {
                 value: Quartiles::of(rounds(row, *topic)),
-                general_limit: must,
+                general_limit: threshold,
                 own_limit: None,
             });
-            TableRow { row, must, cells: cells.collect() }
+            TableRow { row, threshold, cells: cells.collect() }
         });
         Self { rows: rows.collect(), ..self }
     }
@@ -208,35 +219,30 @@ impl Table {
             .map(str::to_owned)
             .into_iter()
             .chain(self.columns.iter().map(Topic::to_string));
-        let rows = self.rows.iter().map(|TableRow { row, must, cells }| {
-            let must = must.map(|must| must.to_string()).unwrap_or_default();
-            [row.to_string(), must].into_iter().chain(cells.iter().map(Cell::text)).collect()
+        let rows = self.rows.iter().map(|TableRow { row, threshold, cells }| {
+            let threshold = threshold.map(|threshold| threshold.to_string()).unwrap_or_default();
+            [row.to_string(), threshold].into_iter().chain(cells.iter().map(Cell::text)).collect()
         });
-        format!(
-            "## {}\n\nThe goal is {}.\n\n{}\n",
-            self.title,
-            self.goal,
-            report::table(&Vec::from_iter(headings), rows)
-        )
+        format!("## {}\n\n{}\n", self.title, report::table(&Vec::from_iter(headings), rows))
     }
 }
 
 impl Cell {
-    fn must(&self) -> Option<Limit> {
+    fn threshold(&self) -> Option<Limit> {
         self.own_limit.or(self.general_limit)
     }
 
-    pub(super) fn misses_must(&self) -> bool {
-        matches!((self.must(), self.value), (Some(must), Some(value)) if !must.allows(value.median))
+    pub(super) fn misses_threshold(&self) -> bool {
+        matches!((self.threshold(), self.value), (Some(threshold), Some(value)) if !threshold.allows(value.median))
     }
 
     fn check(&self, name: String) -> Option<Check> {
-        Some(Check::new(name, self.must()?, self.value))
+        Some(Check::new(name, self.threshold()?, self.value))
     }
 
     fn text(&self) -> String {
         let shown = report::shown(self.value);
-        let shown = if self.misses_must() { format!("**{shown}**") } else { shown };
+        let shown = if self.misses_threshold() { format!("**{shown}**") } else { shown };
         match self.own_limit {
             Some(limit) => format!("{shown} (must be {limit})"),
             None => shown,
@@ -263,11 +269,11 @@ fn ratio(rounds: &[[Measurement; 2]], metric: Metric) -> Option<Quartiles> {
 
 const INTRODUCTION: &str = "![All cells of the grid](grid.svg)
 
-A column names the shape of the load and the number of queues. Java's rows have its own figures, by which ours are divided. Bold figures miss their must.
-A cell [where Java is faster](../performance.md#where-java-is-faster) shows its own must, which replaces that of its row.";
+Each column names a workload and its number of queues. Java's rows show absolute figures, and ours show ratios to them. Bold figures miss their threshold.
+A cell [where Java is faster](../performance.md#where-java-is-faster) shows its own threshold, which replaces its row's.";
 const COMPILER: &str = "## Java's compiler
 
-Its time does not count as Java's. But it shares the cores, so it lowers Java's rate where they are the limit: in a backlog of many queues.";
+The JIT compiler's CPU time is not counted against Java. But the compiler shares the cores, so it lowers Java's rate where they are the limit: in a backlog of many queues.";
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 
 use self::Figure::{Cpu, Rate};
 use super::servers::Topic;
-use crate::musts::Limit::{self, AtLeast, AtMost};
+use crate::thresholds::Limit::{self, AtLeast, AtMost};
 
 /// The figure, the row or variant, the load, and the measured ratio, as in docs/performance/grid.md.
 ///

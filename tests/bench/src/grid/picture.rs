@@ -12,16 +12,11 @@ use plotters::{
 };
 
 use super::{
-    figures::{Cell, Figures, Table, TableRow},
-    limits::Figure,
+    figures::{Better, Cell, Figures, Table, TableRow},
     row::Kind,
     variant::Variant,
 };
-use crate::{
-    Result,
-    musts::Limit::{self, AtLeast, AtMost},
-    report,
-};
+use crate::{Result, report};
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
@@ -60,7 +55,7 @@ fn draw_legend(area: &Area<'_>, y: i32) -> Result<()> {
         draw_cell(area, &meaning, colour, (x, y))?;
         x += CELL.0;
     }
-    draw_cell(area, "must missed", WHITE, (x + GAP, y))?;
+    draw_cell(area, "regression", WHITE, (x + GAP, y))?;
     draw_frame(area, (x + GAP, y))?;
     write(
         area,
@@ -85,7 +80,7 @@ fn draw_table(area: &Area<'_>, table: &Table, (x, y): (i32, i32)) -> Result<()> 
         }
         for (column, cell) in cells.iter().enumerate() {
             let Some(ratio) = table.ratio(*row, column) else { continue };
-            draw_ratio(area, cell, ratio, table.goal, (x + column as i32 * CELL.0, y))?;
+            draw_ratio(area, cell, ratio, table.better, (x + column as i32 * CELL.0, y))?;
         }
     }
     Ok(())
@@ -100,27 +95,27 @@ fn draw_variants(area: &Area<'_>, figures: &Figures, (x, y): (i32, i32)) -> Resu
         let name = format!("{} ({} queues)", variant.title().replace('`', ""), variant.topic().queues);
         write(area, &name, 15, HPos::Right, (x - 8, y))?;
         let [rate, cpu] = figures.variant_cells(variant);
-        for (cell, figure, x) in [(rate, Figure::Rate, x), (cpu, Figure::Cpu, x + CELL.0)] {
+        for (cell, better, x) in [(rate, Better::Higher, x), (cpu, Better::Lower, x + CELL.0)] {
             let Some(ratio) = cell.value else { continue };
-            draw_ratio(area, &cell, ratio.median, figure.general_limit(), (x, y))?;
+            draw_ratio(area, &cell, ratio.median, better, (x, y))?;
         }
     }
     Ok(())
 }
 
-fn draw_ratio(area: &Area<'_>, cell: &Cell, ratio: f64, goal: Limit, at: (i32, i32)) -> Result<()> {
-    draw_cell(area, &report::number(ratio), colour(ratio, goal), at)?;
-    if cell.misses_must() {
+fn draw_ratio(area: &Area<'_>, cell: &Cell, ratio: f64, better: Better, at: (i32, i32)) -> Result<()> {
+    draw_cell(area, &report::number(ratio), colour(ratio, better), at)?;
+    if cell.misses_threshold() {
         draw_frame(area, at)?;
     }
     Ok(())
 }
 
-/// The colour of a ratio to Java. The goal only says whether more or less is better.
-fn colour(ratio: f64, goal: Limit) -> RGBColor {
-    let lead = match goal {
-        AtLeast(_) => ratio,
-        AtMost(_) => ratio.recip(),
+/// The colour of a ratio to Java.
+fn colour(ratio: f64, better: Better) -> RGBColor {
+    let lead = match better {
+        Better::Higher => ratio,
+        Better::Lower => ratio.recip(),
     };
     match (lead, lead.recip()) {
         (MUCH.., _) => MUCH_BETTER,
@@ -179,8 +174,8 @@ mod tests {
             (1.2, BETTER, WORSE),
             (2.0, MUCH_BETTER, MUCH_WORSE),
         ] {
-            assert_eq!(colour(ratio, AtLeast(0.5)), of_rate, "{ratio}");
-            assert_eq!(colour(ratio, AtMost(2.5)), of_cost, "{ratio}");
+            assert_eq!(colour(ratio, Better::Higher), of_rate, "{ratio}");
+            assert_eq!(colour(ratio, Better::Lower), of_cost, "{ratio}");
         }
     }
 }

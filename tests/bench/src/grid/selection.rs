@@ -71,7 +71,7 @@ fn variant_name(variant: Variant) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{grid::figures::Figures, musts::Check};
+    use crate::{grid::figures::Figures, thresholds::Check};
 
     #[test]
     fn a_variant_needs_its_row_and_topic_and_javas_listener() {

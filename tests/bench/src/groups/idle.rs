@@ -15,17 +15,17 @@ use crate::{
     Result,
     broker::Broker,
     foreign, messages,
-    musts::{Check, IDLE_REQUESTS},
     program::ClientProgram,
     quartiles::Quartiles,
     report,
     server::Backend,
+    thresholds::{Check, IDLE_REQUESTS},
 };
 
 /// The requests in [`MINUTES`], by their code.
 type Counts = BTreeMap<i32, u64>;
 
-/// Measures all four members at the same time, and returns the text of the page and the checks of its musts.
+/// Measures all four members at the same time, and returns the text of the page and the checks of its thresholds.
 pub(crate) fn measure() -> Result<(String, Vec<Check>)> {
     let programs = [ClientProgram::members(), foreign::members()?];
     let counts = thread::scope(|scope| {

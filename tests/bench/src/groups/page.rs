@@ -1,11 +1,11 @@
-//! The figures of groups, in Markdown, and their must.
+//! The figures of groups, in Markdown, and their threshold.
 
 use super::{BACKLOG_QUEUES, Figures, ORDERED_CONCURRENCY, moves::Move};
 use crate::{
     metric::{CPU, JIT, PEAK_MEMORY, RATE},
-    musts::{Check, MEMBER_MEMORY},
     quartiles::Quartiles,
     report,
+    thresholds::{Check, MEMBER_MEMORY},
 };
 
 pub(super) fn text(figures: &Figures) -> String {

@@ -6,15 +6,15 @@ use self::Affected::{Both, One};
 
 /// The restarts are the last, because they leave a broker whose code is not compiled yet.
 pub(super) const LOADS: [TroubleLoad; 17] = [
-    load("distant", "healthy brokers answer in 1 and 20 ms", DISTANT, 15.0),
-    load("oneslow", "one broker answers in 300 ms", ONE_SLOW, 15.0),
-    load("oneslower", "one broker answers in 2 s", Trouble::Delay(One, Duration::from_secs(2)), 15.0),
+    load("distant", "healthy brokers respond in 1 and 20 ms", DISTANT, 15.0),
+    load("oneslow", "one broker responds in 300 ms", ONE_SLOW, 15.0),
+    load("oneslower", "one broker responds in 2 s", Trouble::Delay(One, Duration::from_secs(2)), 15.0),
     load("onefrozen", "one broker is frozen", Trouble::Frozen(One), 20.0),
     load("blackhole", "one broker is a black hole", Trouble::BlackHole, 20.0),
     load("onebusy", "one broker refuses every send", Trouble::Busy, 15.0),
     load("nonamesrv", "there is no name server", Trouble::NoNameServer, 35.0),
     load("bothfrozen", "both brokers are frozen", Trouble::Frozen(Both), 2.5),
-    load("bothslow", "both answer in 2.2 s", Trouble::Delay(Both, Duration::from_millis(2_200)), 15.0),
+    load("bothslow", "both respond in 2.2 s", Trouble::Delay(Both, Duration::from_millis(2_200)), 15.0),
     REFUSING,
     LINK,
     TroubleLoad { name: "fastlink", ..LINK }.with_rate(100),
@@ -40,7 +40,7 @@ const KEYS: TroubleLoad = TroubleLoad {
     keys: 64,
     ..load(
         "keys",
-        "both answer in 1 s; we submit with 64 keys",
+        "both respond in 1 s; we submit with 64 keys",
         Trouble::Delay(Both, Duration::from_secs(1)),
         4.0,
     )
@@ -50,7 +50,7 @@ const PERMITS: TroubleLoad = TroubleLoad {
     overload: Some(Overload { rate: 120.0, capacity: 80.0 }),
     ..load(
         "permits",
-        "120 sends/s; both answer in 200 ms; we allow 16 in flight",
+        "120 sends/s; both respond in 200 ms; we allow 16 in flight",
         Trouble::Delay(Both, Duration::from_millis(200)),
         20.0,
     )
@@ -62,8 +62,8 @@ const LARGE: TroubleLoad = TroubleLoad {
     aftermath: Duration::from_secs(15),
     ..load("large", "six bodies of 500 kB a second; the link takes four", Trouble::QueuedBurst, 20.0)
 };
-pub(super) const DISTANT: Trouble = Trouble::Delay(One, Duration::from_millis(20));
-pub(super) const ONE_SLOW: Trouble = Trouble::Delay(One, Duration::from_millis(300));
+const DISTANT: Trouble = Trouble::Delay(One, Duration::from_millis(20));
+const ONE_SLOW: Trouble = Trouble::Delay(One, Duration::from_millis(300));
 /// The time from the first send to the trouble.
 pub(super) const LEAD: Duration = Duration::from_secs(3);
 
@@ -151,7 +151,7 @@ impl TroubleLoad {
     }
 
     /// The sends of a burst that the brokers cannot take before the last one times out.
-    pub(super) fn unavoidable_failures(&self) -> f64 {
+    fn unavoidable_failures(&self) -> f64 {
         if !self.exceeds_capacity() {
             return 0.0;
         }

@@ -4,24 +4,22 @@ use super::{
     record::{LoadRecord, SenderRecord},
     targets,
 };
-use crate::{musts::Check, report};
+use crate::{report, thresholds::Check};
 
 pub(super) fn text(records: &[LoadRecord]) -> String {
     let is_drawn = records.iter().any(|record| record.load.is_drawn());
-    let musts = verdicts("musts", records.iter().flat_map(|record| targets::of(record).musts).collect());
-    let goals = verdicts("goals", records.iter().flat_map(|record| targets::of(record).goals).collect());
     let sections = report::sections([
         ("A burst on a full link", if is_drawn { PICTURE.to_owned() } else { String::new() }),
         ("Outcomes", report::noted(CELLS, outcomes(records))),
-        ("During the trouble", during_trouble(records)),
-        ("Musts and goals", format!("{musts}\n{goals}")),
+        ("During the fault", during_trouble(records)),
+        ("Thresholds", verdicts(records.iter().flat_map(targets::of).collect())),
     ]);
     format!("{sections}\n{}", include_str!("method.md"))
 }
 
 fn outcomes(records: &[LoadRecord]) -> String {
     let headings =
-        ["load", "trouble", "sends", "failed", "of ours, `NotSent`", "duplicates", "seconds to recover"];
+        ["scenario", "fault", "sends", "failed", "of ours, `NotSent`", "duplicates", "seconds to recover"];
     let rows = records.iter().map(|record| {
         vec![
             format!("`{}`", record.load.name),
@@ -41,7 +39,7 @@ fn outcomes(records: &[LoadRecord]) -> String {
 
 fn during_trouble(records: &[LoadRecord]) -> String {
     let headings = [
-        "load",
+        "scenario",
         "seconds",
         "normal sends/s",
         "confirmed/s",
@@ -69,9 +67,9 @@ fn cell(record: &LoadRecord, figure: impl Fn(&SenderRecord) -> String) -> String
 }
 
 /// Counts the checks that are met, and lists the others.
-fn verdicts(kind: &str, checks: Vec<Check>) -> String {
+fn verdicts(checks: Vec<Check>) -> String {
     let missed = Vec::from_iter(checks.iter().filter(|check| check.failure().is_some()).map(Check::cells));
-    let count = format!("The run meets {} of {} {kind}.\n", checks.len() - missed.len(), checks.len());
+    let count = format!("The run meets {} of {} thresholds.\n", checks.len() - missed.len(), checks.len());
     if missed.is_empty() {
         return count;
     }
@@ -79,5 +77,5 @@ fn verdicts(kind: &str, checks: Vec<Check>) -> String {
     format!("{count}\n{}", report::table(&headings, missed.into_iter()))
 }
 
-const PICTURE: &str = "![Confirmed sends a second over time, in the load link](trouble.svg)\n";
-const CELLS: &str = "A cell with three figures has **ours / Java / Java with `sendLatencyFaultEnable`**. The [method](#method) defines each figure.";
+const PICTURE: &str = "![Confirmed sends a second over time, in the scenario link](trouble.svg)\n";
+const CELLS: &str = "A cell with three figures shows **ours / Java / Java with `sendLatencyFaultEnable`**. The [method](#method) defines each figure.";

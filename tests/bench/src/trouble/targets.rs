@@ -1,79 +1,63 @@
-//! The musts and the goals of a load. Most limits follow from the better Java in the same run.
+//! The thresholds of a load. Most limits follow from the better Java in the same run.
 
 use super::{
-    loads::{DISTANT, ONE_SLOW, Trouble, TroubleLoad},
+    loads::{Trouble, TroubleLoad},
     record::{LoadRecord, SenderRecord},
 };
 use crate::{
-    musts::{
+    quartiles::Quartiles,
+    thresholds::{
         Check,
         Limit::{self, AtLeast, AtMost},
     },
-    quartiles::Quartiles,
 };
 
-pub(super) struct Targets {
-    pub(super) musts: Vec<Check>,
-    /// These are only reported.
-    pub(super) goals: Vec<Check>,
-}
-
-pub(super) fn of(record: &LoadRecord) -> Targets {
+pub(super) fn of(record: &LoadRecord) -> Vec<Check> {
     let load = record.load;
     let ours = record.ours();
-    let mut targets = Targets { musts: Vec::new(), goals: Vec::new() };
-    let mut add = |figure: &str, value: f64, must: Option<Limit>, goal: Option<Limit>| {
-        let check = |limit| Check::new(format!("{}: {figure}", load.name), limit, Quartiles::of([value]));
-        targets.musts.extend(must.map(check));
-        targets.goals.extend(goal.map(check));
+    let mut checks = Vec::new();
+    let mut add = |figure: &str, value: f64, limit: Limit| {
+        checks.push(Check::new(format!("{}: {figure}", load.name), limit, Quartiles::of([value])));
     };
     // A busy machine slows Java most, which would loosen the limits below.
     let worst = record.senders.iter().map(SenderRecord::slow_share_before_trouble).fold(0.0, f64::max);
-    add("any sender's share of slow sends before the trouble", worst, Some(AtMost(0.25)), None);
+    add("any sender's share of slow sends before the fault", worst, AtMost(0.25));
 
     // Java has no limit on the sends in flight, so ours alone is overloaded by one.
     if load.max_in_flight == 0 {
-        let must = within_noise(record.better_java(SenderRecord::failed));
-        add("failed sends", ours.failed(), Some(must), Some(AtMost(load.unavoidable_failures())));
+        let threshold = within_noise(record.better_java(SenderRecord::failed));
+        add("failed sends", ours.failed(), threshold);
     }
     if load.overload.is_some() {
         let share = ours.goodput() / load.capacity();
-        add("confirmed share of the capacity", share, Some(AtLeast(0.8)), Some(AtLeast(0.95)));
+        add("confirmed share of the capacity", share, AtLeast(0.8));
     }
-    add("wrong outcomes", ours.wrong_outcomes(), Some(AtMost(0.0)), None);
+    add("wrong outcomes", ours.wrong_outcomes(), AtMost(0.0));
 
     // A sender that does not recover counts with the whole time for which it was watched.
     let recovery = ours.recovery().unwrap_or(load.aftermath).as_secs_f64();
-    add("seconds to recover", recovery, Some(AtMost(load.drain_seconds() + NOISE_SECONDS)), None);
+    add("seconds to recover", recovery, AtMost(load.drain_seconds() + NOISE_SECONDS));
 
     // If only one broker is slow, duplicates are the price of failover.
     if load.trouble.slows_all_brokers() {
-        let must = within_noise(record.better_java(SenderRecord::duplicates));
-        add("duplicates", ours.duplicates(), Some(must), Some(AtMost(0.0)));
+        let threshold = within_noise(record.better_java(SenderRecord::duplicates));
+        add("duplicates", ours.duplicates(), threshold);
     }
     if matches!(load.trouble, Trouble::Busy | Trouble::RefusedBurst) {
         let java = record.better_java(SenderRecord::requests_per_message);
-        add("requests/message", ours.requests_per_message(), Some(AtMost(2.0 * java)), Some(AtMost(java)));
+        add("requests/message", ours.requests_per_message(), AtMost(2.0 * java));
     }
     if load.trouble == Trouble::QueuedBurst || load.overload.is_some() {
         // Without a failure, no send is in doubt.
         let share = if ours.failed() == 0.0 { 1.0 } else { ours.not_sent() / ours.failed() };
-        add("share of failures that are `NotSent`", share, Some(AtLeast(0.5)), Some(AtLeast(0.9)));
+        add("share of failures that are `NotSent`", share, AtLeast(0.5));
     }
-    if load.trouble == ONE_SLOW {
-        let java = record.better_java(SenderRecord::slow_share);
-        add("share of slow sends", ours.slow_share(), None, Some(AtMost(java / 4.0)));
-    }
-    if load.trouble == DISTANT {
-        let share = ours.first_brokers_share();
-        add("share of the less used broker", share.min(1.0 - share), None, Some(AtLeast(0.45)));
-    }
-    targets
+    checks
 }
 
-/// Stands for the musts of a load that has not run, whose limits are unknown.
+/// Stands for the thresholds of a load that has not run, whose limits are unknown.
 pub(super) fn left_out(load: &TroubleLoad) -> Check {
-    let mut check = Check::new(format!("{}: missed musts", load.name), AtMost(0.0), None);
+    let mut check = Check::new(format!("{}: missed thresholds", load.name), AtMost(0.0), None);
     check.is_left_out = true;
     check
 }
@@ -96,7 +80,7 @@ mod tests {
 
     fn missed(name: &str, senders: [SenderRecord; 3]) -> Vec<String> {
         let load = LOADS.into_iter().find(|load| load.name == name).unwrap();
-        of(&LoadRecord { load, senders: senders.into() }).musts.iter().filter_map(Check::failure).collect()
+        of(&LoadRecord { load, senders: senders.into() }).iter().filter_map(Check::failure).collect()
     }
 
     #[test]

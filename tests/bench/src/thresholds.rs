@@ -1,10 +1,10 @@
-//! The musts: the figures that fail a run when they are beyond their limits.
+//! The thresholds: the figures that fail a run when they are beyond their limits.
 //!
 //! They are counts, memory, and the main ratios to Java. A ratio of times moves by a fifth between
 //! runs of the same code, so its limit is a third worse than the measured figure.
 //!
-//! A [`Must`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups, the grid,
-//! the idle member and the loads under trouble have no comparisons, so they make their own checks.
+//! A [`Threshold`] names a figure of a comparison, and gives a [`Check`] once the section has run. Groups, the grid,
+//! the idle member and the failure scenarios have no comparisons, so they make their own checks.
 
 use std::fmt;
 
@@ -21,18 +21,18 @@ use crate::{
     suite::Section,
 };
 
-/// The musts of a section's comparisons.
-pub(crate) fn of(section: Section) -> Vec<Must> {
-    let producer = |part, metric, limit| Must::new(part, PRODUCER_LOADS[2], "producer", metric, limit);
+/// The thresholds of a section's comparisons.
+pub(crate) fn of(section: Section) -> Vec<Threshold> {
+    let producer = |part, metric, limit| Threshold::new(part, PRODUCER_LOADS[2], "producer", metric, limit);
     let consumer = |scenario, client, metric, limit| {
-        Must::new(Part::Network(scenario), CONSUMER_LOAD, client, metric, limit)
+        Threshold::new(Part::Network(scenario), CONSUMER_LOAD, client, metric, limit)
     };
     match section {
         Section::Transport => vec![
-            Must::new(Part::Counts, FEW, OURS, WRITES, AtMost(0.25)),
-            Must::new(Part::Counts, MOST, OURS, WRITES, AtMost(0.05)),
-            Must::new(Part::Counts, MOST, OURS, ALLOCATIONS, AtMost(1.5)),
-            Must::new(Part::Heap, MOST, &with_pending(OURS, MANY_PENDING), HEAP, AtMost(900.0)),
+            Threshold::new(Part::Counts, FEW, OURS, WRITES, AtMost(0.25)),
+            Threshold::new(Part::Counts, MOST, OURS, WRITES, AtMost(0.05)),
+            Threshold::new(Part::Counts, MOST, OURS, ALLOCATIONS, AtMost(1.5)),
+            Threshold::new(Part::Heap, MOST, &with_pending(OURS, MANY_PENDING), HEAP, AtMost(900.0)),
         ],
         Section::Producers => vec![
             producer(Part::Producers, CPU, Limit::third_above(0.41)).divided_by("java"),
@@ -67,11 +67,11 @@ pub(crate) const MEMBER_MEMORY: Limit = AtMost(60.0);
 /// The requests of an idle member, divided by those of Java's.
 pub(crate) const IDLE_REQUESTS: Limit = AtMost(1.0);
 
-/// Leaves only the comparisons and clients that `musts` need.
-pub(crate) fn retain_needed(musts: &[Must], comparisons: &mut Vec<Comparison>) {
+/// Leaves only the comparisons and clients that `thresholds` need.
+pub(crate) fn retain_needed(thresholds: &[Threshold], comparisons: &mut Vec<Comparison>) {
     comparisons.retain_mut(|Comparison { part, load, clients, .. }| {
-        let own = musts.iter().filter(|must| must.part == *part && must.load == *load);
-        let needed = Vec::from_iter(own.flat_map(Must::clients));
+        let own = thresholds.iter().filter(|threshold| threshold.part == *part && threshold.load == *load);
+        let needed = Vec::from_iter(own.flat_map(Threshold::clients));
         clients.retain(|client| needed.contains(&client.name.as_str()));
         !clients.is_empty()
     });
@@ -86,7 +86,7 @@ pub(crate) fn table(checks: &[Check]) -> String {
 }
 
 /// A figure of a comparison, and its limit.
-pub(crate) struct Must {
+pub(crate) struct Threshold {
     pub(crate) part: Part,
     load: Load,
     client: String,
@@ -96,7 +96,7 @@ pub(crate) struct Must {
     limit: Limit,
 }
 
-impl Must {
+impl Threshold {
     fn new(part: Part, load: Load, client: &str, metric: Metric, limit: Limit) -> Self {
         Self { part, load, client: client.to_owned(), divisor: None, metric, limit }
     }
@@ -155,12 +155,12 @@ impl fmt::Display for Limit {
     }
 }
 
-/// A must with the figure of this run.
+/// A threshold with the figure of this run.
 pub(crate) struct Check {
     figure: String,
     limit: Limit,
     measured: Option<Quartiles>,
-    /// Whether `--parts` or `--clients` excludes the must, so that no figure is expected.
+    /// Whether `--parts` or `--clients` excludes the threshold, so that no figure is expected.
     pub(crate) is_left_out: bool,
 }
 
@@ -225,7 +225,7 @@ mod tests {
     use crate::{foreign::Foreign, plan};
 
     #[test]
-    fn a_must_fails_unless_its_median_is_within_the_limit() {
+    fn a_threshold_fails_unless_its_median_is_within_the_limit() {
         for (limit, rounds, verdict) in [
             (Limit::third_below(12.0), &[8.0][..], Verdict::Met),
             (Limit::third_below(12.0), &[7.9], Verdict::Missed),
@@ -243,15 +243,18 @@ mod tests {
     }
 
     #[test]
-    fn a_quick_run_has_the_clients_of_every_must() {
+    fn a_quick_run_has_the_clients_of_every_threshold() {
         for &section in Section::value_variants() {
-            let musts = of(section);
+            let thresholds = of(section);
             let mut comparisons = plan::of(section, &Foreign::with_unbuilt_java());
-            retain_needed(&musts, &mut comparisons);
+            retain_needed(&thresholds, &mut comparisons);
             // System calls are planned only on a machine with perf or strace.
-            for must in musts.iter().filter(|must| must.part != Part::SystemCalls) {
-                let own = comparisons.iter().find(|it| it.part == must.part && it.load == must.load).unwrap();
-                for name in must.clients() {
+            for threshold in thresholds.iter().filter(|threshold| threshold.part != Part::SystemCalls) {
+                let own = comparisons
+                    .iter()
+                    .find(|it| it.part == threshold.part && it.load == threshold.load)
+                    .unwrap();
+                for name in threshold.clients() {
                     assert!(own.clients.iter().any(|client| client.name == name), "{own}: {name}");
                 }
             }
