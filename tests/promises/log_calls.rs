@@ -1,0 +1,151 @@
+//! Finds the log calls in the sources of both libraries, since no single run logs every line.
+//!
+//! It walks tokens rather than a syntax tree, because calls also occur inside other macros, such as `select!`.
+
+use std::{fs, path::Path};
+
+use anyhow::{Result, anyhow};
+use proc_macro2::{
+    TokenStream,
+    TokenTree::{self, Group, Ident, Literal, Punct},
+};
+use syn::Lit;
+
+#[derive(Debug)]
+pub(crate) struct LogCall {
+    pub(crate) level: String,
+    /// The format string. `None` for the log line of a failed request, which has no fixed message.
+    pub(crate) message: Option<String>,
+    pub(crate) fields: Vec<String>,
+}
+
+/// Returns the log calls of the workspace at `root`, which may be an earlier release.
+pub(crate) fn scan(root: &Path) -> Result<Vec<LogCall>> {
+    let mut scanner = Scanner::default();
+    for package in ["rocketmq-client", "rocketmq-transport"] {
+        scanner.visit_path(&root.join(package).join("src"))?;
+    }
+    let Scanner { mut calls, message_log_calls, message_log_texts } = scanner;
+    for LogCall { level, fields, .. } in message_log_calls {
+        calls.extend(message_log_texts.iter().map(|text| LogCall {
+            level: level.clone(),
+            message: Some(text.clone()),
+            fields: fields.clone(),
+        }));
+    }
+    Ok(calls)
+}
+
+#[derive(Default)]
+struct Scanner {
+    calls: Vec<LogCall>,
+    /// The calls inside the consumers' `MessageLog`, which logs the texts that its callers pass.
+    message_log_calls: Vec<LogCall>,
+    message_log_texts: Vec<String>,
+}
+
+impl Scanner {
+    fn visit_path(&mut self, path: &Path) -> Result<()> {
+        if path.is_dir() && !path.ends_with("bin") {
+            for entry in fs::read_dir(path)? {
+                self.visit_path(&entry?.path())?;
+            }
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let tokens = fs::read_to_string(path)?.parse();
+            self.visit_tokens(path, tokens.map_err(|error| anyhow!("{}: {error}", path.display()))?);
+        }
+        Ok(())
+    }
+
+    fn visit_tokens(&mut self, file: &Path, tokens: TokenStream) {
+        let tokens = Vec::from_iter(tokens);
+        for start in 0..tokens.len() {
+            match &tokens[start..] {
+                [Group(group), ..] => self.visit_tokens(file, group.stream()),
+                [Ident(name), bang, Group(arguments), ..] if is_punct(bang, '!') => {
+                    let call = parse_macro(&name.to_string(), arguments.stream());
+                    if file.ends_with("message_log.rs") {
+                        self.message_log_calls.extend(call);
+                    } else {
+                        self.calls.extend(call);
+                    }
+                }
+                [Ident(owner), Punct(_), Ident(function), Group(arguments), ..]
+                | [Ident(owner), Punct(_), Punct(_), Ident(function), Group(arguments), ..]
+                    if (owner == "log" && function == "warn")
+                        || (owner == "unreadable" && function == "report") =>
+                {
+                    self.add_message_log_texts(arguments.stream());
+                }
+                // Some callers of `MessageLog` first put the message in a variable.
+                [Ident(keyword), Ident(name), rest @ ..]
+                    if keyword == "let" && name == "text" && file.iter().any(|part| part == "consumer") =>
+                {
+                    self.add_message_log_texts(
+                        rest.iter().take_while(|token| !is_punct(token, ';')).cloned().collect(),
+                    );
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn add_message_log_texts(&mut self, tokens: TokenStream) {
+        for token in tokens {
+            match token {
+                Group(group) => self.add_message_log_texts(group.stream()),
+                token => {
+                    self.message_log_texts.extend(string_value(&token).filter(|text| text.contains(' ')))
+                }
+            }
+        }
+    }
+}
+
+/// Returns `None` unless `name` is a logging macro.
+fn parse_macro(name: &str, arguments: TokenStream) -> Option<LogCall> {
+    let tokens = Vec::from_iter(arguments);
+    let arguments = tokens.split(|token| is_punct(token, ','));
+    if name == "log_failure" {
+        let fields = arguments.skip(2).filter_map(field_name).collect();
+        return Some(LogCall { level: "warn".to_owned(), message: None, fields });
+    }
+    if !["error", "warn", "info", "debug"].contains(&name) {
+        return None;
+    }
+    let mut message = String::new();
+    let mut fields = Vec::new();
+    for argument in arguments {
+        if let Some(text) = argument.first().and_then(string_value) {
+            // The remaining arguments belong to the format string.
+            message = text;
+            break;
+        }
+        fields.extend(field_name(argument));
+    }
+    let is_failed_request = tokens.iter().filter_map(string_value).any(|text| text == "rocketmq::request");
+    Some(LogCall { level: name.to_owned(), message: (!is_failed_request).then_some(message), fields })
+}
+
+/// Returns the name in an argument such as `name = value`, `%name` or `dotted.name`.
+fn field_name(argument: &[TokenTree]) -> Option<String> {
+    let mut name = String::new();
+    for token in argument.iter().take_while(|token| !is_punct(token, '=')) {
+        if matches!(token, Ident(_)) || is_punct(token, '.') {
+            name += &token.to_string();
+        } else if !is_punct(token, '%') && !is_punct(token, '?') {
+            return None;
+        }
+    }
+    (!name.is_empty()).then_some(name)
+}
+
+fn string_value(token: &TokenTree) -> Option<String> {
+    let Literal(literal) = token else { return None };
+    let Lit::Str(text) = Lit::new(literal.clone()) else { return None };
+    Some(text.value())
+}
+
+fn is_punct(token: &TokenTree, character: char) -> bool {
+    matches!(token, Punct(punct) if punct.as_char() == character)
+}
