@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, fmt, iter, ops::Deref, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep},
@@ -230,9 +230,13 @@ where
     /// Settles the first messages, one for each of the `outcomes`. They are settled together, so that their acks share requests.
     async fn conclude<'p>(&mut self, outcomes: impl ExactSizeIterator<Item = &'p Processed>) {
         let Self { supervisor, rest, in_progress, .. } = self;
-        let mut settling = Vec::with_capacity(outcomes.len());
+        let mut settling = Vec::new();
         for (delivery, processed) in rest.drain(..outcomes.len()).zip(outcomes) {
-            settling.push(supervisor.conclude(delivery, processed, in_progress.split()));
+            let mut settle = Box::pin(supervisor.conclude(delivery, processed, in_progress.split()));
+            // The ack of a pulled message completes at once, and costs less than a place in `join_all`.
+            if settle.as_mut().now_or_never().is_none() {
+                settling.push(settle);
+            }
         }
         join_all(settling).await;
     }
