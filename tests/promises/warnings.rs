@@ -27,6 +27,8 @@ fn each_warning_of_the_library_has_its_own_group_and_next_step() {
     calls.retain(|call| call.level == "warn" || call.level == "error");
     // The log line of a failed request has no fixed message. The fault matrix covers it.
     let mut messages = Vec::from_iter(calls.into_iter().filter_map(|call| call.message));
+    // Such a call only passes on a text, which the scanner finds where it is written.
+    messages.retain(|message| message != "{text}");
     messages.sort();
     messages.dedup();
     assert!(messages.len() > 100, "{messages:?}");
