@@ -18,9 +18,6 @@ const BEHIND_JAVA: &[(Figure, &str, &str, f64)] = &[
     (Rate, "POP, ordered", "backlog 4", 0.50),
     (Rate, "POP, ordered", "backlog 64", 0.68),
     (Rate, "POP, ordered", "backlog 256", 0.49),
-    (Rate, "`run_batches`, ordered", "backlog 256", 0.28),
-    // From a run of the wide backlogs alone, which was worse than that of the page.
-    (Cpu, "`run_batches`, ordered", "backlog 256", 1.27),
 ];
 
 /// The margin for a rate that the round trip limits. Undisturbed runs were at most 8 % apart.
