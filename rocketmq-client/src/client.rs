@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use crate::{
     address::AddressTranslation,
     admin::Admin,
-    consumer::{ConsumerBuilder, GroupConsumerBuilder, PullConsumerBuilder},
+    consumer::{GroupConsumerBuilder, PopConsumerBuilder, PullConsumerBuilder},
     core::{ClientCore, ClientSettings, ShutdownReport},
     error::build::BuildError,
     offsets::Offsets,
@@ -70,21 +70,26 @@ impl Client {
     /// 5.0 or later, and no proxy. If in doubt, use [`group_consumer`](Self::group_consumer).
     ///
     /// A group names all consumers that share the messages. It has 1 to 255 characters: ASCII letters, digits, `%`, `|`, `_` and `-`.
-    pub fn consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> ConsumerBuilder {
-        ConsumerBuilder::new(Arc::clone(&self.0), group.into(), topic.into())
+    pub fn pop_consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> PopConsumerBuilder {
+        PopConsumerBuilder::new(Arc::clone(&self.0), group.into(), topic.into())
+    }
+
+    /// The earlier name of [`pop_consumer`](Self::pop_consumer).
+    pub fn consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> PopConsumerBuilder {
+        self.pop_consumer(group, topic)
     }
 
     /// Returns the settings of a member of `group` that divides the queues of its topics with the other members, and uses this client.
     ///
     /// It works beside Java's `DefaultMQPushConsumer`, with brokers of version 4, and behind the proxy. The group has the same form as for
-    /// [`consumer`](Self::consumer).
+    /// [`pop_consumer`](Self::pop_consumer).
     pub fn group_consumer(&self, group: impl Into<Arc<str>>) -> GroupConsumerBuilder {
         GroupConsumerBuilder::new(Arc::clone(&self.0), group.into())
     }
 
     /// Returns the settings of a consumer of `group` that reads the queues of `topic` from an offset on, and uses this client.
     ///
-    /// It also works with brokers of version 4. The group has the same form as for [`consumer`](Self::consumer).
+    /// It also works with brokers of version 4. The group has the same form as for [`pop_consumer`](Self::pop_consumer).
     pub fn pull_consumer(
         &self,
         group: impl Into<Arc<str>>,

@@ -3,7 +3,7 @@
 //! | consumer | the members of a group |
 //! |---|---|
 //! | [`GroupConsumer`] | divide the queues, also with Java's push consumers. If in doubt, take this one. |
-//! | [`Consumer`], also named [`PopConsumer`] | share each queue, message by message. It needs brokers of version 5.0 or later, and no proxy. |
+//! | [`PopConsumer`] | share each queue, message by message. It needs brokers of version 5.0 or later, and no proxy. |
 //! | [`PullConsumer`] | do not share work: the application chooses queues and offsets. |
 //!
 //! [`MessageConsumer`] has what they have in common. `run` calls a handler for each message, whose [`HandlerError`] chooses between a retry and a
@@ -45,7 +45,11 @@ pub use self::{
         GroupShutdownReport, ReleasedQueue,
     },
     offsets::position::{InvalidOffset, QueuePosition},
-    pop::{Consumer, ConsumerBuilder, Delivery, PopConsumer, PopConsumerBuilder},
+    pop::{Delivery, PopConsumer, PopConsumerBuilder},
     pull::{PullConsumer, PullConsumerBuilder, PullShutdownReport, PulledMessage, UnackedMessage},
     status::snapshot::{BrokerStatus, ConsumerState, ConsumerStatus},
 };
+
+// The earlier names. Unlike type aliases, re-exports remain structs for cargo-semver-checks.
+#[doc(no_inline)]
+pub use self::{PopConsumer as Consumer, PopConsumerBuilder as ConsumerBuilder};

@@ -204,7 +204,7 @@ impl Message {
     /// Sets the priority, for a topic of the type [`Priority`](crate::TopicMessageType::Priority). Default: none, so the message has the
     /// priority of whichever queue is next in turn.
     ///
-    /// The broker stores the message in the queue with this number, or in its last one. By default, an unordered [`Consumer`](crate::Consumer)
+    /// The broker stores the message in the queue with this number, or in its last one. By default, an unordered [`PopConsumer`](crate::PopConsumer)
     /// receives higher numbers first. Other consumers read all queues alike.
     ///
     /// The order is not strict, because the broker passes over a queue while it serves another request from

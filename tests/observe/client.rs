@@ -46,7 +46,7 @@ async fn all_metrics_of_the_client_are_documented_and_count_what_happens() {
     assert_eq!(recorder.count(OPERATION, &[("error.type", "RMQ-C01")]), 1);
     assert_eq!(recorder.count(OPERATION, &[("error.type", "RMQ-C01"), orders]), 0);
 
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest);
+    let consumer = client.pop_consumer("billing", "orders").start(StartPosition::Earliest);
     let consumer = consumer.build().expect("valid settings");
     let group = ("messaging.consumer.group.name", "billing");
     let mut delivery = consumer.receive().await.expect("a message");

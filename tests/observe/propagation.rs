@@ -101,7 +101,7 @@ async fn the_handlers_of_all_consumers_continue_the_trace_of_the_send() {
     let pull = shop.client.pull_consumer("pull", "orders").start(QueuePosition::Earliest).build().unwrap();
     let bills = [
         shop.billed(shop.member("group").run(many, bill)).await,
-        shop.billed(shop.client.consumer("pop", "orders").build().unwrap().run(many, bill)).await,
+        shop.billed(shop.client.pop_consumer("pop", "orders").build().unwrap().run(many, bill)).await,
         shop.billed(pull.run(many, bill)).await,
     ];
     let parent = |span: &SpanData, name| {

@@ -78,7 +78,7 @@ async fn the_application_passes_its_context_from_the_span_of_the_send_to_that_of
     }
 
     let parents = Arc::new(Mutex::new(Vec::new()));
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).before_process({
+    let consumer = client.pop_consumer("billing", "orders").start(StartPosition::Earliest).before_process({
         let parents = Arc::clone(&parents);
         move |message, span| {
             let parent = message.property("trace").expect("the context").parse::<u64>().unwrap();

@@ -65,7 +65,7 @@ fn spawn_traffic(
 }
 
 async fn pop(client: Client, topic: &str, name: String) -> Result<()> {
-    let consumer = client.consumer("pop", topic).wait_for_topic().start(StartPosition::Earliest);
+    let consumer = client.pop_consumer("pop", topic).wait_for_topic().start(StartPosition::Earliest);
     let consumer = consumer.max_attempts(MAX_ATTEMPTS).invisible_time(Duration::from_secs(20));
     let consumer = consumer.max_buffered(POP_CONCURRENCY.get()).build()?;
     consumer.run(POP_CONCURRENCY, |message| member::handle(name.clone(), message)).await?;

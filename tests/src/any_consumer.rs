@@ -6,8 +6,8 @@ use std::{
 };
 
 use rocketmq_client::{
-    Consumer, ConsumerStatus, GroupConsumer, MessageDelivery as _, MessageQueue, PullConsumer, ReceiveError,
-    ReceivedMessage,
+    ConsumerStatus, GroupConsumer, MessageDelivery as _, MessageQueue, PopConsumer, PullConsumer,
+    ReceiveError, ReceivedMessage,
 };
 
 /// One of the three consumers, with the methods that they share.
@@ -18,7 +18,7 @@ pub enum AnyConsumer {
     /// A pull consumer.
     Pull(PullConsumer),
     /// A POP consumer.
-    Pop(Consumer),
+    Pop(PopConsumer),
 }
 
 /// Evaluates the same expression for each kind.

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Result, bail};
 use rocketmq_client::{
-    ConsumerBuilder, GroupConsumerBuilder, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
+    GroupConsumerBuilder, PopConsumerBuilder, QueuePosition, ReceiveError, ReceivedMessage, StartPosition,
 };
 use tokio::sync::watch;
 
@@ -93,7 +93,7 @@ pub(crate) async fn pop_after_group(it: &Fixture) -> Result<Support> {
 }
 
 /// A POP consumer of the group that begins at the first message. Without a return, a message would stay invisible for longer than any wait.
-pub(crate) fn popping(it: &Fixture) -> Result<ConsumerBuilder> {
+pub(crate) fn popping(it: &Fixture) -> Result<PopConsumerBuilder> {
     let consumer = it.application()?.consumer(&*it.name, &*it.name).start(StartPosition::Earliest);
     Ok(consumer.invisible_time(Duration::from_secs(300)).poll_time(Duration::from_secs(2)))
 }
@@ -101,7 +101,7 @@ pub(crate) fn popping(it: &Fixture) -> Result<ConsumerBuilder> {
 /// Checks the error of `consumer` behind a proxy and before the release `since`. Returns `None` at other targets.
 pub(crate) async fn refuse_pop(
     it: &Fixture,
-    consumer: ConsumerBuilder,
+    consumer: PopConsumerBuilder,
     since: [u32; 3],
 ) -> Result<Option<Support>> {
     let needed = since.map(|number| number.to_string()).join(".");
@@ -125,7 +125,7 @@ async fn run_member(it: &Fixture, member: GroupConsumerBuilder) -> Result<Vec<St
     Ok(handler.calls.borrow().clone())
 }
 
-async fn run_pop(it: &Fixture, consumer: ConsumerBuilder) -> Result<Vec<String>> {
+async fn run_pop(it: &Fixture, consumer: PopConsumerBuilder) -> Result<Vec<String>> {
     let (consumer, handler) =
         (consumer.max_attempts(3).retry_delays([RETRY_DELAY]).build()?, Handler::default());
     handler.watch(it, consumer.run(CONCURRENCY, |message| handler.handle(&message))).await?;

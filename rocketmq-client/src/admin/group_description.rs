@@ -109,7 +109,7 @@ pub struct GroupAtBroker {
 
 /// Unread messages in the retry topic of a kind of consumer that the group does not use.
 ///
-/// A [`Consumer`](crate::Consumer) and a [`GroupConsumer`](crate::GroupConsumer) each read only their own
+/// A [`PopConsumer`](crate::PopConsumer) and a [`GroupConsumer`](crate::GroupConsumer) each read only their own
 /// retry topic. Running members show which kind a group uses. Without members, a group that has ever had a
 /// `GroupConsumer` counts as that kind. [`Admin::recover_retries`](super::Admin::recover_retries) moves the
 /// messages. `Display` gives one line.

@@ -38,7 +38,7 @@ use crate::{
 pub enum ResendMode {
     /// Through `%RETRY%<group>`: for [`GroupConsumer`](crate::GroupConsumer) and Java's push consumer.
     Group,
-    /// Through `%RETRY%<group>_<topic>`: for [`Consumer`](crate::Consumer).
+    /// Through `%RETRY%<group>_<topic>`: for [`PopConsumer`](crate::PopConsumer).
     ///
     /// Brokers copy to that topic only in the name of a group `<group>_<topic>`, which they create. With
     /// `autoCreateSubscriptionGroup=false`, create it first. With `enableRetryTopicV2`, brokers must keep the default of

@@ -11,8 +11,8 @@ use super::values;
 use crate::{
     client::ClientBuilder,
     consumer::{
-        Allocation, ConsumerBuilder, GroupConsumerBuilder, InvalidOffset, MessageFilter, PullConsumerBuilder,
-        QueuePosition,
+        Allocation, GroupConsumerBuilder, InvalidOffset, MessageFilter, PopConsumerBuilder,
+        PullConsumerBuilder, QueuePosition,
     },
     message::compression::Compression,
     producer::{AutoBatch, Duplicates, ProducerBuilder, QueueSelector, WhenUnreachable},
@@ -205,34 +205,34 @@ macro_rules! consumer_config {
 }
 
 consumer_config!(
-    /// The settings of a [`Consumer`](crate::Consumer) in a configuration file, for [`ConsumerBuilder::config`].
-    ConsumerConfig for ConsumerBuilder {
-        /// Where a new group begins: `earliest` or `latest`. See [`ConsumerBuilder::start`].
+    /// The settings of a [`PopConsumer`](crate::PopConsumer) in a configuration file, for [`PopConsumerBuilder::config`].
+    ConsumerConfig for PopConsumerBuilder {
+        /// Where a new group begins: `earliest` or `latest`. See [`PopConsumerBuilder::start`].
         #[serde(deserialize_with = "values::text")]
         pub start: Option<StartPosition>,
-        /// Receive each queue in its order. See [`ConsumerBuilder::ordered`]. `false` leaves the builder as it is.
+        /// Receive each queue in its order. See [`PopConsumerBuilder::ordered`]. `false` leaves the builder as it is.
         pub ordered: bool,
-        /// How long a delivered message is kept from other consumers; 5 s to 3 days. See [`ConsumerBuilder::invisible_time`].
+        /// How long a delivered message is kept from other consumers; 5 s to 3 days. See [`PopConsumerBuilder::invisible_time`].
         #[serde(deserialize_with = "values::duration")]
         pub invisible_time: Option<Duration>,
-        /// The timeout of an ack. See [`ConsumerBuilder::ack_timeout`].
+        /// The timeout of an ack. See [`PopConsumerBuilder::ack_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub ack_timeout: Option<Duration>,
-        /// The attempt from which a failure makes a dead letter. See [`ConsumerBuilder::max_attempts`].
+        /// The attempt from which a failure makes a dead letter. See [`PopConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,
-        /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`ConsumerBuilder::retry_delays`].
+        /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`PopConsumerBuilder::retry_delays`].
         #[serde(deserialize_with = "values::durations")]
         pub retry_delays: Option<Vec<Duration>>,
-        /// How long a handler may take. See [`ConsumerBuilder::process_timeout`].
+        /// How long a handler may take. See [`PopConsumerBuilder::process_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub process_timeout: Option<Duration>,
-        /// Which messages are received. See [`ConsumerBuilder::filter`].
+        /// Which messages are received. See [`PopConsumerBuilder::filter`].
         #[serde(deserialize_with = "values::text")]
         pub filter: Option<MessageFilter>,
     }
 );
 
-impl ConsumerBuilder {
+impl PopConsumerBuilder {
     /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
     pub fn config(self, config: &ConsumerConfig) -> Self {
         let builder = set(self, config.start, Self::start);

@@ -20,13 +20,13 @@ use super::{
     },
     error::{ReceiveError, SettleError},
     group::{GroupConsumer, GroupDelivery, GroupShutdownReport},
-    pop::{Consumer, Delivery},
+    pop::{Delivery, PopConsumer},
     pull::{PullConsumer, PullShutdownReport, PulledMessage},
     status::snapshot::ConsumerStatus,
 };
 use crate::message::received::ReceivedMessage;
 
-/// What [`GroupConsumer`], [`Consumer`] and [`PullConsumer`] have in common. Only they implement it.
+/// What [`GroupConsumer`], [`PopConsumer`] and [`PullConsumer`] have in common. Only they implement it.
 ///
 /// Each method calls that of the same name, whose documentation has the errors and the cancel safety.
 ///
@@ -149,7 +149,7 @@ pub trait MessageConsumer: Clone + fmt::Debug + Send + Sync + sealed::Sealed + '
 
     /// Sets how many messages this consumer delivers in a second from now on, to all its runs and receivers together. `None` lifts the limit.
     ///
-    /// Messages are spread evenly, and retries count. They wait in the buffer, so no `process_timeout` runs meanwhile. A [`Consumer`] buffers
+    /// Messages are spread evenly, and retries count. They wait in the buffer, so no `process_timeout` runs meanwhile. A [`PopConsumer`] buffers
     /// only what it delivers in a quarter of the invisible time.
     ///
     /// Two kinds of message do not wait, and the next ones make up for them, for up to 10 s:
@@ -351,5 +351,5 @@ macro_rules! implement {
 }
 
 implement!(GroupConsumer, GroupDelivery, GroupShutdownReport);
-implement!(Consumer, Delivery, ConsumerShutdownReport);
+implement!(PopConsumer, Delivery, ConsumerShutdownReport);
 implement!(PullConsumer, PulledMessage, PullShutdownReport);

@@ -76,7 +76,7 @@ pub enum ReceiveError {
         /// The name of the broker.
         broker: Arc<str>,
     },
-    /// The route leads to Apache's proxy, which does not serve a [`Consumer`](crate::Consumer).
+    /// The route leads to Apache's proxy, which does not serve a [`PopConsumer`](crate::PopConsumer).
     #[error(
         "{peer} is a RocketMQ proxy, which does not serve POP: use a PullConsumer, a GroupConsumer, or the name servers behind the proxy"
     )]
@@ -217,7 +217,7 @@ fn hint(error: &OperationError) -> Cow<'static, str> {
         OperationError::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. } => {
             let since = Feature::POP.since;
             return format!(
-                " (a Consumer needs a broker of version {since} or later, a PullConsumer does not)"
+                " (a PopConsumer needs a broker of version {since} or later, a PullConsumer does not)"
             )
             .into();
         }

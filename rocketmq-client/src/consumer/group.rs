@@ -289,7 +289,7 @@ impl GroupConsumer {
     /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
     ///
     /// A message is finished when its future returns `Ok`. An error, a panic or the [`GroupConsumerBuilder::process_timeout`] is logged as by
-    /// [`Consumer::run`](crate::Consumer::run), and leads to a [retry](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError)
+    /// [`PopConsumer::run`](crate::PopConsumer::run), and leads to a [retry](GroupDelivery::retry), unless a [`HandlerError`](crate::HandlerError)
     /// chooses otherwise. A future is dropped when the time of a shutdown is up, or 5 s after a reset of the offsets. An ordered member, or one
     /// with `before_release`, also drops it if it loses its queue, or after the [`GroupConsumerBuilder::handover_timeout`].
     ///

@@ -81,7 +81,7 @@ use self::{
     settle::{Settler, SettlerState},
     start::BrokerStarts,
 };
-pub use self::{builder::ConsumerBuilder, delivery::Delivery};
+pub use self::{builder::PopConsumerBuilder, delivery::Delivery};
 use super::{
     delivery::{
         handler::{
@@ -123,10 +123,10 @@ use crate::{
 /// Receives the messages of a topic for a consumer group. A handle is cheap to clone.
 ///
 /// The consumers of a group share the messages of the topic: each message is delivered to one of them, and again after its invisible time
-/// unless it was acked. If it fails in attempt 16 ([`ConsumerBuilder::max_attempts`]) it is moved to the topic `%DLQ%<group>`. Needs brokers of
+/// unless it was acked. If it fails in attempt 16 ([`PopConsumerBuilder::max_attempts`]) it is moved to the topic `%DLQ%<group>`. Needs brokers of
 /// version 5.0 or later, and does not work behind the proxy. If in doubt, take a [`GroupConsumer`](crate::GroupConsumer).
 ///
-/// Messages are requested before the application receives them, up to [`ConsumerBuilder::max_buffered`]. Acks and all other requests of the
+/// Messages are requested before the application receives them, up to [`PopConsumerBuilder::max_buffered`]. Acks and all other requests of the
 /// client complete whatever the application does with the messages that it has.
 ///
 /// Dropping the last handle ends the requests and returns buffered messages to the brokers.
@@ -138,7 +138,7 @@ use crate::{
 ///
 /// # async fn doc() -> Result<(), Box<dyn std::error::Error>> {
 /// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
-/// let consumer = client.consumer("billing", "orders").build()?;
+/// let consumer = client.pop_consumer("billing", "orders").build()?;
 /// loop {
 ///     let delivery = consumer.receive().await?;
 ///     println!("{}: {} bytes", delivery.message_id(), delivery.body().len());
@@ -147,22 +147,16 @@ use crate::{
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct Consumer(Arc<PopShared>);
+pub struct PopConsumer(Arc<PopShared>);
 
-/// A second name for [`Consumer`], which says how it receives its messages.
-pub type PopConsumer = Consumer;
-
-/// A second name for [`ConsumerBuilder`].
-pub type PopConsumerBuilder = ConsumerBuilder;
-
-impl ConsumerBuilder {
-    /// Checks the settings and creates the consumer. No message is requested before the first [`Consumer::receive`].
+impl PopConsumerBuilder {
+    /// Checks the settings and creates the consumer. No message is requested before the first [`PopConsumer::receive`].
     ///
     /// # Errors
     ///
     /// The first invalid setting. [`BuildError::ConsumerGroupInUse`] if the client has a consumer of the group with another filter or order for
     /// the topic.
-    pub fn build(self) -> Result<Consumer, BuildError> {
+    pub fn build(self) -> Result<PopConsumer, BuildError> {
         self.check()?;
         let client = &self.client;
         let common = &self.common;
@@ -201,7 +195,7 @@ impl ConsumerBuilder {
         shared.client.consumers.add(&shared);
         // The held messages are registered separately, since deliveries can outlive the handles.
         shared.client.consumers.add(&shared.deliveries().held);
-        Ok(Consumer(shared))
+        Ok(PopConsumer(shared))
     }
 
     fn starts(&self, poller: &Poller) -> BrokerStarts {
@@ -253,7 +247,7 @@ impl ConsumerBuilder {
     }
 }
 
-impl Consumer {
+impl PopConsumer {
     /// Waits until each broker of the topic has accepted the consumer and has a position for its group. So the group receives every message that
     /// is sent afterwards. No message is requested yet, so no invisible time begins.
     ///
@@ -298,13 +292,13 @@ impl Consumer {
 
     /// Waits for the next message, and returns it with those that are buffered, up to `max` in all. It does not wait for a batch to fill.
     ///
-    /// A batch ends once its bodies have [`ConsumerBuilder::max_buffered_bytes`] after their decompression, so it exceeds that by less than one
+    /// A batch ends once its bodies have [`PopConsumerBuilder::max_buffered_bytes`] after their decompression, so it exceeds that by less than one
     /// body. For large batches, use [`receive_batch_within`](Self::receive_batch_within).
     ///
     /// Each delivery is settled by itself. Acks that are awaited together share requests.
     ///
-    /// In an [ordered](ConsumerBuilder::ordered) consumer, a batch has the consecutive messages of one queue that one response has brought: at
-    /// most 32. It has no more than the queue's share of [`ConsumerBuilder::max_buffered`] if that is set.
+    /// In an [ordered](PopConsumerBuilder::ordered) consumer, a batch has the consecutive messages of one queue that one response has brought: at
+    /// most 32. It has no more than the queue's share of [`PopConsumerBuilder::max_buffered`] if that is set.
     ///
     /// # Errors
     ///
@@ -350,9 +344,9 @@ impl Consumer {
     ///
     /// ```no_run
     /// use futures_util::StreamExt;
-    /// use rocketmq_client::Consumer;
+    /// use rocketmq_client::PopConsumer;
     ///
-    /// # async fn doc(consumer: Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn doc(consumer: PopConsumer) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut messages = consumer.messages();
     /// while let Some(received) = messages.next().await {
     ///     let delivery = received?;
@@ -372,10 +366,10 @@ impl Consumer {
 
     /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
     ///
-    /// A message is acked when its future returns `Ok`. After an error, a panic or the [`ConsumerBuilder::process_timeout`] it is delivered
-    /// again after the [`ConsumerBuilder::retry_delays`], unless a [`HandlerError`](crate::HandlerError) chooses another delay or a dead letter.
+    /// A message is acked when its future returns `Ok`. After an error, a panic or the [`PopConsumerBuilder::process_timeout`] it is delivered
+    /// again after the [`PopConsumerBuilder::retry_delays`], unless a [`HandlerError`](crate::HandlerError) chooses another delay or a dead letter.
     ///
-    /// The invisible time is extended while a message is processed. [`ConsumerBuilder::on_expired`] says if that has failed.
+    /// The invisible time is extended while a message is processed. [`PopConsumerBuilder::on_expired`] says if that has failed.
     ///
     /// An ack does not count toward `concurrency`: it is sent [in the background](Delivery::ack_in_background), and `run` waits for all
     /// before it returns. A message of a batch that is stored as one record counts until its ack is confirmed.
@@ -398,14 +392,14 @@ impl Consumer {
     ///
     /// ```no_run
     /// use std::{io, num::NonZeroUsize};
-    /// use rocketmq_client::{Consumer, ReceivedMessage};
+    /// use rocketmq_client::{PopConsumer, ReceivedMessage};
     ///
     /// async fn print(message: ReceivedMessage) -> io::Result<()> {
     ///     println!("{}: {} bytes", message.message_id(), message.body().len());
     ///     Ok(())
     /// }
     ///
-    /// # async fn doc(consumer: Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn doc(consumer: PopConsumer) -> Result<(), Box<dyn std::error::Error>> {
     /// let report = consumer.run(NonZeroUsize::new(16).unwrap(), print).await?;
     /// println!("{} messages", report.acked);
     /// # Ok(())
@@ -477,7 +471,7 @@ impl Consumer {
     /// what is still processed, and these messages are returned, too.
     ///
     /// Responses on their way are awaited, for up to three quarters of `bound`, or 5 s at a silent broker.
-    /// Requests that brokers hold are abandoned after half a second, or up to 1.5 s if [`ConsumerBuilder::poll_time`] is at most 1 s. Messages
+    /// Requests that brokers hold are abandoned after half a second, or up to 1.5 s if [`PopConsumerBuilder::poll_time`] is at most 1 s. Messages
     /// that arrive for them later are returned as long as the client runs.
     ///
     /// # Cancel safety
@@ -488,7 +482,7 @@ impl Consumer {
     ///
     /// ```no_run
     /// # use std::time::Duration;
-    /// # async fn doc(consumer: rocketmq_client::Consumer) {
+    /// # async fn doc(consumer: rocketmq_client::PopConsumer) {
     /// let report = consumer.shutdown(Duration::from_secs(20)).await;
     /// if report.processed.stopped > 0 {
     ///     println!("{} messages took too long", report.processed.stopped);
@@ -596,10 +590,10 @@ impl Drop for PopShared {
     }
 }
 
-impl fmt::Debug for Consumer {
+impl fmt::Debug for PopConsumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Settler { group, topic, .. } = &*self.0.poller.settler;
-        f.debug_struct("Consumer")
+        f.debug_struct("PopConsumer")
             .field("group", &Excerpt::name(group))
             .field("topic", &Excerpt::name(topic))
             .finish_non_exhaustive()

@@ -239,7 +239,7 @@ impl PullConsumer {
     /// Processes messages with `process`, up to `concurrency` at the same time, until the consumer is closed.
     ///
     /// A message is acked when its future returns `Ok`. An error, a panic or the [`PullConsumerBuilder::process_timeout`] is logged as by
-    /// [`Consumer::run`](crate::Consumer::run). The message is then repeated after the [`PullConsumerBuilder::retry_delays`], unless a
+    /// [`PopConsumer::run`](crate::PopConsumer::run). The message is then repeated after the [`PullConsumerBuilder::retry_delays`], unless a
     /// [`HandlerError`](crate::HandlerError) chooses otherwise. It holds the offset of its queue meanwhile, and later messages overtake it unless
     /// the consumer is [ordered](PullConsumerBuilder::ordered).
     ///

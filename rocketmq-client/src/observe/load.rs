@@ -36,7 +36,7 @@ pub struct ConsumerLoad {
     pub succeeded: u64,
     /// The attempts that have failed in the period.
     pub failed: u64,
-    /// The messages of its queues from the first unfinished one on, up to 15 s ago. A [`Consumer`](crate::Consumer) has the lag of its whole
+    /// The messages of its queues from the first unfinished one on, up to 15 s ago. A [`PopConsumer`](crate::PopConsumer) has the lag of its whole
     /// group, and asks for it only while it has a bottleneck. `None` if it is not known.
     pub lag: Option<u64>,
     /// The change of the lag in the period. `None` unless the lag was known at both ends.
@@ -101,7 +101,7 @@ pub enum Bottleneck {
     /// Messages wait for earlier ones of their key, although handlers are free.
     Key,
     /// One message hangs, keeps failing or was dropped: it has been the first unfinished one of its queue for 30 s, and for ten times as long as
-    /// a message usually takes. An unordered [`Consumer`](crate::Consumer) has no offset that it could hold, and never reports this.
+    /// a message usually takes. An unordered [`PopConsumer`](crate::PopConsumer) has no offset that it could hold, and never reports this.
     Message,
     /// More attempts fail than succeed, for several messages.
     Failures,

@@ -73,9 +73,9 @@ impl Producer {
     /// # Examples
     ///
     /// ```no_run
-    /// use rocketmq_client::{Consumer, Producer};
+    /// use rocketmq_client::{PopConsumer, Producer};
     ///
-    /// # async fn doc(consumer: Consumer, producer: Producer) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn doc(consumer: PopConsumer, producer: Producer) -> Result<(), Box<dyn std::error::Error>> {
     /// let request = consumer.receive().await?;
     /// producer.reply(&request, "42").await?;
     /// request.ack().await?;

@@ -36,7 +36,8 @@ impl Brokers {
 
     /// Makes a dead letter of the group `g` at each of `brokers`, and returns the ids.
     async fn dead_letters(&self, brokers: &[usize]) -> Vec<String> {
-        let consumer = self.client.consumer("g", "t").start(StartPosition::Earliest).ack_timeout(PATIENCE);
+        let consumer =
+            self.client.pop_consumer("g", "t").start(StartPosition::Earliest).ack_timeout(PATIENCE);
         let consumer = consumer.build().expect("valid settings");
         let mut ids = Vec::new();
         for broker in brokers {

@@ -201,7 +201,7 @@ async fn prepare(setup: Setup) -> EmbeddedBroker {
     let deadline = RequestDeadline::after(TIMEOUT);
     transport.call(receipt.attempts()[0].peer(), request, deadline).await.expect("a broker");
     if let DeadLetter(_) = setup {
-        let consumer = client.consumer("dead", "t").start(StartPosition::Earliest).ack_timeout(TIMEOUT);
+        let consumer = client.pop_consumer("dead", "t").start(StartPosition::Earliest).ack_timeout(TIMEOUT);
         let consumer = consumer.build().expect("valid settings");
         consumer.receive().await.expect("a message").dead_letter("test").await.expect("a broker");
     }

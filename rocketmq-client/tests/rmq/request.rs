@@ -9,7 +9,7 @@ async fn a_request_prints_its_reply_or_says_that_none_came() {
     let broker = EmbeddedBroker::builder().topic("prices", 1).start().await.unwrap();
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
     let consumer = client
-        .consumer("shop", "prices")
+        .pop_consumer("shop", "prices")
         .start(StartPosition::Earliest)
         .ack_timeout(PATIENCE)
         .build()

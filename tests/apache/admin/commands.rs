@@ -36,7 +36,8 @@ async fn a_running_pop_consumer_follows_a_reset() {
     let cluster = cluster_for_consumers();
     cluster.create_topic(NAME, 1).unwrap();
     send(cluster, 0).await;
-    let consumer = client(cluster).consumer(NAME, NAME).poll_time(Duration::from_secs(1)).build().unwrap();
+    let consumer =
+        client(cluster).pop_consumer(NAME, NAME).poll_time(Duration::from_secs(1)).build().unwrap();
     for to in ["earliest", "latest"] {
         timeout(PATIENCE, consumer.receive()).await.unwrap().unwrap().ack().await.unwrap();
         until(cluster, "committed", json!([1])).await;

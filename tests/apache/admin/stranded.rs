@@ -51,7 +51,7 @@ async fn a_pending_retry_is_recovered_after_a_change_to_pop() {
     failed.retry_after(Duration::from_secs(1)).await.unwrap();
     old.shutdown(BUDGET).await;
 
-    let new = client(cluster).consumer(name, name).build().unwrap();
+    let new = client(cluster).pop_consumer(name, name).build().unwrap();
     new.start().await.unwrap();
     recover(cluster, name, &format!("1 in %RETRY%{name}@broker-a:0 (read only by group consumers)")).await;
     let delivery = timeout(RESTART, new.receive()).await.unwrap().unwrap();

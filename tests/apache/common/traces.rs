@@ -28,7 +28,7 @@ async fn apaches_decoder_reads_our_traces_and_those_of_a_send_equal_javas() {
     let half = transaction.receipt().message_id().to_owned();
     transaction.commit().await.unwrap_or_else(|error| panic!("{error}"));
 
-    let consumer = client.consumer("readers", "traced").start(StartPosition::Earliest);
+    let consumer = client.pop_consumer("readers", "traced").start(StartPosition::Earliest);
     // The end of the consumer waits for its last request.
     let consumer = consumer.poll_time(Duration::from_secs(1));
     let consumer = consumer.build().expect("the settings are valid");

@@ -174,7 +174,7 @@ async fn a_backlog_crosses_a_full_link_once() {
     cluster.create_topic(topic, 64).unwrap();
     fill(cluster, topic, 512, 100_000).await;
     let paths = [(); 3].map(|()| Path::to(cluster, Some(1_000_000)));
-    let pop = paths[1].client().consumer("full-link-pop", topic).start(StartPosition::Earliest).ordered();
+    let pop = paths[1].client().pop_consumer("full-link-pop", topic).start(StartPosition::Earliest).ordered();
     let consumers = (member(&paths[0].client(), topic), pop.build().unwrap());
     let (of_member, of_pop) = (Handled::of(&consumers.0), Handled::of(&consumers.1));
     let java = paths[2].java(cluster, topic);
@@ -198,7 +198,7 @@ async fn a_new_group_starts_at_a_slow_cluster() {
         let paths = [(); 3].map(|()| Path::to(cluster, None).delayed(Duration::from_millis(millis)));
         let member =
             paths[0].client().group_consumer(topic).subscribe(topic, MessageFilter::All).build().unwrap();
-        let pop = paths[1].client().consumer(format!("{topic}-pop"), topic).build().unwrap();
+        let pop = paths[1].client().pop_consumer(format!("{topic}-pop"), topic).build().unwrap();
         let (of_member, of_pop, java) =
             (Handled::of(&member), Handled::of(&pop), paths[2].java(cluster, topic));
         let (started, member_time, pop_time, java_time) = tokio::join!(

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, num::NonZeroU16, time::Duration};
 
 use rocketmq_client::{
-    AdminError, BrokerSelection, Client, Consumer, EmbeddedBroker, Message, MessageQueue, PullConsumer,
+    AdminError, BrokerSelection, Client, EmbeddedBroker, Message, MessageQueue, PopConsumer, PullConsumer,
     ReceiveError, SendOptions, TopicOptions, TopicPermission,
 };
 use rocketmq_tests::apache::Cluster;
@@ -20,14 +20,14 @@ use crate::{
 struct Readers {
     client: Client,
     topic: &'static str,
-    pop: Consumer,
+    pop: PopConsumer,
     pull: PullConsumer,
     missing: [BTreeSet<String>; 2],
 }
 
 impl Readers {
     async fn start(client: Client, topic: &'static str) -> Self {
-        let pop = client.consumer(format!("{topic}-pop"), topic).poll_time(SECOND).ack_timeout(BUDGET);
+        let pop = client.pop_consumer(format!("{topic}-pop"), topic).poll_time(SECOND).ack_timeout(BUDGET);
         let pull = client.pull_consumer(format!("{topic}-pull"), topic).poll_time(SECOND);
         let (pop, pull) = (pop.build().expect("valid settings"), pull.build().expect("valid settings"));
         let began = Instant::now();
@@ -162,7 +162,7 @@ async fn errors_at_the_proxy_name_what_works_there() {
     let (cluster, proxy) = proxied();
     cluster.create_topic("not-served", 1).expect("a running broker");
     let client = client_at(proxy);
-    let consumer = client.consumer("not-served", "not-served").build().expect("valid settings");
+    let consumer = client.pop_consumer("not-served", "not-served").build().expect("valid settings");
     for error in [refusal(&consumer).await, consumer.start().await.unwrap_err()] {
         assert!(matches!(error, ReceiveError::Proxy { .. }) && error.is_permanent(), "{error}");
         assert!(error.to_string().contains("use a PullConsumer"), "{error}");

@@ -21,7 +21,8 @@ async fn a_member_warns_of_the_retries_that_a_pop_consumer_has_left() {
     let name = &*case.name;
     let client = case.client();
     case.send_to(&client, &case.queues().await[..1], 1).await;
-    let pop = client.consumer(name, name).start(StartPosition::Earliest).ack_timeout(BUDGET).build().unwrap();
+    let pop =
+        client.pop_consumer(name, name).start(StartPosition::Earliest).ack_timeout(BUDGET).build().unwrap();
     let delivery = timeout(PATIENCE, pop.receive()).await.unwrap().unwrap();
     pop.pause_all();
     delivery.retry_after(Duration::from_secs(1)).await.unwrap();

@@ -6,8 +6,8 @@ use std::{
 };
 
 use rocketmq_client::{
-    Client, Consumer, ConsumerBuilder, Delivery, Message, ReceiveError, ReceivedMessage, RouteErrorKind,
-    StartPosition,
+    Client, Delivery, Message, PopConsumer, PopConsumerBuilder, ReceiveError, ReceivedMessage,
+    RouteErrorKind, StartPosition,
 };
 use rocketmq_tests::apache::{Cluster, Dumped, run_java};
 use sha2::{Digest, Sha256};
@@ -48,7 +48,7 @@ async fn a_new_group_gets_the_earlier_messages_of_a_new_topic() {
     for body in ["1", "2"] {
         send(&client, [Message::new("started", body)]).await;
     }
-    let consumer = client.consumer("new", "started").start(StartPosition::Latest);
+    let consumer = client.pop_consumer("new", "started").start(StartPosition::Latest);
     let delivery = next(&consumer.build().expect("the settings are valid")).await;
     assert_eq!(delivery.body(), b"1".as_slice());
 }
@@ -117,7 +117,7 @@ async fn the_largest_messages_of_many_queues_arrive_although_they_fit_no_single_
 async fn a_missing_topic_is_an_error() {
     let cluster = cluster_for_consumers();
     let client = client(cluster);
-    let consumer = client.consumer("readers", "nobody-made-it").build().expect("the settings are valid");
+    let consumer = client.pop_consumer("readers", "nobody-made-it").build().expect("the settings are valid");
     let error = refusal(&consumer).await;
     let ReceiveError::Route(cause) = &error else { panic!("{error}") };
     assert_eq!(cause.kind(), RouteErrorKind::TopicNotFound);
@@ -128,7 +128,8 @@ async fn brokers_without_pop_refuse_to_deliver_and_the_error_names_what_is_missi
     for (cluster, missing) in [(cluster_of_version_four(), "RocketMQ 5.0.0"), (cluster(), "timerWheelEnable")]
     {
         cluster.create_topic("no-pop", 1).expect("a running broker");
-        let consumer = client(cluster).consumer("readers", "no-pop").build().expect("the settings are valid");
+        let consumer =
+            client(cluster).pop_consumer("readers", "no-pop").build().expect("the settings are valid");
         let error = refusal(&consumer).await;
         assert!(matches!(error, ReceiveError::Refused(_)), "{error}");
         for part in [missing, "PullConsumer"] {
@@ -138,18 +139,18 @@ async fn brokers_without_pop_refuse_to_deliver_and_the_error_names_what_is_missi
 }
 
 /// A consumer that begins at the first message of the topic.
-pub(crate) fn from_start(client: &Client, group: &str, topic: &str) -> ConsumerBuilder {
-    client.consumer(group, topic).start(StartPosition::Earliest).ack_timeout(BUDGET)
+pub(crate) fn from_start(client: &Client, group: &str, topic: &str) -> PopConsumerBuilder {
+    client.pop_consumer(group, topic).start(StartPosition::Earliest).ack_timeout(BUDGET)
 }
 
 /// The next message.
-pub(crate) async fn next(consumer: &Consumer) -> Delivery {
+pub(crate) async fn next(consumer: &PopConsumer) -> Delivery {
     let received = timeout(PATIENCE, consumer.receive()).await.expect("a message in time");
     received.unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// The error of a consumer that receives nothing.
-pub(crate) async fn refusal(consumer: &Consumer) -> ReceiveError {
+pub(crate) async fn refusal(consumer: &PopConsumer) -> ReceiveError {
     timeout(PATIENCE, consumer.receive()).await.expect("an error in time").expect_err("no message can come")
 }
 
@@ -173,7 +174,7 @@ pub(crate) async fn wait_until_passed(client: &Client, group: &str, topic: &str)
 }
 
 /// Checks that the broker has nothing more for `consumer`, however slowly it works through the topic.
-pub(crate) async fn assert_drained(client: &Client, consumer: &Consumer, group: &str, topic: &str) {
+pub(crate) async fn assert_drained(client: &Client, consumer: &PopConsumer, group: &str, topic: &str) {
     tokio::select! {
         received = consumer.receive() => panic!("{received:?}"),
         () = wait_until_passed(client, group, topic) => {}
@@ -182,7 +183,7 @@ pub(crate) async fn assert_drained(client: &Client, consumer: &Consumer, group: 
 }
 
 /// Checks that no message is on its way to `consumer`. Call it after an event that shows that the broker would have sent it.
-pub(crate) async fn assert_none_on_its_way(consumer: &Consumer) {
+pub(crate) async fn assert_none_on_its_way(consumer: &PopConsumer) {
     let another = timeout(Duration::from_secs(3), consumer.receive()).await;
     assert!(another.is_err(), "{another:?}");
 }

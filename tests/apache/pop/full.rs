@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rocketmq_client::{Client, Consumer, Message};
+use rocketmq_client::{Client, Message, PopConsumer};
 use rocketmq_tests::apache::{Cluster, run_java};
 use tokio::{sync::Semaphore, task::JoinSet};
 
@@ -36,7 +36,7 @@ async fn a_full_window_of_batches_that_nobody_reads_blocks_no_ack_heartbeat_or_s
 }
 
 /// Receives and acks [`ACKS`] messages.
-async fn ack_all(consumer: &Consumer) {
+async fn ack_all(consumer: &PopConsumer) {
     let left = Arc::new(Semaphore::new(ACKS));
     let work = || {
         let (consumer, left) = (consumer.clone(), Arc::clone(&left));

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{Consumer, ConsumerBuilder, ReceivedMessage, StartPosition};
+use rocketmq_client::{PopConsumer, PopConsumerBuilder, ReceivedMessage, StartPosition};
 use rocketmq_tests::apache::Cluster;
 use tokio::time::{sleep, timeout};
 
@@ -29,7 +29,7 @@ fn cluster() -> &'static Cluster {
     })
 }
 
-async fn started(topic: &Topic<'_>) -> Consumer {
+async fn started(topic: &Topic<'_>) -> PopConsumer {
     let consumer = build(topic.consumer(&topic.client()).start(StartPosition::Latest).poll_time(SECOND));
     consumer.start().await.expect("a running broker");
     consumer
@@ -38,7 +38,7 @@ async fn started(topic: &Topic<'_>) -> Consumer {
 #[tokio::test(flavor = "multi_thread")]
 async fn queues_that_are_added_under_a_stopped_group_are_read_from_their_start() {
     growing_topic(topic_at(cluster(), "grown"), identity).await;
-    growing_topic(topic_at(cluster(), "grown-in-order"), ConsumerBuilder::ordered).await;
+    growing_topic(topic_at(cluster(), "grown-in-order"), PopConsumerBuilder::ordered).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

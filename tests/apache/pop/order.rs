@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, num::NonZeroUsize, time::Duration};
 
-use rocketmq_client::{Consumer, Delivery, Message, ReceivedMessage};
+use rocketmq_client::{Delivery, Message, PopConsumer, ReceivedMessage};
 use rocketmq_tests::apache::run_java;
 use tokio::{
     sync::mpsc,
@@ -87,7 +87,7 @@ async fn messages_behind_a_bad_one_keep_their_attempts_among_several_consumers()
     while attempts.range(2..).map(|(_, calls)| calls).sum::<usize>() < 80 {
         *attempts.entry(timeout(PATIENCE, seen.recv()).await.unwrap().unwrap()).or_default() += 1;
     }
-    consumers.iter().for_each(Consumer::close);
+    consumers.iter().for_each(PopConsumer::close);
     assert_eq!(attempts, [(1, 80), (2, 80)].into());
 }
 
@@ -110,7 +110,7 @@ async fn the_messages_of_a_response_stay_invisible_while_they_wait_for_a_slow_re
     }
 }
 
-async fn receive_and_ack(consumer: &Consumer) -> Delivery {
+async fn receive_and_ack(consumer: &PopConsumer) -> Delivery {
     let delivery = next(consumer).await;
     delivery.ack().await.unwrap_or_else(|error| panic!("{error}"));
     delivery

@@ -2,7 +2,7 @@
 
 use std::convert::identity;
 
-use rocketmq_client::ConsumerBuilder;
+use rocketmq_client::PopConsumerBuilder;
 use rocketmq_tests::apache::Cluster;
 
 use crate::{
@@ -46,8 +46,11 @@ async fn an_unreadable_message_becomes_a_dead_letter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreadable_message_does_not_block_its_ordered_queue() {
-    scenarios::plain_body_flagged_as_compressed(topic("pop-unreadable-in-order"), ConsumerBuilder::ordered)
-        .await;
+    scenarios::plain_body_flagged_as_compressed(
+        topic("pop-unreadable-in-order"),
+        PopConsumerBuilder::ordered,
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

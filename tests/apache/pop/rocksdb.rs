@@ -1,4 +1,4 @@
-//! A broker that keeps the state of POP in RocksDB. There each pull of a group moves the position of its `Consumer`.
+//! A broker that keeps the state of POP in RocksDB. There each pull of a group moves the position of its `PopConsumer`.
 
 use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
 

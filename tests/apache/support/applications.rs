@@ -24,7 +24,7 @@ pub(crate) fn pulling(consumer: PullConsumerBuilder, audit: &Audit) -> JoinSet<(
 
 /// The same with POP.
 #[cfg(feature = "slow")]
-pub(crate) fn popping(consumer: rocketmq_client::ConsumerBuilder, audit: &Audit) -> JoinSet<()> {
+pub(crate) fn popping(consumer: rocketmq_client::PopConsumerBuilder, audit: &Audit) -> JoinSet<()> {
     let (consumer, audit) = (consumer.build().expect("the settings are valid"), audit.clone());
     JoinSet::from_iter([async move {
         let handle = |message: rocketmq_client::ReceivedMessage| {

@@ -81,9 +81,12 @@ impl Case {
                 client.group_consumer(name).subscribe(name, filter).build().map(AnyConsumer::Group)
             }
             Kind::Pull => client.pull_consumer(name, name).filter(filter).build().map(AnyConsumer::Pull),
-            Kind::Pop => {
-                client.consumer(name, name).filter(filter).ack_timeout(BUDGET).build().map(AnyConsumer::Pop)
-            }
+            Kind::Pop => client
+                .pop_consumer(name, name)
+                .filter(filter)
+                .ack_timeout(BUDGET)
+                .build()
+                .map(AnyConsumer::Pop),
         };
         built.expect("the settings are valid")
     }

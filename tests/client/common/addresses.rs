@@ -209,7 +209,7 @@ async fn the_log_of_a_consumer_says_that_the_broker_announced_a_private_address(
     let network = Network::default();
     network.name_server(IN_CONTAINER);
     let client = client(&network).build().unwrap();
-    let consumer = client.consumer("group", "orders").build().unwrap();
+    let consumer = client.pop_consumer("group", "orders").build().unwrap();
     let received = timeout(Duration::from_secs(5), consumer.receive()).await;
     assert!(received.is_err(), "it waits for a broker");
     let lines = log.lines();

@@ -25,7 +25,7 @@ fn order() -> Message {
 async fn a_new_group_receives_what_was_sent_to_a_new_topic_before() {
     let broker = EmbeddedBroker::start().await.unwrap();
     let client = send(&broker, order()).await;
-    assert_eq!(next(&build(client.consumer("billing", "orders"))).await.body(), "two apples");
+    assert_eq!(next(&build(client.pop_consumer("billing", "orders"))).await.body(), "two apples");
 }
 
 #[tokio::test]
@@ -33,7 +33,7 @@ async fn a_new_group_begins_an_old_topic_after_its_last_message() {
     let broker = EmbeddedBroker::builder().topic("orders", 1).old_topics().start().await.unwrap();
     send(&broker, order()).await;
     let client = send(&broker, order()).await;
-    let consumer = build(client.consumer("billing", "orders"));
+    let consumer = build(client.pop_consumer("billing", "orders"));
     consumer.start().await.unwrap();
     send(&broker, order()).await;
     assert_eq!(next(&consumer).await.queue_offset(), 2);

@@ -2,7 +2,7 @@
 
 use std::{future::ready, num::NonZeroUsize, time::Duration};
 
-use rocketmq_client::{Consumer, GroupConsumer, MessageQueue, Offsets, Producer, PullConsumer};
+use rocketmq_client::{GroupConsumer, MessageQueue, Offsets, PopConsumer, Producer, PullConsumer};
 
 use crate::support::network::message;
 
@@ -15,7 +15,7 @@ const _: fn(&Producer) = |producer| {
     assert_sync(producer.confirm_commits(Duration::ZERO));
 };
 
-const _: fn(&Consumer, &PullConsumer, &GroupConsumer) = |pop, pull, group| {
+const _: fn(&PopConsumer, &PullConsumer, &GroupConsumer) = |pop, pull, group| {
     let one = NonZeroUsize::MIN;
     assert_sync(pop.start());
     assert_sync(pop.receive());

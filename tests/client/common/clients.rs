@@ -65,7 +65,7 @@ async fn the_groups_of_consumers_are_registered_until_they_end() {
     let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
     let producer = client.producer("same").build().unwrap();
     producer.send(Message::new("orders", "1")).await.unwrap();
-    let consumers = ["same", "other"].map(|group| client.consumer(group, "orders").build().unwrap());
+    let consumers = ["same", "other"].map(|group| client.pop_consumer(group, "orders").build().unwrap());
     let registered = async |consumer_groups: &[&str]| {
         let is_registered = |client: &KnownClient| {
             client.producer_groups == ["same"] && client.consumer_groups == consumer_groups

@@ -231,7 +231,7 @@ async fn build_checks_the_values_of_a_file() {
     let client = Network::default().client();
     for (key, value) in [("invisible_time", json!("1s")), ("max_attempts", json!(0))] {
         let error =
-            client.consumer("group", "orders").config(&read(json!({key: value}))).build().unwrap_err();
+            client.pop_consumer("group", "orders").config(&read(json!({key: value}))).build().unwrap_err();
         assert!(error.to_string().contains(key), "{error}");
     }
 }
@@ -257,7 +257,7 @@ async fn configured_roles_send_and_receive() {
     );
 
     let config = read(json!({"start": "earliest", "filter": "paid"}));
-    let pop = client.consumer("pop", "orders").config(&config).build().unwrap();
+    let pop = client.pop_consumer("pop", "orders").config(&config).build().unwrap();
     assert_eq!(receive(&pop).await.message().tag(), Some("paid"));
     let pull =
         client.pull_consumer("pull", "orders").config(&read(json!({"start": "offset:1"}))).build().unwrap();
@@ -311,7 +311,7 @@ async fn each_key_for_failures_reaches_its_setter_in_all_consumers() {
         let config = || json!({key: invalid});
         let member = client.group_consumer("member").subscribe("orders", MessageFilter::All);
         for error in [
-            client.consumer("pop", "orders").config(&read(config())).build().expect_err(key),
+            client.pop_consumer("pop", "orders").config(&read(config())).build().expect_err(key),
             client.pull_consumer("pull", "orders").config(&read(config())).build().expect_err(key),
             member.config(&read(config())).build().expect_err(key),
         ] {

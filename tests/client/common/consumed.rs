@@ -97,7 +97,7 @@ async fn the_wait_follows_a_pull_consumer() {
 async fn the_wait_follows_pop_with_and_without_order() {
     for is_ordered in [false, true] {
         let (broker, client) = start(RETRY_DELAY).await;
-        let consumer = client.consumer("billing", "orders").filter(fruit()).retry_delays([RETRY_DELAY]);
+        let consumer = client.pop_consumer("billing", "orders").filter(fruit()).retry_delays([RETRY_DELAY]);
         let consumer = if is_ordered { consumer.ordered() } else { consumer };
         check(&broker, &client, consumer.build().unwrap()).await;
     }

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use rocketmq_client::{
-    AdminError, AutoBatch, BrokerSelection, Client, Consumer, MessageQueue, Producer, SendOptions,
+    AdminError, AutoBatch, BrokerSelection, Client, MessageQueue, PopConsumer, Producer, SendOptions,
 };
 use rocketmq_transport::{
     Certainty, Code, Command, Connecting, Connector, DialOptions, Handler, Header, Peer, Response,
@@ -190,8 +190,8 @@ fn producer(client: &Client) -> Producer {
     client.producer("shop").build().expect("valid settings")
 }
 
-fn consumer(client: &Client) -> Consumer {
-    client.consumer("billing", "orders").build().expect("valid settings")
+fn consumer(client: &Client) -> PopConsumer {
+    client.pop_consumer("billing", "orders").build().expect("valid settings")
 }
 
 #[tokio::test(start_paused = true)]
@@ -328,7 +328,7 @@ async fn a_change_of_the_invisible_time() {
 #[ignore = "long: tests/run has it"]
 async fn a_move_to_the_dead_letters() {
     assert_certain(SEND, async |client| {
-        let consumer = client.consumer("billing", "orders").max_attempts(1).build().unwrap();
+        let consumer = client.pop_consumer("billing", "orders").max_attempts(1).build().unwrap();
         receive(&consumer).await.retry_after(MS).await.err().map(|error| error.certainty())
     })
     .await;

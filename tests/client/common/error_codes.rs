@@ -39,7 +39,7 @@ async fn debug_of_a_failed_send_is_its_text_and_its_message_id() {
 #[tokio::test(start_paused = true)]
 async fn consumers_report_a_refusal() {
     let client = network(answer(16, "no permission")).client();
-    let error = client.consumer("pop", "orders").build().unwrap().receive().await.unwrap_err();
+    let error = client.pop_consumer("pop", "orders").build().unwrap().receive().await.unwrap_err();
     assert_eq!(facts!(error), ("RMQ-C08", AwaitingResponse, Refused));
     let pull = client.pull_consumer("pull", "orders").start(QueuePosition::Earliest).build().unwrap();
     let error = pull.receive().await.unwrap_err();

@@ -55,7 +55,7 @@ async fn retries_and_dead_letters_are_received_under_the_names_that_the_applicat
     let (broker, client) = start().await;
     let producer = client.producer("writers").build().unwrap();
     producer.send(Message::new("orders", "poison")).await.unwrap();
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).max_attempts(2);
+    let consumer = client.pop_consumer("billing", "orders").start(StartPosition::Earliest).max_attempts(2);
     let consumer = consumer.build().unwrap();
     for attempt in 1..=2 {
         let delivery = receive(&consumer).await;
@@ -64,7 +64,8 @@ async fn retries_and_dead_letters_are_received_under_the_names_that_the_applicat
         delivery.retry_after(MS).await.unwrap();
     }
     timeout(500 * MS, consumer.receive()).await.expect_err("there is no third attempt");
-    let dead = client.consumer("undertakers", "%DLQ%billing").start(StartPosition::Earliest).build().unwrap();
+    let dead =
+        client.pop_consumer("undertakers", "%DLQ%billing").start(StartPosition::Earliest).build().unwrap();
     let letter = receive(&dead).await;
     assert_eq!((&letter.body()[..], letter.queue().topic()), (&b"poison"[..], "%DLQ%billing"));
     letter.ack().await.unwrap();
@@ -112,7 +113,7 @@ async fn transactions_are_decided_by_the_producer_group_of_the_namespace() {
     begin("committed").await.unwrap().commit().await.unwrap();
     drop(begin("undecided").await.unwrap());
     assert_eq!(timeout(20_000 * MS, topics.recv()).await.unwrap().as_deref(), Some("orders"));
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
+    let consumer = client.pop_consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
     for _ in 0..2 {
         receive(&consumer).await.ack().await.unwrap();
     }
@@ -123,7 +124,7 @@ async fn transactions_are_decided_by_the_producer_group_of_the_namespace() {
 async fn requests_have_replies_and_delayed_messages_can_be_recalled() {
     let (_broker, client) = start().await;
     let producer = client.producer("writers").timeout(10_000 * MS).build().unwrap();
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
+    let consumer = client.pop_consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
     let reply = async {
         let request = receive(&consumer).await;
         producer.reply(&request, "two").await.unwrap();

@@ -16,7 +16,8 @@ fn operations(client: &Client) -> Vec<(&'static str, BoxFuture<'static, String>)
     let producer = || client.producer("shop").topics(["orders"]).build().expect("valid settings");
     let queue = || [MessageQueue::new("orders", "a", 0)];
     let (start, send, oneway, batch, half) = (producer(), producer(), producer(), producer(), producer());
-    let (consumer, puller) = (client.consumer("billing", "orders"), client.pull_consumer("audit", "orders"));
+    let (consumer, puller) =
+        (client.pop_consumer("billing", "orders"), client.pull_consumer("audit", "orders"));
     let (consumer, puller) =
         (consumer.build().expect("valid settings"), puller.build().expect("valid settings"));
     let (latest, committed, admin) = (client.offsets(), client.offsets(), client.admin());
@@ -92,31 +93,31 @@ async fn every_operation_on_an_unknown_topic_reports_the_name_servers_answer_at_
 async fn a_consumer_that_contradicts_another_one_of_its_group_is_refused() {
     let network = Network::default();
     let client = network.client();
-    let apples = || client.consumer("billing", "orders").filter(MessageFilter::tags(["apples"]));
+    let apples = || client.pop_consumer("billing", "orders").filter(MessageFilter::tags(["apples"]));
     let (first, same) = (apples().build().unwrap(), apples().build());
     assert!(same.is_ok());
-    let error = client.consumer("billing", "orders").build().unwrap_err();
+    let error = client.pop_consumer("billing", "orders").build().unwrap_err();
     assert_eq!(error, BuildError::ConsumerGroupInUse);
     assert_eq!(apples().ordered().build().unwrap_err(), BuildError::ConsumerGroupInUse);
     for (group, topic) in [("billing", "returns"), ("audit", "orders")] {
-        assert!(client.consumer(group, topic).build().is_ok());
+        assert!(client.pop_consumer(group, topic).build().is_ok());
     }
     assert!(client.pull_consumer("billing", "orders").build().is_ok(), "it filters for itself");
 
     // A closed consumer receives nothing, although the application still has a handle.
     drop(same);
     first.close();
-    assert!(client.consumer("billing", "orders").build().is_ok());
+    assert!(client.pop_consumer("billing", "orders").build().is_ok());
 }
 
 #[tokio::test(start_paused = true)]
 async fn settings_that_contradict_each_other_are_refused_with_the_rule() {
     let network = Network::default();
     let client = network.client();
-    let consumer = || client.consumer("billing", "orders");
+    let consumer = || client.pop_consumer("billing", "orders");
     let puller = || client.pull_consumer("billing", "orders");
     let queues = |queues: &[MessageQueue]| puller().queues(queues.to_vec()).build().unwrap_err();
-    let retries = client.consumer("billing", "%RETRY%billing");
+    let retries = client.pop_consumer("billing", "%RETRY%billing");
     let (no_time, long) = (Duration::ZERO, Duration::from_secs(31));
     for (error, rule) in [
         (consumer().invisible_time(4_999 * MS).build().unwrap_err(), "invisible_time must be 5 s to 3 days"),

@@ -188,7 +188,7 @@ async fn replies_arrive_after_a_lost_connection_while_other_producers_and_consum
         link.cut();
         let began = Instant::now();
         while began.elapsed() < 7 * SECOND {
-            let others = (client.producer("others").build(), client.consumer("others", "prices").build());
+            let others = (client.producer("others").build(), client.pop_consumer("others", "prices").build());
             sleep(150 * MS).await;
             drop(others);
             sleep(150 * MS).await;

@@ -244,7 +244,7 @@ impl Kind {
     fn consumer(self, client: &Client, group: &str) -> AnyConsumer {
         let member = client.group_consumer(group).subscribe("orders", MessageFilter::All);
         let pull = client.pull_consumer(group, "orders").start(QueuePosition::Earliest);
-        let pop = client.consumer(group, "orders").start(StartPosition::Earliest);
+        let pop = client.pop_consumer(group, "orders").start(StartPosition::Earliest);
         let consumer = match self {
             Self::Group => member.build().map(AnyConsumer::Group),
             Self::Pull => pull.build().map(AnyConsumer::Pull),
@@ -375,7 +375,7 @@ async fn many_groups_of_one_client_are_as_quick_as_with_a_client_each_and_make_e
 #[tokio::test(start_paused = true)]
 async fn a_background_ack_is_repeated_while_its_message_is_invisible() {
     let broker = Broker::new(vec![vec![10]]);
-    let consumer = broker.client(2 * MS).consumer("billing", "orders").start(StartPosition::Earliest);
+    let consumer = broker.client(2 * MS).pop_consumer("billing", "orders").start(StartPosition::Earliest);
     let consumer = consumer.build().unwrap();
     let delivery = consumer.receive().await.unwrap();
     broker.state().busy_until = Some(Instant::now() + 5 * SECOND);

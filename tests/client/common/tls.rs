@@ -86,7 +86,7 @@ async fn a_consumer_of_a_broker_with_a_wrong_certificate_says_so() {
     let tls = TlsConfig::new().root_certificates(authority.root());
     let client = Client::builder().name_servers([embedded.namesrv().clone()]).connector(relays).tls(tls);
     let client = client.build().expect("valid settings");
-    let consumer = client.consumer("g", "t").build().expect("valid settings");
+    let consumer = client.pop_consumer("g", "t").build().expect("valid settings");
     let pulling = client.pull_consumer("g", "t").build().expect("valid settings");
     let errors = async {
         let received = consumer.receive().await.map(drop).expect_err("a foreign issuer");

@@ -38,7 +38,7 @@ async fn a_received_message_is_processed_until_it_is_settled() {
     for body in ["acked", "returned", "dropped"] {
         producer.send(Message::new("orders", body)).await.unwrap();
     }
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
+    let consumer = client.pop_consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
     for _ in 0..3 {
         let delivery = receive(&consumer).await;
         match &delivery.body()[..] {

@@ -62,7 +62,7 @@ async fn pop_fails_at_once_at_a_broker_that_would_ignore_it() {
     ] {
         let ((network, broker), began) = (network_of(version, |_, _| Reply::Silence), Instant::now());
         let consumer = || {
-            let builder = network.client().consumer("billing", "orders");
+            let builder = network.client().pop_consumer("billing", "orders");
             if is_ordered { builder.ordered() } else { builder }.build().unwrap()
         };
         for error in [consumer().start().await.unwrap_err(), consumer().receive().await.unwrap_err()] {
@@ -197,7 +197,7 @@ async fn version_5_0_0_copies_a_message_whose_stored_topic_is_another_one() {
         _ => answer(0, ""),
     });
     let consumer =
-        network.client().consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
+        network.client().pop_consumer("billing", "orders").start(StartPosition::Earliest).build().unwrap();
     consumer.receive().await.unwrap().dead_letter("poison").await.unwrap();
     let topics =
         Vec::from_iter(broker.seen(SEND_BACK).iter().map(|request| request.require("originTopic").ok()));

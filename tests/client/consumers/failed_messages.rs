@@ -123,7 +123,7 @@ async fn a_body_that_cannot_be_read_is_copied_to_the_dead_letters_as_it_was_stor
     // It claims to be compressed.
     cluster.brokers().log[0].sys_flag = 1;
     let client = cluster.host().client().build().unwrap();
-    let consumer = client.consumer("billing", "orders").start(StartPosition::Earliest).max_attempts(1);
+    let consumer = client.pop_consumer("billing", "orders").start(StartPosition::Earliest).max_attempts(1);
     let consumer = consumer.build().unwrap();
     timeout(Duration::from_secs(30), consumer.receive()).await.expect_err("no readable message");
     let letters = cluster.brokers().dead_letters.clone();

@@ -75,7 +75,7 @@ async fn thousands_of_copies_on_a_slow_link_cause_no_duplicate_and_no_failed_sen
 async fn thousands_of_pop_retries_on_a_slow_link_cause_no_duplicate_and_no_failed_send() {
     let cluster = backlog(4, MESSAGES);
     let client = client_with_upstream(&cluster, 100_000);
-    let consumer = client.consumer(GROUP, "orders").max_buffered(2_000).build().unwrap();
+    let consumer = client.pop_consumer(GROUP, "orders").max_buffered(2_000).build().unwrap();
     assert_each_is_retried_once(&cluster, &client, consumer).await;
 }
 

@@ -75,7 +75,7 @@ impl Service {
         let pull = || client.pull_consumer(GROUP, "orders").start(QueuePosition::Earliest);
         let pop = || {
             client
-                .consumer(GROUP, "orders")
+                .pop_consumer(GROUP, "orders")
                 .start(StartPosition::Earliest)
                 .retry_delays([SECOND])
                 .max_attempts(1_000)

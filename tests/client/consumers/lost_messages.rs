@@ -233,7 +233,7 @@ async fn a_pop_consumer_whose_offset_is_past_the_end_skips_nothing_with_the_righ
         let log = LogSink::install();
         let cluster = after_election(3).await;
         let client = restricted(&cluster, fault).client().build().unwrap();
-        let processed = Processed::of(client.consumer(GROUP, "orders").build().unwrap(), Duration::ZERO);
+        let processed = Processed::of(client.pop_consumer(GROUP, "orders").build().unwrap(), Duration::ZERO);
         sleep(60 * SECOND).await;
         assert_eq!(processed.offsets(), [200, 201, 202], "{fault:?}");
         assert_eq!(warnings(&log, "does not name the end of a queue"), 1, "{fault:?}");
@@ -246,7 +246,7 @@ async fn a_pop_consumer_asks_a_busy_broker_for_the_end_of_a_queue_again() {
     cluster.brokers().queue(&queue(0)).committed = Some(2);
     let host = cluster.host();
     host.fail(MAX_OFFSET, Fault::RefuseOnce(2));
-    let consumer = host.client().build().unwrap().consumer(GROUP, "orders").build().unwrap();
+    let consumer = host.client().build().unwrap().pop_consumer(GROUP, "orders").build().unwrap();
     let processed = Processed::of(consumer, Duration::ZERO);
     sleep(60 * SECOND).await;
     let reads = host.seen(MAX_OFFSET).iter().filter(|it| it.field("topic").unwrap() == "orders").count();
@@ -304,7 +304,7 @@ async fn a_pop_consumer_starts_behind_a_large_message_on_a_slow_link_and_delays_
         let link = Link::new(host.clone(), Duration::ZERO);
         link.set_bandwidth(500_000);
         let client = host.client().connector(Arc::new(link)).build().unwrap();
-        let processed = Processed::of(client.consumer(GROUP, "orders").build().unwrap(), Duration::ZERO);
+        let processed = Processed::of(client.pop_consumer(GROUP, "orders").build().unwrap(), Duration::ZERO);
         let producer = client.producer("shop").build().unwrap();
         for _ in 0..40 {
             producer

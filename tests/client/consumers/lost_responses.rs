@@ -116,7 +116,7 @@ impl Run {
             }
             Kind::Pop | Kind::OrderedPop => {
                 let position = if self.from_latest { StartPosition::Latest } else { StartPosition::Earliest };
-                let builder = client.consumer(GROUP, "orders").invisible_time(INVISIBLE_TIME);
+                let builder = client.pop_consumer(GROUP, "orders").invisible_time(INVISIBLE_TIME);
                 let builder = if self.kind == Kind::Pop { builder } else { builder.ordered() };
                 builder.start(position).retry_delays([SECOND]).build().map(AnyConsumer::Pop)
             }

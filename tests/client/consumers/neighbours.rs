@@ -49,7 +49,7 @@ macro_rules! for_each_consumer {
     ($new:expr, |$builder:ident| $settings:expr, |$cluster:ident, $host:pat_param, $client:ident, $consumer:ident| $body:block) => {
         for_each_consumer!(pulling $new, |$builder| $settings, |$cluster, $host, $client, $consumer| $body);
         for_each_consumer!(@one $new, |$builder| $settings, |$cluster, $host, $client, $consumer| $body,
-            $client.consumer($crate::support::group_network::GROUP, "orders").start(rocketmq_client::StartPosition::Earliest));
+            $client.pop_consumer($crate::support::group_network::GROUP, "orders").start(rocketmq_client::StartPosition::Earliest));
     };
 }
 pub(crate) use for_each_consumer;
@@ -342,7 +342,7 @@ async fn short_pauses_keep_the_buffer() {
 async fn a_long_pause_returns_popped_messages() {
     let (cluster, processed) = (Cluster::with(1, 100), Processed::default());
     let host = cluster.host();
-    let consumer = host.client().build().unwrap().consumer(GROUP, "orders");
+    let consumer = host.client().build().unwrap().pop_consumer(GROUP, "orders");
     let consumer = consumer.start(StartPosition::Earliest).build().unwrap();
     process(&consumer, &processed, |_| taking(SECOND));
     sleep(500 * MS).await;

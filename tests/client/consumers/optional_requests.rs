@@ -51,7 +51,7 @@ async fn pop_takes_back_the_pulls_of_its_group_although_the_broker_does_not_list
             }
             _ => pop::confirm(request, nth, once(Popped::singles(7, 1))),
         });
-        drop(pop::receive(&network.client().consumer("billing", "orders").build().unwrap()).await);
+        drop(pop::receive(&network.client().pop_consumer("billing", "orders").build().unwrap()).await);
         assert_eq!(offsets(&broker, PULL, "queueOffset"), [6, 5, 3]);
     }
 }
@@ -66,7 +66,7 @@ async fn pop_without_the_right_to_read_offsets_skips_nothing_in_a_queue_that_was
         MIN_OFFSET | MAX_OFFSET | CONSUME_STATS | PULL => FORBIDDEN,
         _ => pop::confirm(request, nth, once(Popped::singles(7, 1))),
     });
-    let consumer = network.client().consumer("billing", "orders").start(StartPosition::Latest);
+    let consumer = network.client().pop_consumer("billing", "orders").start(StartPosition::Latest);
     drop(pop::receive(&consumer.build().unwrap()).await);
     assert!(offsets(&broker, POP, "initMode").iter().all(|mode| *mode == 0));
     let warnings =

@@ -84,6 +84,6 @@ async fn a_backlog_in_256_queues_keeps_few_or_many_handlers_busy() {
 
 #[tokio::test(start_paused = true)]
 async fn slow_handlers_of_an_ordered_pop_consumer_get_full_batches() {
-    let consumer = client(16, 400).consumer(GROUP, "orders").ordered().build().unwrap();
+    let consumer = client(16, 400).pop_consumer(GROUP, "orders").ordered().build().unwrap();
     Writer { handlers: 4, batch_size: 32, work: SECOND / 2 }.assert_utilization(consumer, 16, 90).await;
 }

@@ -109,7 +109,7 @@ async fn a_batch_has_at_most_the_messages_of_a_second_and_all_of_them_count() {
     }
     for_each_kind!(test, max_rate(20));
     let cluster = Cluster::with(1, 1);
-    let ordered = cluster.host().client().build().unwrap().consumer(GROUP, "orders").ordered();
+    let ordered = cluster.host().client().build().unwrap().pop_consumer(GROUP, "orders").ordered();
     test(&cluster, ordered.max_rate(20).build().unwrap()).await;
 }
 

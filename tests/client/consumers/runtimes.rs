@@ -40,7 +40,7 @@ async fn send(client: &Client, count: usize) {
 fn consumers(client: &Client, name: impl Debug) -> [AnyConsumer; 3] {
     let member = client.group_consumer(format!("member-{name:?}")).subscribe("orders", MessageFilter::All);
     let pull = client.pull_consumer(format!("pull-{name:?}"), "orders");
-    let pop = client.consumer(format!("pop-{name:?}"), "orders").invisible_time(Duration::from_secs(10));
+    let pop = client.pop_consumer(format!("pop-{name:?}"), "orders").invisible_time(Duration::from_secs(10));
     [
         member.start(QueuePosition::Earliest).commit_interval(HOUR).build().map(AnyConsumer::Group),
         pull.start(QueuePosition::Earliest).commit_interval(HOUR).build().map(AnyConsumer::Pull),
@@ -85,7 +85,7 @@ fn acks_in_the_background_that_end_with_their_runtime_get_one_warning() {
     let log = LogSink::install();
     Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(async {
         let client = Cluster::with(1, 10).distant_host().client().build().unwrap();
-        let consumer = client.consumer(GROUP, "orders").build().unwrap();
+        let consumer = client.pop_consumer(GROUP, "orders").build().unwrap();
         for _ in 0..10 {
             consumer.receive().await.unwrap().ack_in_background();
         }

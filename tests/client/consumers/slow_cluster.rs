@@ -101,8 +101,10 @@ async fn queues_that_take_turns_on_a_full_link_read_no_message_again() {
 #[tokio::test(start_paused = true)]
 #[ignore = "long: tests/run has it"]
 async fn the_backlog_of_an_ordered_pop_consumer_crosses_a_full_link_once() {
-    assert_crosses_full_link_once(128, |client| client.consumer(GROUP, "orders").ordered().build().unwrap())
-        .await;
+    assert_crosses_full_link_once(128, |client| {
+        client.pop_consumer(GROUP, "orders").ordered().build().unwrap()
+    })
+    .await;
 }
 
 /// If all queues were asked at once, each response would arrive after its invisible time.
@@ -111,7 +113,8 @@ async fn the_backlog_of_an_ordered_pop_consumer_crosses_a_full_link_once() {
 async fn a_full_link_has_no_more_messages_on_their_way_than_the_buffer_holds() {
     let (cluster, calls) = (backlog(64, 2, 200_000), Calls::default());
     let client = client_behind_link(&cluster.host(), 100_000);
-    let consumer = client.consumer(GROUP, "orders").ordered().max_buffered_bytes(2 << 20).build().unwrap();
+    let consumer =
+        client.pop_consumer(GROUP, "orders").ordered().max_buffered_bytes(2 << 20).build().unwrap();
     calls.record(&consumer);
     sleep(5 * MINUTE).await;
     assert_eq!((calls.len(), cluster.brokers().served), (128, 128));
@@ -140,7 +143,7 @@ async fn a_member_stores_one_copy_of_a_failed_message_at_slow_brokers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pop_consumer_stores_one_copy_of_a_failed_message_at_slow_brokers() {
-    assert_one_copy_each(|client| client.consumer(GROUP, "orders").build().unwrap()).await;
+    assert_one_copy_each(|client| client.pop_consumer(GROUP, "orders").build().unwrap()).await;
 }
 
 /// The model does not tell how far a group has pulled, which costs a POP consumer three of these round trips.
@@ -174,7 +177,7 @@ async fn the_pull_consumer_of_a_new_group_starts_at_a_slow_cluster() {
 
 #[tokio::test(start_paused = true)]
 async fn the_pop_consumer_of_a_new_group_starts_at_a_slow_cluster() {
-    assert_new_group_starts(|client| client.consumer(GROUP, "orders").build().unwrap()).await;
+    assert_new_group_starts(|client| client.pop_consumer(GROUP, "orders").build().unwrap()).await;
 }
 
 async fn assert_start_fails<C: MessageConsumer>(build: fn(&Client) -> C) {
@@ -195,7 +198,7 @@ async fn assert_start_fails<C: MessageConsumer>(build: fn(&Client) -> C) {
 async fn a_start_still_fails_in_time_if_one_broker_is_silent_or_has_no_address() {
     assert_start_fails(|client| member(client).build().unwrap()).await;
     assert_start_fails(|client| client.pull_consumer(GROUP, "orders").build().unwrap()).await;
-    assert_start_fails(|client| client.consumer(GROUP, "orders").build().unwrap()).await;
+    assert_start_fails(|client| client.pop_consumer(GROUP, "orders").build().unwrap()).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -226,7 +229,7 @@ async fn a_join_at_a_slow_cluster_causes_no_duplicate_no_new_connection_and_no_w
 #[tokio::test(start_paused = true)]
 async fn the_shutdown_of_a_pop_consumer_returns_messages_that_are_on_their_way() {
     let cluster = Cluster::with(1, 0);
-    let consumer = slow_client(&cluster, 3 * SECOND).consumer(GROUP, "orders").build().unwrap();
+    let consumer = slow_client(&cluster, 3 * SECOND).pop_consumer(GROUP, "orders").build().unwrap();
     Calls::default().record(&consumer);
     sleep(2 * MINUTE).await;
     cluster.fill(&queue(0), 3);
@@ -240,7 +243,7 @@ async fn an_extension_does_not_wait_behind_copies() {
     let body = Bytes::from_iter((0..50_000).map(|_| fastrand::u8(..)));
     cluster.brokers().log.iter_mut().for_each(|record| record.body = body.clone());
     let client = client_behind_link(&cluster.host(), 100_000);
-    let consumer = client.consumer(GROUP, "orders").build().unwrap();
+    let consumer = client.pop_consumer(GROUP, "orders").build().unwrap();
     let mut deliveries = join_all((0..31).map(|_| async { consumer.receive().await.unwrap() })).await;
     let mut kept = deliveries.pop().unwrap();
     tokio::spawn(join_all(deliveries.into_iter().map(|delivery| delivery.dead_letter("invalid"))));

@@ -3,7 +3,7 @@
 use std::{io, num::NonZeroUsize, time::Duration};
 
 use rocketmq_client::{
-    Client, Consumer, ConsumerStatus, EmbeddedBroker, Message, PullConsumer, ReceiveError,
+    Client, ConsumerStatus, EmbeddedBroker, Message, PopConsumer, PullConsumer, ReceiveError,
 };
 use rocketmq_transport::{
     Command,
@@ -22,12 +22,12 @@ use crate::{
 };
 
 enum Either {
-    Pop(Consumer),
+    Pop(PopConsumer),
     Pull(PullConsumer),
 }
 
 const MODES: [fn(&Client) -> Either; 2] = [
-    |client| Either::Pop(client.consumer("billing", "orders").build().expect("valid settings")),
+    |client| Either::Pop(client.pop_consumer("billing", "orders").build().expect("valid settings")),
     |client| Either::Pull(client.pull_consumer("audit", "orders").build().expect("valid settings")),
 ];
 
@@ -152,7 +152,7 @@ async fn run_outlives_a_busy_name_server_and_status_one() {
     let network = two_empty_brokers();
     network.peer("ns:1", |_, number| if number == 0 { answer(2, "busy") } else { FOUND });
     failing(&network, "a:1", answer(1, "went wrong"), 8);
-    let consumer = network.client().consumer("billing", "orders").build().unwrap();
+    let consumer = network.client().pop_consumer("billing", "orders").build().unwrap();
     let (report, ()) = tokio::join!(consumer.run(NonZeroUsize::MIN, async |_| io::Result::Ok(())), async {
         sleep(15 * SECOND).await;
         consumer.close();
@@ -272,7 +272,7 @@ async fn a_proxy_without_a_text_for_its_exception_is_known_by_its_routes() {
     failing(&network, "a:1", answer(1, ""), 60);
     assert_eq!(MODES[0](&network.client()).receive(10).await, None, "a broker");
     network.peer("a:1", |request, _| if request.code().0 == ROUTE { FOUND } else { answer(1, "") });
-    let consumer = network.client().consumer("billing", "orders").build().unwrap();
+    let consumer = network.client().pop_consumer("billing", "orders").build().unwrap();
     assert!(matches!(timeout(SECOND, consumer.receive()).await, Ok(Err(ReceiveError::Proxy { .. }))));
 }
 
@@ -300,7 +300,7 @@ async fn a_consumer_that_waits_for_its_topic_gets_the_message_that_creates_it() 
     let broker = EmbeddedBroker::start().await.unwrap();
     let client = || Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
     let consumers = [
-        Either::Pop(client().consumer("billing", "orders").wait_for_topic().build().unwrap()),
+        Either::Pop(client().pop_consumer("billing", "orders").wait_for_topic().build().unwrap()),
         Either::Pull(client().pull_consumer("audit", "orders").wait_for_topic().build().unwrap()),
     ];
     for consumer in &consumers {

@@ -17,9 +17,10 @@ const MEMBER: Build = |client| AnyConsumer::Group(member(client).build().expect(
 const PULL: Build =
     |client| AnyConsumer::Pull(client.pull_consumer(GROUP, "orders").build().expect("valid settings"));
 const POP: Build =
-    |client| AnyConsumer::Pop(client.consumer(GROUP, "orders").build().expect("valid settings"));
-const ORDERED_POP: Build =
-    |client| AnyConsumer::Pop(client.consumer(GROUP, "orders").ordered().build().expect("valid settings"));
+    |client| AnyConsumer::Pop(client.pop_consumer(GROUP, "orders").build().expect("valid settings"));
+const ORDERED_POP: Build = |client| {
+    AnyConsumer::Pop(client.pop_consumer(GROUP, "orders").ordered().build().expect("valid settings"))
+};
 
 /// A host of a cluster whose `topic` has had ten messages, of which two have expired.
 fn host_with(topic: &str, committed: Option<usize>) -> Host {

@@ -78,7 +78,7 @@ macro_rules! kind {
 
 kind!(GroupConsumer, |client| member(client).start(QueuePosition::Earliest));
 kind!(PullConsumer, |client| client.pull_consumer(GROUP, "orders").start(QueuePosition::Earliest));
-kind!(PopConsumer, |client| client.consumer(GROUP, "orders").start(StartPosition::Earliest));
+kind!(PopConsumer, |client| client.pop_consumer(GROUP, "orders").start(StartPosition::Earliest));
 
 /// Makes a test in paused time of each generic function, for each of the named consumers.
 macro_rules! test_for {

@@ -49,9 +49,11 @@ impl Billing {
             Kind::Pull => {
                 client.pull_consumer(GROUP, "orders").start(earliest).build().map(AnyConsumer::Pull)
             }
-            Kind::Pop => {
-                client.consumer(GROUP, "orders").start(StartPosition::Earliest).build().map(AnyConsumer::Pop)
-            }
+            Kind::Pop => client
+                .pop_consumer(GROUP, "orders")
+                .start(StartPosition::Earliest)
+                .build()
+                .map(AnyConsumer::Pop),
         };
         let consumer = consumer.expect("valid settings");
         // One type for all handlers, so that the consumers are compiled once.

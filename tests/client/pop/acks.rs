@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{Client, Consumer, Delivery, SettleError};
+use rocketmq_client::{Client, Delivery, PopConsumer, SettleError};
 use rocketmq_transport::{Certainty, Limit, TransportConfig};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -27,7 +27,7 @@ const SECOND: Duration = Duration::from_secs(1);
 struct Received {
     network: Network,
     broker: Scripted,
-    consumer: Consumer,
+    consumer: PopConsumer,
     deliveries: Vec<Arc<Delivery>>,
 }
 
@@ -51,7 +51,7 @@ async fn received_with(
     });
     let client = Client::builder().namesrv("ns:1").connector(Arc::new(network.clone())).transport(config);
     let client = client.build().expect("valid settings");
-    let consumer = client.consumer("billing", "orders").poll_time(30 * SECOND).max_buffered(1);
+    let consumer = client.pop_consumer("billing", "orders").poll_time(30 * SECOND).max_buffered(1);
     let consumer = consumer.ack_timeout(ack_timeout).build().expect("valid settings");
     let mut deliveries = Vec::new();
     for _ in 0..messages {

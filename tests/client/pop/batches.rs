@@ -98,7 +98,7 @@ async fn assert_batches(lengths: [usize; 3], batches: &[&[i64]]) -> anyhow::Resu
     for bytes in lengths {
         producer.send(Message::new("orders", vec![0; bytes])).await?;
     }
-    let pop = client.consumer("billing", "orders").max_buffered_bytes(15_000).max_body_bytes(10_000);
+    let pop = client.pop_consumer("billing", "orders").max_buffered_bytes(15_000).max_body_bytes(10_000);
     let pull = client.pull_consumer("audit", "orders").max_buffered_bytes(15_000).max_body_bytes(10_000);
     let (pop, pull) = (pop.build()?, pull.start(QueuePosition::Earliest).build()?);
     for &expected in batches {

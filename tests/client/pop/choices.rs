@@ -3,7 +3,7 @@
 use std::{fmt::Display, future::ready, io, iter, num::NonZeroUsize, time::Duration};
 
 use anyhow::{Context, anyhow};
-use rocketmq_client::{BuildError, ConsumerBuilder, FailureAction, HandlerError};
+use rocketmq_client::{BuildError, FailureAction, HandlerError, PopConsumerBuilder};
 use rocketmq_transport::{Certainty, test_support::LogSink};
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
@@ -28,7 +28,7 @@ fn invoice() -> anyhow::Result<()> {
 }
 
 /// Fails one message, and checks that its causes are logged.
-async fn fail(consumer: ConsumerBuilder, handler: impl Fn() -> Result<(), HandlerError>) {
+async fn fail(consumer: PopConsumerBuilder, handler: impl Fn() -> Result<(), HandlerError>) {
     let (log, consumer) = (LogSink::install(), consumer.build().expect("valid settings"));
     timeout(SECOND, consumer.run(NonZeroUsize::MIN, |_| ready(handler())))
         .await
@@ -135,7 +135,7 @@ async fn a_dead_letter_that_the_broker_refuses_is_not_acked() {
         SEND | SEND_BACK => answer(16, "no permission"),
         _ => confirm(request, number, once(Popped::singles(0, 1))),
     });
-    let consumer = network.client().consumer("billing", "orders").build().unwrap();
+    let consumer = network.client().pop_consumer("billing", "orders").build().unwrap();
     let error = receive(&consumer).await.dead_letter("no JSON").await.unwrap_err();
     assert_eq!((error.certainty(), broker.count(ACK)), (Certainty::Refused, 0));
 }

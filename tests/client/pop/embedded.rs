@@ -11,7 +11,7 @@ use std::{
 };
 
 use rocketmq_client::{
-    Client, Consumer, EmbeddedBroker, Message, MessageFilter, Producer, ReceiveError, ReceivedMessage,
+    Client, EmbeddedBroker, Message, MessageFilter, PopConsumer, Producer, ReceiveError, ReceivedMessage,
     StartPosition,
 };
 use rocketmq_transport::test_support::steady_clock;
@@ -36,8 +36,12 @@ impl Cluster {
         Self { broker, client, producer }
     }
 
-    pub(crate) fn consumer(&self, group: &str) -> Consumer {
-        self.client.consumer(group, "orders").start(StartPosition::Earliest).build().expect("valid settings")
+    pub(crate) fn consumer(&self, group: &str) -> PopConsumer {
+        self.client
+            .pop_consumer(group, "orders")
+            .start(StartPosition::Earliest)
+            .build()
+            .expect("valid settings")
     }
 
     async fn send(&self, bodies: impl IntoIterator<Item = String>) {
@@ -47,7 +51,7 @@ impl Cluster {
     }
 }
 
-pub(crate) async fn receive(consumer: &Consumer) -> rocketmq_client::Delivery {
+pub(crate) async fn receive(consumer: &PopConsumer) -> rocketmq_client::Delivery {
     timeout(10 * SECOND, consumer.receive()).await.expect("a message").expect("a message")
 }
 
@@ -72,7 +76,8 @@ async fn every_message_is_received_once_if_it_is_acked() {
 async fn a_topic_that_its_client_has_just_created_is_found() {
     let cluster = Cluster::start().await;
     cluster.producer.send(Message::new("new-orders", "apple")).await.unwrap();
-    let consumer = cluster.client.consumer("billing", "new-orders").start(StartPosition::Earliest).build();
+    let consumer =
+        cluster.client.pop_consumer("billing", "new-orders").start(StartPosition::Earliest).build();
     assert_eq!(receive(&consumer.unwrap()).await.body(), "apple");
 }
 
@@ -119,7 +124,7 @@ async fn an_application_that_keeps_its_messages_blocks_no_ack_and_no_send_of_its
     cluster.send((0..100).map(|number| number.to_string())).await;
     let idle = cluster
         .client
-        .consumer("idle", "orders")
+        .pop_consumer("idle", "orders")
         .start(StartPosition::Earliest)
         .max_buffered(1)
         .build()
@@ -141,7 +146,7 @@ async fn only_messages_with_the_tag_are_received() {
     for tag in ["fruit", "vegetable", "fruit"] {
         cluster.producer.send(Message::new("orders", tag).with_tag(tag)).await.unwrap();
     }
-    let consumer = cluster.client.consumer("billing", "orders").start(StartPosition::Earliest);
+    let consumer = cluster.client.pop_consumer("billing", "orders").start(StartPosition::Earliest);
     let consumer = consumer.filter(MessageFilter::tags(["fruit"])).build().unwrap();
     for _ in 0..2 {
         let delivery = receive(&consumer).await;
@@ -154,12 +159,12 @@ async fn only_messages_with_the_tag_are_received() {
 #[tokio::test]
 async fn a_missing_topic_and_a_closed_consumer_are_errors() {
     let cluster = Cluster::start().await;
-    let consumer = cluster.client.consumer("billing", "missing").build().unwrap();
+    let consumer = cluster.client.pop_consumer("billing", "missing").build().unwrap();
     let error = timeout(10 * SECOND, consumer.receive()).await.expect("an answer").unwrap_err();
     assert!(matches!(error, ReceiveError::Route(_)), "{error}");
     consumer.close();
     assert!(matches!(consumer.receive().await, Err(ReceiveError::Closed)));
-    assert!(cluster.client.consumer("a group", "orders").build().is_err());
+    assert!(cluster.client.pop_consumer("a group", "orders").build().is_err());
 }
 
 #[tokio::test]
@@ -211,11 +216,13 @@ async fn buffered_messages_of_a_client_that_ends_go_to_another_at_once() {
 async fn a_filter_that_brokers_read_as_all_messages_is_invalid() {
     let cluster = Cluster::start().await;
     for tags in [&[][..], &[""], &["*"], &["fruit", " "], &["a || b"], &[" fruit"]] {
-        let consumer =
-            cluster.client.consumer("billing", "orders").filter(MessageFilter::tags(tags.iter().copied()));
+        let consumer = cluster
+            .client
+            .pop_consumer("billing", "orders")
+            .filter(MessageFilter::tags(tags.iter().copied()));
         assert!(consumer.build().unwrap_err().to_string().starts_with("filter must have tags"), "{tags:?}");
     }
-    let blank = cluster.client.consumer("billing", "orders").filter(MessageFilter::Sql(" ".into()));
+    let blank = cluster.client.pop_consumer("billing", "orders").filter(MessageFilter::Sql(" ".into()));
     assert!(blank.build().unwrap_err().to_string().contains("an expression that is not blank"));
 }
 
@@ -224,7 +231,7 @@ async fn a_message_is_a_dead_letter_after_its_last_attempt() {
     let cluster = Cluster::start().await;
     cluster.send(["poison".into()]).await;
     let consumer =
-        cluster.client.consumer("billing", "orders").start(StartPosition::Earliest).max_attempts(3);
+        cluster.client.pop_consumer("billing", "orders").start(StartPosition::Earliest).max_attempts(3);
     let consumer = consumer.build().unwrap();
     for attempt in 1..=3 {
         let delivery = receive(&consumer).await;
@@ -232,7 +239,7 @@ async fn a_message_is_a_dead_letter_after_its_last_attempt() {
         delivery.retry_after(MS).await.unwrap();
     }
     timeout(500 * MS, consumer.receive()).await.expect_err("there is no fourth attempt");
-    let dead = cluster.client.consumer("undertaker", "%DLQ%billing").start(StartPosition::Earliest);
+    let dead = cluster.client.pop_consumer("undertaker", "%DLQ%billing").start(StartPosition::Earliest);
     let letter = receive(&dead.build().unwrap()).await;
     assert_eq!((&letter.body()[..], letter.attempt()), (&b"poison"[..], 4));
     letter.ack().await.unwrap();

@@ -167,7 +167,7 @@ async fn a_message_of_a_batch_whose_retry_is_rejected_becomes_a_dead_letter() {
         Some("%RETRY%billing_orders") => answer(26, "subscription group not exist"),
         _ => confirm(request, number, once(Popped::batch(0, 2))),
     });
-    let consumer = network.client().consumer("billing", "orders").build().unwrap();
+    let consumer = network.client().pop_consumer("billing", "orders").build().unwrap();
     receive(&consumer).await.retry_after(SECOND).await.unwrap();
     receive(&consumer).await.ack().await.unwrap();
     assert_eq!(consumer.shutdown(SECOND).await.dead_letters, 1);

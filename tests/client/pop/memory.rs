@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use allocation_counter::measure;
-use rocketmq_client::{Consumer, Delivery};
+use rocketmq_client::{Delivery, PopConsumer};
 use tokio::{runtime::Builder, time::sleep};
 
 use crate::{
@@ -30,13 +30,16 @@ fn a_full_window_of_batches_takes_no_more_memory_than_its_limit_and_one_response
 }
 
 /// Receives one message and no other, and then acks a message of another group ten thousand times. Returns what the application keeps.
-async fn fill(max_buffered: usize) -> (Cluster, Consumer, Delivery) {
+async fn fill(max_buffered: usize) -> (Cluster, PopConsumer, Delivery) {
     let cluster = Cluster::new(|request, _| match request.field("consumerGroup").as_deref() {
         Some("idle") => Reply::Popped(Duration::ZERO, BATCH),
         _ => Reply::Popped(Duration::from_secs(1), Popped::singles(0, 1)),
     });
-    let idle =
-        cluster.client.consumer("idle", "orders").max_buffered(max_buffered).max_buffered_bytes(MAX_BYTES);
+    let idle = cluster
+        .client
+        .pop_consumer("idle", "orders")
+        .max_buffered(max_buffered)
+        .max_buffered_bytes(MAX_BYTES);
     let idle = idle.build().expect("valid settings");
     let held = receive(&idle).await;
     let busy = cluster.consumer();

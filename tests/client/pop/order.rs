@@ -44,7 +44,7 @@ async fn send_to_each_queue(cluster: &consumer::Cluster, number: i64) {
 async fn a_message_that_fails_delays_its_queue_and_no_other_one() {
     let cluster = consumer::Cluster::start().await;
     send_to_each_queue(&cluster, 10).await;
-    let consumer = cluster.client.consumer("billing", "orders").start(StartPosition::Earliest).ordered();
+    let consumer = cluster.client.pop_consumer("billing", "orders").start(StartPosition::Earliest).ordered();
     let consumer = consumer.build().unwrap();
     let mut failing = receive(&consumer).await;
     let queue_id = failing.queue().id();
@@ -75,7 +75,7 @@ async fn a_message_that_fails_delays_its_queue_and_no_other_one() {
 async fn messages_of_one_queue_are_processed_one_after_the_other_and_those_of_others_at_the_same_time() {
     let cluster = consumer::Cluster::start().await;
     send_to_each_queue(&cluster, 20).await;
-    let consumer = cluster.client.consumer("billing", "orders").start(StartPosition::Earliest).ordered();
+    let consumer = cluster.client.pop_consumer("billing", "orders").start(StartPosition::Earliest).ordered();
     let consumer = consumer.build().unwrap();
     let meeting = Arc::new(tokio::sync::Barrier::new(4));
     let processed: Arc<Mutex<BTreeMap<u32, Vec<i64>>>> = Arc::default();
@@ -106,7 +106,7 @@ async fn messages_of_one_queue_are_processed_one_after_the_other_and_those_of_ot
 async fn a_queue_continues_when_its_message_is_a_dead_letter() {
     let cluster = consumer::Cluster::start().await;
     send_to_each_queue(&cluster, 2).await;
-    let consumer = cluster.client.consumer("billing", "orders").start(StartPosition::Earliest).ordered();
+    let consumer = cluster.client.pop_consumer("billing", "orders").start(StartPosition::Earliest).ordered();
     let consumer = consumer.max_attempts(1).build().unwrap();
     let mut first = Vec::new();
     for _ in 0..4 {

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{Consumer, HandlerError, ReceivedMessage};
+use rocketmq_client::{HandlerError, PopConsumer, ReceivedMessage};
 use tokio::time::sleep;
 
 use crate::support::{
@@ -19,9 +19,9 @@ use crate::support::{
 type Calls = Arc<Mutex<Vec<(i64, u32)>>>;
 
 /// Runs a handler that takes the time which `work` returns for an offset and an attempt, and fails without one.
-fn consume(host: &Host, work: fn(i64, u32) -> Option<Duration>) -> (Consumer, Calls) {
+fn consume(host: &Host, work: fn(i64, u32) -> Option<Duration>) -> (PopConsumer, Calls) {
     let client = host.client().build().expect("valid settings");
-    let builder = client.consumer(GROUP, "orders").ordered().retry_delays([SECOND]).max_attempts(3);
+    let builder = client.pop_consumer(GROUP, "orders").ordered().retry_delays([SECOND]).max_attempts(3);
     let (consumer, calls) = (builder.build().expect("valid settings"), Calls::default());
     let shared = Arc::clone(&calls);
     drop(consumer.spawn(count(4), move |message: ReceivedMessage| {
@@ -75,7 +75,7 @@ async fn each_delivery_has_nearly_its_whole_invisible_time_when_processing_slows
     for queues in [1, 12] {
         let cluster = Cluster::with(queues, 40);
         let client = cluster.distant_host().client().build().unwrap();
-        let consumer = client.consumer(GROUP, "orders").ordered().build().unwrap();
+        let consumer = client.pop_consumer(GROUP, "orders").ordered().build().unwrap();
         let mut expected = vec![0; queues as usize];
         for number in 0..20 * queues {
             let delivery = consumer.receive().await.unwrap();
@@ -93,7 +93,7 @@ async fn each_delivery_has_nearly_its_whole_invisible_time_when_processing_slows
 async fn a_consumer_that_takes_no_messages_spends_no_attempts_and_leaves_its_queue_to_others() {
     let cluster = Cluster::with(1, 10);
     let client = cluster.distant_host().client().build().unwrap();
-    let stalled = client.consumer(GROUP, "orders").ordered().build().unwrap();
+    let stalled = client.pop_consumer(GROUP, "orders").ordered().build().unwrap();
     for offset in 0..2 {
         let delivery = stalled.receive().await.unwrap();
         assert_eq!((delivery.queue_offset(), delivery.attempt()), (offset, 1));
@@ -159,7 +159,7 @@ async fn messages_that_wait_for_a_busy_handler_lose_no_attempt() {
     let calls = Calls::default();
     let _consumers = [(); 2].map(|()| {
         let client = cluster.distant_host().client().build().unwrap();
-        let builder = client.consumer(GROUP, "orders").ordered().invisible_time(10 * SECOND);
+        let builder = client.pop_consumer(GROUP, "orders").ordered().invisible_time(10 * SECOND);
         let consumer = builder.build().unwrap();
         let calls = Arc::clone(&calls);
         drop(consumer.spawn(count(2), move |message: ReceivedMessage| {

@@ -4,8 +4,8 @@ use std::{convert::identity, time::Duration};
 
 use allocation_counter::measure;
 use rocketmq_client::{
-    Compression, CompressionFormat, ConsumerBuilder, CorruptMessageKind, EmbeddedBroker, FaultSite, Message,
-    StartPosition,
+    Compression, CompressionFormat, CorruptMessageKind, EmbeddedBroker, FaultSite, Message,
+    PopConsumerBuilder, StartPosition,
 };
 use rocketmq_transport::test_support::steady_clock;
 use tokio::{
@@ -58,7 +58,7 @@ async fn an_unreadable_message_becomes_a_dead_letter() {
 
 #[tokio::test]
 async fn an_unreadable_message_does_not_block_its_ordered_queue() {
-    scenarios::plain_body_flagged_as_compressed(topic(&broker().await), ConsumerBuilder::ordered).await;
+    scenarios::plain_body_flagged_as_compressed(topic(&broker().await), PopConsumerBuilder::ordered).await;
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn a_queue_that_was_added_while_the_group_was_stopped_is_read_from_its_sta
 
 #[tokio::test]
 async fn an_added_queue_is_read_from_its_start_in_order() {
-    scenarios::growing_topic(topic(&broker().await), ConsumerBuilder::ordered).await;
+    scenarios::growing_topic(topic(&broker().await), PopConsumerBuilder::ordered).await;
 }
 
 #[tokio::test]
@@ -103,7 +103,7 @@ async fn a_broker_that_is_missing_at_the_start_of_a_group_skips_no_later_message
     broker.stop(FaultSite::Broker(1)).await.unwrap();
     let client = late.client();
     let consumer = |client: &rocketmq_client::Client, group| {
-        build(client.consumer(group, "orders").start(StartPosition::Latest))
+        build(client.pop_consumer(group, "orders").start(StartPosition::Latest))
     };
     let running = consumer(&client, "running");
     running.start().await.unwrap();

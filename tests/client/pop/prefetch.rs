@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use rocketmq_client::{Consumer, ConsumerBuilder, ConsumerReport, HandlerError, StartPosition};
+use rocketmq_client::{ConsumerReport, HandlerError, PopConsumer, PopConsumerBuilder, StartPosition};
 use rocketmq_transport::test_support::LogSink;
 use tokio::{
     task::JoinHandle,
@@ -24,17 +24,17 @@ use crate::{
     },
 };
 
-fn backlog(messages: usize) -> (Cluster, Host, ConsumerBuilder) {
+fn backlog(messages: usize) -> (Cluster, Host, PopConsumerBuilder) {
     let cluster = Cluster::with(4, messages / 4);
     cluster.brokers().allows_skips = true;
     let host = cluster.distant_host();
-    let builder = host.client().build().expect("valid settings").consumer(GROUP, "orders");
+    let builder = host.client().build().expect("valid settings").pop_consumer(GROUP, "orders");
     (cluster, host, builder.start(StartPosition::Earliest))
 }
 
 /// Runs handlers that take `time`, and counts their calls.
 fn run(
-    consumer: &Consumer,
+    consumer: &PopConsumer,
     concurrency: usize,
     time: Duration,
 ) -> (Arc<AtomicUsize>, JoinHandle<ConsumerReport>) {
@@ -52,7 +52,7 @@ fn run(
     (calls, tokio::spawn(async move { consumer.run(concurrency, handler).await.expect("no broker refuses") }))
 }
 
-async fn ack_in_background(consumer: &Consumer, messages: usize) {
+async fn ack_in_background(consumer: &PopConsumer, messages: usize) {
     for _ in 0..messages {
         timeout(SECOND, consumer.receive())
             .await

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rocketmq_client::{Client, Consumer, SettleError};
+use rocketmq_client::{Client, PopConsumer, SettleError};
 use rocketmq_transport::{Certainty, Command, TransportConfig, test_support::LogSink};
 use tokio::{
     task::JoinSet,
@@ -22,7 +22,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Broker a, which delivers as many messages as are requested, up to 8. The first `small` responses have short messages, the others have
 /// messages of 300,000 bytes. The client accepts frames of up to 1 MiB.
-fn broker_of_long_messages(small: usize) -> (Scripted, Consumer) {
+fn broker_of_long_messages(small: usize) -> (Scripted, PopConsumer) {
     let network = Network::default();
     network.name_server(ONE_BROKER);
     let broker = network.peer("a:1", move |request, number| match request.code().0 {
@@ -37,7 +37,7 @@ fn broker_of_long_messages(small: usize) -> (Scripted, Consumer) {
     let mut config = TransportConfig::default();
     config.max_frame_bytes = 1 << 20;
     let client = Client::builder().namesrv("ns:1").connector(Arc::new(network)).transport(config);
-    let consumer = client.build().expect("valid settings").consumer("billing", "orders");
+    let consumer = client.build().expect("valid settings").pop_consumer("billing", "orders");
     (broker, consumer.build().expect("valid settings"))
 }
 
@@ -97,7 +97,8 @@ async fn each_operation_on_a_message_ends_at_its_timeout_if_the_broker_is_silent
         COMMITTED => Reply::Offset(Duration::ZERO, 0),
         _ => Reply::Silence,
     });
-    let consumer = network.client().consumer("billing", "orders").ack_timeout(2 * SECOND).build().unwrap();
+    let consumer =
+        network.client().pop_consumer("billing", "orders").ack_timeout(2 * SECOND).build().unwrap();
     let (acked, returned, mut extended) =
         (receive(&consumer).await, receive(&consumer).await, receive(&consumer).await);
     let began = Instant::now();
@@ -117,7 +118,7 @@ async fn acks_that_wait_behind_a_broker_that_does_not_read_complete_on_the_next_
         _ => answer(0, ""),
     });
     let client = network.client();
-    let consumer = client.consumer("billing", "orders").build().unwrap();
+    let consumer = client.pop_consumer("billing", "orders").build().unwrap();
     let mut deliveries = Vec::new();
     for _ in 0..1_000 {
         deliveries.push(receive(&consumer).await);
@@ -142,7 +143,7 @@ async fn an_ack_in_flight_completes_before_its_client_closes() {
         _ => Reply::Answer(100 * MS, 0, ""),
     });
     let client = network.client();
-    let delivery = receive(&client.consumer("billing", "orders").build().unwrap()).await;
+    let delivery = receive(&client.pop_consumer("billing", "orders").build().unwrap()).await;
     let ack = tokio::spawn(async move { delivery.ack().await });
     sleep(MS).await;
     client.shutdown(3 * SECOND).await;

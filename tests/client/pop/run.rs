@@ -46,7 +46,7 @@ async fn an_extension_that_fails_is_repeated_before_the_invisible_time_ends() {
         (CHANGE_TIME, 0) => Reply::Silence,
         _ => confirm(request, number, once(Popped::singles(0, 1))),
     });
-    let consumer = network.client().consumer("billing", "orders").invisible_time(20 * SECOND);
+    let consumer = network.client().pop_consumer("billing", "orders").invisible_time(20 * SECOND);
     let consumer = consumer.build().unwrap();
     timeout(20 * SECOND, consumer.run(NonZeroUsize::MIN, |_| work(19))).await.expect_err("it is not closed");
     assert_eq!((broker.count(CHANGE_TIME), broker.count(ACK)), (2, 1));
@@ -61,13 +61,14 @@ async fn the_application_can_stop_a_message_whose_invisible_time_could_not_be_ex
         _ => confirm(request, number, once(Popped::singles(0, 1))),
     });
     let expired = Arc::new(Notify::new());
-    let consumer = network.client().consumer("billing", "orders").invisible_time(20 * SECOND).on_expired({
-        let expired = Arc::clone(&expired);
-        move |message| {
-            assert_eq!(message.queue_offset(), 0);
-            expired.notify_one();
-        }
-    });
+    let consumer =
+        network.client().pop_consumer("billing", "orders").invisible_time(20 * SECOND).on_expired({
+            let expired = Arc::clone(&expired);
+            move |message| {
+                assert_eq!(message.queue_offset(), 0);
+                expired.notify_one();
+            }
+        });
     let (consumer, began) = (consumer.build().unwrap(), Instant::now());
     let process = |_| {
         let (consumer, expired) = (consumer.clone(), Arc::clone(&expired));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use rocketmq_client::{
-    Client, Consumer, ConsumerBuilder, CorruptMessageKind, Delivery, ReceivedMessage, StartPosition,
+    Client, CorruptMessageKind, Delivery, PopConsumer, PopConsumerBuilder, ReceivedMessage, StartPosition,
 };
 use rocketmq_transport::{Code, Fields, Header, Peer, Request, RequestDeadline, Transport, TransportConfig};
 use tokio::time::{sleep, timeout};
@@ -42,8 +42,8 @@ impl<'a> Topic<'a> {
         Client::builder().namesrv(&self.namesrv).build().expect("valid settings")
     }
 
-    pub(crate) fn consumer(&self, client: &Client) -> ConsumerBuilder {
-        client.consumer(self.name, self.name).start(StartPosition::Earliest).ack_timeout(PATIENCE)
+    pub(crate) fn consumer(&self, client: &Client) -> PopConsumerBuilder {
+        client.pop_consumer(self.name, self.name).start(StartPosition::Earliest).ack_timeout(PATIENCE)
     }
 
     /// Sends messages that have the numbers as their bodies.
@@ -103,17 +103,17 @@ impl Header for RawSend<'_> {
     }
 }
 
-pub(crate) fn build(builder: ConsumerBuilder) -> Consumer {
+pub(crate) fn build(builder: PopConsumerBuilder) -> PopConsumer {
     builder.build().expect("valid settings")
 }
 
-pub(crate) async fn next(consumer: &Consumer) -> Delivery {
+pub(crate) async fn next(consumer: &PopConsumer) -> Delivery {
     timeout(PATIENCE, consumer.receive()).await.expect("a message in time").expect("a message")
 }
 
 /// Receives and acks until each of `numbers` has arrived. Returns all that has arrived.
 pub(crate) async fn ack_all(
-    consumer: &Consumer,
+    consumer: &PopConsumer,
     numbers: impl IntoIterator<Item = u8>,
 ) -> Vec<ReceivedMessage> {
     let (mut missing, mut received) = (BTreeSet::from_iter(numbers), Vec::new());
@@ -187,7 +187,7 @@ pub(crate) async fn failing_handler(topic: Topic<'_>) {
 
 pub(crate) async fn plain_body_flagged_as_compressed(
     topic: Topic<'_>,
-    order: fn(ConsumerBuilder) -> ConsumerBuilder,
+    order: fn(PopConsumerBuilder) -> PopConsumerBuilder,
 ) {
     topic.store(RawSend { sys_flag: 1, ..topic.raw() }, b"plain".into()).await;
     topic.send(0, [1]).await;
@@ -228,7 +228,7 @@ pub(crate) async fn end_of_a_process_during_a_long_poll(topic: Topic<'_>) {
     ack_all(&build(topic.consumer(&topic.client())), 1..6).await;
 }
 
-pub(crate) async fn growing_topic(topic: Topic<'_>, order: fn(ConsumerBuilder) -> ConsumerBuilder) {
+pub(crate) async fn growing_topic(topic: Topic<'_>, order: fn(PopConsumerBuilder) -> PopConsumerBuilder) {
     topic.send(0, [0]).await;
     let client = topic.client();
     ack_all(&build(order(topic.consumer(&client))), [0]).await;

@@ -3,7 +3,7 @@
 use std::{io, num::NonZeroUsize, sync::Arc, time::Duration};
 
 use rocketmq_client::{
-    Client, Consumer, ConsumerBuilder, Delivery, MessageFilter, ReceiveError, ReceivedMessage,
+    Client, Delivery, MessageFilter, PopConsumer, PopConsumerBuilder, ReceiveError, ReceivedMessage,
 };
 use rocketmq_transport::{Certainty, Command, Limit, TransportConfig};
 use tokio::time::{Instant, sleep, timeout};
@@ -35,12 +35,12 @@ impl Cluster {
         Self { network, broker, client }
     }
 
-    pub(crate) fn consumer(&self) -> Consumer {
+    pub(crate) fn consumer(&self) -> PopConsumer {
         self.builder().build().expect("valid settings")
     }
 
-    pub(crate) fn builder(&self) -> ConsumerBuilder {
-        self.client.consumer("billing", "orders")
+    pub(crate) fn builder(&self) -> PopConsumerBuilder {
+        self.client.pop_consumer("billing", "orders")
     }
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn once(popped: Popped) -> impl Fn(&Command, usize) -> Reply + Send +
     }
 }
 
-pub(crate) async fn receive(consumer: &Consumer) -> Delivery {
+pub(crate) async fn receive(consumer: &PopConsumer) -> Delivery {
     timeout(60 * SECOND, consumer.receive()).await.expect("a message in time").expect("a message")
 }
 
@@ -86,7 +86,7 @@ async fn a_full_window_of_batches_that_nobody_reads_blocks_no_ack_heartbeat_or_s
     });
     let producer = cluster.client.producer("shop").build().unwrap();
     producer.send(message()).await.unwrap();
-    let idle = cluster.client.consumer("idle", "orders").max_buffered(1).build().unwrap();
+    let idle = cluster.client.pop_consumer("idle", "orders").max_buffered(1).build().unwrap();
     let held = receive(&idle).await;
     let delivery = Arc::new(receive(&cluster.consumer()).await);
 
@@ -158,7 +158,7 @@ async fn a_repeated_ack_is_the_same_request() {
         (ACK, 0) => Reply::Cut,
         _ => confirm(request, number, once(Popped::singles(7, 1))),
     });
-    let consumer = network.client().consumer("billing", "orders").build().unwrap();
+    let consumer = network.client().pop_consumer("billing", "orders").build().unwrap();
     let delivery = receive(&consumer).await;
     for _ in 0..2 {
         delivery.ack().await.unwrap();
@@ -196,7 +196,7 @@ async fn a_broker_without_messages_delays_no_other_one() {
             confirm(request, number, |_, _| Reply::Popped(Duration::ZERO, Popped::singles(0, 1)))
         });
         let client = network.client();
-        let consumer = client.consumer("billing", "orders").max_buffered(window).build().unwrap();
+        let consumer = client.pop_consumer("billing", "orders").max_buffered(window).build().unwrap();
         for _ in 0..10 {
             let began = Instant::now();
             assert_eq!(receive(&consumer).await.queue().broker(), "b");
@@ -216,7 +216,7 @@ async fn long_polls_of_many_topics_take_no_places_of_sends() {
     let client = Client::builder().namesrv("ns:1").connector(Arc::new(network)).transport(config);
     let client = client.build().unwrap();
     let consumers = (0..20).map(|topic| {
-        let consumer = client.consumer("billing", format!("orders-{topic}")).build().unwrap();
+        let consumer = client.pop_consumer("billing", format!("orders-{topic}")).build().unwrap();
         tokio::spawn(async move { consumer.receive().await.map(drop) })
     });
     let consumers: Vec<_> = consumers.collect();
@@ -275,7 +275,7 @@ async fn the_shutdown_of_the_client_returns_buffered_messages_and_ends_receivers
 #[tokio::test(start_paused = true)]
 async fn the_drop_of_the_last_handle_returns_buffered_messages() {
     let Cluster { network: _network, broker, client } = Cluster::new(once(Popped::singles(0, 5)));
-    let consumer = client.consumer("billing", "orders").build().unwrap();
+    let consumer = client.pop_consumer("billing", "orders").build().unwrap();
     receive(&consumer).await.ack().await.unwrap();
     drop((consumer, client));
     // The broker ends the connection when it gives up the request that it holds.
@@ -318,7 +318,7 @@ async fn an_ack_follows_a_moved_broker_at_once() {
     let network = Network::default();
     let (_names, routes) = network.changing_name_server(Reply::Body(Duration::ZERO, ONE_BROKER));
     let old = network.peer("a:1", |request, number| confirm(request, number, once(Popped::singles(0, 1))));
-    let consumer = network.client().consumer("billing", "orders").build().unwrap();
+    let consumer = network.client().pop_consumer("billing", "orders").build().unwrap();
     let delivery = receive(&consumer).await;
     routes.set(Reply::Body(Duration::ZERO, MOVED));
     network.remove("a:1");
@@ -374,7 +374,7 @@ async fn a_shutdown_does_not_wait_for_a_broker_without_a_master() {
         "queueDatas":[{"brokerName":"a","perm":6,"readQueueNums":1,"writeQueueNums":1}]}"#,
     );
     let client = network.client();
-    let consumer = client.consumer("billing", "orders").build().unwrap();
+    let consumer = client.pop_consumer("billing", "orders").build().unwrap();
     timeout(SECOND, consumer.receive()).await.expect_err("no broker can be asked");
     let began = Instant::now();
     consumer.shutdown(10 * SECOND).await;

@@ -124,7 +124,7 @@ async fn run(schedule: Schedule) -> Result<(), TestCaseError> {
             _ => no_message(request),
         }),
     });
-    let consumer = network.client().consumer("billing", "orders").build().expect("valid settings");
+    let consumer = network.client().pop_consumer("billing", "orders").build().expect("valid settings");
     let started = Arc::new(AtomicU64::new(0));
     let process = {
         let started = started.clone();

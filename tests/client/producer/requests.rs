@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use rocketmq_client::{
-    Client, Consumer, Duplicates, EmbeddedBroker, FaultSite, Message, MessageError, Producer, ReplyOptions,
-    RequestError, SendErrorKind, SendOptions, StartPosition, transport::Certainty,
+    Client, Duplicates, EmbeddedBroker, FaultSite, Message, MessageError, PopConsumer, Producer,
+    ReplyOptions, RequestError, SendErrorKind, SendOptions, StartPosition, transport::Certainty,
 };
 use rocketmq_transport::{
     RequestDeadline,
@@ -34,8 +34,8 @@ fn producer(client: &Client, group: &str) -> Producer {
     client.producer(group).timeout(BUDGET).build().expect("valid settings")
 }
 
-fn consumer(client: &Client) -> Consumer {
-    let consumer = client.consumer("shop", "prices").start(StartPosition::Earliest);
+fn consumer(client: &Client) -> PopConsumer {
+    let consumer = client.pop_consumer("shop", "prices").start(StartPosition::Earliest);
     consumer.build().expect("valid settings")
 }
 

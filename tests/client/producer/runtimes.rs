@@ -164,7 +164,7 @@ fn the_first_use_of_each_role_fits_into_a_quarter_of_a_stack() {
         let broker = Box::pin(EmbeddedBroker::start()).await.unwrap();
         let client = Client::builder().namesrv(broker.namesrv().as_str()).build().unwrap();
         Box::pin(client.producer("shop").build().unwrap().send(message())).await.unwrap();
-        let consumer = client.consumer("billing", "orders").build().unwrap();
+        let consumer = client.pop_consumer("billing", "orders").build().unwrap();
         Box::pin(consumer.start()).await.unwrap();
         Box::pin(consumer.receive().await.unwrap().ack()).await.unwrap();
         let pull = client.pull_consumer("audit", "orders").start(QueuePosition::Earliest).build().unwrap();

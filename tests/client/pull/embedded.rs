@@ -296,7 +296,7 @@ async fn a_missing_topic_a_missing_queue_and_invalid_settings_are_errors() {
         ("DEFAULT_CONSUMER", BuildError::ConsumerGroupReserved),
     ] {
         assert_eq!(cluster.client.pull_consumer(group, "orders").build().err(), Some(expected.clone()));
-        assert_eq!(cluster.client.consumer(group, "orders").build().err(), Some(expected));
+        assert_eq!(cluster.client.pop_consumer(group, "orders").build().err(), Some(expected));
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use proptest::{prelude::*, test_runner::TestCaseError};
-use rocketmq_client::Consumer;
+use rocketmq_client::PopConsumer;
 use rocketmq_transport::Command;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -202,7 +202,7 @@ impl Cluster {
 
 /// Receives and acks messages until `end`. Returns their offsets by broker, in order.
 async fn consume(
-    consumer: &Consumer,
+    consumer: &PopConsumer,
     application: &Application,
     end: Instant,
     ledger: &Mutex<Ledger>,
@@ -238,7 +238,7 @@ async fn run(application: Application, acts: Vec<Act>) -> Result<(), TestCaseErr
     let cluster = Cluster { network: network.clone(), ledger: Arc::default(), acts, window };
     let mut brokers = vec![cluster.broker("a:1"), cluster.broker("b:1")];
     let client = network.client();
-    let consumer = client.consumer("billing", "orders").max_buffered(window);
+    let consumer = client.pop_consumer("billing", "orders").max_buffered(window);
     let consumer = consumer.invisible_time(Duration::from_secs(3_600)).poll_time(Duration::from_secs(2));
     let consumer = consumer.build().expect("valid settings");
 

@@ -253,7 +253,7 @@ impl<'a> MessageHistory<'a> {
     }
 }
 
-/// The group of `Consumer`s, whose position the broker keeps.
+/// The group of `PopConsumer`s, whose position the broker keeps.
 const POP_GROUP: &str = "pop";
 /// The invisible time of that group.
 const INVISIBLE: u64 = 20 * SECOND;

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rocketmq_client::{Client, Consumer, StartPosition};
+use rocketmq_client::{Client, PopConsumer, StartPosition};
 use rocketmq_tests::member::{self, now};
 use tokio::task::JoinSet;
 
@@ -36,7 +36,7 @@ async fn main() {
 async fn pop(name_server: &str, group: &str, topic: &str, invisible_seconds: &str) {
     let invisible_time = Duration::from_secs(invisible_seconds.parse().expect("a number of seconds"));
     let client = Client::builder().namesrv(name_server).build().expect("the address is valid");
-    let consumer = client.consumer(group, topic).start(StartPosition::Earliest);
+    let consumer = client.pop_consumer(group, topic).start(StartPosition::Earliest);
     let consumer = consumer.invisible_time(invisible_time).max_buffered(MAX_BUFFERED);
     let consumer = consumer.build().expect("the settings are valid");
     let workers: JoinSet<()> = (0..WORKERS).map(|_| receive_and_ack(consumer.clone())).collect();
@@ -44,7 +44,7 @@ async fn pop(name_server: &str, group: &str, topic: &str, invisible_seconds: &st
 }
 
 /// Receives and acks messages until the process is killed.
-async fn receive_and_ack(consumer: Consumer) {
+async fn receive_and_ack(consumer: PopConsumer) {
     loop {
         let delivery = consumer.receive().await.unwrap_or_else(|error| panic!("{error}"));
         let (id, attempt) = (delivery.message_id(), delivery.attempt());

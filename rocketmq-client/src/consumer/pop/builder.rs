@@ -23,10 +23,10 @@ use crate::{
     protocol::consume::pop::StartPosition,
 };
 
-/// The settings of a [`Consumer`](crate::Consumer), returned by [`Client::consumer`](crate::Client::consumer).
+/// The settings of a [`PopConsumer`](crate::PopConsumer), returned by [`Client::pop_consumer`](crate::Client::pop_consumer).
 #[derive(Clone)]
 #[must_use]
-pub struct ConsumerBuilder {
+pub struct PopConsumerBuilder {
     pub(super) client: Arc<ClientCore>,
     pub(super) common: ConsumerSettings,
     pub(super) start: StartPosition,
@@ -40,7 +40,7 @@ pub struct ConsumerBuilder {
 /// A function of the application for messages whose invisible time has ended too early.
 pub(super) type OnExpired = Arc<dyn Fn(&ReceivedMessage) + Send + Sync>;
 
-impl ConsumerBuilder {
+impl PopConsumerBuilder {
     pub(crate) fn new(client: Arc<ClientCore>, group: Arc<str>, topic: Arc<str>) -> Self {
         let mut common = ConsumerSettings::new(&client, group, topic, 32);
         let mut retry = RetryPolicy::new(DelayLimit::ThreeDays);
@@ -125,7 +125,7 @@ impl ConsumerBuilder {
     /// Sets the [attempt](ReceivedMessage::attempt) from which a failure makes a message a dead letter. Default 16, at least 1.
     ///
     /// The consumer then copies it to the topic `%DLQ%<group>` and acks it. Failures are an error or a panic in
-    /// [`Consumer::run`](crate::Consumer::run), [`Delivery::retry_after`](crate::Delivery::retry_after), a delivery that is dropped without
+    /// [`PopConsumer::run`](crate::PopConsumer::run), [`Delivery::retry_after`](crate::Delivery::retry_after), a delivery that is dropped without
     /// an ack, and a message that [cannot be read](Self::on_unreadable). A dropped one is moved when this consumer receives it again.
     ///
     /// Brokers also count deliveries that never reach the application, such as those in the buffer of a process that crashes. Such a
@@ -136,7 +136,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets when [`Consumer::run`](crate::Consumer::run) has a message delivered again after a failure in its first attempt, its second one, and
+    /// Sets when [`PopConsumer::run`](crate::PopConsumer::run) has a message delivered again after a failure in its first attempt, its second one, and
     /// so on. The last delay repeats. 1 to 1,024 delays of at most 3 days each.
     ///
     /// Default, as in the Java client: 10 s, 30 s, 1 to 10 min in steps of one, 20 min, 30 min, 1 h, 2 h. Brokers can be some seconds late.
@@ -146,7 +146,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets after which time [`Consumer::run`](crate::Consumer::run) stops a handler, and counts its message as failed. Default
+    /// Sets after which time [`PopConsumer::run`](crate::PopConsumer::run) stops a handler, and counts its message as failed. Default
     /// [`Duration::MAX`], which means never.
     pub const fn process_timeout(mut self, timeout: Duration) -> Self {
         self.common.process_timeout = timeout;
@@ -208,7 +208,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets a function that [`Consumer::run`](crate::Consumer::run) calls with each message and the span in which it will be processed, for
+    /// Sets a function that [`PopConsumer::run`](crate::PopConsumer::run) calls with each message and the span in which it will be processed, for
     /// example to continue the trace of the producer. Default: none. Java has `ConsumeMessageHook` for that. For OpenTelemetry, the feature
     /// `opentelemetry` does it without a function.
     ///
@@ -218,11 +218,11 @@ impl ConsumerBuilder {
     /// # Examples
     ///
     /// ```
-    /// use rocketmq_client::{BuildError, Client, Consumer};
+    /// use rocketmq_client::{BuildError, Client, PopConsumer};
     ///
     /// # fn continue_trace(_: &tracing::Span, _: &str) {}
-    /// fn consumer(client: &Client) -> Result<Consumer, BuildError> {
-    ///     let builder = client.consumer("billing", "orders").before_process(|message, span| {
+    /// fn consumer(client: &Client) -> Result<PopConsumer, BuildError> {
+    ///     let builder = client.pop_consumer("billing", "orders").before_process(|message, span| {
     ///         if let Some(parent) = message.property("traceparent") {
     ///             continue_trace(span, parent);
     ///         }
@@ -238,7 +238,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets a function that [`Consumer::run`](crate::Consumer::run) calls if the invisible time of a message ends while it is processed, because
+    /// Sets a function that [`PopConsumer::run`](crate::PopConsumer::run) calls if the invisible time of a message ends while it is processed, because
     /// its broker has not confirmed any extension in time. Default: none.
     ///
     /// The broker may then deliver the message to another consumer. So the function can stop the processing, if two at the same time would do
@@ -248,14 +248,14 @@ impl ConsumerBuilder {
     ///
     /// ```
     /// use std::{collections::HashMap, sync::{Arc, Mutex}};
-    /// use rocketmq_client::{BuildError, Client, Consumer};
+    /// use rocketmq_client::{BuildError, Client, PopConsumer};
     /// use tokio_util::sync::CancellationToken;
     ///
     /// /// The function that processes messages adds a token for each, and ends when it is cancelled.
     /// type InProgress = Arc<Mutex<HashMap<String, CancellationToken>>>;
     ///
-    /// fn consumer(client: &Client, in_progress: InProgress) -> Result<Consumer, BuildError> {
-    ///     let builder = client.consumer("billing", "orders").on_expired(move |message| {
+    /// fn consumer(client: &Client, in_progress: InProgress) -> Result<PopConsumer, BuildError> {
+    ///     let builder = client.pop_consumer("billing", "orders").on_expired(move |message| {
     ///         if let Some(token) = in_progress.lock().unwrap().remove(message.message_id()) {
     ///             token.cancel();
     ///         }
@@ -279,9 +279,9 @@ impl ConsumerBuilder {
     }
 }
 
-impl fmt::Debug for ConsumerBuilder {
+impl fmt::Debug for PopConsumerBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsumerBuilder")
+        f.debug_struct("PopConsumerBuilder")
             .field("group", &Excerpt::name(&self.common.group))
             .finish_non_exhaustive()
     }

@@ -35,10 +35,10 @@ use crate::{
     observe::{ConsumerOperation, DetachedOperation},
 };
 
-/// A message that [`Consumer::receive`](crate::Consumer::receive) has returned.
+/// A message that [`PopConsumer::receive`](crate::PopConsumer::receive) has returned.
 ///
 /// The broker delivers it again, to any consumer of the group, unless it is acked before its invisible time ends. Dropping a delivery sends
-/// no request. It counts as a failure, see [`ConsumerBuilder::max_attempts`](crate::ConsumerBuilder::max_attempts).
+/// no request. It counts as a failure, see [`PopConsumerBuilder::max_attempts`](crate::PopConsumerBuilder::max_attempts).
 #[must_use = "a message that is not acked is delivered again"]
 pub struct Delivery {
     message: ReceivedMessage,
@@ -115,7 +115,7 @@ impl Delivery {
     ///
     /// The ack is sent and repeated as that of [`ack`](Self::ack), and beyond its timeout while the message is invisible and the consumer is
     /// open. If it fails, a warning has the id of the message, which may be delivered
-    /// again. [`Consumer::shutdown`](crate::Consumer::shutdown) waits for these acks, and counts those that were
+    /// again. [`PopConsumer::shutdown`](crate::PopConsumer::shutdown) waits for these acks, and counts those that were
     /// [not confirmed](crate::ConsumerShutdownReport::unconfirmed_acks). [`Client::shutdown`](crate::Client::shutdown) waits for them, too.
     ///
     /// While 4,096 of them, or those of 16 MiB of bodies, are unconfirmed, the consumer hands out no further message.
@@ -147,7 +147,7 @@ impl Delivery {
 
     /// Returns the message to the broker, which delivers it again after `delay`, or after 3 days if that is longer.
     ///
-    /// This is a failure: in the [last attempt](crate::ConsumerBuilder::max_attempts) the message is moved to the dead letters instead.
+    /// This is a failure: in the [last attempt](crate::PopConsumerBuilder::max_attempts) the message is moved to the dead letters instead.
     ///
     /// # Errors
     ///

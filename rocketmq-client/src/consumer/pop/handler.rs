@@ -18,7 +18,7 @@ use crate::{
     runtime::futures::join_all,
 };
 
-/// The handlers of all calls of [`Consumer::run`](crate::Consumer::run).
+/// The handlers of all calls of [`PopConsumer::run`](crate::PopConsumer::run).
 pub(super) struct Handlers {
     poller: Poller,
     context: HandlerContext,

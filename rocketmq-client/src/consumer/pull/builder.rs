@@ -97,7 +97,7 @@ impl PullConsumerBuilder {
         self
     }
 
-    /// As [`ConsumerBuilder::before_process`](crate::ConsumerBuilder::before_process). Default: none.
+    /// As [`PopConsumerBuilder::before_process`](crate::PopConsumerBuilder::before_process). Default: none.
     pub fn before_process(
         mut self,
         complete: impl Fn(&ReceivedMessage, &Span) + Send + Sync + 'static,

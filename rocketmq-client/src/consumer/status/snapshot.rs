@@ -15,7 +15,7 @@ use crate::{cluster::routes::RouteError, consumer::error::ReceiveError, observe:
 /// # Examples
 ///
 /// ```no_run
-/// # fn doc(consumer: rocketmq_client::Consumer) {
+/// # fn doc(consumer: rocketmq_client::PopConsumer) {
 /// let status = consumer.status();
 /// println!("ready: {}", status.is_ready());
 /// for error in status.errors() {

@@ -42,7 +42,7 @@ pub enum CorruptMessageKind {
     Checksum,
     /// The body cannot be decompressed.
     Compression,
-    /// The body is longer than the limit after its decompression, see [`ConsumerBuilder::max_body_bytes`](crate::ConsumerBuilder::max_body_bytes).
+    /// The body is longer than the limit after its decompression, see [`PopConsumerBuilder::max_body_bytes`](crate::PopConsumerBuilder::max_body_bytes).
     TooLarge,
 }
 

@@ -1,4 +1,4 @@
-//! The rights that a `Consumer` needs for its retries, and that a look needs to leave its position alone.
+//! The rights that a `PopConsumer` needs for its retries, and that a look needs to leave its position alone.
 
 use std::{process::Output, time::Duration};
 

@@ -181,7 +181,7 @@ async fn timer(client: &Client) -> Outcome {
 
 async fn pop(client: &Client, recorder: &Recorder) -> Outcome {
     let consumer =
-        client.consumer(format!("{NAME}-pop"), NAME).start(StartPosition::Earliest).ack_timeout(BUDGET);
+        client.pop_consumer(format!("{NAME}-pop"), NAME).start(StartPosition::Earliest).ack_timeout(BUDGET);
     let consumer = consumer.filter(MessageFilter::tags(["batched"])).max_attempts(1).build()?;
     consumer.receive().await?.ack().await?;
     let mut last_attempt = consumer.receive().await?;

@@ -105,7 +105,7 @@ impl Cell {
         match self.kind {
             Kind::Group => spawn!(member(&running.client)),
             Kind::Pull => spawn!(running.client.pull_consumer(GROUP, "orders")),
-            Kind::Pop => spawn!(running.client.consumer(GROUP, "orders")),
+            Kind::Pop => spawn!(running.client.pop_consumer(GROUP, "orders")),
         }
         running
     }

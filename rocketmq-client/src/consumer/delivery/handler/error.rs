@@ -77,14 +77,14 @@ impl Choice {
 
 /// What becomes of a message whose handler has failed.
 ///
-/// In the [last attempt](crate::ConsumerBuilder::max_attempts), each of them makes a dead letter. The delays of a group consumer are those of
+/// In the [last attempt](crate::PopConsumerBuilder::max_attempts), each of them makes a dead letter. The delays of a group consumer are those of
 /// [`GroupDelivery::retry`](crate::GroupDelivery::retry) and [`retry_after`](crate::GroupDelivery::retry_after).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FailureAction {
-    /// It is delivered again after the consumer's [retry delay](crate::ConsumerBuilder::retry_delays).
+    /// It is delivered again after the consumer's [retry delay](crate::PopConsumerBuilder::retry_delays).
     Retry,
-    /// It is delivered again after this time. The time is at most 2 hours, or 3 days in a `Consumer`.
+    /// It is delivered again after this time. The time is at most 2 hours, or 3 days in a `PopConsumer`.
     RetryAfter(Duration),
     /// It is moved to the dead letters now, as by [`Delivery::dead_letter`](crate::Delivery::dead_letter).
     DeadLetter,

@@ -13,7 +13,7 @@ use crate::{
     runtime::sync::{Mutex, MutexGuard},
 };
 
-/// The messages that [`Consumer::run`](crate::Consumer::run) has passed to its function, by their outcome. For the other consumers, see
+/// The messages that [`PopConsumer::run`](crate::PopConsumer::run) has passed to its function, by their outcome. For the other consumers, see
 /// [`GroupShutdownReport::processed`](crate::GroupShutdownReport::processed) and
 /// [`PullShutdownReport::processed`](crate::PullShutdownReport::processed).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,14 +31,14 @@ pub struct ConsumerReport {
     pub stopped: u64,
 }
 
-/// The result of [`Consumer::shutdown`](crate::Consumer::shutdown).
+/// The result of [`PopConsumer::shutdown`](crate::PopConsumer::shutdown).
 ///
-/// Messages from [`receive`](crate::Consumer::receive) that the application has not settled are not counted. They can still be
+/// Messages from [`receive`](crate::PopConsumer::receive) that the application has not settled are not counted. They can still be
 /// acked, and [`Client::shutdown`](crate::Client::shutdown) waits for them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConsumerShutdownReport {
-    /// The messages of all calls of [`Consumer::run`](crate::Consumer::run) since the consumer was built.
+    /// The messages of all calls of [`PopConsumer::run`](crate::PopConsumer::run) since the consumer was built.
     pub processed: ConsumerReport,
     /// Buffered messages that their brokers have taken back, so that other consumers receive them at once. A batch that is stored as one
     /// record counts once.
@@ -47,7 +47,7 @@ pub struct ConsumerShutdownReport {
     pub unreturned: u64,
     /// Messages that this consumer has moved to the dead letters. A batch that is stored as one record counts once.
     pub dead_letters: u64,
-    /// Deliveries of messages that [cannot be read](crate::ConsumerBuilder::on_unreadable).
+    /// Deliveries of messages that [cannot be read](crate::PopConsumerBuilder::on_unreadable).
     pub unreadable: u64,
     /// Calls of [`Delivery::ack_in_background`](crate::Delivery::ack_in_background) that no broker has confirmed. Their messages may be
     /// delivered again.

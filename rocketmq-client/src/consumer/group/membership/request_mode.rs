@@ -32,7 +32,7 @@ pub(in crate::consumer::group) async fn watch(member: Arc<Member>, topic: usize)
             if mode_at(&member, topic, &broker.peer).await == Some(RequestMode::Pop) {
                 tracing::warn!(
                     %group, %topic, broker = %Excerpt::name(&broker.name),
-                    "the group is set to POP, and this member pulls: members that pop may receive the same messages; use a Consumer, or set the mode to PULL"
+                    "the group is set to POP, and this member pulls: members that pop may receive the same messages; use a PopConsumer, or set the mode to PULL"
                 );
                 break;
             }

@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroUsize, time::Duration};
 
-use rocketmq_client::{Client, Consumer, Delivery, ReceiveError, StartPosition};
+use rocketmq_client::{Client, Delivery, PopConsumer, ReceiveError, StartPosition};
 use rocketmq_transport::ErrorChain;
 use tokio::time::timeout;
 
@@ -17,7 +17,7 @@ use super::{
 use crate::{error::CommandError, input::time::OffsetPoint};
 
 pub(super) struct PopSource {
-    consumer: Consumer,
+    consumer: PopConsumer,
     settlement: Settlement,
 }
 
@@ -35,7 +35,7 @@ impl PopSource {
             }
         };
         let builder = client
-            .consumer(&*args.group, &*args.topics[0])
+            .pop_consumer(&*args.group, &*args.topics[0])
             .filter(filter(args))
             .start(start)
             .max_body_bytes(args.max_body_bytes)

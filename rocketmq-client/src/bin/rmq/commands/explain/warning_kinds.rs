@@ -204,7 +204,7 @@ pub(super) const WARNING_KINDS: &[WarningKind] = &[
     (
         "the group is set to POP, and this member pulls",
         Application,
-        "Use a Consumer, or set the mode of the group to PULL.",
+        "Use a PopConsumer, or set the mode of the group to PULL.",
     ),
     ("an operator's message is refused", Application, "Send the message again to its topic instead."),
     ("a member cannot be compared with the others", Broker, OPTIONAL),

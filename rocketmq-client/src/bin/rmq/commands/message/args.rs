@@ -177,7 +177,7 @@ pub(crate) struct ResendArgs {
 pub(crate) enum ResendModeArg {
     /// GroupConsumer and Java's push consumer
     Group,
-    /// Consumer. Brokers create a group GROUP_TOPIC for it; if they create no groups, create it first
+    /// PopConsumer. Brokers create a group GROUP_TOPIC for it; if they create no groups, create it first
     Pop,
 }
 
