@@ -4,6 +4,7 @@
 
 use std::{mem, sync::Arc};
 
+use crossbeam_utils::CachePadded;
 use tokio::time::Instant;
 
 use super::{
@@ -37,8 +38,9 @@ pub(crate) struct GenerationTable {
     first_opaque: i32,
     /// How many opaques may be issued.
     max_opaques: u64,
-    /// How often an opaque was requested. Only needs to be unique, hence `Relaxed`.
-    requested: CacheLine<AtomicU64>,
+    /// How many opaques have been requested. Each value only needs to be unique, hence `Relaxed`. Every call
+    /// writes this counter, so it is padded to keep it off the cache line of the read-only fields.
+    requested: CachePadded<AtomicU64>,
     /// A copy of `phase == Phase::Accepting` for readers without the lock; a hint only, hence `Relaxed`.
     accepting: AtomicBool,
     pub(super) inner: Arc<Mutex<Inner>>,
@@ -60,11 +62,6 @@ pub(crate) struct Inner {
     latest_answered: i32,
     lanes: LaneState,
 }
-
-/// A value that every call writes, apart from those that every call only reads.
-#[derive(Debug)]
-#[repr(align(64))]
-struct CacheLine<T>(T);
 
 /// The states of a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +131,7 @@ impl GenerationTable {
             owner,
             first_opaque,
             max_opaques,
-            requested: CacheLine(AtomicU64::new(0)),
+            requested: CachePadded::new(AtomicU64::new(0)),
             accepting: AtomicBool::new(true),
             inner: Arc::new(Mutex::new(inner)),
         }
@@ -151,7 +148,7 @@ impl GenerationTable {
     /// The next opaque; `None` once they are used up.
     #[inline]
     pub(crate) fn next_opaque(&self) -> Option<Opaque> {
-        let before = self.requested.0.fetch_add(1, Relaxed);
+        let before = self.requested.fetch_add(1, Relaxed);
         (before < self.max_opaques).then(|| Opaque(self.nth_opaque(before)))
     }
 
@@ -164,11 +161,11 @@ impl GenerationTable {
     pub(crate) fn requests_from(&self, Opaque(opaque): Opaque) -> (u32, u32) {
         let count = |end: i32| u32::try_from(end.wrapping_sub(opaque)).unwrap_or(0);
         let answered = count(self.inner.lock().latest_answered.wrapping_add(1));
-        (count(self.nth_opaque(self.requested.0.load(Relaxed))), answered)
+        (count(self.nth_opaque(self.requested.load(Relaxed))), answered)
     }
 
     fn was_issued(&self, opaque: i32) -> bool {
-        let issued = self.requested.0.load(Relaxed).min(self.max_opaques);
+        let issued = self.requested.load(Relaxed).min(self.max_opaques);
         let back = u64::from(self.nth_opaque(issued).wrapping_sub(opaque).cast_unsigned());
         (1..=issued).contains(&back) || (back == 0 && issued > u64::from(u32::MAX))
     }

@@ -295,7 +295,7 @@ fn an_opaque_counts_as_used_from_its_issue_even_after_a_wrap_around() {
     test.table.next_opaque();
     assert!(used(i32::MIN) && !used(i32::MIN + 1));
     // All but one of them, then all.
-    test.table.requested.0.store((1 << 32) - 1, Relaxed);
+    test.table.requested.store((1 << 32) - 1, Relaxed);
     assert!(!used(i32::MAX - 1) && used(i32::MAX) && used(0));
     test.table.next_opaque();
     assert!(used(i32::MAX - 1) && used(i32::MAX) && used(0));
