@@ -5,7 +5,6 @@ mod counters;
 mod deadline_queue;
 mod expiry;
 mod generation;
-mod hasher;
 mod maintenance;
 mod opaque_map;
 mod tombstones;
@@ -19,8 +18,8 @@ use std::{
 };
 
 use dashmap::DashMap;
+use rustc_hash::FxBuildHasher;
 
-use self::hasher::FibonacciHash;
 use crate::core::generation::PendingRequestOwner;
 
 pub use self::counters::Counters;
@@ -35,7 +34,7 @@ pub(crate) use self::{
 /// A concurrent map leads from the owner to the table of its generation, so that connections never contend for a lock.
 #[derive(Debug)]
 pub(crate) struct PendingRequestTable {
-    generations: DashMap<PendingRequestOwner, Arc<GenerationTable>, FibonacciHash>,
+    generations: DashMap<PendingRequestOwner, Arc<GenerationTable>, FxBuildHasher>,
     issued: AtomicU64,
     /// Distinguishes the owners of this table from those of others.
     tag: u64,

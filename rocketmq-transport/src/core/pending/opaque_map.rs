@@ -1,8 +1,8 @@
 //! A map by opaque.
 
-use std::{collections::HashMap, mem};
+use std::mem;
 
-use crate::core::pending::hasher::FibonacciHash;
+use rustc_hash::FxHashMap;
 
 /// A map for opaques that are issued in ascending order and mostly removed soon.
 ///
@@ -17,14 +17,22 @@ pub(super) struct OpaqueMap<T> {
     /// Its length is a power of two, or 0.
     ring: Vec<Option<(i32, T)>>,
     in_ring: usize,
-    old: HashMap<i32, T, FibonacciHash>,
+    /// Values evicted from the ring. This crate issues the keys, so the hash need not resist crafted collisions.
+    old: FxHashMap<i32, T>,
     /// The largest distance from the first opaque of one that was moved to `old`. Recent opaques are beyond it, and need no hashing.
     furthest_old: u32,
 }
 
 impl<T> OpaqueMap<T> {
     pub(super) fn new(first: i32) -> Self {
-        Self { first, furthest: None, ring: Vec::new(), in_ring: 0, old: HashMap::default(), furthest_old: 0 }
+        Self {
+            first,
+            furthest: None,
+            ring: Vec::new(),
+            in_ring: 0,
+            old: FxHashMap::default(),
+            furthest_old: 0,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
