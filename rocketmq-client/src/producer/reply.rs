@@ -32,8 +32,7 @@ use crate::{
 /// ```
 /// use rocketmq_client::ReplyOptions;
 ///
-/// let mut options = ReplyOptions::default();
-/// options.properties.push(("currency".into(), "EUR".into()));
+/// let options = ReplyOptions::default().with_property("currency", "EUR");
 /// ```
 #[derive(Clone, Default)]
 #[non_exhaustive]
@@ -43,6 +42,22 @@ pub struct ReplyOptions {
     /// The names and values of the reply's properties, by the rules of
     /// [`Message::with_property`](crate::Message::with_property). Default: none.
     pub properties: Vec<(String, String)>,
+}
+
+impl ReplyOptions {
+    /// Sets [`deadline`](Self::deadline), which covers the whole send.
+    #[must_use]
+    pub const fn with_deadline(mut self, deadline: RequestDeadline) -> Self {
+        self.deadline = Some(deadline);
+        self
+    }
+
+    /// Appends a property to [`properties`](Self::properties). It is validated when the reply is sent.
+    #[must_use]
+    pub fn with_property(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.properties.push((name.into(), value.into()));
+        self
+    }
 }
 
 /// Without the properties, whose values may be secret.

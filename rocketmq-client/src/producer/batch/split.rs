@@ -30,8 +30,7 @@ use crate::{
 /// ```
 /// use rocketmq_client::BatchLimits;
 ///
-/// let mut limits = BatchLimits::default();
-/// limits.max_messages = 100;
+/// let limits = BatchLimits::default().with_max_messages(100).with_max_bytes(256 << 10);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -41,6 +40,22 @@ pub struct BatchLimits {
     pub max_bytes: usize,
     /// The maximum number of messages in a request. Default 1,000. 0 means 1.
     pub max_messages: usize,
+}
+
+impl BatchLimits {
+    /// Sets [`max_bytes`](Self::max_bytes), the maximum size of a request.
+    #[must_use]
+    pub const fn with_max_bytes(mut self, max_bytes: usize) -> Self {
+        self.max_bytes = max_bytes;
+        self
+    }
+
+    /// Sets [`max_messages`](Self::max_messages), the maximum number of messages in a request.
+    #[must_use]
+    pub const fn with_max_messages(mut self, max_messages: usize) -> Self {
+        self.max_messages = max_messages;
+        self
+    }
 }
 
 impl Default for BatchLimits {

@@ -11,11 +11,17 @@ use crate::message::queue::MessageQueue;
 ///
 /// # Examples
 ///
-/// ```
-/// use rocketmq_client::{MessageQueue, SendOptions};
+/// ```no_run
+/// use std::time::Duration;
+/// use rocketmq_client::{Duplicates, Message, Producer, SendOptions, transport::RequestDeadline};
 ///
-/// let mut options = SendOptions::default();
-/// options.queue = Some(MessageQueue::new("orders", "broker-a", 3));
+/// # async fn doc(producer: Producer) -> Result<(), Box<dyn std::error::Error>> {
+/// let options = SendOptions::default()
+///     .with_deadline(RequestDeadline::after(Duration::from_secs(1)))
+///     .with_duplicates(Duplicates::Forbid);
+/// producer.send_with(Message::new("orders", "two apples"), options).await?;
+/// # Ok(())
+/// # }
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -32,4 +38,49 @@ pub struct SendOptions {
     pub attempt_timeout: Option<Duration>,
     /// What the send does if no broker accepts connections. Default: the producer's setting.
     pub when_unreachable: Option<WhenUnreachable>,
+}
+
+impl SendOptions {
+    /// Sets [`deadline`](Self::deadline), which covers the whole send. A deadline is a point in time, so create a
+    /// new one for each send.
+    #[must_use]
+    pub const fn with_deadline(mut self, deadline: RequestDeadline) -> Self {
+        self.deadline = Some(deadline);
+        self
+    }
+
+    /// Sets [`queue`](Self::queue), the only queue that the message may be sent to.
+    #[must_use]
+    pub fn with_queue(mut self, queue: MessageQueue) -> Self {
+        self.queue = Some(queue);
+        self
+    }
+
+    /// Sets [`duplicates`](Self::duplicates), which decides whether an unknown outcome is retried.
+    #[must_use]
+    pub const fn with_duplicates(mut self, duplicates: Duplicates) -> Self {
+        self.duplicates = Some(duplicates);
+        self
+    }
+
+    /// Sets [`attempts`](Self::attempts), the maximum number of requests.
+    #[must_use]
+    pub const fn with_attempts(mut self, attempts: NonZeroU32) -> Self {
+        self.attempts = Some(attempts);
+        self
+    }
+
+    /// Sets [`attempt_timeout`](Self::attempt_timeout), the time after which an attempt may be hedged.
+    #[must_use]
+    pub const fn with_attempt_timeout(mut self, attempt_timeout: Duration) -> Self {
+        self.attempt_timeout = Some(attempt_timeout);
+        self
+    }
+
+    /// Sets [`when_unreachable`](Self::when_unreachable), which decides whether to wait during an outage.
+    #[must_use]
+    pub const fn with_when_unreachable(mut self, when_unreachable: WhenUnreachable) -> Self {
+        self.when_unreachable = Some(when_unreachable);
+        self
+    }
 }

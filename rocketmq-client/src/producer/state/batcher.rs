@@ -57,8 +57,7 @@ use crate::{
 /// ```
 /// use rocketmq_client::{AutoBatch, Client};
 ///
-/// let mut limits = AutoBatch::default();
-/// limits.max_bytes = 32 << 10;
+/// let limits = AutoBatch::default().with_max_bytes(32 << 10);
 /// let client = Client::builder().namesrv("127.0.0.1:9876").build()?;
 /// let producer = client.producer("orders").auto_batch(limits).build()?;
 /// # Ok::<(), rocketmq_client::BuildError>(())
@@ -73,6 +72,29 @@ pub struct AutoBatch {
     pub max_bytes: usize,
     /// The maximum number of messages in a batch. Default 256, minimum 1.
     pub max_messages: usize,
+}
+
+impl AutoBatch {
+    /// Sets [`max_delay`](Self::max_delay), how long a batch waits for more messages.
+    #[must_use]
+    pub const fn with_max_delay(mut self, max_delay: Duration) -> Self {
+        self.max_delay = max_delay;
+        self
+    }
+
+    /// Sets [`max_bytes`](Self::max_bytes), the maximum size of a batch.
+    #[must_use]
+    pub const fn with_max_bytes(mut self, max_bytes: usize) -> Self {
+        self.max_bytes = max_bytes;
+        self
+    }
+
+    /// Sets [`max_messages`](Self::max_messages), the maximum number of messages in a batch.
+    #[must_use]
+    pub const fn with_max_messages(mut self, max_messages: usize) -> Self {
+        self.max_messages = max_messages;
+        self
+    }
 }
 
 impl Default for AutoBatch {
