@@ -40,10 +40,8 @@ use crate::{
 /// The settings of a [`Producer`](crate::Producer), returned by [`Producer::builder`](crate::Producer::builder) and
 /// [`Client::producer`](crate::Client::producer).
 ///
-/// A producer of its own client has all settings below. Those of the connections belong to the client: `namesrv`,
-/// `name_servers`, `address_map`, `translate_addresses`, `namespace`, `namespace_v2`, `instance_name`, `header_encoding`, `signer`, `transport`,
-/// `connector`, `tls`, `namesrv_url`, `trace_topic`, `opentelemetry` and `runtime`. On a producer of an existing client they make [`build`](Self::build) fail with
-/// [`BuildError::ClientSetting`].
+/// The [client settings](#client-settings), such as `namesrv` and `signer`, apply only to a builder from
+/// `Producer::builder`. On a builder from `Client::producer`, they make [`build`](Self::build) fail.
 #[derive(Clone)]
 #[must_use]
 pub struct ProducerBuilder {
@@ -305,102 +303,6 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets the name servers from a list, as [`ClientBuilder::namesrv`](crate::ClientBuilder::namesrv) does.
-    pub fn namesrv(self, list: &str) -> Self {
-        self.set_client("namesrv", |client| client.parse_name_servers(list))
-    }
-
-    /// Sets the name servers from the environment, as [`ClientBuilder::namesrv_from_env`](crate::ClientBuilder::namesrv_from_env) does.
-    pub fn namesrv_from_env(self) -> Self {
-        self.set_client("namesrv_from_env", ClientSettings::read_name_servers)
-    }
-
-    /// Sets a URL that returns the name servers, as [`ClientBuilder::namesrv_url`](crate::ClientBuilder::namesrv_url) does.
-    #[cfg(feature = "http-discovery")]
-    pub fn namesrv_url(self, url: &str) -> Self {
-        self.set_client("namesrv_url", |client| client.parse_name_server_url(url))
-    }
-
-    /// Sets the name servers, as [`ClientBuilder::name_servers`](crate::ClientBuilder::name_servers) does.
-    pub fn name_servers(self, peers: impl IntoIterator<Item = Peer>) -> Self {
-        self.set_client("name_servers", |client| client.set_name_servers(peers))
-    }
-
-    /// Sets where brokers can be reached, as [`ClientBuilder::address_map`](crate::ClientBuilder::address_map) does.
-    pub fn address_map(self, list: &str) -> Self {
-        self.set_client("address_map", |client| client.addresses = AddressTranslation::parse(list))
-    }
-
-    /// Sets a function that returns where a broker can be reached, as
-    /// [`ClientBuilder::translate_addresses`](crate::ClientBuilder::translate_addresses) does.
-    pub fn translate_addresses(
-        self,
-        translate: impl Fn(&Peer) -> Option<Peer> + Send + Sync + 'static,
-    ) -> Self {
-        let addresses = AddressTranslation::Function(Arc::new(translate));
-        self.set_client("translate_addresses", |client| client.addresses = Ok(addresses))
-    }
-
-    /// Sets the namespace of topics and groups, as [`ClientBuilder::namespace`](crate::ClientBuilder::namespace) does.
-    pub fn namespace(self, name: impl Into<String>) -> Self {
-        self.set_client("namespace", |client| client.namespace = Some(name.into()))
-    }
-
-    /// Sets the namespace of requests, as [`ClientBuilder::namespace_v2`](crate::ClientBuilder::namespace_v2) does.
-    pub fn namespace_v2(self, name: impl Into<String>) -> Self {
-        self.set_client("namespace_v2", |client| client.namespace_v2 = Some(name.into()))
-    }
-
-    /// Sets the name in the id of the client, as [`ClientBuilder::instance_name`](crate::ClientBuilder::instance_name) does.
-    pub fn instance_name(self, name: impl Into<String>) -> Self {
-        self.set_client("instance_name", |client| client.instance_name = Some(name.into()))
-    }
-
-    /// Sets the encoding of headers, as [`ClientBuilder::header_encoding`](crate::ClientBuilder::header_encoding) does.
-    pub fn header_encoding(self, encoding: HeaderEncoding) -> Self {
-        self.set_client("header_encoding", |client| client.encoding = Some(encoding))
-    }
-
-    /// Sets the signer of requests, as [`ClientBuilder::signer`](crate::ClientBuilder::signer) does.
-    #[doc(alias("ACL", "credentials"))]
-    pub fn signer(self, signer: Arc<dyn Signer>) -> Self {
-        self.set_client("signer", |client| client.signer = Some(signer))
-    }
-
-    /// Sets the settings of the transport, as [`ClientBuilder::transport`](crate::ClientBuilder::transport) does.
-    pub fn transport(self, config: TransportConfig) -> Self {
-        self.set_client("transport", |client| client.transport = config)
-    }
-
-    /// Sets the connector, as [`ClientBuilder::connector`](crate::ClientBuilder::connector) does.
-    pub fn connector(self, connector: Arc<dyn Connector>) -> Self {
-        self.set_client("connector", |client| client.connector = Some(connector))
-    }
-
-    /// Encrypts all connections with TLS, as [`ClientBuilder::tls`](crate::ClientBuilder::tls) does.
-    #[cfg(feature = "tls")]
-    pub fn tls(self, tls: TlsConfig) -> Self {
-        self.set_client("tls", |client| client.tls = Some(tls))
-    }
-
-    /// Records what becomes of each message in `topic`, as [`ClientBuilder::trace_topic`](crate::ClientBuilder::trace_topic) does.
-    pub fn trace_topic(self, topic: impl Into<Arc<str>>) -> Self {
-        let topic = topic.into();
-        self.set_client("trace_topic", |client| client.trace_topic = Some(topic))
-    }
-
-    /// Adds the context of a trace to each message, as [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry) does.
-    #[cfg(feature = "opentelemetry")]
-    pub fn opentelemetry(self) -> Self {
-        self.set_client("opentelemetry", |client| client.propagation = crate::observe::Propagation::ON)
-    }
-
-    /// Sets the runtime for connections and background tasks, as
-    /// [`ClientBuilder::runtime`](crate::ClientBuilder::runtime) does.
-    pub fn runtime(self, runtime: Handle) -> Self {
-        self.set_client("runtime", |client| client.runtime = Some(runtime))
-    }
-
     /// Sets a function that changes each message before it is sent, for example to add a property.
     /// Default: none. Java has `SendMessageHook` for that.
     ///
@@ -453,16 +355,6 @@ impl ProducerBuilder {
     /// store within the [`timeout`](Self::timeout).
     pub const fn max_submitted(mut self, limit: Limit) -> Self {
         self.max_submitted = limit;
-        self
-    }
-
-    fn set_client(mut self, setting: &'static str, set: impl FnOnce(&mut ClientSettings)) -> Self {
-        match &mut self.client {
-            ClientSource::New(settings) => set(settings),
-            ClientSource::Existing { misplaced, .. } => {
-                misplaced.get_or_insert(setting);
-            }
-        }
         self
     }
 
@@ -534,6 +426,128 @@ impl ProducerBuilder {
             key_routing: self.key_routing.clone(),
             backoff: RetryPauses { min_dial: config.min_backoff, max_dial: config.max_backoff },
         })
+    }
+}
+
+/// # Client settings
+///
+/// These settings configure the client that [`Producer::builder`](crate::Producer::builder) creates for its
+/// producer.
+///
+/// **They fail on a builder from [`Client::producer`](crate::Client::producer)**, whose client already
+/// exists: [`build`](Self::build) then returns [`BuildError::ClientSetting`] with the name of the first such
+/// setting. Set them on the [`ClientBuilder`](crate::ClientBuilder) instead.
+impl ProducerBuilder {
+    /// Sets the name servers from a list, as [`ClientBuilder::namesrv`](crate::ClientBuilder::namesrv) does.
+    pub fn namesrv(self, list: &str) -> Self {
+        self.set_client("namesrv", |client| client.parse_name_servers(list))
+    }
+
+    /// Sets the name servers from the environment, as [`ClientBuilder::namesrv_from_env`](crate::ClientBuilder::namesrv_from_env) does.
+    pub fn namesrv_from_env(self) -> Self {
+        self.set_client("namesrv_from_env", ClientSettings::read_name_servers)
+    }
+
+    /// Sets a URL that returns the name servers, as [`ClientBuilder::namesrv_url`](crate::ClientBuilder::namesrv_url) does.
+    ///
+    /// Requires the `http-discovery` feature.
+    #[cfg(feature = "http-discovery")]
+    pub fn namesrv_url(self, url: &str) -> Self {
+        self.set_client("namesrv_url", |client| client.parse_name_server_url(url))
+    }
+
+    /// Sets the name servers, as [`ClientBuilder::name_servers`](crate::ClientBuilder::name_servers) does.
+    pub fn name_servers(self, peers: impl IntoIterator<Item = Peer>) -> Self {
+        self.set_client("name_servers", |client| client.set_name_servers(peers))
+    }
+
+    /// Sets where brokers can be reached, as [`ClientBuilder::address_map`](crate::ClientBuilder::address_map) does.
+    pub fn address_map(self, list: &str) -> Self {
+        self.set_client("address_map", |client| client.addresses = AddressTranslation::parse(list))
+    }
+
+    /// Sets a function that returns where a broker can be reached, as
+    /// [`ClientBuilder::translate_addresses`](crate::ClientBuilder::translate_addresses) does.
+    pub fn translate_addresses(
+        self,
+        translate: impl Fn(&Peer) -> Option<Peer> + Send + Sync + 'static,
+    ) -> Self {
+        let addresses = AddressTranslation::Function(Arc::new(translate));
+        self.set_client("translate_addresses", |client| client.addresses = Ok(addresses))
+    }
+
+    /// Sets the namespace of topics and groups, as [`ClientBuilder::namespace`](crate::ClientBuilder::namespace) does.
+    pub fn namespace(self, name: impl Into<String>) -> Self {
+        self.set_client("namespace", |client| client.namespace = Some(name.into()))
+    }
+
+    /// Sets the namespace of requests, as [`ClientBuilder::namespace_v2`](crate::ClientBuilder::namespace_v2) does.
+    pub fn namespace_v2(self, name: impl Into<String>) -> Self {
+        self.set_client("namespace_v2", |client| client.namespace_v2 = Some(name.into()))
+    }
+
+    /// Sets the instance name in the client id, as [`ClientBuilder::instance_name`](crate::ClientBuilder::instance_name) does.
+    pub fn instance_name(self, name: impl Into<String>) -> Self {
+        self.set_client("instance_name", |client| client.instance_name = Some(name.into()))
+    }
+
+    /// Sets the header encoding, as [`ClientBuilder::header_encoding`](crate::ClientBuilder::header_encoding) does.
+    pub fn header_encoding(self, encoding: HeaderEncoding) -> Self {
+        self.set_client("header_encoding", |client| client.encoding = Some(encoding))
+    }
+
+    /// Sets the request signer, as [`ClientBuilder::signer`](crate::ClientBuilder::signer) does.
+    #[doc(alias("ACL", "credentials"))]
+    pub fn signer(self, signer: Arc<dyn Signer>) -> Self {
+        self.set_client("signer", |client| client.signer = Some(signer))
+    }
+
+    /// Configures the transport, as [`ClientBuilder::transport`](crate::ClientBuilder::transport) does.
+    pub fn transport(self, config: TransportConfig) -> Self {
+        self.set_client("transport", |client| client.transport = config)
+    }
+
+    /// Sets the connector, as [`ClientBuilder::connector`](crate::ClientBuilder::connector) does.
+    pub fn connector(self, connector: Arc<dyn Connector>) -> Self {
+        self.set_client("connector", |client| client.connector = Some(connector))
+    }
+
+    /// Encrypts all connections with TLS, as [`ClientBuilder::tls`](crate::ClientBuilder::tls) does.
+    ///
+    /// Requires the `tls` feature.
+    #[cfg(feature = "tls")]
+    pub fn tls(self, tls: TlsConfig) -> Self {
+        self.set_client("tls", |client| client.tls = Some(tls))
+    }
+
+    /// Writes a trace record for each message to `topic`, as [`ClientBuilder::trace_topic`](crate::ClientBuilder::trace_topic) does.
+    pub fn trace_topic(self, topic: impl Into<Arc<str>>) -> Self {
+        let topic = topic.into();
+        self.set_client("trace_topic", |client| client.trace_topic = Some(topic))
+    }
+
+    /// Adds the trace context to each message, as [`ClientBuilder::opentelemetry`](crate::ClientBuilder::opentelemetry) does.
+    ///
+    /// Requires the `opentelemetry` feature.
+    #[cfg(feature = "opentelemetry")]
+    pub fn opentelemetry(self) -> Self {
+        self.set_client("opentelemetry", |client| client.propagation = crate::observe::Propagation::ON)
+    }
+
+    /// Sets the runtime for connections and background tasks, as
+    /// [`ClientBuilder::runtime`](crate::ClientBuilder::runtime) does.
+    pub fn runtime(self, runtime: Handle) -> Self {
+        self.set_client("runtime", |client| client.runtime = Some(runtime))
+    }
+
+    fn set_client(mut self, setting: &'static str, set: impl FnOnce(&mut ClientSettings)) -> Self {
+        match &mut self.client {
+            ClientSource::New(settings) => set(settings),
+            ClientSource::Existing { misplaced, .. } => {
+                misplaced.get_or_insert(setting);
+            }
+        }
+        self
     }
 }
 
