@@ -52,7 +52,7 @@ impl KeyQuery {
                     let now = Instant::now();
                     let final_at = *final_at.get_or_insert(now + INDEX_DELAY);
                     let wait = pauses.next().min(final_at.saturating_duration_since(now));
-                    let is_final = wait.is_zero() || self.deadline.remaining(now + wait) < MIN_REMAINING;
+                    let is_final = wait.is_zero() || self.deadline.remaining(now + wait) < MIN_TIME_TO_RETRY;
                     if is_final || self.found.run_until_cancelled(sleep(wait)).await.is_none() {
                         return Ok(None);
                     }
@@ -102,4 +102,4 @@ const MIN_SHARE: Duration = Duration::from_millis(500);
 /// The maximum time for a request.
 const MAX_SHARE: Duration = Duration::from_secs(3);
 /// With less time than this, the broker is not asked again.
-const MIN_REMAINING: Duration = Duration::from_millis(50);
+const MIN_TIME_TO_RETRY: Duration = Duration::from_millis(50);

@@ -138,7 +138,7 @@ impl Latency {
         let was_slow = self.sample.is_some_and(|sample| lags(sample.took) && sample.held() >= SLOW)
             && self.sample_at(now).is_some();
         // A send without a deadline may wait for ever, and must not exclude its broker for good.
-        (is_waiting || was_slow) && self.latest.is_some_and(|latest| now < latest + MAX_HOLD)
+        (is_waiting || was_slow) && self.latest.is_some_and(|latest| now < latest + MAX_AVOIDANCE)
     }
 
     /// When a send last found the broker responding.
@@ -180,7 +180,7 @@ impl Sample {
     /// A latency is believed for as long again as it has held. So one slow answer is soon forgotten, and a broker that
     /// stays slow is tried less and less often.
     fn hold(&self) -> Duration {
-        self.held().min(MAX_HOLD)
+        self.held().min(MAX_AVOIDANCE)
     }
 
     fn holds_at(&self, at: Instant) -> bool {
@@ -200,7 +200,7 @@ pub(crate) const SLOW: Duration = Duration::from_millis(550);
 /// Brokers within this distance keep equal shares, so that those in another zone still get their part of a topic.
 const MIN_LAG: Duration = Duration::from_millis(200);
 /// The longest time for which a slow broker gets no send.
-const MAX_HOLD: Duration = Duration::from_secs(30);
+const MAX_AVOIDANCE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests;

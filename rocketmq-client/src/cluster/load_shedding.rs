@@ -122,4 +122,4 @@ fn nanos(time: Duration) -> u64 {
 /// in bursts, so single responses vary widely.
 const PEAK_SAMPLES: u64 = 64;
 /// Allows for the delays of timers and tasks.
-const MIN_MARGIN: Duration = Duration::from_millis(50);
+pub(crate) const MIN_MARGIN: Duration = Duration::from_millis(50);

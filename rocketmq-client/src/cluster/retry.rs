@@ -168,7 +168,7 @@ impl PeerFailure {
 pub(crate) fn call_options(deadline: RequestDeadline) -> CallOptions {
     let mut options = CallOptions::from(deadline);
     options.admission = Admission::Wait;
-    options.connect_within = MAX_DIAL_WAIT;
+    options.connect_within = DIAL_WAIT_PER_RETRY;
     options
 }
 
@@ -222,4 +222,4 @@ pub(crate) fn retry_after(error: &OperationError) -> Option<Duration> {
 /// The pauses between the requests of an operation.
 pub(crate) const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 /// How long a request waits for a dial before the route is checked for a new address of the broker.
-const MAX_DIAL_WAIT: Duration = Duration::from_millis(200);
+const DIAL_WAIT_PER_RETRY: Duration = Duration::from_millis(200);

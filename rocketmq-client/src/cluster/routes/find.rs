@@ -10,6 +10,7 @@ use super::{
     cache::Routes,
     error::{LookupError, RouteError, RouteErrorKind, has_no_route},
     lookup::{FoundRoute, Lookup, LookupOutcome, LookupTask, Progress},
+    name_servers::HEDGE_DELAY,
     publish::PublishRoute,
     topic::CachedTopic,
     unreported::on_cancel,
@@ -308,4 +309,4 @@ fn publish_view(outcome: LookupOutcome) -> Result<Arc<PublishRoute>, RouteError>
 const DEFAULT_TOPIC_DELAY: Duration = Duration::from_millis(400);
 /// How long a caller with a stale route waits for the lookup: enough for one name server that does not respond, and the
 /// response of the next one.
-pub(super) const MAX_STALE_WAIT: Duration = Duration::from_millis(400);
+pub(super) const MAX_STALE_WAIT: Duration = HEDGE_DELAY.saturating_mul(2);

@@ -291,7 +291,7 @@ fn read(response: &Command) -> Result<TopicRoute, OperationError> {
 }
 
 /// How long a name server may take before the next one is asked as well.
-const HEDGE_DELAY: Duration = Duration::from_millis(200);
+pub(super) const HEDGE_DELAY: Duration = Duration::from_millis(200);
 /// The pause before a name server that has failed is asked again, while the lookup waits for another one.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout of the first request to a name server, if a call of the application waits.

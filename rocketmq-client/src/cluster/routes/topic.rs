@@ -106,7 +106,7 @@ impl CachedTopic {
     /// not, the outcome gets the view that is already in use.
     pub(super) fn settle(&mut self, outcome: &mut LookupOutcome, now: Instant) -> bool {
         self.fresh_until = now + MAX_AGE;
-        self.refresh_at = now + MIN_REFRESH + with_jitter(MIN_REFRESH / 10);
+        self.refresh_at = now + MIN_REFRESH + with_jitter(REFRESH_JITTER);
         self.failure = outcome.as_ref().err().cloned();
         let Ok(found) = outcome else { return false };
         self.route = Some(found.route.clone());
@@ -138,9 +138,13 @@ impl CachedTopic {
 
 /// The interval of regular lookups, up to a tenth longer.
 pub(super) const MIN_REFRESH: Duration = Duration::from_secs(30);
+/// The longest random delay that is added to [`MIN_REFRESH`], so that lookups do not synchronise.
+const REFRESH_JITTER: Duration = Duration::from_secs(3);
+/// The longest interval between two periodic lookups.
+const MAX_REFRESH: Duration = MIN_REFRESH.saturating_add(REFRESH_JITTER);
 /// How old a route may be when a send uses it without a lookup. Longer than two refresh intervals, so only topics
 /// without regular lookups exceed it.
-const MAX_AGE: Duration = Duration::from_secs(66);
+const MAX_AGE: Duration = MAX_REFRESH.saturating_mul(2);
 /// How long after its last use a topic is looked up regularly.
 const IN_USE: Duration = Duration::from_secs(600);
 /// How long after the last send the route of a topic is kept.

@@ -6,6 +6,7 @@ use rocketmq_transport::RequestDeadline;
 use tokio::time::Instant;
 
 use super::retry::Duplicates;
+use crate::cluster::load_shedding;
 
 /// Whether another broker could take another attempt after this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +76,7 @@ pub(crate) fn last_start(deadline: RequestDeadline, now: Instant) -> Instant {
 }
 
 /// The minimum time for an attempt after the first.
-pub(crate) const MIN_REMAINING: Duration = Duration::from_millis(50);
+pub(crate) const MIN_REMAINING: Duration = load_shedding::MIN_MARGIN;
 /// The time that the attempts of a send without a deadline share.
 const SHARED_WITHOUT_DEADLINE: Duration = Duration::from_secs(3);
 

@@ -137,7 +137,7 @@ impl<'s> OpenAttempt<'s> {
     fn call_options(&self, spec: &SendSpec<'_>, history: &History, admission: Admission) -> CallOptions {
         let mut options = CallOptions::from(spec.deadline);
         options.start_by = self.start_by();
-        options.connect_within = MAX_DIAL_WAIT;
+        options.connect_within = ADDRESS_CHECK_INTERVAL;
         options.admission = admission;
         options.clock = Some(*history.clock());
         options
@@ -149,7 +149,7 @@ impl<'s> OpenAttempt<'s> {
         let mut options = self.call_options(spec, history, admission);
         if let Some(start_by) = options.start_by.take() {
             // Only the dial ends at that time: a slow signer would be no faster for another broker.
-            options.connect_within = MAX_DIAL_WAIT.min(start_by - history.now());
+            options.connect_within = ADDRESS_CHECK_INTERVAL.min(start_by - history.now());
         }
         let remaining = spec.deadline.remaining(self.wait.began());
         // Its patience may shrink while it waits, so it is reviewed after half of its time at the latest.
@@ -221,4 +221,4 @@ pub(super) async fn check_connection(spec: &SendSpec<'_>, peer: &Peer, history: 
 /// How long a check may take. Probes of unhealthy brokers have the same limit.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request waits for a dial before the route is checked for a new address of the broker.
-const MAX_DIAL_WAIT: Duration = Duration::from_millis(100);
+const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
