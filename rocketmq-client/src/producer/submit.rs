@@ -113,9 +113,10 @@ impl Producer {
         consume_budget().await;
         let mut span = None;
         if self.0.is_observed() {
-            span = Some(ObservedSend::prepared(&self.0, &mut message).span)
-                .filter(|it| !it.is_disabled())
-                .map(Box::new);
+            let send_span = ObservedSend::prepared(&self.0, &mut message).span;
+            if !send_span.is_disabled() {
+                span = Some(Box::new(send_span));
+            }
         }
         let submission = Submission { producer: &self.0, called: Instant::now(), span };
         let message = match submission.try_submit(message) {
@@ -228,9 +229,12 @@ impl<'p> Submission<'p> {
             return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
         }
         let mut permit = batcher.permits.try_take(batch::size_bound(&message));
-        match client.routes.cached(message.topic(), self.called).filter(|_| permit.is_some()) {
-            Some(route) => self.join(message, &mut permit, &route, &HeldTurns::default(), self.called),
-            None => Err(Box::new((message, None))),
+        match client.routes.cached(message.topic(), self.called) {
+            Some(route) if permit.is_some() => {
+                self.join(message, &mut permit, &route, &HeldTurns::default(), self.called)
+            }
+            // The message has to wait for memory or for its route.
+            _ => Err(Box::new((message, None))),
         }
     }
 
@@ -255,7 +259,8 @@ impl<'p> Submission<'p> {
             if may_share(producer, &message) { Joining::Submitted } else { Joining::SubmittedAlone };
         let queue = match producer.settings.key_routing.queue(route, &message) {
             // Only a key has an order to keep. A message for a lite topic finds its queue again in its own send.
-            Ok(queue) => queue.filter(|_| message.sharding_key().is_some()),
+            Ok(_) if message.sharding_key().is_none() => None,
+            Ok(queue) => queue,
             Err(error) => {
                 return Ok(Err(self.refuse(message, Stage::Route, SendErrorKind::InvalidMessage(error))));
             }
@@ -285,11 +290,15 @@ impl<'p> Submission<'p> {
                 };
             }
         };
-        permit.take().into_iter().for_each(SendPermit::forget);
-        match queue {
-            _ if !needs_task => {}
-            Some(queue) => QueueTask::spawn(producer.clone(), queue, &Handle::current()),
-            None => BatchTask::spawn(producer, &slot.batch, Span::none()),
+        if let Some(permit) = permit.take() {
+            // The sending task releases the permit in `Batcher::finish`.
+            permit.forget();
+        }
+        if needs_task {
+            match queue {
+                Some(queue) => QueueTask::spawn(producer.clone(), queue, &Handle::current()),
+                None => BatchTask::spawn(producer, &slot.batch, Span::none()),
+            }
         }
         Ok(Ok(PendingSend(slot)))
     }

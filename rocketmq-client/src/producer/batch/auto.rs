@@ -52,7 +52,7 @@ impl<'p> AutoSend<'p> {
             options.deadline.unwrap_or_else(|| RequestDeadline::from(began, producer.settings.timeout));
         // Taken before the check, so that a later shutdown waits for this send.
         let (in_progress, limits) = (producer.member.begin(), &producer.batcher.limits);
-        let is_accepted = options == SendOptions { deadline: options.deadline, ..SendOptions::default() }
+        let may_join = options == SendOptions { deadline: options.deadline, ..SendOptions::default() }
             && !producer.member.is_closed()
             && batch::size_bound(&message) <= producer.batcher.max_bytes()
             && deadline.remaining(began) > limits.max_delay.saturating_add(MAX_TURN)
@@ -60,8 +60,10 @@ impl<'p> AutoSend<'p> {
             && may_share(producer, &message)
             && message.check_content(producer.settings.max_message_size).is_ok();
         let alone = |message| Self::Alone(send_alone(SendSpec::new(producer, message, options)));
-        let Some(runtime) = Handle::try_current().ok().filter(|_| is_accepted).map(|it| it.id()) else {
-            return alone(message);
+        let runtime = match Handle::try_current() {
+            Ok(runtime) if may_join => runtime.id(),
+            // The plain send also reports the error for an invalid message or a closed producer.
+            _ => return alone(message),
         };
         let entry = BatchEntry::new(message, began, deadline, in_progress);
         match producer.batcher.join_sent(entry, runtime) {

@@ -86,7 +86,7 @@ impl<'a> BatchSender<'a> {
             );
         }
         let entries = self.batch.take_up_to(self.producer.batcher.size_limit.get());
-        Some(self.sending(entries)).filter(|sending| !sending.entries.is_empty())
+        if entries.is_empty() { None } else { Some(self.sending(entries)) }
     }
 
     pub(super) const fn sending(self, entries: Vec<BatchEntry>) -> Sending<'a> {
@@ -126,9 +126,13 @@ impl<'a> BatchSender<'a> {
         if entries.is_empty() {
             return;
         }
-        let later = self.queue.map(|queue| self.producer.batcher.pause(queue, entries.iter().zip(&errors)));
+        let later = match self.queue {
+            Some(queue) => self.producer.batcher.pause(queue, entries.iter().zip(&errors)),
+            // Messages without keys have no order to protect.
+            None => Vec::new(),
+        };
         self.report(entries, errors);
-        for (batch, paused) in later.into_iter().flatten() {
+        for (batch, paused) in later {
             BatchSender { batch: &batch, ..self }.fail_paused(paused);
         }
     }

@@ -123,7 +123,7 @@ async fn send_batches(
     let requests = match split(messages, limits, max_size, added_bytes) {
         Ok(requests) => requests,
         Err(error) => {
-            let error = refusal(producer, messages, options, error);
+            let error = invalid_batch_error(producer, messages, options, error);
             producer.log_failure(&error);
             return Err(error);
         }
@@ -137,19 +137,20 @@ async fn send_batches(
         let mut max_bytes = limits.max_bytes.min(max_size);
         while start < original.len() {
             max_bytes = max_bytes.min(producer.batcher.size_limit.get());
-            let part = start..start + fitting(&prepared[start..], max_bytes);
+            let part = start..start + count_fitting(&prepared[start..], max_bytes);
             let observed = ObservedSend::in_span(producer, &original[part.clone()], span.clone());
             let delivered = deliver_batch(producer, &prepared[part.clone()], options.clone());
             let result = delivered.instrument(span.clone()).await;
             if part.len() > 1
-                && let Some(smaller) = result.as_ref().err().and_then(SendError::smaller_batch)
+                && let Err(error) = &result
+                && let Some(smaller) = error.smaller_batch()
             {
                 // That size is below the refused one, so the next part has fewer messages.
                 max_bytes = smaller;
                 span.in_scope(|| producer.batcher.size_limit.lower(smaller, producer.member.group()));
                 continue;
             }
-            end(observed, &result);
+            report(observed, &result);
             sent.push(SentBatch { messages: range.start + part.start..range.start + part.end, result });
             start = part.end;
         }
@@ -158,12 +159,17 @@ async fn send_batches(
 }
 
 /// The number of the first `messages` that have at most `max_bytes` together. At least one.
-fn fitting(messages: &[Message], max_bytes: usize) -> usize {
-    let totals = messages.iter().scan(0, |bytes, message| {
-        *bytes += batch::size_bound(message);
-        Some(*bytes)
-    });
-    totals.take_while(|bytes| *bytes <= max_bytes).count().max(1)
+fn count_fitting(messages: &[Message], max_bytes: usize) -> usize {
+    let mut bytes = 0;
+    let mut count = 0;
+    for message in messages {
+        bytes += batch::size_bound(message);
+        if bytes > max_bytes {
+            break;
+        }
+        count += 1;
+    }
+    count.max(1)
 }
 
 /// The messages of each request, with room for `added_bytes` in each message.
@@ -203,7 +209,7 @@ pub(crate) async fn send_batch(
     let (observed, prepared) = prepare(producer, messages);
     let delivered = deliver_batch(producer, &prepared, options);
     let result = delivered.instrument(observed.span.clone()).await;
-    end(observed, &result);
+    report(observed, &result);
     result
 }
 
@@ -220,7 +226,7 @@ fn prepare<'a>(
 }
 
 /// Reports a result that the application gets.
-fn end(observed: ObservedSend<'_>, result: &Result<BatchReceipt, SendError>) {
+fn report(observed: ObservedSend<'_>, result: &Result<BatchReceipt, SendError>) {
     if let Err(error) = result {
         observed.span.in_scope(|| observed.producer.log_failure(error));
     }
@@ -228,7 +234,7 @@ fn end(observed: ObservedSend<'_>, result: &Result<BatchReceipt, SendError>) {
 }
 
 /// The error for messages that cannot be sent together.
-fn refusal(
+fn invalid_batch_error(
     producer: &ProducerState,
     messages: &[Message],
     options: SendOptions,
@@ -248,7 +254,7 @@ async fn deliver_batch(
     let batch = EncodedBatch::new(messages, &producer.keys, producer.settings.max_message_size);
     let EncodedBatch { message, keys } = match batch {
         Ok(batch) => batch,
-        Err(error) => return Err(refusal(producer, messages, options, error)),
+        Err(error) => return Err(invalid_batch_error(producer, messages, options, error)),
     };
     if let Some(property) = messages.iter().find_map(Message::dispatch_property)
         && producer.client.log.is_due(&format!("{property} {}", message.topic()))

@@ -129,7 +129,10 @@ impl<'s> OpenAttempt<'s> {
     /// When another broker takes over unless the request has started. `None` if there is no other.
     #[inline]
     fn start_by(&self) -> Option<Instant> {
-        (self.alternative == Alternative::Available).then(|| self.wait.began() + self.plan.start_within())
+        match self.alternative {
+            Alternative::Available => Some(self.wait.began() + self.plan.start_within()),
+            Alternative::Unavailable => None,
+        }
     }
 
     /// The options of a request that the transport withdraws by itself.

@@ -92,7 +92,9 @@ async fn wait_for_permit<'p>(
         Some(shedding) => history.wait(spec, shedding.wait_in_queue(spec.deadline, take)).await?,
         None => history.wait(spec, until(spec.deadline.at(), take())).await?,
     };
-    permit.ok_or(SendErrorKind::DeadlineExpired).inspect(|_| history.enter(Stage::Route))
+    let Some(permit) = permit else { return Err(SendErrorKind::DeadlineExpired) };
+    history.enter(Stage::Route);
+    Ok(permit)
 }
 
 /// The parts of a send that has its permit and its route.
@@ -263,7 +265,10 @@ impl<'s> Execution<'s> {
             Some(decision) => decision != Decision::Resend,
         };
         let stored = attempt.end(exchange, is_evidence, history);
-        decision.map_or(Break(stored), Continue)
+        match decision {
+            Some(decision) => Continue(decision),
+            None => Break(stored),
+        }
     }
 
     #[inline]

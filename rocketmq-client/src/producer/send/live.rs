@@ -80,7 +80,7 @@ impl<'s> LiveAttempts<'s> {
                 if let Poll::Ready(result) = live.response.poll_unpin(context) {
                     let Live { attempt, before, response, gives_way, .. } = self.attempts.remove(index);
                     let is_withdrawn = result.as_ref().is_err_and(retry::is_withdrawn);
-                    let decision = (gives_way && is_withdrawn).then_some(Decision::GiveWay);
+                    let decision = if gives_way && is_withdrawn { Some(Decision::GiveWay) } else { None };
                     let is_link_moving = response.write_stall() < SLOW;
                     let exchange = Exchange { decision, is_link_moving, ..Exchange::read(self.spec, result) };
                     return Poll::Ready(Ended { attempt, before, exchange });

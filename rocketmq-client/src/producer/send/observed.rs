@@ -92,9 +92,12 @@ impl<'p> ObservedSend<'p> {
 
     /// The same for several messages.
     pub(crate) fn in_span(producer: &'p ProducerState, messages: &[Message], span: Span) -> Self {
-        let traces = |trace: &&Arc<MessageTrace>| messages.iter().all(|it| trace.includes(it.topic()));
-        let trace = producer.client.trace.as_ref().filter(traces);
-        let traced = trace.map(|trace| (Arc::clone(trace), messages.to_vec()));
+        let traced = match &producer.client.trace {
+            Some(trace) if messages.iter().all(|message| trace.includes(message.topic())) => {
+                Some((Arc::clone(trace), messages.to_vec()))
+            }
+            _ => None,
+        };
         Self { producer, messages: messages.len(), traced, is_half: false, span }
     }
 

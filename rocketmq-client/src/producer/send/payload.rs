@@ -79,7 +79,9 @@ impl Payload {
             properties::push(encoded, INSTANCE_ID, [namespace]);
         }
         // Java's replies do not have it.
-        if let Some(encoded) = properties.as_mut().filter(|_| spec.kind != MessageKind::Reply) {
+        if let Some(encoded) = &mut properties
+            && spec.kind != MessageKind::Reply
+        {
             encoded.push_str(WAIT_FOR_STORE);
         }
         let plain_properties = PlainProperties::new(message_id);

@@ -93,7 +93,9 @@ impl Retries {
                 decision = Decision::Resend;
             }
         }
-        if let Some((key, is_required)) = spec.message.sharding_key().zip(failure.kind.requires_key()) {
+        if let Some(key) = spec.message.sharding_key()
+            && let Some(is_required) = failure.kind.requires_key()
+        {
             // Routes do not contain the type of a topic, so it is learned from this refusal of a proxy.
             routing.route().set_refuses_sharding_keys(!is_required);
             payload.set_sharding_key(is_required.then_some(key));
@@ -135,8 +137,14 @@ impl Retries {
     /// When the broker of `pick` may be used. `None` if the send need not wait for it.
     #[inline]
     pub(super) fn ready_at(&self, pick: &Pick) -> Option<Instant> {
-        let backoff = self.backoff.as_ref().filter(|backoff| backoff.is_throttled || pick.ready_at.is_some());
-        pick.ready_at.max(backoff.map(|backoff| backoff.until))
+        match &self.backoff {
+            // The backoff applies to brokers that were tried before. Throttling applies to untried brokers
+            // too, because all share one quota.
+            Some(backoff) if backoff.is_throttled || pick.ready_at.is_some() => {
+                pick.ready_at.max(Some(backoff.until))
+            }
+            _ => pick.ready_at,
+        }
     }
 
     /// Fails unless an attempt may follow the one that has ended with `decision`.

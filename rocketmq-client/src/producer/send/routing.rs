@@ -196,8 +196,11 @@ impl<'s> Routing<'s> {
         }
         history.enter(Stage::Route);
         let settled = until(self.spec.deadline.at(), self.spec.producer.client.routes.settled(self.stale()));
-        self.route =
-            history.wait(self.spec, settled).await?.flatten().ok_or_else(|| history.last_failure())?;
+        match history.wait(self.spec, settled).await? {
+            Some(Some(route)) => self.route = route,
+            // The lookup found no replacement, or the deadline came first.
+            Some(None) | None => return Err(history.last_failure()),
+        }
         Ok(())
     }
 

@@ -107,7 +107,7 @@ impl<'p> SendSpec<'p> {
 
     /// `None` if the send never gives way to younger ones, since its keys would only be paused by that.
     pub(super) fn load_shedding(&self) -> Option<&LoadShedding> {
-        (!self.is_ordered()).then_some(&self.producer.load_shedding)
+        if self.is_ordered() { None } else { Some(&self.producer.load_shedding) }
     }
 
     /// How long the send keeps its place in a wait queue that it has joined with this time `remaining`.

@@ -297,7 +297,10 @@ impl Batch {
     /// Takes the message out if only one has joined, and it is its turn.
     pub(crate) fn take_only(&self) -> Option<(BatchEntry, Turn)> {
         let mut gathered = self.gathered.lock();
-        let turn = (gathered.slots.len() == 1).then(|| self.turns.try_take())??;
+        if gathered.slots.len() != 1 {
+            return None;
+        }
+        let turn = self.turns.try_take()?;
         gathered.is_complete = true;
         gathered.entries.pop().map(|entry| (entry, turn))
     }
@@ -341,13 +344,8 @@ impl Batch {
         match self.stored.set((end, entries.iter().map(|entry| entry.number).collect())) {
             Ok(()) => {
                 drop(entries);
-                self.wake(
-                    self.stored
-                        .get()
-                        .into_iter()
-                        .flat_map(|(_, numbers)| numbers)
-                        .map(|number| (*number, None)),
-                );
+                let (_, numbers) = self.stored.get().expect("the result was just set");
+                self.wake(numbers.iter().map(|number| (*number, None)));
             }
             Err((end, _)) => {
                 let outcomes =
@@ -428,8 +426,11 @@ impl BatchSlot {
     /// The request that has stored the message, and its position there.
     fn stored(&self) -> Option<(&BatchEnd, usize)> {
         let (end, numbers) = self.batch.stored.get()?;
-        let is_in_place = numbers.get(self.number) == Some(&self.number);
-        Some((end, if is_in_place { self.number } else { numbers.binary_search(&self.number).ok()? }))
+        if numbers.get(self.number) == Some(&self.number) {
+            // The usual case: the request contained all earlier messages, so no search is needed.
+            return Some((end, self.number));
+        }
+        Some((end, numbers.binary_search(&self.number).ok()?))
     }
 }
 

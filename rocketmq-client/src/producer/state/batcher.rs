@@ -250,9 +250,9 @@ impl Batcher {
         };
         window.add(entry.charge);
         let slot = self.join_open(topic, submitted, entry, joining, None);
-        if window
-            .max_request()
-            .is_some_and(|max_bytes| max_bytes < self.max_bytes() && slot.batch.bytes() >= max_bytes)
+        if let Some(max_bytes) = window.max_request()
+            && max_bytes < self.max_bytes()
+            && slot.batch.bytes() >= max_bytes
         {
             slot.batch.close();
         }
@@ -276,13 +276,14 @@ impl Batcher {
             Joining::Submitted => &mut topic.submitted,
             Joining::SubmittedAlone => return self.add(None, entry, joining, |first| begin(first, 1)),
         };
-        let last = open.batch.upgrade().filter(|last| {
-            let is_similar = open.runtime == runtime;
-            if !is_similar {
+        let last = match open.batch.upgrade() {
+            Some(last) if open.runtime != runtime => {
+                // A `send` must not depend on a task in another runtime, which may not be running.
                 last.close();
+                None
             }
-            is_similar
-        });
+            last => last,
+        };
         let slot = self.add(last, entry, joining, |first| begin(first, open.joined));
         if slot.number == 0 {
             (open.batch, open.runtime) = (Arc::downgrade(&slot.batch), runtime);
@@ -307,18 +308,25 @@ impl Batcher {
         let charge = entry.charge;
         let known = topic.ordered.get_mut(queue);
         let mut admit = || {
-            topic.keys.refusal(entry.key()).map_or(Ok(()), |paused| Err(NotJoined::Paused(paused)))?;
+            if let Some(paused) = topic.keys.refusal(entry.key()) {
+                return Err(NotJoined::Paused(paused));
+            }
             if let Some(QueueBatches { batches, line }) = &known {
                 let may_share = joining != Joining::SubmittedAlone;
-                let has_room =
-                    batches.get(1).is_none_or(|next| may_share && next.fits(&entry, self.max_bytes()));
-                if !has_room || !is_next(turns.queue.as_ref(), line) {
+                let has_capacity = match batches.get(1) {
+                    // The queue may not get a third batch, so the message has to fit into the second.
+                    Some(second) => may_share && second.fits(&entry, self.max_bytes()),
+                    None => true,
+                };
+                if !has_capacity || !is_next(turns.queue.as_ref(), line) {
                     return Err(NotJoined::Full(FullWindow::Queue(Arc::clone(line))));
                 }
             }
-            if charge > 0 {
-                let admitted = window.admit(charge, turns.link.as_ref(), entry.began);
-                admitted.map_err(|line| NotJoined::Full(FullWindow::Link(line)))?;
+            // A message for an unreachable broker has no charge, and bypasses the link window.
+            if charge > 0
+                && let Err(line) = window.admit(charge, turns.link.as_ref(), entry.began)
+            {
+                return Err(NotJoined::Full(FullWindow::Link(line)));
             }
             if topic.keys.begin(entry.key(), queue) { Ok(()) } else { Err(NotJoined::Moved) }
         };
@@ -331,7 +339,7 @@ impl Batcher {
             Some(known) => known,
             None => topic.ordered.entry(queue.clone()).or_default(),
         };
-        let last = batches.back().filter(|_| joining != Joining::SubmittedAlone).cloned();
+        let last = if joining == Joining::SubmittedAlone { None } else { batches.back().cloned() };
         let begin = |first| Batch::begin(submitted.origin(joining), first, &topic.turns, 1);
         let slot = self.add(last, entry, joining, begin);
         if slot.number == 0 {
@@ -375,13 +383,11 @@ impl Batcher {
     pub(crate) fn next_runtime(&self, queue: &MessageQueue, ended: runtime::Id) -> Option<runtime::Handle> {
         self.with_topic(queue.topic(), |topic| {
             // Each batch has to forget the runtime, or two ended ones could pass the task back and forth.
-            topic
-                .ordered
-                .get(queue)?
-                .batches
-                .iter()
-                .map(|batch| batch.next_runtime(ended))
-                .fold(None, Option::or)
+            let mut next = None;
+            for batch in &topic.ordered.get(queue)?.batches {
+                next = next.or(batch.next_runtime(ended));
+            }
+            next
         })
     }
 
@@ -407,7 +413,10 @@ impl Batcher {
     ) {
         let now = Instant::now();
         // What a broker has taken only after a refusal does not enlarge the window: it is too large already.
-        let request_time = stored.filter(|end| !end.was_stored_after_refusal()).map(|end| now - end.began);
+        let request_time = match stored {
+            Some(end) if !end.was_stored_after_refusal() => Some(now - end.began),
+            _ => None,
+        };
         let mut state = self.state.lock();
         state.window.remove(entries.iter().map(|entry| entry.charge as usize).sum(), request_time, now);
         if let Some(queue) = queue
@@ -440,15 +449,21 @@ impl Batcher {
         failed: impl Iterator<Item = (&'a BatchEntry, &'a SendError)>,
     ) -> Vec<(Arc<Batch>, PausedEntries)> {
         self.with_topic(queue.topic(), |TopicBatches { ordered, keys, .. }| {
-            failed.for_each(|(entry, error)| keys.pause(entry.key(), error));
-            let later = |batch: &Arc<Batch>| {
-                let paused = batch.extract(|entry| keys.pause_of(entry.key()).is_some()).into_iter();
-                (
-                    Arc::clone(batch),
-                    paused.filter_map(|it| keys.pause_of(it.key()).map(|kind| (it, kind))).collect(),
-                )
-            };
-            ordered.get(queue).into_iter().flat_map(|known| &known.batches).map(later).collect()
+            for (entry, error) in failed {
+                keys.pause(entry.key(), error);
+            }
+            let mut later = Vec::new();
+            let Some(known) = ordered.get(queue) else { return later };
+            for batch in &known.batches {
+                let mut paused = PausedEntries::new();
+                for entry in batch.extract(|entry| keys.pause_of(entry.key()).is_some()) {
+                    if let Some(kind) = keys.pause_of(entry.key()) {
+                        paused.push((entry, kind));
+                    }
+                }
+                later.push((Arc::clone(batch), paused));
+            }
+            later
         })
     }
 

@@ -43,8 +43,11 @@ impl ShardingKeys {
 
     /// The same for a new message. All keys count as paused once there are too many.
     pub(super) fn refusal(&self, key: &str) -> Option<SendErrorKind> {
-        self.pause_of(key)
-            .or_else(|| self.paused.values().next().filter(|_| self.paused.len() >= MAX_PAUSED).map(paused))
+        match self.pause_of(key) {
+            // The key itself is not paused, so the error names the failed message of another key.
+            None if self.paused.len() >= MAX_PAUSED => self.paused.values().next().map(paused),
+            pause => pause,
+        }
     }
 
     /// Counts a message for `queue`. Returns false instead if its key has unfinished messages for another queue.
