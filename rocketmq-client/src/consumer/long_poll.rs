@@ -37,6 +37,8 @@ pub(super) fn report_failure<B: Buffered>(error: ReceiveError, source: &SourceMo
 
 /// The pauses after failed requests.
 pub(super) const POLL_PAUSES: Backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
+/// The longest `poll_time` that the consumer builders accept.
+pub(super) const MAX_POLL_TIME: Duration = Duration::from_secs(30);
 /// How long after the poll time a broker may respond, because it checks the requests that it holds at intervals.
 pub(super) const HOLD_INTERVAL: Duration = Duration::from_secs(5);
 /// The first pause. A broker that responds at once that it has no message is asked again after the same time.

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::{
     buffer::{Phase, QueueState},
     fetcher::{Fetcher, Queue},
-    resets::{self, CHECK_INTERVAL},
+    resets::{self, RESET_CHECK_INTERVAL},
 };
 use crate::{
     consumer::offsets::store::Written,
@@ -49,7 +49,7 @@ struct Repeats {
 
 impl Repeats {
     fn after(now: Instant) -> Self {
-        Self { next_sample: now + SAMPLE_INTERVAL, next_all: now + REPEAT_INTERVAL }
+        Self { next_sample: now + SAMPLE_INTERVAL, next_all: now + RECOMMIT_INTERVAL }
     }
 
     /// Makes the offsets that are due at `now` part of the next regular commit.
@@ -81,7 +81,7 @@ fn repeat_all(fetcher: &Arc<Fetcher>, broker: &str) {
 pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
     let (signals, interval) = (fetcher.broker(&broker), fetcher.settings.commit_interval);
     let (mut next_commit, mut next_check) =
-        (Instant::now().checked_add(interval), Instant::now() + CHECK_INTERVAL);
+        (Instant::now().checked_add(interval), Instant::now() + RESET_CHECK_INTERVAL);
     let sooner = |at: Option<Instant>, delay| Some(at.into_iter().fold(Instant::now() + delay, Instant::min));
     let mut repeats = Repeats::after(Instant::now());
     loop {
@@ -99,14 +99,14 @@ pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
         }
         let is_check_due = now >= next_check;
         if is_check_due {
-            next_check = now + CHECK_INTERVAL;
+            next_check = now + RESET_CHECK_INTERVAL;
         }
         let needs_check = |queue: &QueueState| {
             (is_check_due && resets::needs_regular_check(queue, now)) || may_overwrite(queue, scope)
         };
         resets::check(fetcher.queues(|queue| *queue.name.broker() == *broker && needs_check(queue))).await;
         if !commit(&fetcher, &broker, scope).await && fetcher.settings.commits_by_itself() {
-            next_commit = Some(Instant::now() + RETRY_PAUSE);
+            next_commit = Some(Instant::now() + COMMIT_RETRY_PAUSE);
         }
     }
 }
@@ -263,8 +263,13 @@ fn may_overwrite(queue: &QueueState, scope: Scope) -> bool {
     resets::needs_check_before_commit(queue) && due_offset(queue, scope).is_some()
 }
 
-/// The delay of the commit of a start or a reset, so that it serves many queues.
+/// The delay before the commit that follows a queue's start or reset, so that one round covers many queues.
 const EARLY_COMMIT: Duration = Duration::from_millis(200);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The pause before a failed commit is retried, regardless of the commit interval.
+const COMMIT_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often one unchanged offset per topic is recommitted, to detect a reset without a request per queue.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
-const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
+/// How often all unchanged offsets are recommitted. Brokers persist offsets only every 5 s, so a broker that is killed loses its most recent commits.
+const RECOMMIT_INTERVAL: Duration = Duration::from_secs(60);
+// Each full recommit restarts the sample timer, which would otherwise never expire.
+const _: () = assert!(SAMPLE_INTERVAL.as_millis() < RECOMMIT_INTERVAL.as_millis());

@@ -374,8 +374,10 @@ impl Window<Buffer> {
     }
 }
 
-/// After which time a shutdown within `bound` stops the messages in progress. The rest is for the commit, the
-/// unlock and the end of a membership.
+/// How long a shutdown that must complete within `bound` lets messages in progress run before it stops them.
 pub(crate) fn stop_time(bound: Duration) -> Duration {
-    bound - Duration::from_secs(1).min(bound / 4)
+    bound - SHUTDOWN_RESERVE.min(bound / 4)
 }
+
+/// The time that a shutdown sets aside to commit offsets, unlock queues and leave the group.
+pub(crate) const SHUTDOWN_RESERVE: Duration = Duration::from_secs(1);

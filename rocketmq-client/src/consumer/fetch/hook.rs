@@ -56,7 +56,7 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
             let began = Instant::now();
             let mut attempt = pin!(self.attempt(argument.clone(), context.timeout));
             let reason = loop {
-                match timeout(SLOW, &mut attempt).await {
+                match timeout(SLOW_CALL, &mut attempt).await {
                     Ok(Ok(output)) => return output,
                     Ok(Err(reason)) => break reason,
                     Err(_) => report(format!("it has not returned for {} s", began.elapsed().as_secs())),
@@ -78,4 +78,4 @@ impl<A: Clone + Send + Sync, T> Hook<A, T> {
 }
 
 /// After this time a call that still runs is reported.
-const SLOW: Duration = Duration::from_secs(3);
+const SLOW_CALL: Duration = Duration::from_secs(3);

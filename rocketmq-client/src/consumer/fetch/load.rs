@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     consumer::{
+        long_poll::HOLD_INTERVAL,
         offsets::stranded::{OwnRetries, warn_of_stranded},
         status::load::{self, Observation, QueueObservation},
     },
@@ -117,14 +118,14 @@ async fn measure_stalled(fetcher: &Arc<Fetcher>) {
     let offsets = Offsets::internal(Arc::clone(&fetcher.client)).unlogged().with_replicas();
     let is_stalled = |queue: &QueueState| {
         let max_age = match queue.activity.idle_since {
-            Some(_) => INTERVAL / 2,
+            Some(_) => LAG_INTERVAL / 2,
             // Brokers end held requests up to 5 s late.
-            None => fetcher.topics[queue.id.topic].settings.poll_time + INTERVAL,
+            None => fetcher.topics[queue.id.topic].settings.poll_time + LAG_INTERVAL,
         };
         queue.offset().is_some() && queue.activity.responded.elapsed() > max_age
     };
     loop {
-        sleep(INTERVAL).await;
+        sleep(LAG_INTERVAL).await;
         let stalled = fetcher.queues(is_stalled);
         if stalled.is_empty() {
             continue;
@@ -138,4 +139,7 @@ async fn measure_stalled(fetcher: &Arc<Fetcher>) {
     }
 }
 
-const INTERVAL: Duration = Duration::from_secs(10);
+/// How often the lag of stalled queues is measured. It is also how long a pull may outlast its poll time before its queue counts as stalled.
+const LAG_INTERVAL: Duration = Duration::from_secs(10);
+// A pull that the broker still holds must not look like a stall.
+const _: () = assert!(LAG_INTERVAL.as_millis() > HOLD_INTERVAL.as_millis());

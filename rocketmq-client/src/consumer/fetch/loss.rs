@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     buffer::{EntryContent, Epoch, QueueState, StoredMessage},
-    contact::{Contact, MAX_GAP},
+    contact::Contact,
     fetcher::Queue,
     identity,
     request::PullTarget,
@@ -250,7 +250,7 @@ impl LossWatch<'_> {
             } else if known.checked != known.last || known.needs_read {
                 boxed(self.check(known, &mut searches)).await;
             }
-            sleep(MAX_GAP).await;
+            sleep(LOSS_CHECK_INTERVAL).await;
         }
     }
 
@@ -380,6 +380,9 @@ async fn read_message(
     Ok((Origin::of(status, &response, offset), response))
 }
 
+/// The delay before the first periodic check, which gives the first pull time to start.
 const FIRST_CHECK: Duration = Duration::from_secs(1);
+/// The pause between periodic checks. One check covers all messages pulled since the previous check.
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a queue reads messages again after a search by time was not served. One missing response may be a passing fault.
 const SEARCH_PAUSES: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));

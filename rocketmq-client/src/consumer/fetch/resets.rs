@@ -118,7 +118,7 @@ pub(super) async fn ask(queue: &Queue) {
     }
 }
 
-/// Whether the stored offset of `queue` has to be read every [`CHECK_INTERVAL`].
+/// Whether the stored offset of `queue` has to be read every [`RESET_CHECK_INTERVAL`].
 pub(super) fn needs_regular_check(queue: &QueueState, now: Instant) -> bool {
     let is_idle = queue.activity.idle_since.is_some_and(|since| now - since >= MIN_IDLE);
     queue.phase() == Phase::Active
@@ -254,6 +254,6 @@ fn apply(verdict: Verdict, stored: i64, state: &mut QueueState) {
 }
 
 /// How often the stored offset of an idle or watched queue is read.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+pub(super) const RESET_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// After this time without a pull, a queue counts as idle.
 const MIN_IDLE: Duration = Duration::from_secs(1);

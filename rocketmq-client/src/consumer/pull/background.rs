@@ -156,5 +156,5 @@ fn remove_missing(queues: &BTreeSet<MessageQueue>, assigned: &mut BTreeMap<Messa
 
 /// How often the queues are checked for dropped messages.
 const DROP_CHECK: Duration = Duration::from_secs(5);
-/// The pause after a warning about dropped messages.
-const DROP_WARNING: Duration = Duration::from_secs(55);
+/// The extra pause after a warning about dropped messages, which limits the warnings to one per minute.
+const DROP_WARNING: Duration = Duration::from_secs(60).saturating_sub(DROP_CHECK);

@@ -16,13 +16,15 @@ pub(crate) struct QueueLease {
 
 impl QueueLease {
     pub(crate) fn begin() -> Self {
-        Self { began: Instant::now(), wall_until: wall_clock() + LOCK_LIFE / 2 }
+        Self { began: Instant::now(), wall_until: wall_clock() + LEASE_LIFE }
     }
 
     pub(super) fn is_valid(self, now: Instant) -> bool {
-        now < self.began + LOCK_LIFE / 2 && wall_clock() < self.wall_until
+        now < self.began + LEASE_LIFE && wall_clock() < self.wall_until
     }
 }
 
 /// How long brokers keep a lock that is not renewed (`RebalanceLockManager`).
 pub(crate) const LOCK_LIFE: Duration = Duration::from_secs(60);
+/// How long a lease is valid. The other half of the lock's lifetime is a safety margin.
+const LEASE_LIFE: Duration = Duration::from_secs(LOCK_LIFE.as_secs() / 2);

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::consumer::offsets::start::Start;
+use crate::consumer::{
+    long_poll::{HOLD_INTERVAL, MAX_POLL_TIME},
+    offsets::start::Start,
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct StoredOffset {
@@ -134,7 +137,7 @@ impl StoredOffset {
         // replica. A start that was not stored has nothing to go back to: version 4 may name 0 for a queue
         // without an offset.
         if start.is_stored && !start.is_provisional {
-            self.start = Some((start.offset, now + MAX_HOLD));
+            self.start = Some((start.offset, now + MAX_PULL_HOLD));
         }
     }
 
@@ -185,7 +188,7 @@ impl StoredOffset {
 
     /// Begins a watch, because the broker may hold a pull from before `now`.
     pub(crate) fn watch(&mut self, now: Instant) {
-        self.watched_until = Some(now + MAX_HOLD);
+        self.watched_until = Some(now + MAX_PULL_HOLD);
     }
 
     /// Records that a pull has ended without a response at `now`. The broker may still hold the pull, or may
@@ -208,8 +211,8 @@ impl StoredOffset {
     }
 }
 
-/// The hold time: the longest poll time, plus the interval at which brokers check the pulls that they hold.
-const MAX_HOLD: Duration = Duration::from_secs(35);
+/// The longest time for which a broker may hold a pull: the longest poll time, plus the interval at which brokers check held pulls for expiry.
+const MAX_PULL_HOLD: Duration = MAX_POLL_TIME.saturating_add(HOLD_INTERVAL);
 
 #[cfg(test)]
 mod tests {
@@ -260,7 +263,7 @@ mod tests {
         let (mut stored, now) = (StoredOffset::default(), Instant::now());
         stored.begin(Start { offset: 5, is_stored: true, is_provisional: false }, now);
         stored.moved(8);
-        assert_eq!([now, now + MAX_HOLD].map(|at| stored.recent_start(at)), [Some(5), None]);
+        assert_eq!([now, now + MAX_PULL_HOLD].map(|at| stored.recent_start(at)), [Some(5), None]);
         stored.moved(2);
         assert_eq!(stored.recent_start(now), Some(2));
         stored.chosen();

@@ -20,7 +20,7 @@ pub(super) async fn wait(queue: &Queue, offset: i64) -> usize {
         return room.await;
     }
     // Most waits are short, and end before anything is looked at.
-    if let Ok(messages) = timeout(CHECK_INTERVAL, &mut room).await {
+    if let Ok(messages) = timeout(STALL_CHECK_INTERVAL, &mut room).await {
         return messages;
     }
     tokio::select! {
@@ -52,16 +52,16 @@ async fn watch(queue: &Queue) -> Infallible {
         if now_finished != finished {
             (finished, stuck_for) = (now_finished, Duration::ZERO);
         } else if stall.is_some() {
-            stuck_for += CHECK_INTERVAL;
+            stuck_for += STALL_CHECK_INTERVAL;
         }
         match stall {
             Some(Stall::Span) => report_span(queue),
-            Some(Stall::Share) if stuck_for >= STUCK && queue.fetcher.settings.has_keys() => {
+            Some(Stall::Share) if stuck_for >= KEYS_STUCK_AFTER && queue.fetcher.settings.has_keys() => {
                 defer_keys(queue)
             }
             Some(Stall::Share) | None => {}
         }
-        sleep(CHECK_INTERVAL).await;
+        sleep(STALL_CHECK_INTERVAL).await;
     }
 }
 
@@ -86,7 +86,7 @@ fn defer_keys(queue: &Queue) {
     }
 }
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Keys count as stuck if no message of their queue has finished for this time. Keys that are only slow stay
 /// in the buffer, where a hand-over can finish them.
-const STUCK: Duration = Duration::from_secs(10);
+const KEYS_STUCK_AFTER: Duration = Duration::from_secs(10);

@@ -133,7 +133,7 @@ impl<'a> Pipeline<'a> {
             if self.pulls.is_empty() { offset } else { self.unrequested.start.max(offset) };
         while self.pulls.len() < depth && !self.unrequested.is_empty() {
             let Stride { messages, offsets, bytes } =
-                if self.sent.is_multiple_of(PROBE_INTERVAL) { stride.probe() } else { stride };
+                if self.sent.is_multiple_of(PULLS_PER_PROBE) { stride.probe() } else { stride };
             let from = self.unrequested.start;
             let to = self.unrequested.start.saturating_add(offsets);
             let wanted = Size { messages, bytes };
@@ -145,7 +145,7 @@ impl<'a> Pipeline<'a> {
             }
             let Some(credit) = fetcher.window.reserve_ahead(wanted, fetcher.window.limits.messages) else {
                 // The probe is left out, so that it keeps no smaller pull from being made.
-                self.sent += u32::from(self.sent.is_multiple_of(PROBE_INTERVAL));
+                self.sent += u32::from(self.sent.is_multiple_of(PULLS_PER_PROBE));
                 return;
             };
             self.unrequested.start = to;
@@ -190,7 +190,7 @@ impl<'a> Pipeline<'a> {
 }
 
 /// One pull in this many asks for more than the last response had.
-const PROBE_INTERVAL: u32 = 16;
+const PULLS_PER_PROBE: u32 = 16;
 
 #[cfg(test)]
 mod tests;
