@@ -58,8 +58,10 @@ pub(crate) struct Buffer {
     may_have_draining: bool,
     size: Size,
     shares: Shares,
-    /// Whether queues are paused, and the exceptions. This also applies to queues that are added later.
-    paused: (bool, BTreeSet<MessageQueue>),
+    /// Whether a queue is paused unless it is in `pause_exceptions`. This also applies to queues added later.
+    is_paused_by_default: bool,
+    /// The queues whose pause state is the opposite of the default.
+    pause_exceptions: BTreeSet<MessageQueue>,
     /// Where queues continue once they are added.
     moves: BTreeMap<MessageQueue, Move>,
     is_closed: bool,
@@ -132,7 +134,8 @@ impl Buffer {
             may_have_draining: false,
             size: Size::default(),
             shares: Shares::new(rules.limits),
-            paused: Default::default(),
+            is_paused_by_default: false,
+            pause_exceptions: BTreeSet::new(),
             moves: BTreeMap::new(),
             is_closed: false,
             removed: CommitCounts::default(),
@@ -152,7 +155,7 @@ impl Buffer {
         if let Some(id) = self.find(&name) {
             return id;
         }
-        let is_paused = self.paused.0 != self.paused.1.contains(&name);
+        let is_paused = self.is_paused_by_default != self.pause_exceptions.contains(&name);
         let is_closed = self.is_closed;
         let id = self.add_unnamed(name.clone(), topic, signals, now);
         self.names.insert(name.clone(), id);
@@ -243,7 +246,8 @@ impl Buffer {
             Size { messages: size.messages.min(share.messages), bytes: size.bytes.min(share.bytes) }
         };
         self.size = self.size.add(counted).sub(mem::replace(&mut slot.counted, counted));
-        if is_ready && !mem::replace(&mut slot.is_listed, true) {
+        if is_ready && !slot.is_listed {
+            slot.is_listed = true;
             self.ready.waiting.push_back(id);
         }
         let queue = &mut slot.queue;
@@ -301,14 +305,27 @@ impl Buffer {
         let buffered = usage.buffered;
         let share = self.shares.of(*usage);
         let Size { messages, bytes } = buffered.add(requested);
-        let is_in_share =
-            bytes <= share.bytes && (messages <= share.messages || prefetch == Prefetch::Adaptive);
-        let is_in_span =
-            |max| queue.offset().is_some_and(|first| end.saturating_sub(first) <= i64::from(max));
-        !queue.is_paused()
-            && max_span.is_none_or(is_in_span)
-            && buffered.messages <= share.messages.max(requested.messages)
-            && (is_in_share || !has_strict_shares)
+        if queue.is_paused() {
+            return false;
+        }
+        if let Some(max_span) = max_span {
+            let Some(first) = queue.offset() else { return false };
+            if end.saturating_sub(first) > i64::from(max_span) {
+                return false;
+            }
+        }
+        if buffered.messages > share.messages.max(requested.messages) {
+            // The application is not keeping up, so more pulls would not raise the throughput.
+            return false;
+        }
+        if !has_strict_shares {
+            return true;
+        }
+        match prefetch {
+            Prefetch::Fixed => bytes <= share.bytes && messages <= share.messages,
+            // The application has set no message limit, so only the byte share is strict.
+            Prefetch::Adaptive => bytes <= share.bytes,
+        }
     }
 
     /// Begins the next entry of any queue. Returns `None` if `accepts` rejects it.
@@ -321,7 +338,10 @@ impl Buffer {
             let id = *self.ready.waiting.front()?;
             let mut is_ready = false;
             if let Some(slot) = self.queues.get_mut(&id) {
-                slot.is_expired |= self.rules.needs_leases && !slot.queue.has_lease(now);
+                if self.rules.needs_leases && !slot.queue.has_lease(now) {
+                    // Another member may own the queue by now.
+                    slot.is_expired = true;
+                }
                 is_ready = slot.is_ready(&self.rules);
                 if is_ready && !accepts(&slot.queue.backlog.peek()?.content) {
                     return None;
@@ -350,10 +370,12 @@ impl Buffer {
             // This saves a search of the list for each message.
             return false;
         }
-        let index = self.ready.waiting.iter().position(is_draining);
-        self.ready.waiting.rotate_left(index.unwrap_or(0));
-        self.may_have_draining = index.is_some();
-        index.is_some()
+        let Some(index) = self.ready.waiting.iter().position(is_draining) else {
+            self.may_have_draining = false;
+            return false;
+        };
+        self.ready.waiting.rotate_left(index);
+        true
     }
 
     /// Begins the next entry that may join the batch which began with `first`, and holds `keys`.
@@ -363,7 +385,13 @@ impl Buffer {
         keys: &mut BatchKeys,
         now: Instant,
     ) -> Option<(Ticket, EntryContent)> {
-        self.update(first.queue, |queue| queue.is_current(first).then(|| queue.begin(Some(keys), now)))??
+        self.update(first.queue, |queue| {
+            if !queue.is_current(first) {
+                // The queue was repositioned, paused or given up while the batch was filling.
+                return None;
+            }
+            queue.begin(Some(keys), now)
+        })?
     }
 
     /// Whether a batch of the queue `id` would wait for messages that are not sent yet, while another queue
@@ -373,16 +401,22 @@ impl Buffer {
             slot.is_ready(&self.rules)
                 && (slot.queue.buffered().messages >= max || slot.queue.caught_up_since().is_none())
         };
+        let Some(queue) = self.get(id) else { return false };
+        if queue.caught_up_since().is_none() {
+            // The broker has more messages for this batch, so the wait will be short.
+            return false;
+        }
         let mut others = self.ready.waiting.iter().filter(|other| **other != id);
-        self.get(id).is_some_and(|queue| queue.caught_up_since().is_some())
-            && others.any(|other| self.queues.get(other).is_some_and(|slot| has_backlog(slot)))
+        others.any(|other| self.queues.get(other).is_some_and(|slot| has_backlog(slot)))
     }
 
     /// Whether a message of a queue may be processed. With a time, that needs a lease that is valid then.
     pub(crate) fn may_process(&self, id: QueueId, now: Option<Instant>) -> bool {
-        self.get(id).is_some_and(|queue| {
-            queue.phase() < Phase::Released && now.is_none_or(|now| queue.has_lease(now))
-        })
+        let Some(queue) = self.get(id) else { return false };
+        if queue.phase() >= Phase::Released {
+            return false;
+        }
+        now.is_none_or(|now| queue.has_lease(now))
     }
 
     /// Divides the limits among this number of queues.
@@ -423,20 +457,21 @@ impl Buffer {
         if let Some(id) = self.find(&name) {
             self.update(id, |queue| queue.set_paused(is_paused));
         }
-        if is_paused == self.paused.0 {
-            self.paused.1.remove(&name);
+        if is_paused == self.is_paused_by_default {
+            self.pause_exceptions.remove(&name);
         } else {
-            self.paused.1.insert(name);
+            self.pause_exceptions.insert(name);
         }
     }
 
     /// Whether the application has paused all queues, and resumed none since.
     pub(crate) fn is_all_paused(&self) -> bool {
-        self.paused.0 && self.paused.1.is_empty()
+        self.is_paused_by_default && self.pause_exceptions.is_empty()
     }
 
     pub(crate) fn set_all_paused(&mut self, is_paused: bool) {
-        self.paused = (is_paused, BTreeSet::new());
+        self.is_paused_by_default = is_paused;
+        self.pause_exceptions.clear();
         self.update_all(|queue| queue.set_paused(is_paused));
     }
 
@@ -530,7 +565,8 @@ impl BufferRules {
 
 /// What is left of `limit`, if that is worth a request: half of what one may ask for.
 fn room(limit: usize, used: usize) -> Option<usize> {
-    Some(limit.saturating_sub(used)).filter(|room| *room >= limit.div_ceil(2).min(MAX_BATCH))
+    let free = limit.saturating_sub(used);
+    if free >= limit.div_ceil(2).min(MAX_BATCH) { Some(free) } else { None }
 }
 
 impl Slot {

@@ -79,19 +79,25 @@ fn repeat_all(fetcher: &Arc<Fetcher>, broker: &str) {
 
 /// Commits the offsets of the queues at `broker`. Each broker has its own loop, so that none delays the others. Never ends.
 pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
-    let (signals, interval) = (fetcher.broker(&broker), fetcher.settings.commit_interval);
-    let (mut next_commit, mut next_check) =
-        (Instant::now().checked_add(interval), Instant::now() + RESET_CHECK_INTERVAL);
-    let sooner = |at: Option<Instant>, delay| Some(at.into_iter().fold(Instant::now() + delay, Instant::min));
+    let signals = fetcher.broker(&broker);
+    let interval = fetcher.settings.commit_interval;
+    // `None` if only the application commits, because the interval is `Duration::MAX`.
+    let mut next_commit = Instant::now().checked_add(interval);
+    let mut next_check = Instant::now() + RESET_CHECK_INTERVAL;
     let mut repeats = Repeats::after(Instant::now());
     loop {
-        until(Some(next_commit.map_or(next_check, |at| at.min(next_check))), signals.commit.notified()).await;
-        let (_lock, now) = (signals.commit_lock.lock().await, Instant::now());
-        let scope = if next_commit.is_some_and(|at| at <= now) { Scope::Regular } else { Scope::Leaving };
+        until(Some(earlier(next_commit, next_check)), signals.commit.notified()).await;
+        let _lock = signals.commit_lock.lock().await;
+        let now = Instant::now();
+        let scope = match next_commit {
+            Some(due) if due <= now => Scope::Regular,
+            // A signal or the reset check woke the loop. Only hand-overs cannot wait for the interval.
+            Some(_) | None => Scope::Leaving,
+        };
         if signals.commits_soon.swap(false, Relaxed) {
             // A reset usually moves all queues, and the ignored commits of the others tell them so.
             repeats.next_all = now;
-            next_commit = sooner(next_commit, EARLY_COMMIT);
+            next_commit = Some(earlier(next_commit, Instant::now() + EARLY_COMMIT));
         }
         if scope == Scope::Regular {
             next_commit = now.checked_add(interval);
@@ -105,10 +111,15 @@ pub(crate) async fn run(fetcher: Arc<Fetcher>, broker: Arc<str>) {
             (is_check_due && resets::needs_regular_check(queue, now)) || may_overwrite(queue, scope)
         };
         resets::check(fetcher.queues(|queue| *queue.name.broker() == *broker && needs_check(queue))).await;
-        if !commit(&fetcher, &broker, scope).await && fetcher.settings.commits_by_itself() {
+        let is_complete = commit(&fetcher, &broker, scope).await;
+        if !is_complete && fetcher.settings.commits_by_itself() {
             next_commit = Some(Instant::now() + COMMIT_RETRY_PAUSE);
         }
     }
+}
+
+fn earlier(one: Option<Instant>, other: Instant) -> Instant {
+    one.map_or(other, |one| one.min(other))
 }
 
 /// Commits the offsets that have changed, at all brokers.
@@ -197,8 +208,9 @@ impl Commit {
             let send = |state: &mut QueueState| {
                 let may_wait = is_regular && state.phase() == Phase::Active;
                 let offset = due_offset(state, scope)?;
-                copies
-                    .extend(state.activity.server.clone().map(|server| (state.name.clone(), offset, server)));
+                if let Some(server) = &state.activity.server {
+                    copies.push((state.name.clone(), offset, server.clone()));
+                }
                 if state.stored.is_provisional || (may_wait && state.stored.is_unread) {
                     // The commit would replace an offset that the queue has not seen.
                     is_postponed = true;

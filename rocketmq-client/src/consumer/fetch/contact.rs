@@ -47,10 +47,16 @@ impl Contact {
 
     /// Whether there has been no gap since `server` has answered at that time.
     pub(super) fn lasts_since(&self, server: &Peer, answered: Instant) -> bool {
-        let covers = |series: &Series| {
-            series.server == *server && series.first <= answered && series.last.elapsed() < MAX_GAP
-        };
-        answered.elapsed() < MAX_GAP || self.0.lock().as_ref().is_some_and(covers)
+        if answered.elapsed() < MAX_GAP {
+            return true;
+        }
+        // The caller's own response is too old, but responses to other queues may cover the time since.
+        match &*self.0.lock() {
+            Some(series) if series.server == *server => {
+                series.first <= answered && series.last.elapsed() < MAX_GAP
+            }
+            Some(_) | None => false,
+        }
     }
 }
 

@@ -84,7 +84,11 @@ async fn is_same_broker(
     }
     let verified = fetcher.verified.get(queue.shared_broker());
     let mut last_probe = verified.last_probe.lock().await;
-    if let Some(probe) = last_probe.as_ref().filter(|probe| probe.peer == *peer && probe.ended_at >= began) {
+    if let Some(probe) = &*last_probe
+        && probe.peer == *peer
+        && probe.ended_at >= began
+    {
+        // Another task probed the same address while this one was waiting.
         return probe.has_message.clone();
     }
     let has_message = known.is_at(peer).await;

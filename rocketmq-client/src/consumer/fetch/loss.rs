@@ -129,11 +129,10 @@ impl<'a> LossWatch<'a> {
 
     /// Whether a pull at `server` would continue the pulls before it without a gap, and so needs no check.
     pub(super) fn has_contact(&self, server: &Peer) -> bool {
-        self.known
-            .lock()
-            .contact
-            .as_ref()
-            .is_some_and(|(last, at)| last == server && self.contact.lasts_since(server, *at))
+        match &self.known.lock().contact {
+            Some((last, at)) if last == server => self.contact.lasts_since(server, *at),
+            Some(_) | None => false,
+        }
     }
 
     /// Reads the last message again if the contact was broken. Returns the response if that message is gone.
@@ -246,7 +245,11 @@ impl LossWatch<'_> {
         loop {
             let known = self.known.lock().clone();
             if known.last.is_none() && known.seek != remembered {
-                remembered = boxed(self.remember_previous(known.seek)).await.and(known.seek);
+                remembered = match boxed(self.remember_previous(known.seek)).await {
+                    Some(()) => known.seek,
+                    // Try again in the next round.
+                    None => None,
+                };
             } else if known.checked != known.last || known.needs_read {
                 boxed(self.check(known, &mut searches)).await;
             }
@@ -291,7 +294,11 @@ impl LossWatch<'_> {
             Ok(true) => searches.pauses.reset(),
             _ => {}
         }
-        let is_lost = !matches!(searched, Ok(true)) && is_gone(&master, checked).await.ok()?.is_some();
+        let is_lost = match searched {
+            Ok(true) => false,
+            // The search was skipped, not served or inconclusive, so reread the message itself.
+            Ok(false) | Err(_) => is_gone(&master, checked).await.ok()?.is_some(),
+        };
         let Queue { fetcher, name, .. } = self.queue;
         if let Err(error) = searched {
             searches.next = Instant::now() + searches.pauses.next();
@@ -304,9 +311,15 @@ impl LossWatch<'_> {
             // The queue has moved during the check, so the result is stale.
             return None;
         }
-        known.needs_read &= !before.needs_read;
+        if before.needs_read {
+            // This check made up for the refused read. A refusal during the check is left to the next round.
+            known.needs_read = false;
+        }
         if is_lost {
-            (known.last, known.checked, known.contact) = (Some(checked), Some(checked), None);
+            // The puller does the recovery: without contact, its next pull first rereads `last`.
+            known.last = Some(checked);
+            known.checked = Some(checked);
+            known.contact = None;
             drop(known);
             self.queue.update(QueueState::interrupt);
         } else if known.checked == before.checked {

@@ -263,8 +263,10 @@ impl<'a> Puller<'a> {
         let options = options_with(self.monitor.poll_time(queue.topic().settings.poll_time));
         let target = PullTarget { queue, epoch, id, peer, is_proxy: queue.is_proxied(), options };
         let in_flight = InFlight::new(queue);
-        // A proxy may drop the response. That shows soon only if the broker had to respond at once.
-        let may_be_held = !(credit.is_trial || (target.is_proxy && backlog.is_some()));
+        // A proxy may drop the response. That can be detected quickly only if the broker must respond at once.
+        let expects_backlog_at_proxy = target.is_proxy && backlog.is_some();
+        // A trial reserves buffer capacity, which a held request would keep from the other queues.
+        let may_be_held = !credit.is_trial && !expects_backlog_at_proxy;
         if let Some(backlog) = backlog
             && self.may_pipeline(&target)
         {
@@ -338,10 +340,15 @@ impl<'a> Puller<'a> {
 
     /// Whether several pulls would help, and no check is due before them.
     fn may_pipeline(&self, target: &PullTarget<'_>) -> bool {
-        self.forecast.depth.requests().min(target.max_pulls()) > 1
-            && self.forecast.stride.is_some()
-            && self.filter == FilterState::Valid
-            && self.loss.has_contact(&target.peer)
+        if self.forecast.depth.requests().min(target.max_pulls()) <= 1 {
+            return false;
+        }
+        if self.forecast.stride.is_none() {
+            // The offsets of further pulls cannot be predicted.
+            return false;
+        }
+        // Only single pulls verify the filter and check for lost messages.
+        self.filter == FilterState::Valid && self.loss.has_contact(&target.peer)
     }
 
     /// Pulls with several requests in flight, until none is left, one fails, or another server is to be

@@ -18,7 +18,11 @@ use crate::{
 /// Reads the response to a pull of `queue` from `offset` on. Messages that the filter rejects are left out.
 pub(super) fn read(queue: &Queue, body: Bytes, offset: i64, response: &PullResponse) -> Pulled {
     let (settings, name) = (&queue.topic().settings, &queue.name);
-    let in_response = response.offset_delta.is_none().then(|| settings.in_response(&body, name)).flatten();
+    let in_response = match response.offset_delta {
+        None => settings.in_response(&body, name),
+        // The offsets of a static topic must be translated, which `read_packed` does.
+        Some(_) => None,
+    };
     let (mut entries, next_offset) = match in_response {
         Some(messages) => (
             messages.into_iter().map(|message| BufferEntry::new(message, None)).collect(),

@@ -57,18 +57,23 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
         loop {
             let arrived = window.arrived();
             let is_closed = fetcher.closing.is_cancelled();
-            let changed = is_closed.then(|| window.changed());
+            // After the close, any buffer update may be the one that finishes draining the last queue.
+            let changed = if is_closed { Some(window.changed()) } else { None };
             if let Some(next) = fetcher.try_next() {
                 return next;
             }
-            if is_closed
-                && !window.read(|buffer| buffer.queues().any(|queue| fetcher.awaits(queue, receiver)))
-            {
-                return Err(ReceiveError::Closed);
-            } else if !is_closed && let Some(failure) = window.take_failure() {
+            if is_closed {
+                // A closed consumer still delivers the messages that its hand-overs wait for.
+                let is_needed =
+                    window.read(|buffer| buffer.queues().any(|queue| fetcher.still_needs(queue, receiver)));
+                if !is_needed {
+                    return Err(ReceiveError::Closed);
+                }
+            } else if let Some(failure) = window.take_failure() {
+                // A background task left this error for the next receiver that finds no message.
                 return Err(failure);
             }
-            let ended = async {
+            let closed_or_changed = async {
                 match changed {
                     Some(changed) => changed.await,
                     None => fetcher.closing.cancelled().await,
@@ -77,7 +82,7 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
             tokio::select! {
                 biased;
                 () = window.wait(arrived) => {}
-                () = ended => {}
+                () = closed_or_changed => {}
                 never = fetcher.task.keep_running(&self.ensure_running) => match never {},
             }
         }
@@ -96,13 +101,16 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
 
     fn fill(&self, batch: &mut Batch<Fetched>) -> bool {
         let fetcher = self.fetcher;
-        // The messages of a queue that was moved, paused or given up meanwhile go back.
-        let phase = |buffer: &Buffer, it: &Fetched| {
-            buffer.get(it.ticket.queue).filter(|queue| queue.is_current(it.ticket)).map(QueueState::phase)
+        // The phase of a message's queue, or `None` if the message is stale: its queue was repositioned, paused or given up while the batch was waiting.
+        let phase = |buffer: &Buffer, message: &Fetched| match buffer.get(message.ticket.queue) {
+            Some(queue) if queue.is_current(message.ticket) => Some(queue.phase()),
+            Some(_) | None => None,
         };
         let phases = fetcher.window.read(|buffer| Vec::from_iter(batch.iter().map(|it| phase(buffer, it))));
-        let mut current = phases.iter();
-        drop(batch.extract(|_| current.next() == Some(&None)));
+        let mut in_batch_order = phases.iter();
+        let stale = batch.extract(|_| in_batch_order.next() == Some(&None));
+        // `Fetched::drop` returns each message to the buffer. It takes the buffer's lock, so this cannot be done inside the `read` above.
+        drop(stale);
         if fetcher.settings.is_ordered() {
             while fetcher.fill_in_order(batch) {}
             if fetcher.delays_other_queues(batch) {
@@ -117,7 +125,11 @@ impl<F: Fn() + Sync> DeliverySource for FetchSource<'_, F> {
                 batch.extend(fetcher.open(begun, now).and_then(Result::ok));
             }
         }
-        !phases.contains(&Some(Phase::Draining)) && !fetcher.holds_span(batch)
+        if phases.contains(&Some(Phase::Draining)) {
+            // A hand-over is waiting for this batch.
+            return false;
+        }
+        !fetcher.holds_span(batch)
     }
 
     /// The messages of an ordered batch have already waited while the batches of other queues were filling.
@@ -174,7 +186,9 @@ impl Fetcher {
             if is_due || buffer.prefer_draining() { buffer.next(now, |_| true) } else { None }
         };
         loop {
-            if let Some(next) = self.open(self.take(now, begin)?, now) {
+            let entry = self.take(now, begin)?;
+            // If the entry is unreadable, go on to the next one.
+            if let Some(next) = self.open(entry, now) {
                 return Some(next);
             }
         }
@@ -201,16 +215,20 @@ impl Fetcher {
         let failure = match content {
             EntryContent::Message(message) => match message.unpack() {
                 Ok(message) => return Some(Ok(Fetched::new(message, Arc::clone(self), ticket, now))),
-                Err(error) => Ok(Box::new(error)),
+                Err(error) => {
+                    self.report_unreadable(ticket.queue.topic, &error);
+                    None
+                }
             },
-            EntryContent::Unreadable(error) => Ok(error),
-            EntryContent::Failure(error) => Err(*error),
+            EntryContent::Unreadable(error) => {
+                self.report_unreadable(ticket.queue.topic, &error);
+                None
+            }
+            EntryContent::Failure(error) => Some(*error),
         };
-        if let Ok(error) = &failure {
-            self.report_unreadable(ticket.queue.topic, error);
-        }
+        // No `Fetched` owns the ticket, so it is returned here. The report comes first, so that no commit passes an unreported message.
         self.update(|buffer| buffer.update(ticket.queue, |queue| queue.finish(ticket)));
-        failure.err().map(Err)
+        failure.map(Err)
     }
 
     /// Adds the next messages of the batch's queue. Returns true after an unreadable message, which may have
@@ -236,30 +254,39 @@ impl Fetcher {
     /// or the others fill the buffer.
     fn delays_other_queues(&self, batch: &Batch<Fetched>) -> bool {
         let Some(id) = batch.iter().next().map(|first| first.ticket.queue) else { return false };
+        if self.window.read(|buffer| buffer.delays_backlog(id, batch.max.get())) {
+            // This queue has caught up, while another queue could fill a whole batch.
+            return true;
+        }
+        // If this queue has no pull in flight and the other queues fill the buffer, no more messages can arrive.
         let is_idle =
             |buffer: &Buffer| buffer.get(id).is_some_and(|queue| queue.activity.idle_since.is_some());
-        self.window.read(|buffer| buffer.delays_backlog(id, batch.max.get()))
-            || (self.window.read(is_idle) && self.window.is_full())
+        self.window.read(is_idle) && self.window.is_full()
     }
 
     /// Whether a queue cannot be read further until a message of `batch` is finished.
     fn holds_span(&self, batch: &Batch<Fetched>) -> bool {
-        let holds = |buffer: &Buffer, it: &Fetched| {
-            buffer.get(it.ticket.queue).is_some_and(|queue| queue.is_first(it.ticket))
-                && buffer.stall(it.ticket.queue) == Some(Stall::Span)
+        if self.settings.max_span.is_none() {
+            return false;
+        }
+        let holds = |buffer: &Buffer, ticket: Ticket| {
+            let Some(queue) = buffer.get(ticket.queue) else { return false };
+            queue.is_first(ticket) && buffer.stall(ticket.queue) == Some(Stall::Span)
         };
-        self.settings.max_span.is_some()
-            && self.window.read(|buffer| batch.iter().any(|it| holds(buffer, it)))
+        self.window.read(|buffer| batch.iter().any(|message| holds(buffer, message.ticket)))
     }
 
-    /// Whether a receiver of a closed consumer still waits for `queue`.
-    fn awaits(&self, queue: &QueueState, receiver: Receiver) -> bool {
-        self.settings.rules.fills_gaps
-            && match receiver {
-                Receiver::Application => queue.needs_receiver(),
-                // A handler in progress may still fail, and its message be repeated before the hand-over.
-                Receiver::Handler => queue.phase() < Phase::Released,
-            }
+    /// Whether `queue` may still deliver a message to `receiver` after the consumer was closed.
+    fn still_needs(&self, queue: &QueueState, receiver: Receiver) -> bool {
+        if !self.settings.rules.fills_gaps {
+            // This kind of consumer delivers nothing from a draining queue.
+            return false;
+        }
+        match receiver {
+            Receiver::Application => queue.needs_receiver(),
+            // A running handler may still fail, and its message may be retried before the hand-over.
+            Receiver::Handler => queue.phase() < Phase::Released,
+        }
     }
 }
 

@@ -120,10 +120,12 @@ pub(super) async fn ask(queue: &Queue) {
 
 /// Whether the stored offset of `queue` has to be read every [`RESET_CHECK_INTERVAL`].
 pub(super) fn needs_regular_check(queue: &QueueState, now: Instant) -> bool {
+    if queue.phase() != Phase::Active || queue.offset().is_none() {
+        return false;
+    }
+    // An idle queue sends no pull that could report a reset.
     let is_idle = queue.activity.idle_since.is_some_and(|since| now - since >= MIN_IDLE);
-    queue.phase() == Phase::Active
-        && queue.offset().is_some()
-        && (is_idle || needs_check_before_commit(queue))
+    is_idle || needs_check_before_commit(queue)
 }
 
 /// Whether a commit could replace a stored offset that `queue` has not seen.

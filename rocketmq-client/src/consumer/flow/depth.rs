@@ -61,10 +61,22 @@ impl Depth {
     ) {
         let taken = self.received as f64 - buffered as f64 / per_response as f64;
         let round_trip = now - sent;
-        self.shortest.take_if(|(shortest, at)| round_trip <= *shortest || now - *at > ROUND_TRIP_LIFE);
-        let (shortest, _) = *self.shortest.get_or_insert((round_trip, now));
+        let shortest = match self.shortest {
+            Some((shortest, at)) if shortest < round_trip && now - at <= ROUND_TRIP_LIFE => shortest,
+            // This round trip is the new minimum, or the old minimum has expired.
+            Some(_) | None => {
+                self.shortest = Some((round_trip, now));
+                round_trip
+            }
+        };
         self.last = Some(Consumption { taken, at: now });
-        if let Some(before) = before.filter(|before| now > before.at && self.single_until <= Some(now)) {
+        if self.single_until.is_some_and(|until| now < until) {
+            // The estimate stays at one request after a failure.
+            return;
+        }
+        if let Some(before) = before
+            && now > before.at
+        {
             let sample = 2.0 * (taken - before.taken).max(0.0) * shortest.div_duration_f64(now - before.at);
             self.responses = sample.max(self.responses + (sample - self.responses) * DECAY);
         }

@@ -473,7 +473,12 @@ impl<B: Buffered> Window<B> {
         let bytes = state.bytes_for(self.limits, demand);
         let trial_bytes = if demand.may_be_held { bytes } else { 0 };
         let is_crowded = demand.may_be_held && state.is_crowded(self.limits);
-        let is_trial = trial_bytes > 0 || (is_crowded && state.may_overfill(self.limits, demand.expected));
+        let is_trial = if trial_bytes > 0 {
+            // A held request must not reserve bytes.
+            true
+        } else {
+            is_crowded && state.may_overfill(self.limits, demand.expected)
+        };
         // If held requests took room in a crowded window, quiet queues would have to take turns.
         let reserved = if is_crowded && !is_trial { 0 } else { messages };
         state.requested += reserved;
@@ -534,10 +539,8 @@ impl<B: Buffered> Window<B> {
     /// Whether no stored message is on its way, and none is requested until a receiver takes buffered ones.
     pub(crate) fn is_full(&self) -> bool {
         let state = self.state();
-        state.wanted.is_some()
-            && state.requested == state.held
-            && state.ahead.messages == 0
-            && state.buffer.has_ready()
+        let has_only_held_requests = state.requested == state.held && state.ahead.messages == 0;
+        state.wanted.is_some() && has_only_held_requests && state.buffer.has_ready()
     }
 
     /// Waits for the next [`update`](Self::update) after this call, or until the window may [be
@@ -637,11 +640,18 @@ impl<B: Buffered> WindowState<B> {
     }
 
     fn has_room(&self, limits: Size, messages: usize, demand: Demand) -> bool {
+        if !self.buffer.is_open() || self.free(limits) < messages {
+            return false;
+        }
         let taken = self.buffer.size().bytes + self.expected_bytes;
-        // If neither a response nor a receiver can make more room, one response may exceed the limit.
-        let has_bytes = taken.saturating_add(self.bytes_for(limits, demand)) <= limits.bytes
-            || (self.expected_bytes == 0 && !self.buffer.has_ready());
-        self.buffer.is_open() && self.free(limits) >= messages && taken < limits.bytes && has_bytes
+        if taken >= limits.bytes {
+            return false;
+        }
+        if taken.saturating_add(self.bytes_for(limits, demand)) <= limits.bytes {
+            return true;
+        }
+        // If neither a pending response nor a receiver can free capacity, one response may exceed the limit.
+        self.expected_bytes == 0 && !self.buffer.has_ready()
     }
 
     /// Whether a receiver that leaves messages has to wake another one. A quick receiver empties the buffer

@@ -272,13 +272,15 @@ impl GroupStart {
             }
             let failures = ends.iter().filter(|end| !is_read(end)).filter_map(|end| end.as_ref().err());
             let mut failures = failures.chain(stored.iter().filter_map(|offset| offset.as_ref().err()));
-            let lacks_master = queues
-                .iter()
-                .any(|queue| self.store.lacks_master(queue))
-                .then_some(&OffsetError::NoSuchBroker);
-            if let Some(error) =
-                failures.find(|error| !matches!(error, OffsetError::NoSuchQueue)).or(lacks_master)
-            {
+            let lacks_master = queues.iter().any(|queue| self.store.lacks_master(queue));
+            // A queue that does not exist has no offset. Any other failure may hide one.
+            let doubt = match failures.find(|error| !matches!(error, OffsetError::NoSuchQueue)) {
+                Some(error) => Some(error),
+                // A replica may lack an offset that its master has stored.
+                None if lacks_master => Some(&OffsetError::NoSuchBroker),
+                None => None,
+            };
+            if let Some(error) = doubt {
                 let (group, topic) = (&self.store.group, &self.monitor.settings.topic);
                 tracing::warn!(%group, %topic, %error, "it is not known whether the group is new, so queues without an offset begin at their first message");
                 return Ok(Decision::Unknown);
@@ -317,10 +319,16 @@ impl GroupStart {
         queue: &MessageQueue,
         found: Result<i64, OffsetError>,
     ) -> Result<i64, OffsetError> {
-        let is_young = matches!(&found, Err(OffsetError::Operation(error)) if is_rejection(error))
-            && (self.rule.position, self.rule.young_queues) == (QueuePosition::Latest, Uncommitted::Zero)
-            && matches!(self.store.read(Uncommitted::Zero, vec![queue.clone()]).await[..], [Ok(Some(0))]);
-        if is_young { Ok(0) } else { found }
+        let is_refused = matches!(&found, Err(OffsetError::Operation(error)) if is_rejection(error));
+        let may_start_at_zero =
+            self.rule.position == QueuePosition::Latest && self.rule.young_queues == Uncommitted::Zero;
+        if !is_refused || !may_start_at_zero {
+            return found;
+        }
+        match self.store.read(Uncommitted::Zero, vec![queue.clone()]).await[..] {
+            [Ok(Some(0))] => Ok(0),
+            _ => found,
+        }
     }
 
     /// Stores the start of a new group in queues with these `ends`.
@@ -330,7 +338,10 @@ impl GroupStart {
         if self.rule.young_queues == Uncommitted::Zero {
             let named = self.store.read(Uncommitted::Zero, names(&starts)).await;
             for ((_, start), named) in starts.iter_mut().zip(named) {
-                *start = named.ok().flatten().map_or(*start, |named| named.min(*start));
+                // The broker reports 0 for a young queue.
+                if let Ok(Some(named)) = named {
+                    *start = named.min(*start);
+                }
             }
         }
         *self.unstored.lock() = ends;
@@ -362,9 +373,11 @@ impl GroupStart {
         loop {
             let mut stored = self.store.read(Uncommitted::NotFound, missing.clone()).await.into_iter();
             missing.retain(|_| matches!(stored.next(), Some(Ok(None))));
-            if missing.is_empty() || before.replace(missing.len()) == Some(missing.len()) {
+            if missing.is_empty() || before == Some(missing.len()) {
+                // All queues have an offset, or no other consumer has stored one since the last round.
                 return;
             }
+            before = Some(missing.len());
             sleep(SECOND_LOOK).await;
         }
     }

@@ -96,9 +96,11 @@ impl OffsetStore {
 
     /// Warns if the offset may be missing because the file is from another cluster, or brokers have new names.
     fn read_file(&self, file: &OffsetFile, queue: &MessageQueue) -> Option<i64> {
-        let (offset, topic) = (file.offset(queue), queue.topic());
-        let route = offset.is_none().then(|| self.client.routes.cached_whole(topic)).flatten();
-        let Some(route) = route else { return offset };
+        if let Some(offset) = file.offset(queue) {
+            return Some(offset);
+        }
+        let topic = queue.topic();
+        let route = self.client.routes.cached_whole(topic)?;
         let mut brokers = file.brokers(topic);
         brokers.retain(|broker| route.queue_datas.iter().all(|known| known.broker_name != *broker));
         if !brokers.is_empty() && self.client.log.is_due(&format!("file {} {topic}", self.group)) {
@@ -118,16 +120,22 @@ impl OffsetStore {
     pub(crate) fn write(&self, offsets: Vec<(MessageQueue, i64)>) -> SyncBoxFuture<'_, Vec<Written>> {
         boxed_sync(async move {
             let count = offsets.len();
-            let written = match &self.file {
-            _ if count == 0 => return Vec::new(),
-            None => return self.commit(offsets).await.iter().map(|(_, result)| Written::of(result)).collect(),
-            Some(file) => Arc::clone(file).store(offsets).await.inspect_err(|error| {
-                if self.client.log.is_due(&format!("file {}", self.group)) {
-                    tracing::warn!(group = %self.group, file = ?file.path, %error, "the offsets cannot be written: a restart repeats messages");
+            if count == 0 {
+                return Vec::new();
+            }
+            let Some(file) = &self.file else {
+                return self.commit(offsets).await.iter().map(|(_, result)| Written::of(result)).collect();
+            };
+            let written = match Arc::clone(file).store(offsets).await {
+                Ok(()) => Written::Stored,
+                Err(error) => {
+                    if self.client.log.is_due(&format!("file {}", self.group)) {
+                        tracing::warn!(group = %self.group, file = ?file.path, %error, "the offsets cannot be written: a restart repeats messages");
+                    }
+                    Written::Failed(Certainty::Unknown)
                 }
-            }),
-        };
-            vec![if written.is_ok() { Written::Stored } else { Written::Failed(Certainty::Unknown) }; count]
+            };
+            vec![written; count]
         })
     }
 

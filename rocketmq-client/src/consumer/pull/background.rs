@@ -107,12 +107,10 @@ async fn assign_all(shared: &PullShared, tasks: &mut JoinSet<()>) {
         while let Some(ended) = tasks.try_join_next() {
             joined(ended);
         }
-        let queues = shared
-            .queues
-            .clone()
-            .unwrap_or_else(|| readable_queues(&topic.name, &route))
-            .into_iter()
-            .collect::<BTreeSet<_>>();
+        let queues = match &shared.queues {
+            Some(chosen) => BTreeSet::from_iter(chosen.iter().cloned()),
+            None => BTreeSet::from_iter(readable_queues(&topic.name, &route)),
+        };
         remove_missing(&queues, &mut assigned);
         fetcher.window.set_requesters(requesters(queues.len(), fetcher.window.limits.messages));
         if fetcher.settings.is_ordered() {

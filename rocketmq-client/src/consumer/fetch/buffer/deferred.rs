@@ -55,11 +55,14 @@ impl DeferredKeys {
 
     /// Whether an entry that was pulled belongs in the buffer.
     pub(super) fn accepts(&self, key: Option<u64>, offset: i64) -> bool {
-        self.keys.is_empty()
-            || match key.and_then(|key| self.keys.get(&key)) {
-                Some(key) => key.is_resumed && offset >= key.from,
-                None => offset >= self.pulled_to,
-            }
+        if self.keys.is_empty() {
+            return true;
+        }
+        match key.and_then(|key| self.keys.get(&key)) {
+            Some(key) => key.is_resumed && offset >= key.from,
+            // This key was not deferred, so its messages below `pulled_to` were accepted on the first pass.
+            None => offset >= self.pulled_to,
+        }
     }
 
     /// Records that the pulls have reached the offset `next`.

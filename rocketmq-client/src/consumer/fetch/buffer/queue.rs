@@ -286,11 +286,16 @@ impl QueueState {
 
     /// Goes back to the dropped messages of `key`, if it has no others left.
     fn resume_deferred(&mut self, key: u64) {
-        if self.deferred.first().is_some()
-            && !self.backlog.has_key(key)
-            && let Some(from) = self.deferred.resume(key)
-            && self.cursor.next_offset().is_some_and(|next| from < next)
-        {
+        if self.deferred.first().is_none() {
+            // No key is deferred, which is the usual case.
+            return;
+        }
+        if self.backlog.has_key(key) {
+            return;
+        }
+        let Some(from) = self.deferred.resume(key) else { return };
+        // The cursor may already have been rewound further for another key.
+        if self.cursor.next_offset().is_some_and(|next| from < next) {
             self.continue_at(from);
         }
     }
@@ -536,9 +541,11 @@ impl QueueState {
 
     /// Whether a draining queue may still need a receiver.
     pub(crate) fn needs_receiver(&self) -> bool {
-        !self.is_paused
-            && self.backlog.size().messages > 0
-            && (self.lifecycle.in_progress() > 0 || self.may_close_gap())
+        if self.is_paused || self.backlog.size().messages == 0 {
+            return false;
+        }
+        // A message in progress may still finish ahead of the buffered ones, and so open a gap.
+        self.lifecycle.in_progress() > 0 || self.may_close_gap()
     }
 
     /// Whether a message may begin, if a receiver asks for it.

@@ -25,7 +25,7 @@ pub(super) async fn wait(queue: &Queue, offset: i64) -> usize {
     }
     tokio::select! {
         messages = room => messages,
-        never = boxed(watch(queue)) => match never {},
+        never = boxed(handle_stalls(queue)) => match never {},
     }
 }
 
@@ -40,26 +40,31 @@ async fn until_room(queue: &Queue, offset: i64) -> usize {
     }
 }
 
-/// Reports a span that holds the queue, and makes room if its keys are stuck.
-async fn watch(queue: &Queue) -> Infallible {
-    let mut finished = queue.read(|state| state.lifecycle.finished());
+/// Checks periodically why `queue` cannot be pulled, and logs or resolves the stall. Never returns: [`wait`] drops this future once there is capacity.
+async fn handle_stalls(queue: &Queue) -> Infallible {
+    let mut finished_before = queue.read(|state| state.lifecycle.finished());
     let mut stuck_for = Duration::ZERO;
     loop {
         let stall = queue.fetcher.window.read(|buffer| buffer.stall(queue.id));
-        let now_finished = queue.read(|state| state.lifecycle.finished());
-        // Only a finished message is progress. A failed one that is ready for its next attempt just
-        // interrupts the stall.
-        if now_finished != finished {
-            (finished, stuck_for) = (now_finished, Duration::ZERO);
+        let finished = queue.read(|state| state.lifecycle.finished());
+        // Only a finished message counts as progress. A failed message that becomes ready for its next attempt interrupts the stall briefly, which must not reset `stuck_for`.
+        if finished != finished_before {
+            finished_before = finished;
+            stuck_for = Duration::ZERO;
         } else if stall.is_some() {
             stuck_for += STALL_CHECK_INTERVAL;
         }
         match stall {
+            // The application asked for this limit, so the stall is only logged.
             Some(Stall::Span) => report_span(queue),
+            // Messages of stuck keys fill the queue's share, and keep all other keys out.
             Some(Stall::Share) if stuck_for >= KEYS_STUCK_AFTER && queue.fetcher.settings.has_keys() => {
                 defer_keys(queue)
             }
-            Some(Stall::Share) | None => {}
+            // The keys may only be slow. Without key order, there is nothing to defer.
+            Some(Stall::Share) => {}
+            // The queue is paused or waits for a receiver, which is ordinary backpressure.
+            None => {}
         }
         sleep(STALL_CHECK_INTERVAL).await;
     }
@@ -76,9 +81,13 @@ fn report_span(queue: &Queue) {
 }
 
 fn defer_keys(queue: &Queue) {
-    let Some((messages @ 1.., offset)) = queue.update(|state| (state.defer_waiting(), state.offset())) else {
+    let Some((messages, offset)) = queue.update(|state| (state.defer_waiting(), state.offset())) else {
+        // The queue was removed.
         return;
     };
+    if messages == 0 {
+        return;
+    }
     let Queue { fetcher, name, .. } = queue;
     let group = &fetcher.group;
     if fetcher.client.log.is_due(&format!("keys {group} {name}")) {

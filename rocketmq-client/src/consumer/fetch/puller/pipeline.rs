@@ -88,21 +88,25 @@ impl<'a> Pipeline<'a> {
                     forecast.stride = None;
                     return Ok(None);
                 }
-            } else if let Pull { asked, credit, arrived: Some((body, response, round_trip)) } = first.remove()
-                && (asked.offset == offset || response.next_offset > offset)
-            {
-                let bytes = body.len();
-                let pulled = read(self.target.queue, body, asked.offset, &response);
-                // The offset of an unreadable record is not known, and so neither whether it was reported
-                // before.
-                let is_unreadable = |content: &EntryContent| matches!(content, EntryContent::Unreadable(_));
-                if asked.offset < offset && pulled.entries.iter().any(|entry| is_unreadable(&entry.content)) {
-                    forecast.stride = None;
-                    return Ok(None);
-                }
-                forecast.learn(asked, &pulled, bytes);
-                return Ok(Some(InOrder { pulled, response, round_trip, credit }));
+                continue;
             }
+            let Pull { asked, credit, arrived: Some((body, response, round_trip)) } = first.remove() else {
+                continue;
+            };
+            if asked.offset != offset && response.next_offset <= offset {
+                // Earlier responses have already covered this whole response.
+                continue;
+            }
+            let bytes = body.len();
+            let pulled = read(self.target.queue, body, asked.offset, &response);
+            let is_unreadable = |content: &EntryContent| matches!(content, EntryContent::Unreadable(_));
+            if asked.offset < offset && pulled.entries.iter().any(|entry| is_unreadable(&entry.content)) {
+                // This response overlaps the previous one. An unreadable record has no reliable offset, so it may have been reported already. Fall back to a single pull at the exact offset.
+                forecast.stride = None;
+                return Ok(None);
+            }
+            forecast.learn(asked, &pulled, bytes);
+            return Ok(Some(InOrder { pulled, response, round_trip, credit }));
         }
     }
 
@@ -114,13 +118,17 @@ impl<'a> Pipeline<'a> {
 
     /// Pulls from `offset` on, if the first pull begins later. Returns false if there is no room for that.
     fn fill_gap(&mut self, offset: i64, forecast: &Forecast) -> bool {
-        let Some((&next, _)) = self.pulls.first_key_value().filter(|(next, _)| **next > offset) else {
-            return true;
+        let next = match self.pulls.first_key_value() {
+            Some((&next, _)) if next > offset => next,
+            // There is no gap.
+            Some(_) | None => return true,
         };
         let Some(Stride { messages, bytes, .. }) = forecast.stride else { return false };
         let messages = messages.min(usize::try_from(next - offset).unwrap_or(usize::MAX));
         let credit = self.target.queue.fetcher.window.reserve_ahead(Size { messages, bytes }, usize::MAX);
-        credit.map(|credit| self.send(offset, credit, forecast)).is_some()
+        let Some(credit) = credit else { return false };
+        self.send(offset, credit, forecast);
+        true
     }
 
     /// Makes further pulls, up to the depth and as long as the application keeps up.
@@ -128,7 +136,11 @@ impl<'a> Pipeline<'a> {
         let queue = self.target.queue;
         let fetcher = &self.target.queue.fetcher;
         let depth = forecast.depth.requests().min(self.target.max_pulls());
-        let Some(stride) = forecast.stride.filter(|_| depth > 1) else { return };
+        if depth <= 1 {
+            // Let the pipeline run empty, so that the puller returns to single pulls.
+            return;
+        }
+        let Some(stride) = forecast.stride else { return };
         self.unrequested.start =
             if self.pulls.is_empty() { offset } else { self.unrequested.start.max(offset) };
         while self.pulls.len() < depth && !self.unrequested.is_empty() {
@@ -144,8 +156,10 @@ impl<'a> Pipeline<'a> {
                 return;
             }
             let Some(credit) = fetcher.window.reserve_ahead(wanted, fetcher.window.limits.messages) else {
-                // The probe is left out, so that it keeps no smaller pull from being made.
-                self.sent += u32::from(self.sent.is_multiple_of(PULLS_PER_PROBE));
+                if self.sent.is_multiple_of(PULLS_PER_PROBE) {
+                    // Skip this probe, so that it does not block a smaller pull that would fit.
+                    self.sent += 1;
+                }
                 return;
             };
             self.unrequested.start = to;

@@ -128,7 +128,10 @@ impl OffsetFile {
 
     fn write(&self) -> io::Result<()> {
         let lock = locked(&self.lock);
-        lock.as_ref().ok_or_else(|| io::Error::other("the consumer has ended"))?;
+        if lock.is_none() {
+            // The file is closed, and another member may be using it.
+            return Err(io::Error::other("the consumer has ended"));
+        }
         let (temporary, content) =
             (with_suffix(&self.path, ".tmp"), encode(&locked(&self.offsets), &self.group)?);
         File::create(&temporary)
