@@ -244,7 +244,7 @@ impl LaneState {
         }
     }
 
-    const fn len(&self) -> usize {
+    fn len(&self) -> usize {
         self.control.records.len() + self.data.records.len()
     }
 
@@ -267,7 +267,7 @@ struct Lane {
     list: List,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Slot {
     /// `None` while the writer has taken it.
     record: Option<Arc<RequestRecord>>,

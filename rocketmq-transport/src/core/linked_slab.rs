@@ -1,19 +1,18 @@
-//! Doubly linked lists whose elements share one vector.
+//! Doubly linked lists whose elements share one slab.
 
-/// Values that are addressed by index and linked into [`List`]s: order, and removal from any place in constant time.
+use slab::Slab;
+
+/// Values that are addressed by index and linked into [`List`]s. A list keeps insertion order, and any
+/// element can be removed in constant time.
 ///
 /// Freed slots are reused, so the size follows the largest number of values held at once.
 #[derive(Debug)]
 pub(crate) struct LinkedSlab<T> {
-    slots: Vec<Slot<T>>,
-    /// The first free slot; the others follow through `next`.
-    free: Option<u32>,
-    len: usize,
+    slots: Slab<Slot<T>>,
 }
 
 #[derive(Debug)]
 struct Slot<T> {
-    /// The default value in a free slot.
     value: T,
     previous: Option<u32>,
     next: Option<u32>,
@@ -39,33 +38,22 @@ impl List {
     }
 }
 
-impl<T: Default> LinkedSlab<T> {
+impl<T> LinkedSlab<T> {
     pub(crate) const fn new() -> Self {
-        Self { slots: Vec::new(), free: None, len: 0 }
+        Self { slots: Slab::new() }
     }
 
     /// The number of values.
     #[inline]
-    pub(crate) const fn len(&self) -> usize {
-        self.len
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len()
     }
 
     /// Adds `value` at the end of `list`. Returns its index.
     #[inline]
     pub(crate) fn push(&mut self, list: &mut List, value: T) -> u32 {
-        let slot = Slot { value, previous: list.last, next: None };
-        let index = match self.free {
-            Some(index) => {
-                self.free = self.slots[index as usize].next;
-                self.slots[index as usize] = slot;
-                index
-            }
-            None => {
-                self.slots.push(slot);
-                u32::try_from(self.slots.len() - 1).expect("admission bounds the number of values below 2^32")
-            }
-        };
-        self.len += 1;
+        let index = self.slots.insert(Slot { value, previous: list.last, next: None });
+        let index = u32::try_from(index).expect("admission bounds the number of values below 2^32");
         self.append(list, index);
         index
     }
@@ -95,11 +83,7 @@ impl<T: Default> LinkedSlab<T> {
     /// Frees the slot of a value that is in no list.
     #[inline]
     pub(crate) fn remove(&mut self, index: u32) -> T {
-        let slot = &mut self.slots[index as usize];
-        slot.next = self.free;
-        self.free = Some(index);
-        self.len -= 1;
-        std::mem::take(&mut slot.value)
+        self.slots.remove(index as usize).value
     }
 
     /// The index of the value after the one at `index` in its list.
@@ -118,9 +102,9 @@ impl<T: Default> LinkedSlab<T> {
         self.slots.get_mut(index as usize).map(|slot| &mut slot.value)
     }
 
-    /// The number of slots, free ones included.
-    pub(crate) const fn capacity(&self) -> usize {
-        self.slots.len()
+    /// The number of values that fit without reallocating.
+    pub(crate) fn capacity(&self) -> usize {
+        self.slots.capacity()
     }
 
     /// Links a slot whose own links are set to the end of `list`.
@@ -182,9 +166,9 @@ mod tests {
         let (mut slab, mut list) = (LinkedSlab::new(), List::new());
         for value in 0..10_000 {
             let index = slab.push(&mut list, value);
+            assert_eq!(index, 0);
             slab.unlink(index, &mut list);
             slab.remove(index);
         }
-        assert_eq!(slab.capacity(), 1);
     }
 }

@@ -77,7 +77,7 @@ impl Ledger {
     /// Adds a waiter at the end of its queue. The caller polls it under the same lock.
     pub(super) fn enqueue(&mut self, leaf: Leaf, cost: Cost, deadline: RequestDeadline) -> u32 {
         let (queue, waiters) = self.queue_mut(leaf);
-        waiters.push(queue, Some(Waiter::new(leaf, cost, deadline)))
+        waiters.push(queue, Waiter::new(leaf, cost, deadline))
     }
 
     /// Ready once the waiter is removed: true if its cost was taken, false if its deadline has passed. Takes `waker` if it is

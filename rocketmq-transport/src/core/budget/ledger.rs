@@ -23,7 +23,7 @@ pub(super) struct Ledger {
     limits: Limits,
     pub(super) client: Gauge,
     pub(super) peers: Slab<PeerNode>,
-    pub(super) waiters: LinkedSlab<Option<Waiter>>,
+    pub(super) waiters: LinkedSlab<Waiter>,
     /// Peers whose next waiter fitted at the peer when last checked, in the order in which the client serves them.
     pub(super) rotation: VecDeque<u32>,
     /// Waiters with a reservation that they have yet to take.
@@ -204,21 +204,21 @@ impl Ledger {
     }
 
     /// The queue of `leaf`, and the waiters that it links.
-    pub(super) fn queue_mut(&mut self, leaf: Leaf) -> (&mut List, &mut LinkedSlab<Option<Waiter>>) {
+    pub(super) fn queue_mut(&mut self, leaf: Leaf) -> (&mut List, &mut LinkedSlab<Waiter>) {
         (&mut self.peers.at_mut(leaf.peer).leaves[leaf.class as usize].queue, &mut self.waiters)
     }
 
     pub(super) fn waiter(&self, index: u32) -> &Waiter {
-        self.waiters.get(index).and_then(Option::as_ref).expect(WAITS)
+        self.waiters.get(index).expect(WAITS)
     }
 
     pub(super) fn waiter_mut(&mut self, index: u32) -> &mut Waiter {
-        self.waiters.get_mut(index).and_then(Option::as_mut).expect(WAITS)
+        self.waiters.get_mut(index).expect(WAITS)
     }
 
     /// Removes a waiter that is in no list.
     pub(super) fn remove_waiter(&mut self, index: u32) -> Waiter {
-        let waiter = self.waiters.remove(index).expect(WAITS);
+        let waiter = self.waiters.remove(index);
         if self.waiters.len() == 0 && self.waiters.capacity() > MAX_IDLE_SLOTS {
             self.waiters = LinkedSlab::new();
         }

@@ -280,7 +280,9 @@ proptest! {
             peak = [peak[0].max(control.len()), peak[1].max(data.len())];
             prop_assert_eq!(test.lanes.len(), control.len() + data.len());
         }
-        prop_assert_eq!(test.capacity(), peak[0] + peak[1]);
+        // A slab starts with four slots and grows by doubling.
+        let slots = |peak: usize| peak.next_power_of_two().max(4);
+        prop_assert!(test.capacity() <= slots(peak[0]) + slots(peak[1]));
         let order = test.peek(usize::MAX);
         let (in_control, in_data): (Vec<_>, Vec<_>) =
             order.into_iter().partition(|opaque| control.contains(opaque));
