@@ -54,6 +54,9 @@ mod deprecated;
 pub mod error;
 #[cfg(feature = "fault-script")]
 pub mod fault;
+#[cfg(feature = "test-support")]
+#[doc(hidden)]
+pub mod fuzz_bridge;
 mod io;
 pub mod observe;
 mod runtime;

@@ -1,16 +1,12 @@
-//! Streams of frames: `decode_frame` on the whole stream, against the read buffer of a connection on its chunks.
+//! Checks that a connection's read buffer, fed in chunks, decodes a stream exactly as `decode_frame` does.
 
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
+use rocketmq_transport::{Command, FrameError, FrameLimits, decode_frame, fuzz_bridge::ReadBuffer};
 
-use crate::{
-    assert_one_short_line,
-    codec::{Command, FrameError, FrameLimits, decode_frame},
-    golden,
-    io::read_buffer::ReadBuffer,
-};
+use crate::{assert_one_short_line, golden};
 
-/// The input has four bytes for the limits, the chunks and the repetitions of the rest, which is the stream.
+/// The first four input bytes select the two limits, the chunk sizes and a repeat count. The rest is the stream.
 pub fn check(input: &[u8]) {
     let &[frame, header, chunks, repeats, ref stream @ ..] = input else { return };
     let limits =
@@ -59,19 +55,19 @@ fn read_whole(mut stream: &[u8], limits: &FrameLimits) -> (Vec<Command>, End) {
 }
 
 fn read_chunks(mut stream: &[u8], limits: &FrameLimits, seed: u8) -> (Vec<Command>, End) {
-    let (mut buffer, mut commands) = (ReadBuffer::new(), Vec::new());
+    let (mut buffer, mut commands) = (ReadBuffer::default(), Vec::new());
     let mut rng = fastrand::Rng::with_seed(seed.into());
     let max_chunk = (1 << (seed % 18)) + stream.len() / 256;
     loop {
-        match buffer.next(limits) {
+        match buffer.next_frame(limits) {
             Ok(Some(command)) => commands.push(command),
-            Ok(None) if stream.is_empty() => return (commands, Ok(buffer.as_ref().len())),
+            Ok(None) if stream.is_empty() => return (commands, Ok(buffer.buffered())),
             Ok(None) => {
                 if rng.u8(..8) == 0 {
                     buffer.shrink();
                 }
-                let mut chunk = &stream[..rng.usize(1..=max_chunk).min(stream.len())];
-                let read = buffer.fill(&mut chunk).now_or_never().and_then(Result::ok);
+                let chunk = &stream[..rng.usize(1..=max_chunk).min(stream.len())];
+                let read = buffer.fill(chunk).now_or_never().and_then(Result::ok);
                 stream.advance(read.filter(|read| *read > 0).expect("no false end of the stream"));
             }
             Err(error) => return (commands, Err(error)),
