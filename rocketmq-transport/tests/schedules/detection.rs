@@ -23,27 +23,29 @@ fn a_valid_outcome_violates_nothing() {
 #[test]
 fn each_violation_of_an_invariant_is_found() {
     let changes: [(&str, Change); 13] = [
-        ("I2: request 0: it did not end", |outcome| outcome.requests[0] = None),
-        ("I2: request 0: 2 frames", |outcome| {
+        ("single outcome: request 0: it did not end", |outcome| outcome.requests[0] = None),
+        ("single outcome: request 0: 2 frames", |outcome| {
             let log = &mut outcome.connections[0];
             let (sent, sent_at) = (log.sent.clone(), log.sent_at.clone());
             log.sent_at.extend(sent_at.iter().map(|(bytes, at)| (bytes + sent.len(), *at)));
             log.sent.extend(sent);
         }),
-        ("I4: request 3", |outcome| outcome.connections[0].decoded.push(3)),
-        ("I5: UsageSnapshot", |outcome| outcome.snapshots[0].usage.peers[0].pending = 1),
-        ("I7: request 1: response at", |outcome| {
+        ("truthful certainty: request 3", |outcome| outcome.connections[0].decoded.push(3)),
+        ("no leaks: UsageSnapshot", |outcome| outcome.snapshots[0].usage.peers[0].pending = 1),
+        ("no spurious failure: request 1: response at", |outcome| {
             let start = outcome.start;
             outcome.connections[0].responses.push((1, start));
         }),
-        ("I7: request 2: no cause", |outcome| outcome.connections[2].cut = None),
-        ("I8: request 0", |outcome| outcome.connections[0].responses.clear()),
-        ("I11: connection 1", |outcome| outcome.connections[1].dropped_at = Some(outcome.start)),
-        ("I12", |outcome| outcome.dials[0].ended = Some((outcome.start, DialResult::Dropped))),
-        ("I13: request 0", |outcome| delay(outcome, 5)),
-        ("I17: request 0", |outcome| delay(outcome, 2_000)),
-        ("I19: request 0", |outcome| delay(outcome, 2)),
-        ("I20: request 0", |outcome| {
+        ("no spurious failure: request 2: no cause", |outcome| outcome.connections[2].cut = None),
+        ("response matching: request 0", |outcome| outcome.connections[0].responses.clear()),
+        ("connection survival: connection 1", |outcome| {
+            outcome.connections[1].dropped_at = Some(outcome.start)
+        }),
+        ("dial survival", |outcome| outcome.dials[0].ended = Some((outcome.start, DialResult::Dropped))),
+        ("peer isolation: request 0", |outcome| delay(outcome, 5)),
+        ("deadline: request 0", |outcome| delay(outcome, 2_000)),
+        ("time accounting: request 0", |outcome| delay(outcome, 2)),
+        ("no late write: request 0", |outcome| {
             for (_, at) in &mut outcome.connections[0].sent_at {
                 *at += Duration::from_secs(3);
             }

@@ -1,4 +1,4 @@
-//! Checks the outcome of a schedule against the invariants, which are called by their numbers.
+//! Checks the outcome of a schedule against the invariants. Each violation starts with the invariant's name.
 
 use std::{collections::HashMap, fmt::Display, time::Duration};
 
@@ -19,22 +19,22 @@ pub(crate) fn check(schedule: &Schedule, outcome: &Outcome) -> Vec<String> {
     let mut checker =
         Checker { schedule, outcome, frames: sent_frames(schedule, outcome), violations: Vec::new() };
     for number in 0..schedule.requests.len() {
-        checker.i2_ends_once(number);
+        checker.check_ends_once(number);
         if let Some(request) = &outcome.requests[number] {
-            checker.i4_not_sent_is_true(number, request);
-            checker.i7_response_in_time_completes(number, request);
-            checker.i7_failure_has_its_own_cause(number, request);
-            checker.i8_response_is_its_own(number, request);
-            checker.i13_healthy_peer_is_not_slowed(number, request);
-            checker.i17_ends_in_time(number, request);
-            checker.i19_stages_add_up(number, request);
-            checker.i20_does_not_start_too_late(number, request);
+            checker.check_not_sent_is_true(number, request);
+            checker.check_response_in_time_completes(number, request);
+            checker.check_failure_has_its_own_cause(number, request);
+            checker.check_response_is_its_own(number, request);
+            checker.check_healthy_peer_is_not_slowed(number, request);
+            checker.check_ends_in_time(number, request);
+            checker.check_stages_add_up(number, request);
+            checker.check_does_not_start_too_late(number, request);
         }
     }
-    checker.i5_nothing_is_in_use();
-    checker.i11_shared_connections_stay_open();
-    checker.i12_shared_dials_continue();
-    checker.i17_close_ends_in_time();
+    checker.check_nothing_is_in_use();
+    checker.check_shared_connections_stay_open();
+    checker.check_shared_dials_continue();
+    checker.check_close_ends_in_time();
     checker.violations
 }
 
@@ -54,30 +54,30 @@ struct SentFrame {
 }
 
 impl Checker<'_> {
-    /// Every request ends exactly once, and its frame is sent at most once.
-    fn i2_ends_once(&mut self, number: usize) {
+    /// Single outcome: every request ends exactly once, and its frame is sent at most once.
+    fn check_ends_once(&mut self, number: usize) {
         if self.outcome.requests[number].is_none() {
-            self.add("I2", number, "it did not end, or its task panicked");
+            self.add("single outcome", number, "it did not end, or its task panicked");
         }
         let frames = self.frames.get(&number).map_or(0, Vec::len);
         if frames > 1 {
-            self.add("I2", number, format_args!("{frames} frames were sent"));
+            self.add("single outcome", number, format_args!("{frames} frames were sent"));
         }
     }
 
-    /// A request whose whole frame was sent does not fail with `NotSent`.
-    fn i4_not_sent_is_true(&mut self, number: usize, request: &FinishedRequest) {
+    /// Truthful certainty: a request whose whole frame was sent does not fail with `NotSent`.
+    fn check_not_sent_is_true(&mut self, number: usize, request: &FinishedRequest) {
         let RequestResult::Failed(error) = &request.result else { return };
         let decoded = self.outcome.connections.iter().any(|connection| connection.decoded.contains(&number));
         let frames = self.frames.get(&number).into_iter().flatten();
         let sent = frames.into_iter().any(|frame| frame.last_byte.is_some());
         if error.certainty() != Certainty::Unknown && (decoded || sent) {
-            self.add("I4", number, format_args!("certainty {}: {error}", error.certainty()));
+            self.add("truthful certainty", number, format_args!("certainty {}: {error}", error.certainty()));
         }
     }
 
-    /// When all requests have ended, nothing is in use, and the whole budget is free.
-    fn i5_nothing_is_in_use(&mut self) {
+    /// No leaks: when all requests have ended, nothing is in use, and the whole budget is free.
+    fn check_nothing_is_in_use(&mut self) {
         for snapshot in &self.outcome.snapshots {
             let peers = &snapshot.usage.peers;
             let used = peers.iter().flat_map(|peer| [peer.used, peer.control, peer.data, peer.long_poll]);
@@ -86,24 +86,28 @@ impl Checker<'_> {
                 + snapshot.usage.client.requests;
             let is_idle = snapshot.usage.is_idle() && snapshot.in_flight == 0 && snapshot.budget_is_free;
             if in_use > 0 || (snapshot.moment == Moment::TombstonesExpired && !is_idle) {
-                self.violations.push(format!("I5: {snapshot:?}"));
+                self.violations.push(format!("no leaks: {snapshot:?}"));
             }
         }
     }
 
-    /// A call whose response was on its way before its end completes, whatever other requests do.
-    fn i7_response_in_time_completes(&mut self, number: usize, request: &FinishedRequest) {
+    /// No spurious failure: a call whose response was on its way before its end completes, whatever other requests do.
+    fn check_response_in_time_completes(&mut self, number: usize, request: &FinishedRequest) {
         if let Some(at) = self.response_at(number)
             && !matches!(request.result, RequestResult::Completed(_))
             && (request.started..request.ended).contains(&at)
         {
             let at = self.since_start(at);
-            self.add("I7", number, format_args!("response at {at:?}, but it ended as {request:?}"));
+            self.add(
+                "no spurious failure",
+                number,
+                format_args!("response at {at:?}, but it ended as {request:?}"),
+            );
         }
     }
 
-    /// A request fails only because of its own deadline, caller, signer or peer, or the owner of the transport.
-    fn i7_failure_has_its_own_cause(&mut self, number: usize, request: &FinishedRequest) {
+    /// No spurious failure: a request fails only because of its own deadline, caller, signer or peer, or the owner of the transport.
+    fn check_failure_has_its_own_cause(&mut self, number: usize, request: &FinishedRequest) {
         let RequestResult::Failed(error) = &request.result else { return };
         let (plan, by) = (self.schedule.requests[number], request.ended);
         let reached = |at: Option<Instant>| at.is_some_and(|at| at <= by);
@@ -129,29 +133,29 @@ impl Checker<'_> {
         };
         if !has_cause {
             self.add(
-                "I7",
+                "no spurious failure",
                 number,
                 format_args!("no cause of its own at {:?}: {request:?}", self.since_start(by)),
             );
         }
     }
 
-    /// A response completes only its own request, and only after it was sent.
-    fn i8_response_is_its_own(&mut self, number: usize, request: &FinishedRequest) {
+    /// Response matching: a response completes only its own request, and only after it was sent.
+    fn check_response_is_its_own(&mut self, number: usize, request: &FinishedRequest) {
         let RequestResult::Completed(completed) = &request.result else { return };
         let other = environment::number(completed.response.body());
         if other != number || self.response_at(number).is_none_or(|at| at > request.ended) {
-            self.add("I8", number, format_args!("completed by the response to {other}"));
+            self.add("response matching", number, format_args!("completed by the response to {other}"));
         }
     }
 
-    /// A dropped request does not end its connection: if the peer is healthy, the connection stays open until the
+    /// Connection survival: a dropped request does not end its connection: if the peer is healthy, the connection stays open until the
     /// transport is closed.
-    fn i11_shared_connections_stay_open(&mut self) {
+    fn check_shared_connections_stay_open(&mut self) {
         let until = self.outcome.close.map_or(self.outcome.shutdown_at, |(began, ..)| began);
         for (place, connection) in self.outcome.connections.iter().enumerate() {
             let Some(dropped_at) = connection.dropped_at else {
-                self.violations.push(format!("I5: connection {place} is still open"));
+                self.violations.push(format!("no leaks: connection {place} is still open"));
                 continue;
             };
             let gets_response_at_once = |number: &usize| {
@@ -169,13 +173,14 @@ impl Checker<'_> {
                 && self.schedule.shutdown != Shutdown::Dropped;
             if stays_open && dropped_at < until {
                 let at = self.since_start(dropped_at);
-                self.violations.push(format!("I11: connection {place} was dropped at {at:?}"));
+                self.violations
+                    .push(format!("connection survival: connection {place} was dropped at {at:?}"));
             }
         }
     }
 
-    /// A dial continues until its own limit, whichever of its callers are dropped.
-    fn i12_shared_dials_continue(&mut self) {
+    /// Dial survival: a dial continues until its own limit, whichever of its callers are dropped.
+    fn check_shared_dials_continue(&mut self) {
         let last = self.outcome.requests.iter().flatten().map(|request| request.ended).max();
         let shutdown = match self.schedule.shutdown {
             Shutdown::Dropped => last,
@@ -187,13 +192,13 @@ impl Checker<'_> {
                 && ended < limit
                 && shutdown.is_none_or(|shutdown| ended < shutdown)
             {
-                self.violations.push(format!("I12: {dial:?} ended before its limit"));
+                self.violations.push(format!("dial survival: {dial:?} ended before its limit"));
             }
         }
     }
 
-    /// A request to a healthy peer takes as long as its signature and its response, whatever other peers do.
-    fn i13_healthy_peer_is_not_slowed(&mut self, number: usize, request: &FinishedRequest) {
+    /// Peer isolation: a request to a healthy peer takes as long as its signature and its response, whatever other peers do.
+    fn check_healthy_peer_is_not_slowed(&mut self, number: usize, request: &FinishedRequest) {
         let plan = self.schedule.requests[number];
         let RequestResult::Completed(_) = &request.result else { return };
         let response = match plan.response {
@@ -206,12 +211,12 @@ impl Checker<'_> {
         let is_healthy = self.schedule.peers[plan.peer].is_healthy() && plan.admission == Admission::Refuse;
         let elapsed = request.ended - request.started;
         if is_healthy && elapsed > expected {
-            self.add("I13", number, format_args!("{elapsed:?} at a healthy peer: {request:?}"));
+            self.add("peer isolation", number, format_args!("{elapsed:?} at a healthy peer: {request:?}"));
         }
     }
 
-    /// A request ends at its deadline, when its caller drops it, or at `start_by` if it has not started.
-    fn i17_ends_in_time(&mut self, number: usize, request: &FinishedRequest) {
+    /// Deadline: a request ends at its deadline, when its caller drops it, or at `start_by` if it has not started.
+    fn check_ends_in_time(&mut self, number: usize, request: &FinishedRequest) {
         let plan = self.schedule.requests[number];
         let started = match &request.result {
             RequestResult::Failed(error) => error.stage() >= Stage::Writing,
@@ -220,30 +225,31 @@ impl Checker<'_> {
         let start_by = plan.start_by.filter(|_| !started);
         let Some(limit) = [plan.budget, plan.dropped, start_by].into_iter().flatten().min() else { return };
         if request.ended > request.started + Duration::from_millis(limit) + TICK {
-            self.add("I17", number, format_args!("limit {limit} ms: {request:?}"));
+            self.add("deadline", number, format_args!("limit {limit} ms: {request:?}"));
         }
     }
 
-    fn i17_close_ends_in_time(&mut self) {
+    fn check_close_ends_in_time(&mut self) {
         if let Some((began, limit, ended)) = self.outcome.close
             && ended > began + limit + TICK
         {
-            self.violations.push(format!("I17: a close with a limit of {limit:?} took {:?}", ended - began));
+            self.violations
+                .push(format!("deadline: a close with a limit of {limit:?} took {:?}", ended - began));
         }
     }
 
-    /// The stages add up to the time that the caller waited.
-    fn i19_stages_add_up(&mut self, number: usize, request: &FinishedRequest) {
+    /// Time accounting: the stages add up to the time that the caller waited.
+    fn check_stages_add_up(&mut self, number: usize, request: &FinishedRequest) {
         let Some(clock) = request.result.clock() else { return };
         let sum = clock.stages().map(|(_, spent)| spent).sum::<Duration>();
         let waited = request.ended - request.started;
         if sum.abs_diff(clock.elapsed()) > TICK || sum.abs_diff(waited) > TICK {
-            self.add("I19", number, format_args!("{sum:?} of {waited:?} in {clock:?}"));
+            self.add("time accounting", number, format_args!("{sum:?} of {waited:?} in {clock:?}"));
         }
     }
 
-    /// No first byte is sent after the deadline, `start_by` or the drop.
-    fn i20_does_not_start_too_late(&mut self, number: usize, request: &FinishedRequest) {
+    /// No late write: no first byte is sent after the deadline, `start_by` or the drop.
+    fn check_does_not_start_too_late(&mut self, number: usize, request: &FinishedRequest) {
         let plan = self.schedule.requests[number];
         let limits = [plan.budget, plan.start_by, plan.dropped];
         let Some(limit) = limits.into_iter().flatten().min() else { return };
@@ -251,7 +257,7 @@ impl Checker<'_> {
         for frame in self.frames.get(&number).cloned().unwrap_or_default() {
             if frame.first_byte > limit {
                 let at = self.since_start(frame.first_byte);
-                self.add("I20", number, format_args!("first byte sent at {at:?}: {request:?}"));
+                self.add("no late write", number, format_args!("first byte sent at {at:?}: {request:?}"));
             }
         }
     }

@@ -53,7 +53,10 @@ fn requests_that_wait_get_their_responses_although_most_others_are_abandoned() {
             let request = request.as_ref().expect("a checked request");
             let is_abandoned = plan.dropped.is_some() || plan.response == ResponsePlan::Never;
             let is_completed = matches!(request.result, RequestResult::Completed(_));
-            assert!(is_abandoned || is_completed, "seed {seed}, I7: {plan:?} ended as {request:?}");
+            assert!(
+                is_abandoned || is_completed,
+                "seed {seed}, no spurious failure: {plan:?} ended as {request:?}"
+            );
         }
     }
 }

@@ -29,7 +29,11 @@ fn a_fault_in_one_request_does_not_change_the_result_of_another() {
             summaries.collect::<Vec<_>>()
         });
         assert_ne!(with_fault[0].0, "completed", "seed {seed}: {fault:?} has no effect");
-        assert_eq!(without[1..], with_fault[1..], "seed {seed}, I7: {fault:?} changes another\n{with:#?}");
+        assert_eq!(
+            without[1..],
+            with_fault[1..],
+            "seed {seed}, no spurious failure: {fault:?} changes another\n{with:#?}"
+        );
     }
 }
 
