@@ -1,4 +1,4 @@
-//! The addresses that brokers announce, and those at which they can be reached.
+//! Translating brokers' announced addresses into reachable ones, and this client's own identity.
 
 mod announced;
 pub(crate) mod broker;

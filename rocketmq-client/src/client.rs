@@ -17,15 +17,17 @@ use crate::{
     producer::ProducerBuilder,
 };
 
-/// A client of one cluster. It makes producers, consumers, and the handles for offsets and administration.
+/// A client for one RocketMQ cluster. It creates producers, consumers, and the [`Offsets`] and [`Admin`]
+/// handles.
 ///
-/// They share the connections, the routes and the heartbeats, so a process usually has one client. Consumers receive their messages on a
-/// second connection to each broker, so that no other response waits behind a backlog. A program that only sends
-/// can use [`Producer::builder`](crate::Producer::builder), which creates one for its producer.
+/// Everything created from a client shares its connections, routes and heartbeats, so a process usually needs
+/// only one client. Consumers fetch messages over a second connection to each broker, so that a backlog does
+/// not delay other responses. A program that only sends can use
+/// [`Producer::builder`](crate::Producer::builder), which creates a client for its producer.
 ///
-/// A handle is cheap to clone. Producers and consumers keep their client alive; the drop of the last of all these
-/// handles ends all connections and tasks. A client can be used from several runtimes, as a
-/// [`Producer`](crate::Producer) can.
+/// `Client` is cheap to clone. Producers and consumers keep their client alive. Dropping the last of all
+/// these handles closes the connections and stops the background tasks. Like a [`Producer`](crate::Producer),
+/// a client can be used from several runtimes.
 ///
 /// # Examples
 ///
@@ -47,49 +49,61 @@ use crate::{
 pub struct Client(Arc<ClientCore>);
 
 impl Client {
-    /// Returns the settings of a new client.
+    /// Returns a builder for a new client.
     pub fn builder() -> ClientBuilder {
         ClientBuilder(ClientSettings::default())
     }
 
-    /// Returns the settings of a producer of `group` that uses this client.
+    /// Returns a builder for a producer in `group` that uses this client.
     ///
-    /// A group names all producers that do the same work. It has 1 to 120 characters: ASCII letters, digits, `%`, `|`,
-    /// `_` and `-`. Several producers of a client may have the same group. The settings of the connections are those of
-    /// the client; setting them on the producer is a [`BuildError::ClientSetting`].
+    /// A producer group is the name shared by all producers that do the same work. It consists of 1 to 120
+    /// ASCII letters, digits, `%`, `|`, `_` or `-`. Several producers of one client may use the same group.
+    /// Connection settings belong to the client: if one is set on the returned builder, `build` fails with
+    /// [`BuildError::ClientSetting`].
     ///
-    /// Heartbeats register the group every 30 s at the writable brokers of each topic that it has sent to in
-    /// the last 10 minutes. With a transaction checker, or after a transaction or a request, it stays
-    /// registered at all brokers of the topic as long as the producer runs; after a request, at those of its
-    /// cluster as well.
+    /// Every 30 s, heartbeats register the group with the writable brokers of each topic that the producer
+    /// sent to in the last 10 minutes. If the producer has a transaction checker, or has sent a transaction
+    /// or a request, the group stays registered with all of the topic's brokers for as long as the producer
+    /// runs. After a request, that includes the other brokers in the topic's cluster.
     pub fn producer(&self, group: impl Into<String>) -> ProducerBuilder {
         ProducerBuilder::of_client(group.into(), Arc::clone(&self.0))
     }
 
-    /// Returns the settings of a POP consumer of `group`, which receives the messages of `topic` and uses this client. It needs brokers of version
-    /// 5.0 or later, and no proxy. If in doubt, use [`group_consumer`](Self::group_consumer).
+    /// Returns a builder for a [`PopConsumer`](crate::PopConsumer) that receives messages from `topic` as
+    /// part of `group`.
     ///
-    /// A group names all consumers that share the messages. It has 1 to 255 characters: ASCII letters, digits, `%`, `|`, `_` and `-`.
+    /// POP requires brokers of version 5.0 or later, and does not work behind the proxy. If in doubt, use
+    /// [`group_consumer`](Self::group_consumer).
+    ///
+    /// The consumers in a group share the topic's messages. A group name consists of 1 to 255 ASCII letters,
+    /// digits, `%`, `|`, `_` or `-`. For a name in a `&String`, pass `name.as_str()`.
     pub fn pop_consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> PopConsumerBuilder {
         PopConsumerBuilder::new(Arc::clone(&self.0), group.into(), topic.into())
     }
 
-    /// The earlier name of [`pop_consumer`](Self::pop_consumer).
+    /// An alias of [`pop_consumer`](Self::pop_consumer), kept for compatibility. For most applications,
+    /// [`group_consumer`](Self::group_consumer) is the right choice.
     pub fn consumer(&self, group: impl Into<Arc<str>>, topic: impl Into<Arc<str>>) -> PopConsumerBuilder {
         self.pop_consumer(group, topic)
     }
 
-    /// Returns the settings of a member of `group` that divides the queues of its topics with the other members, and uses this client.
+    /// Returns a builder for a [`GroupConsumer`](crate::GroupConsumer): a member of `group` that divides its
+    /// topics' queues with the other members.
     ///
-    /// It works beside Java's `DefaultMQPushConsumer`, with brokers of version 4, and behind the proxy. The group has the same form as for
-    /// [`pop_consumer`](Self::pop_consumer).
+    /// This consumer can share a group with Java's `DefaultMQPushConsumer`, and works with 4.x brokers and
+    /// behind the proxy.
+    ///
+    /// A group name consists of 1 to 255 ASCII letters, digits, `%`, `|`, `_` or `-`. For a name in a
+    /// `&String`, pass `name.as_str()`.
     pub fn group_consumer(&self, group: impl Into<Arc<str>>) -> GroupConsumerBuilder {
         GroupConsumerBuilder::new(Arc::clone(&self.0), group.into())
     }
 
-    /// Returns the settings of a consumer of `group` that reads the queues of `topic` from an offset on, and uses this client.
+    /// Returns a builder for a [`PullConsumer`](crate::PullConsumer) in `group`, which reads each queue of
+    /// `topic` starting at an offset.
     ///
-    /// It also works with brokers of version 4. The group has the same form as for [`pop_consumer`](Self::pop_consumer).
+    /// This consumer also works with 4.x brokers. The group name follows the same rules as for
+    /// [`group_consumer`](Self::group_consumer). For a name in a `&String`, pass `name.as_str()`.
     pub fn pull_consumer(
         &self,
         group: impl Into<Arc<str>>,
@@ -98,7 +112,7 @@ impl Client {
         PullConsumerBuilder::new(Arc::clone(&self.0), group.into(), topic.into())
     }
 
-    /// Returns a handle for reading and committing the offsets of queues.
+    /// Returns a handle for reading and committing queue offsets.
     #[must_use]
     pub fn offsets(&self) -> Offsets {
         Offsets::new(Arc::clone(&self.0))
@@ -110,27 +124,33 @@ impl Client {
         Admin::new(Arc::clone(&self.0))
     }
 
-    /// Shuts the client down with all its producers: accepts no more sends, waits up to `bound` for those in progress,
-    /// unregisters all groups, and closes the connections. Sends that are still in progress then end with an error of
-    /// their own.
+    /// Gracefully shuts down the client, including all of its producers and consumers.
     ///
-    /// Consumers hand out no more messages, and return their buffered ones. Messages that handlers process, or that the application
-    /// has received and not settled, are finished first, and sends are accepted until then. Those that are left 500 ms before the bound (at most a tenth of it) count as
-    /// unfinished, and their handlers are stopped. So neither a handler nor a task that holds a message should wait for this call.
+    /// The client stops accepting sends, waits up to `bound` for the sends in progress, unregisters all
+    /// groups, and closes its connections. Each send that is still in progress then fails with its own error.
     ///
-    /// After that, sends of all producers of this client fail at once as closed. A second call returns the report of
-    /// the first. If the first call takes longer than the bound of the second, the second call ends what is left and
-    /// reports that. A shutdown takes at most half a second longer than its bound.
+    /// Consumers stop delivering, and release their buffered messages. The shutdown first waits for running
+    /// handlers, and for messages that the application has received but not yet settled (acknowledged,
+    /// retried or dead-lettered). Sends are still accepted during this wait. The wait stops 500 ms before
+    /// `bound` expires, or a tenth of `bound` before if that is less. The remaining handlers are then
+    /// cancelled, and the remaining messages count as unfinished. For this reason, do not await the shutdown
+    /// from a handler, or from a task that holds a message.
+    ///
+    /// Afterwards, sends on any of the client's producers fail immediately because the client is closed. A
+    /// second call returns the first call's report. If the second call's bound expires while the first is
+    /// still running, the second call aborts the remaining work and reports that instead. A shutdown exceeds
+    /// its bound by at most half a second.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, no more messages are received, and no more sends accepted unless handlers were still running. Another call continues the shutdown.
+    /// If the future is dropped, consumers remain stopped, and sends are rejected unless handlers were still
+    /// running. Call this method again to continue the shutdown.
     #[doc(alias("graceful shutdown", "graceful_shutdown", "drain"))]
     pub async fn shutdown(&self, bound: Duration) -> ShutdownReport {
         self.0.shut_down(bound).await
     }
 
-    /// The resources in use, by all requests and the bodies kept for retries.
+    /// Returns the resources in use by requests, including the message bodies kept for retries.
     ///
     /// The two connections to a broker share one entry.
     #[must_use]
@@ -138,8 +158,9 @@ impl Client {
         self.0.transport.usage()
     }
 
-    /// Lists up to `most` requests in flight and tombstones, which are requests that ended without their response. Each
-    /// entry is a snapshot of its own.
+    /// Lists up to `most` in-flight requests and tombstones. A tombstone marks a request that timed out or
+    /// was cancelled before its response arrived. Each entry is read separately, so the list is not an atomic
+    /// snapshot.
     #[must_use]
     pub fn in_flight(&self, most: usize) -> InFlight {
         self.0.transport.in_flight(most)
@@ -152,17 +173,18 @@ impl fmt::Debug for Client {
     }
 }
 
-/// The settings of a [`Client`], returned by [`Client::builder`].
+/// A builder for a [`Client`], returned by [`Client::builder`].
 #[derive(Clone)]
 #[must_use]
 pub struct ClientBuilder(pub(crate) ClientSettings);
 
 impl ClientBuilder {
-    /// Sets the name servers from a list such as `10.0.0.1:9876;10.0.0.2:9876`. Commas and line breaks are separators, too. At least
-    /// one is required.
+    /// Sets the name servers from a list such as `10.0.0.1:9876;10.0.0.2:9876`. Commas and line breaks also
+    /// separate entries. At least one name server is required.
     ///
-    /// They are asked in this order until one responds. An address may begin with `http://`, as in the consoles of hosted services. That
-    /// does not change the protocol. [`build`](Self::build) rejects other schemes.
+    /// Name servers are queried in this order until one responds. An address may start with `http://`, as
+    /// shown in the consoles of hosted services. The prefix does not change the protocol.
+    /// [`build`](Self::build) rejects other schemes.
     ///
     /// If the first host has the form `MQ_INST_x_y.example.com`, then `MQ_INST_x_y` is the default [`namespace`](Self::namespace), as in Java.
     pub fn namesrv(mut self, list: &str) -> Self {
@@ -170,29 +192,35 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the name servers.
+    /// Sets the name servers from parsed addresses.
     pub fn name_servers(mut self, peers: impl IntoIterator<Item = Peer>) -> Self {
         self.0.set_name_servers(peers);
         self
     }
 
-    /// Sets the name servers from the environment variable `NAMESRV_ADDR`, which the Java client reads, too. It has the form of
-    /// [`namesrv`](Self::namesrv).
+    /// Sets the name servers from the `NAMESRV_ADDR` environment variable, which the Java client also uses.
+    /// The format is the same as for [`namesrv`](Self::namesrv).
     ///
-    /// The variable is read now. If it is not set, [`build`](Self::build) fails. No other method reads the environment.
+    /// The variable is read when this method is called. If it is not set, [`build`](Self::build) fails. No
+    /// other method reads the environment.
     pub fn namesrv_from_env(mut self) -> Self {
         self.0.read_name_servers();
         self
     }
 
-    /// Sets a URL that returns the name servers, in the form of [`namesrv`](Self::namesrv) or one per line.
+    /// Sets a URL from which to fetch the name server list. The response uses the format of
+    /// [`namesrv`](Self::namesrv), or lists one address per line.
     ///
-    /// The client fetches the list when it is first used, every two minutes after that, and when no name server responds. A fetch takes up
-    /// to 3 s, and is part of the budget of the sends that wait for it. The last list is used until there is another one. Requests in flight
-    /// at a name server that is no longer in the list are completed.
+    /// The client fetches the list on first use, then every two minutes, and whenever no name server
+    /// responds. A fetch times out after 3 s, and counts against the timeout of any send that waits for it.
+    /// The previous list stays in use until a fetch succeeds. If a name server leaves the list, its in-flight
+    /// requests still complete.
     ///
-    /// The URL begins with `http://`; https and redirects are not supported. The connection is opened by the
-    /// [`connector`](Self::connector), also through a proxy, and never encrypted. Only the host of the URL is logged.
+    /// The URL must start with `http://`. HTTPS and redirects are not supported. The
+    /// [`connector`](Self::connector) opens the connection, so it can go through a proxy, but it is never
+    /// encrypted. Only the URL's host is logged.
+    ///
+    /// Requires the `http-discovery` feature.
     ///
     /// # Examples
     ///
@@ -210,24 +238,27 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets where brokers can be reached that announce an address of another network, as in containers, behind NAT or port forwarding. Default:
-    /// at the addresses that they announce.
+    /// Maps the addresses that brokers announce to addresses that this client can reach. Use it for brokers
+    /// in containers, behind NAT or behind port forwarding. Default: announced addresses are used unchanged.
     ///
-    /// The list has entries such as `172.17.0.3:10911=localhost:10911`, or `172.17.0.3=localhost` for all ports of a host. Semicolons, commas and line breaks
-    /// separate them. An entry with ports takes precedence. An address is replaced at most once, so `a=b;b=a` swaps two hosts. The addresses of
-    /// name servers are not replaced.
+    /// The list contains entries such as `172.17.0.3:10911=localhost:10911`, or `172.17.0.3=localhost` for
+    /// all ports of a host. Semicolons, commas and line breaks separate them. An entry with ports takes
+    /// precedence. An address is replaced at most once, so `a=b;b=a` swaps two hosts. Name server addresses
+    /// are not replaced.
     ///
-    /// [`build`](Self::build) fails if an entry is invalid, or two are for the same address. Replaces
-    /// [`translate_addresses`](Self::translate_addresses).
+    /// [`build`](Self::build) fails if an entry is invalid, or if two entries map the same address. This
+    /// method overrides an earlier call to [`translate_addresses`](Self::translate_addresses).
     pub fn address_map(mut self, list: &str) -> Self {
         self.0.addresses = AddressTranslation::parse(list);
         self
     }
 
-    /// Sets a function that returns where a broker can be reached, from the address that it announces. `None` means the same address.
+    /// Sets a function that translates a broker's announced address into an address that this client can
+    /// reach. If the function returns `None`, the announced address is used.
     ///
-    /// The function is called for each broker whenever a route is looked up, at least every 30 s, and should not block. If it panics, the
-    /// announced address is used. Replaces [`address_map`](Self::address_map).
+    /// The function is called for each broker whenever a route is looked up, at least every 30 s, and should
+    /// not block. If it panics, the announced address is used. This method overrides an earlier call to
+    /// [`address_map`](Self::address_map).
     ///
     /// # Examples
     ///
@@ -246,34 +277,38 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the namespace of topics and groups, as `namespace` of the Java client does. Default: none, or the instance in the
-    /// [address](Self::namesrv) of a hosted service.
+    /// Sets the namespace for topics and groups, like the Java client's `namespace`. Default: none, or the
+    /// instance id in a hosted service's [address](Self::namesrv).
     ///
-    /// Brokers then know the topic `orders` as `NAMESPACE%orders`, and groups, retry topics and dead letters in the same way. The
-    /// application uses all names without the namespace, and receives them without it. Topics that belong to the brokers are in no
-    /// namespace. A topic has at most 127 characters with its namespace.
+    /// On the brokers, the topic `orders` is then called `NAMESPACE%orders`. Groups, retry topics and
+    /// dead-letter queues are prefixed in the same way, but the brokers' system topics are not. The
+    /// application passes and receives all names without the namespace. The namespace counts towards a topic
+    /// name's limit of 127 characters.
     ///
-    /// It has ASCII letters, digits, `|`, `_` and `-`; [`build`](Self::build) rejects others.
+    /// A namespace may contain ASCII letters, digits, `|`, `_` and `-`. [`build`](Self::build) rejects other
+    /// characters.
     pub fn namespace(mut self, name: impl Into<String>) -> Self {
         self.0.namespace = Some(name.into());
         self
     }
 
-    /// Sends a namespace in the header of each request, as `namespaceV2` of the Java client does. Default: none.
+    /// Sends a namespace in every request header, like the Java client's `namespaceV2`. Default: none.
     ///
-    /// The names of topics and groups stay as they are. It is for services that keep the users of a cluster apart by this field; the
-    /// brokers of Apache RocketMQ ignore it.
+    /// Topic and group names are not changed. Some hosted services use this field to separate tenants. Apache
+    /// RocketMQ brokers ignore it.
     pub fn namespace_v2(mut self, name: impl Into<String>) -> Self {
         self.0.namespace_v2 = Some(name.into());
         self
     }
 
-    /// Sets the name in the ids under which brokers list the producers and consumers of this client, such as that of a pod. Default: the id of the
-    /// process. Java has `instanceName` for that.
+    /// Sets the instance name, such as a pod name, like Java's `instanceName`. It is part of the client ids
+    /// under which brokers list this client's producers and consumers. Default: the process id.
     ///
-    /// An id begins with `ADDRESS@NAME#`. A random number follows, so ids are unique also if names are not, and change with each start.
+    /// A client id starts with `ADDRESS@NAME#`, followed by a random number. Ids are therefore unique even if
+    /// names are not, and change on every restart.
     ///
-    /// The name has 1 to 128 ASCII letters, digits, `.`, `_` and `-`; [`build`](Self::build) rejects others.
+    /// The name consists of 1 to 128 ASCII letters, digits, `.`, `_` or `-`. [`build`](Self::build) rejects
+    /// other names.
     ///
     /// # Examples
     ///
@@ -286,20 +321,21 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the encoding of headers. Default: that of the transport's settings, which is JSON by default.
+    /// Sets the encoding of request headers. Default: the encoding in the [`transport`](Self::transport)
+    /// settings, which defaults to JSON.
     pub const fn header_encoding(mut self, encoding: HeaderEncoding) -> Self {
         self.0.encoding = Some(encoding);
         self
     }
 
-    /// Sets the signer of requests, for brokers with access control. Default: requests are not signed.
+    /// Sets the request signer, for brokers with access control (ACL). Default: requests are not signed.
     #[doc(alias("ACL", "credentials"))]
     pub fn signer(mut self, signer: Arc<dyn Signer>) -> Self {
         self.0.signer = Some(signer);
         self
     }
 
-    /// Sets the settings of the transport. Their failure log is ignored: the client logs its failures itself.
+    /// Configures the transport. Its failure log setting is ignored, because the client logs failures itself.
     pub fn transport(mut self, config: TransportConfig) -> Self {
         self.0.transport = config;
         self
@@ -312,10 +348,13 @@ impl ClientBuilder {
         self
     }
 
-    /// Encrypts all connections with TLS, those of a custom [`connector`](Self::connector) as well. Default: plain text.
+    /// Encrypts connections to name servers and brokers with TLS, including those opened by a custom
+    /// [`connector`](Self::connector). Default: plain text.
     ///
-    /// Name servers and brokers must all accept TLS: there is no fall-back to plain text. [`build`](Self::build) reads the files, and each new
-    /// connection reads them again.
+    /// All name servers and brokers must accept TLS: there is no fallback to plain text.
+    /// [`build`](Self::build) reads the certificate and key files, and each new connection reads them again.
+    ///
+    /// Requires the `tls` feature.
     ///
     /// # Examples
     ///
@@ -334,31 +373,38 @@ impl ClientBuilder {
         self
     }
 
-    /// Records in `topic` what becomes of each message: that a broker has stored it, that a consumer has
-    /// processed it, and the end of its transaction. Default: none. Java has `enableMsgTrace` for that.
+    /// Enables message traces, like Java's `enableMsgTrace`, and writes them to `topic`. Traces record when a
+    /// message was stored, when it was processed, and how its transaction ended. Default: off.
     ///
-    /// The usual topic is `RMQ_SYS_TRACE_TOPIC`. Brokers create it if their setting `traceTopicEnable` is true. `mqadmin queryMsgTraceById`
-    /// prints the records of a message.
+    /// The usual topic is `RMQ_SYS_TRACE_TOPIC`, which brokers create if `traceTopicEnable` is true.
+    /// `mqadmin queryMsgTraceById` prints a message's trace records. For a topic in a `&String`, pass
+    /// `topic.as_str()`.
     ///
-    /// They are sent in the background, after a second at the latest, and by [`shutdown`](Client::shutdown). No operation waits for them or
-    /// fails because of them. Records that cannot be sent, or are more than 2,048, are dropped, and a log line has their number.
+    /// Records are sent in the background within a second, and [`shutdown`](Client::shutdown) flushes them.
+    /// They never delay an operation or make it fail. Records are dropped if they cannot be sent, or if 2,048
+    /// are already waiting. The number of dropped records is logged.
     ///
-    /// The records are `Pub` when a broker has stored the message, `EndTransaction`, `SubBefore` when the
-    /// application gets it, and `SubAfter` when it is settled. Messages of a broker with `traceOn=false` have
-    /// none.
+    /// The record types are `Pub` (a broker stored the message), `EndTransaction`, `SubBefore` (the
+    /// application received the message) and `SubAfter` (processing succeeded or failed). Messages on a
+    /// broker with `traceOn=false` are not traced.
     pub fn trace_topic(mut self, topic: impl Into<Arc<str>>) -> Self {
         self.0.trace_topic = Some(topic.into());
         self
     }
 
-    /// Carries the context of OpenTelemetry traces from each send to the handler of its message. Default: off.
+    /// Propagates the OpenTelemetry trace context from each send to the handler that processes the message.
+    /// Default: off.
     ///
-    /// Sends add the context to the properties of their messages, with the global propagator, or as W3C Trace Context if none is set. A handler
-    /// of `run` continues the trace of its message. One of `run_batches` continues that of its first message, and has a link to each.
-    /// After `receive`, use [`ReceivedMessage::span`](crate::ReceivedMessage::span). The spans `send` and `process` have the level `INFO`.
+    /// A send injects the context into the message's properties, using the global propagator, or W3C Trace
+    /// Context if none is set. A `run` handler continues its message's trace. A `run_batches` handler
+    /// continues the first message's trace, and links to the trace of every message. With `receive`, use
+    /// [`ReceivedMessage::span`](crate::ReceivedMessage::span). The `send` and `process` spans are at the
+    /// `INFO` level.
     ///
-    /// The application's subscriber needs the layer of `tracing-opentelemetry` 0.34, for `opentelemetry` 0.33. Other versions do not see the
-    /// context.
+    /// The application's subscriber needs the `tracing-opentelemetry` 0.34 layer, with `opentelemetry` 0.33.
+    /// Other versions do not see the context.
+    ///
+    /// Requires the `opentelemetry` feature.
     #[cfg(feature = "opentelemetry")]
     #[doc(alias("tracing", "traceparent", "propagation"))]
     pub const fn opentelemetry(mut self) -> Self {
@@ -366,15 +412,15 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the maximum number of offset reads in flight at each broker, over all calls of [`Offsets`]. The consumers of each group have
-    /// the same number for themselves. Default 8.
+    /// Sets the maximum number of in-flight offset reads per broker, shared by all [`Offsets`] calls. Each
+    /// consumer group gets a separate limit of the same size. Default 8.
     pub const fn max_reads_per_broker(mut self, max: NonZeroUsize) -> Self {
         self.0.max_reads_per_broker = max;
         self
     }
 
-    /// Sets the runtime for connections and background tasks. Default: the runtime in which the client is built, else
-    /// that of the first use.
+    /// Sets the runtime for connections and background tasks. Default: the runtime in which the client is
+    /// built or, if there is none, the runtime in which it is first used.
     ///
     /// The client can be used from any runtime.
     pub fn runtime(mut self, runtime: Handle) -> Self {
@@ -382,11 +428,11 @@ impl ClientBuilder {
         self
     }
 
-    /// Checks the settings and creates the client. No request is sent and no task started yet.
+    /// Validates the settings and creates the client. This sends no requests and spawns no tasks.
     ///
     /// # Errors
     ///
-    /// The first invalid setting.
+    /// Returns an error for the first invalid setting.
     pub fn build(self) -> Result<Client, BuildError> {
         Ok(Client(Arc::new(ClientCore::new(self.0)?)))
     }

@@ -1,4 +1,5 @@
-//! Which version of RocketMQ has which feature. A test compares the table with `docs/reference/compatibility.md`.
+//! The RocketMQ release that introduced each feature. A test compares the table with
+//! `docs/reference/compatibility.md`.
 
 use std::{error::Error, fmt};
 
@@ -15,7 +16,7 @@ impl fmt::Display for Release {
     }
 }
 
-/// The `version` of a command: a position in `MQVersion`, or 0 if its sender names none.
+/// A command's `version` field: an ordinal of Java's `MQVersion`, or 0 if the sender reports none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ServerVersion(pub(crate) i32);
 
@@ -32,7 +33,7 @@ impl ServerVersion {
         }
     }
 
-    /// Fails if the server is known to lack `feature`. An unknown version is tried.
+    /// Fails if the server is known to lack `feature`. An unknown version is assumed to support it.
     pub(crate) fn require(self, feature: &'static Feature) -> Result<(), UnsupportedFeature> {
         match self.release() {
             Some(found) if found < feature.since => Err(UnsupportedFeature(Lack::Version { feature, found })),
@@ -45,12 +46,12 @@ impl ServerVersion {
     }
 }
 
-/// Something that brokers have from one release on.
+/// A broker feature, and the release that introduced it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Feature {
     pub(crate) name: &'static str,
     pub(crate) since: Release,
-    /// What to do at an older broker. Empty if the client makes up for the lack.
+    /// Advice for users of older brokers. Empty if the client works around the missing feature.
     pub(crate) remedy: &'static str,
 }
 
@@ -84,12 +85,14 @@ features! {
     PRIORITY = (5, 4, 0), "a priority", "the message is delivered as any other";
 }
 
-/// A server lacks what an operation needs, so nothing was sent. The text names the version that has it, if any, and what works instead.
+/// The server does not support an operation, so nothing was sent. The error message names the required
+/// version, if any, and an alternative.
 ///
-/// `docs/reference/compatibility.md` lists the features. A repetition fails in the same way until the server is replaced.
+/// `docs/reference/compatibility.md` lists the features. Retries fail in the same way until the server is
+/// upgraded or replaced.
 ///
-/// A server that names no version is tried. Behind a proxy, the highest version among the proxy and its
-/// brokers counts.
+/// If a server does not report its version, the operation is attempted. Behind a proxy, the client uses the
+/// highest version among the proxy and its brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnsupportedFeature(Lack);
 

@@ -1,7 +1,8 @@
-//! Settings from configuration files (feature `serde`).
+//! Settings loaded from configuration files. The configuration types require the `serde` feature.
 //!
-//! Each type deserializes from TOML, YAML or JSON, and is passed to `config` of its builder. A key has the name of the builder's method. A missing
-//! key leaves the builder as it is, and an unknown one is an error.
+//! Each type deserializes from TOML, YAML or JSON, and is passed to the matching builder's `config` method.
+//! Keys are named after the builder's methods. A missing key leaves the builder unchanged, and an unknown key
+//! is an error.
 
 #[cfg(feature = "serde")]
 mod forms;

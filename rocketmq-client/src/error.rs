@@ -1,8 +1,10 @@
-//! The errors that all roles share: invalid settings, and failed requests to one server.
+//! Errors shared by producers, consumers and admin calls: invalid settings, and failed requests to a single
+//! server.
 //!
-//! Each operation has an error type beside it, such as [`SendError`](crate::SendError) or [`ReceiveError`](crate::ReceiveError). Every error has
-//! a `code_id`, which `rmq explain` and the manual explain. Those of requests also have a [`Stage`] and a
-//! [`Certainty`].
+//! Each operation also has its own error type, such as [`SendError`](crate::SendError) or
+//! [`ReceiveError`](crate::ReceiveError). Every error provides a stable `code_id`, which you can look up with
+//! `rmq explain` or in the manual. Request errors also report how far the request got ([`Stage`]) and whether
+//! it may have taken effect ([`Certainty`]).
 
 pub(crate) mod build;
 pub(crate) mod operation;

@@ -31,10 +31,10 @@ pub use self::{
     validate::MessageError,
 };
 
-/// A message: topic, body, tag, keys, flag and properties. Clones share the topic and the body.
+/// A message to send: its topic, body, tag, keys, flag and properties. Clones share the topic and the body.
 ///
-/// A producer checks the message before it sends anything. Only properties and the sharding key are checked
-/// at once. `Debug` shows neither the body nor any property.
+/// Properties and the sharding key are validated when they are set. The producer validates everything else
+/// before sending. The `Debug` output omits the body and the properties.
 ///
 /// # Examples
 ///
@@ -61,8 +61,10 @@ pub struct Message {
 impl Message {
     /// Creates a message with `body` for `topic`.
     ///
-    /// A topic has 1 to 127 characters: ASCII letters, digits, `%`, `|`, `_` and `-`. A body has 1 byte to the
-    /// producer's `max_message_size`.
+    /// A topic name consists of 1 to 127 ASCII letters, digits, `%`, `|`, `_` or `-`. The body must not be
+    /// empty or exceed the producer's `max_message_size`.
+    ///
+    /// `topic` can be a `&str`, a `String` or an `Arc<str>`. For a `&String`, pass `topic.as_str()`.
     pub fn new(topic: impl Into<Arc<str>>, body: impl Into<Bytes>) -> Self {
         Self {
             topic: topic.into(),
@@ -74,14 +76,14 @@ impl Message {
         }
     }
 
-    /// Sets another topic, as for a received message that is forwarded.
+    /// Replaces the topic, for example to forward a received message. For a `&String`, pass `topic.as_str()`.
     #[must_use]
     pub fn with_topic(mut self, topic: impl Into<Arc<str>>) -> Self {
         self.topic = topic.into();
         self
     }
 
-    /// Sets the tag, by which consumers filter. An empty text removes it.
+    /// Sets the tag, which consumers can filter on. An empty string removes the tag.
     #[must_use]
     pub fn with_tag(mut self, tag: impl Into<String>) -> Self {
         let tag: String = tag.into();
@@ -89,7 +91,8 @@ impl Message {
         self
     }
 
-    /// Sets the keys, by which brokers index the message. As in Java, a text with spaces is several keys, and an empty one is none.
+    /// Sets the keys under which brokers index the message. As in Java, a string that contains spaces is
+    /// split into several keys, and empty strings are ignored.
     #[must_use]
     pub fn with_keys<K: Into<String>>(mut self, keys: impl IntoIterator<Item = K>) -> Self {
         self.keys = keys.into_iter().map(Into::into).collect();
@@ -99,7 +102,7 @@ impl Message {
         self
     }
 
-    /// Sets the application's own flag, which brokers pass on to consumers. Default 0.
+    /// Sets an application-defined flag, which brokers pass on to consumers. Default 0.
     #[must_use]
     pub const fn with_flag(mut self, flag: i32) -> Self {
         self.flag = flag;
@@ -108,12 +111,12 @@ impl Message {
 
     /// Sets property `name` to `value`, replacing an earlier value.
     ///
-    /// Tag, keys and all properties of a message together have at most 32,255 bytes when they are encoded.
+    /// The encoded tag, keys and properties must not exceed 32,255 bytes in total.
     ///
     /// # Errors
     ///
-    /// The name or the value is blank, or contains U+0001 or U+0002, or the name is reserved for brokers and clients.
-    /// The value of `INNER_MULTI_DISPATCH` must not contain `/` or `\`.
+    /// Fails if the name or the value is blank or contains U+0001 or U+0002, or if the name is reserved for
+    /// brokers and clients. The value of `INNER_MULTI_DISPATCH` must not contain `/` or `\`.
     pub fn with_property(
         mut self,
         name: impl Into<String>,
@@ -123,7 +126,7 @@ impl Message {
         Ok(self)
     }
 
-    /// Sets property `name` to `value`, as [`with_property`](Self::with_property) does.
+    /// Like [`with_property`](Self::with_property), but modifies the message in place.
     ///
     /// # Errors
     ///
@@ -139,7 +142,7 @@ impl Message {
         Ok(())
     }
 
-    /// Sets when the message is delivered. Default: at once. This replaces an earlier delay.
+    /// Delays the message's delivery, replacing any earlier delay. Default: no delay.
     ///
     /// # Examples
     ///
@@ -159,12 +162,13 @@ impl Message {
         self
     }
 
-    /// Sets how long after [`begin_transaction`](crate::Producer::begin_transaction) the broker does not ask about the transaction of
-    /// this message. It is rounded up to seconds, of which there are at most `u32::MAX`. Default: the broker's `transactionTimeOut`
-    /// (6 s). It has no effect outside of a transaction.
+    /// Sets how long the broker waits after [`begin_transaction`](crate::Producer::begin_transaction) before
+    /// it checks the transaction's state. The time is rounded up to whole seconds and capped at `u32::MAX`
+    /// seconds. Default: the broker's `transactionTimeOut` (6 s). It has no effect outside a transaction.
     ///
-    /// Brokers of version 5 refuse a commit or rollback after this time. It takes effect when they ask. Their rounds of checks
-    /// within this time count towards the 15 after which they give up, so it should be well below 15 times 30 s by default.
+    /// After this time, 5.x brokers reject a commit or rollback, so the decision only takes effect at their
+    /// next check. Brokers give up after 15 check rounds, and rounds during this time count too. With the
+    /// default check interval, keep the time well below 15 times 30 s.
     ///
     /// # Examples
     ///
@@ -181,19 +185,23 @@ impl Message {
         self
     }
 
-    /// Sets the key that selects the queue: messages with the same key are sent to the same queue, and so can be received in
-    /// their order, if each send has succeeded before the next one begins, or if they are [submitted](crate::Producer::submit).
-    /// Concurrent sends are stored in any order.
+    /// Sets the sharding key, which selects the queue.
     ///
-    /// By [default](crate::ProducerBuilder::queue_selector), the queue is the one that Java's `SelectMessageQueueByHash` selects. It can be another one after the
-    /// number of queues or brokers has changed. A message with a key is sent to the broker of its queue only.
+    /// Messages with the same key go to the same queue. They are stored in order if each send succeeds before
+    /// the next one starts, or if they are [submitted](crate::Producer::submit). Concurrent sends may be
+    /// stored in any order.
     ///
-    /// Apache's proxy requires a key for topics of the type [`Fifo`](crate::TopicMessageType::Fifo). For those of the type
-    /// [`Normal`](crate::TopicMessageType::Normal) behind it, the key selects the queue, but consumers may not see it.
+    /// By [default](crate::ProducerBuilder::queue_selector), the queue is the one that Java's
+    /// `SelectMessageQueueByHash` selects. A key may map to a different queue after the number of queues or
+    /// brokers changes. A message with a key never fails over to another broker.
+    ///
+    /// Apache's proxy requires a key for [`Fifo`](crate::TopicMessageType::Fifo) topics. For
+    /// [`Normal`](crate::TopicMessageType::Normal) topics behind the proxy, the key still selects the queue,
+    /// but may not be visible to consumers.
     ///
     /// # Errors
     ///
-    /// The key is blank, or contains U+0001 or U+0002.
+    /// Fails if the key is blank, or contains U+0001 or U+0002.
     pub fn with_sharding_key(mut self, key: impl Into<String>) -> Result<Self, MessageError> {
         let key = key.into();
         validate::property_text(properties::SHARDING_KEY, &key)?;
@@ -201,17 +209,19 @@ impl Message {
         Ok(self)
     }
 
-    /// Sets the priority, for a topic of the type [`Priority`](crate::TopicMessageType::Priority). Default: none, so the message has the
-    /// priority of whichever queue is next in turn.
+    /// Sets the message's priority in a [`Priority`](crate::TopicMessageType::Priority) topic. Default: none,
+    /// so the message gets the priority of whichever queue round-robin selection picks.
     ///
-    /// The broker stores the message in the queue with this number, or in its last one. By default, an unordered [`PopConsumer`](crate::PopConsumer)
-    /// receives higher numbers first. Other consumers read all queues alike.
+    /// The broker stores the message in the queue whose id equals the priority, or in its last queue if the
+    /// priority is higher. By default, an unordered [`PopConsumer`](crate::PopConsumer) receives higher
+    /// priorities first. Other consumers treat all queues equally.
     ///
-    /// The order is not strict, because the broker passes over a queue while it serves another request from
-    /// it, or commits its offset.
+    /// The order is not strict: the broker skips a queue while it is serving another request from that queue,
+    /// or committing the queue's offset.
     ///
-    /// Brokers ignore the priority of a message with a sharding key or a delay, in a transaction, or in an explicit batch. Those before version
-    /// 5.4.0 ignore every priority, and the client warns once for each.
+    /// Brokers ignore the priority of a message with a sharding key or a delay, in a transaction, or in an
+    /// explicit batch. Brokers older than 5.4.0 ignore all priorities, and the client logs one warning per
+    /// such broker.
     ///
     /// # Examples
     ///
@@ -225,11 +235,12 @@ impl Message {
         self
     }
 
-    /// Takes over what a copy keeps of the [properties of a stored message](ReceivedMessage::properties): its tag, keys, sharding key,
-    /// priority and application's properties. `Message::from` does that for a received message.
+    /// Copies the tag, keys, sharding key, priority and application properties from a [stored message's
+    /// properties](ReceivedMessage::properties). `Message::from` uses this to convert a received message.
     ///
-    /// The key of a Go producer (`SHARDING_KEY`) also becomes the sharding key. What brokers and clients have added, such as the id, a delay or
-    /// the number of attempts, is left out. So are light message queues, and properties that a producer does not send, such as blank ones.
+    /// A Go producer's key (`SHARDING_KEY`) also becomes the sharding key. System properties, such as the id,
+    /// a delay or the attempt count, are not copied. Neither are light message queues, or properties that a
+    /// producer would reject, such as blank ones.
     ///
     /// # Examples
     ///
@@ -263,7 +274,8 @@ impl Message {
         self
     }
 
-    /// Sets a property whose name may be reserved. The text must be valid.
+    /// Sets a property without validation, so the name may be a reserved one. The caller ensures that brokers
+    /// can store the name and value.
     pub(crate) fn put_property(&mut self, name: String, value: String) {
         match self.properties.iter_mut().find(|(known, _)| *known == name) {
             Some((_, known)) => *known = value,
@@ -271,11 +283,11 @@ impl Message {
         }
     }
 
-    /// Checks the message as a producer with this `max_message_size` (in bytes) does before it sends anything.
+    /// Runs the validation that a producer with this `max_message_size` (in bytes) runs before sending.
     ///
     /// # Errors
     ///
-    /// The first rule that the message breaks.
+    /// Returns the first rule that the message violates.
     pub fn check(&self, max_message_size: usize) -> Result<(), MessageError> {
         validate::topic(&self.topic)?;
         self.check_content(max_message_size)
@@ -301,7 +313,7 @@ impl Message {
         &self.body
     }
 
-    /// The application's own flag.
+    /// The application-defined flag.
     #[must_use]
     pub const fn flag(&self) -> i32 {
         self.flag
@@ -348,7 +360,7 @@ impl Message {
         properties::DELAYS.into_iter().find(|name| self.property(name).is_some())
     }
 
-    /// Whether it has a delay by time, and not by level.
+    /// Whether the delay is given as a duration or a point in time, rather than a level.
     #[inline]
     pub(crate) fn has_timer(&self) -> bool {
         let is_timer =
@@ -356,7 +368,8 @@ impl Message {
         self.properties.iter().any(|(name, _)| is_timer(name))
     }
 
-    /// Replaces a delay by time with the property of hosted services. A relative delay counts from now.
+    /// Converts a time-based delay to the property that hosted 4.x services expect. A relative delay counts
+    /// from now.
     #[cold]
     pub(crate) fn use_start_deliver_time(&mut self) {
         let millis = |name| self.property(name)?.parse::<u128>().ok();
@@ -379,7 +392,7 @@ impl Message {
         &self.topic
     }
 
-    /// Encodes the property field of a send. `None` if the property of `unique_key` is the only one.
+    /// Encodes the property field of a send. `None` if `unique_key` is the only property.
     pub(crate) fn encode_properties(&self, unique_key: &UniqueKey) -> Option<String> {
         if self.tag.is_none() && self.keys.is_empty() && self.properties.is_empty() {
             return None;
@@ -409,9 +422,10 @@ impl Message {
     }
 }
 
-/// A new message with the topic, body, tag, keys, sharding key, flag and application's properties of a received one.
+/// Creates a message with the received message's topic, body, tag, keys, sharding key, priority, flag and
+/// application properties.
 ///
-/// It gets a new id when it is sent. [`Message::with_stored_properties`] says what is left out.
+/// The copy gets a new id when it is sent. [`Message::with_stored_properties`] says what is left out.
 ///
 /// # Examples
 ///
@@ -429,7 +443,7 @@ impl From<&ReceivedMessage> for Message {
     }
 }
 
-/// As for a reference.
+/// Equivalent to the conversion from `&ReceivedMessage`.
 impl From<ReceivedMessage> for Message {
     fn from(received: ReceivedMessage) -> Self {
         Self::from(&received)

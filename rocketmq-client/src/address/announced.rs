@@ -1,4 +1,4 @@
-//! Announced addresses that only the neighbours of a broker can reach.
+//! Detecting announced addresses that are only reachable from the broker's own network.
 
 use std::{
     error::Error as _,
@@ -8,7 +8,8 @@ use std::{
 
 use rocketmq_transport::{ConnectError, Peer, Stage, TransportError, TransportErrorKind};
 
-/// An address that a broker has announced and that could not be connected to. Its text begins with a semicolon and says how to change the address.
+/// An announced broker address that could not be connected to. `Display` prints advice to append to an error,
+/// starting with a semicolon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AnnouncedAddress(pub(super) Peer);
 
@@ -23,8 +24,8 @@ impl fmt::Display for AnnouncedAddress {
     }
 }
 
-/// Whether `error` is a failed dial to an address that is only valid within a network or a machine. If the peer was heard before, its
-/// address is right, and it is down.
+/// Whether `error` is a failed dial to an address that is only valid within a network or a machine. If the
+/// peer has responded before, the address is right and the peer is just down.
 pub(super) fn is_unreachable(error: &TransportError) -> bool {
     error.stage() == Stage::Connect
         && error.last_heard().is_none()
@@ -58,11 +59,13 @@ fn is_local(address: IpAddr) -> bool {
 /// Whether an unfinished dial waits for the peer itself, and not for a proxy or the end of a handshake.
 fn waits_for_peer(error: &TransportError) -> bool {
     let Ok(address) = error.peer().as_str().parse::<SocketAddr>() else { return false };
-    // The progress of a dial has the addresses that have not answered. Connectors of users may report none.
+    // The dial's progress report lists the addresses that have not responded. Custom connectors may not
+    // report progress.
     error.source().is_none_or(|progress| progress.to_string().contains(&address.to_string()))
 }
 
-/// Whether nobody has accepted a connection. A handshake that failed shows that the address is right.
+/// Whether the connection was never accepted. A failed handshake, by contrast, shows that the address is
+/// right.
 fn is_failed_dial(error: &io::Error) -> bool {
     let is_from_network = matches!(
         error.kind(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rocketmq_transport::Peer;
 
-/// A broker and the address of its master. Records about a broker apply to one address only, and not after a move.
+/// A broker and the address of its master. State keyed by this type no longer applies once the broker moves.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BrokerAddress {
     pub(crate) name: Arc<str>,

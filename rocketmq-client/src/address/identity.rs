@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use crate::runtime::system::{local_address, process_id, random_id};
 
-/// What the ids of a client and of its members begin with.
+/// The common prefix of a client's id and its group members' ids.
 #[derive(Debug)]
 pub(crate) struct Identity {
     /// The address of this machine.
@@ -24,12 +24,13 @@ impl Identity {
         self.unique_id(NO_SHARE)
     }
 
-    /// A unique id for a member that takes a share: `address@instance#number@handover`.
+    /// A unique id for a member that takes a share of the queues: `address@instance#number@handover`.
     pub(crate) fn member_id(&self) -> String {
         self.unique_id(HANDOVER)
     }
 
-    /// A named instance has the random number, too: two members with one id would take the same share, and leave another unread.
+    /// Named instances get a random number too: two members with the same id would claim the same queues, and
+    /// leave others unread.
     fn unique_id(&self, mark: &str) -> String {
         format!("{}@{}#{:x}{mark}", self.address, self.instance, random_id())
     }
@@ -50,7 +51,8 @@ pub(crate) fn takes_a_share(client_id: &str) -> bool {
     !client_id.ends_with(NO_SHARE)
 }
 
-/// Lets the clients of this crate recognise each other in a list of members. Other versions rely on it.
+/// The id suffix of this crate's clients that take no share of a group's queues. They recognise each other by
+/// it in member lists, also across crate versions, so it must not change.
 const NO_SHARE: &str = "@noshare";
-/// The same for group consumers.
+/// The id suffix of this crate's group consumers. It must not change either.
 const HANDOVER: &str = "@handover";

@@ -1,4 +1,4 @@
-//! A list of addresses with replacements.
+//! Parsing and applying the address map.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -8,8 +8,9 @@ use std::{
 
 use rocketmq_transport::{Excerpt, Peer, PeerError, text::entries};
 
-/// Replacements for announced addresses, from entries such as `172.17.0.3:10911=localhost:10911`. An entry without ports is for all ports of a
-/// host, and keeps them. One with ports takes precedence over it.
+/// Replacements for announced addresses, from entries such as `172.17.0.3:10911=localhost:10911`. An entry
+/// without ports matches all ports of a host, and replaces only the host. An entry with ports takes
+/// precedence.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AddressMap(HashMap<Key, Address>);
 
@@ -19,12 +20,12 @@ type Key = (Box<str>, Option<u16>);
 /// One side of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Address {
-    /// Has port 1 if the entry has none.
+    /// The port is a placeholder (1) unless `has_port` is set.
     peer: Peer,
     has_port: bool,
 }
 
-/// An entry of the address map that cannot be used.
+/// An invalid entry in the [address map](crate::ClientBuilder::address_map).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{:?} in the address map {reason}", Excerpt::name(entry))]
 pub struct AddressMapError {
@@ -108,7 +109,7 @@ impl FromStr for Address {
     fn from_str(text: &str) -> Result<Self, PeerError> {
         match text.parse() {
             Ok(peer) => Ok(Self { peer, has_port: true }),
-            // The first error says more about a text that is neither.
+            // If the text is invalid both with and without a port, the first error is the more helpful.
             Err(error) => match format!("{text}:1").parse() {
                 Ok(peer) => Ok(Self { peer, has_port: false }),
                 Err(_) => Err(error),
@@ -117,7 +118,7 @@ impl FromStr for Address {
     }
 }
 
-/// Brokers write IPv6 addresses in full, and people in short.
+/// Normalizes a host for comparison. Brokers write IPv6 addresses in full, while people abbreviate them.
 fn normalized(host: &str) -> Box<str> {
     match host.parse::<IpAddr>() {
         Ok(address) => address.to_canonical().to_string().into(),

@@ -24,7 +24,7 @@ pub(crate) enum AddressTranslation {
     Function(Arc<TranslateAddress>),
 }
 
-/// A function of the user.
+/// A user-supplied translation function.
 type TranslateAddress = dyn Fn(&Peer) -> Option<Peer> + Send + Sync;
 
 impl AddressTranslation {
@@ -33,7 +33,8 @@ impl AddressTranslation {
         Ok(Self::Map(Arc::new(list.parse()?)))
     }
 
-    /// The address at which the broker that announces `announced` can be reached. `None` if that is no address.
+    /// The address at which the broker that announces `announced` can be reached. `None` if `announced` is
+    /// not a valid address.
     pub(crate) fn reachable(&self, announced: &str) -> Option<Peer> {
         let announced = announced.parse().ok().or_else(|| bare_ipv6(announced))?;
         Some(self.translate(&announced).unwrap_or(announced))
@@ -48,7 +49,7 @@ impl AddressTranslation {
             Self::Function(function) => match catch_unwind(AssertUnwindSafe(|| function(announced))) {
                 Ok(reachable) => reachable,
                 Err(payload) => {
-                    // The payload is a value of the user too, so its drop can panic in turn.
+                    // The panic payload comes from user code too, so dropping it can panic again.
                     if let Err(another) = catch_unwind(AssertUnwindSafe(|| drop(payload))) {
                         mem::forget(another);
                     }
@@ -61,7 +62,8 @@ impl AddressTranslation {
 
     /// The announced address that is the likely reason of `error`, a failed request to a broker.
     ///
-    /// With a function there is none: it is not known which addresses are results of the function.
+    /// Always `None` with a translation function, because translated addresses cannot be told from announced
+    /// ones.
     pub(crate) fn announced(&self, error: &TransportError) -> Option<AnnouncedAddress> {
         let is_as_announced = match self {
             Self::None => true,

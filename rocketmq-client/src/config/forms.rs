@@ -10,13 +10,13 @@ use serde::{
     },
 };
 
-/// A list of items `I`, or a table `T`. A single text stands for a list with one item.
+/// A list of items `I`, or a table `T`. A single string is short for a list with one item.
 pub(super) enum Forms<I, T> {
     List(Vec<I>),
     Table(T),
 }
 
-/// In place of the table of a value that has none.
+/// The table type for settings that have no table form.
 pub(super) enum NoTable {}
 
 /// A setting that is on or off, or has a table `T` with its details.
@@ -27,7 +27,8 @@ pub(super) enum Switch<T> {
     Text(String, &'static str),
 }
 
-/// A text as it is spelled. A boolean, 0 or 1 counts as its text, where the format passes it to a reader of texts: TOML does, JSON does not.
+/// A string with its exact spelling. A boolean, 0 or 1 is converted to a string if the format passes it to a
+/// string visitor: TOML does, JSON does not.
 pub(super) struct Scalar(pub(super) String);
 
 impl Scalar {
@@ -146,7 +147,7 @@ impl<'de, T: Default + Deserialize<'de>> Visitor<'de> for Expecting<Switch<T>> {
         Ok(if is_on { Switch::Table(T::default()) } else { Switch::Off })
     }
 
-    /// Environment variables have only texts.
+    /// Values from environment variables are always strings.
     fn visit_str<E: Error>(self, text: &str) -> Result<Self::Value, E> {
         match is_on(text) {
             Some(is_on) => self.visit_bool(is_on),
@@ -175,7 +176,7 @@ impl<'de> Visitor<'de> for Expecting<Scalar> {
     }
 
     fn visit_some<D: Deserializer<'de>>(self, input: D) -> Result<Self::Value, D::Error> {
-        // Only when it is asked for a text does YAML keep the spelling of a name such as `12e45` or `0x1f`.
+        // YAML only preserves the spelling of a name such as `12e45` or `0x1f` when asked for a string.
         input.deserialize_string(self)
     }
 
@@ -193,7 +194,7 @@ impl<'de> Visitor<'de> for Expecting<Scalar> {
     fn visit_u64<E: Error>(self, value: u64) -> Result<Self::Value, E> {
         match value {
             0 | 1 => Ok(Some(Scalar(value.to_string()))),
-            // Its spelling is lost, so its digits could be another name than the one in the file.
+            // The original spelling is lost, so the digits might not match the name in the file.
             _ => Err(E::invalid_type(Unexpected::Unsigned(value), &self)),
         }
     }

@@ -1,4 +1,4 @@
-//! The text forms of settings.
+//! Parsing settings from strings.
 
 use std::{
     str::FromStr,
@@ -81,10 +81,12 @@ fn time_with_zone(text: &str) -> Option<SystemTime> {
     time.filter(|time| *time >= UNIX_EPOCH)
 }
 
-/// Accepts `*` or an empty text for all messages, tags such as `paid || shipped`, or an expression such as `sql: amount > 5.0`.
+/// Accepts `*` or an empty string for all messages, tags such as `paid || shipped`, or an expression such as
+/// `sql: amount > 5.0`.
 ///
-/// Tags with other characters than letters, digits, `_`, `-` and `.`, and the tag `all`, need a label: `tags: on hold || paid`.
-/// Otherwise a mistake such as `paid, shipped` would be one tag, and the group would skip every message.
+/// Tags with characters other than letters, digits, `_`, `-` and `.`, and the tag `all`, need a prefix:
+/// `tags: on hold || paid`. Otherwise a mistake such as `paid, shipped` would be read as a single tag, and
+/// the group would skip every message.
 impl FromStr for MessageFilter {
     type Err = ParseSettingError;
 
@@ -106,14 +108,16 @@ impl FromStr for MessageFilter {
     }
 }
 
-/// Takes the same texts as [`from_str`](Self::from_str), as in `subscribe("orders", "*".into())`. With any other, `build` of the consumer fails.
+/// Accepts the same strings as [`from_str`](Self::from_str), as in `subscribe("orders", "*".into())`. An
+/// invalid string makes the consumer's `build` fail.
 impl From<&str> for MessageFilter {
     fn from(text: &str) -> Self {
         text.parse().unwrap_or(Self::Tags(Vec::new()))
     }
 }
 
-/// People also type or paste white space that Java would take for a part of the tag.
+/// Trims all Unicode white space, because pasted tags can contain some that Java would treat as part of the
+/// tag.
 fn tags(list: &str) -> impl Iterator<Item = &str> {
     tags_of(list).map(str::trim)
 }

@@ -21,7 +21,10 @@ use crate::{
 
 /// The settings of a [`Client`](crate::Client) in a configuration file, for [`ClientBuilder::config`].
 ///
-/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`. `Debug` shows no secrets.
+/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or
+/// `"16MiB"`. `Debug` shows no secrets.
+///
+/// Requires the `serde` feature.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -29,11 +32,14 @@ pub struct ClientConfig {
     /// The name servers, as a list or as `10.0.0.1:9876;10.0.0.2:9876`. See [`ClientBuilder::namesrv`].
     #[serde(deserialize_with = "values::addresses")]
     pub namesrv: Option<String>,
-    /// A URL that returns the name servers, used instead of `namesrv`; feature `http-discovery`. See [`ClientBuilder::namesrv_url`].
+    /// A URL that returns the name servers, used instead of `namesrv`. See [`ClientBuilder::namesrv_url`].
+    ///
+    /// Requires the `http-discovery` feature.
     #[cfg(feature = "http-discovery")]
     #[serde(deserialize_with = "values::url")]
     pub namesrv_url: Option<String>,
-    /// Where brokers are reached that announce another address: a text, a list or a table. See [`ClientBuilder::address_map`].
+    /// Reachable replacements for announced broker addresses: a string, a list or a table. See
+    /// [`ClientBuilder::address_map`].
     #[serde(deserialize_with = "values::address_map")]
     pub address_map: Option<String>,
     /// The namespace of topics and groups. See [`ClientBuilder::namespace`].
@@ -42,7 +48,7 @@ pub struct ClientConfig {
     /// The namespace in the header of each request. See [`ClientBuilder::namespace_v2`].
     #[serde(deserialize_with = "values::namespace")]
     pub namespace_v2: Option<String>,
-    /// The name in the ids of producers and consumers. See [`ClientBuilder::instance_name`].
+    /// The instance name in client ids. See [`ClientBuilder::instance_name`].
     pub instance_name: Option<String>,
     /// `json` or `binary`. See [`ClientBuilder::header_encoding`].
     #[serde(deserialize_with = "values::text")]
@@ -50,15 +56,18 @@ pub struct ClientConfig {
     /// ACL: a table with `access_key`, `secret_key` and optionally `security_token`. See [`ClientBuilder::signer`].
     #[serde(deserialize_with = "values::credentials")]
     pub credentials: Option<AclSigner>,
-    /// `true`, or a table: the PEM files `root_certificates` (default: the system's), `client_certificate` and
-    /// `client_key`; `server_name`; `accept_any_certificate`. See [`ClientBuilder::tls`]. `false` leaves the builder as it is.
+    /// `true`, or a table: the PEM files `root_certificates` (default: the system's), `client_certificate`
+    /// and `client_key`; `server_name`; `accept_any_certificate`. See [`ClientBuilder::tls`]. `false` leaves
+    /// the builder as it is.
+    ///
+    /// Requires the `tls` feature.
     #[cfg(feature = "tls")]
     #[serde(deserialize_with = "values::tls")]
     pub tls: Option<TlsConfig>,
     /// The topic for message traces. See [`ClientBuilder::trace_topic`].
     #[serde(deserialize_with = "values::trace_topic")]
     pub trace_topic: Option<String>,
-    /// Offset reads in flight at each broker. See [`ClientBuilder::max_reads_per_broker`].
+    /// The maximum number of in-flight offset reads per broker. See [`ClientBuilder::max_reads_per_broker`].
     pub max_reads_per_broker: Option<NonZeroUsize>,
     /// A table with the limits and timeouts of connections; it replaces the builder's whole `TransportConfig`. See
     /// [`ClientBuilder::transport`].
@@ -67,7 +76,10 @@ pub struct ClientConfig {
 }
 
 impl ClientBuilder {
-    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
+    /// validates them.
+    ///
+    /// Requires the `serde` feature.
     pub fn config(self, config: &ClientConfig) -> Self {
         let builder = set(self, config.namesrv.as_deref(), Self::namesrv);
         #[cfg(feature = "http-discovery")]
@@ -89,7 +101,10 @@ impl ClientBuilder {
 
 /// The settings of a [`Producer`](crate::Producer) in a configuration file, for [`ProducerBuilder::config`].
 ///
-/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`.
+/// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or
+/// `"16MiB"`.
+///
+/// Requires the `serde` feature.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -97,12 +112,13 @@ pub struct ProducerConfig {
     /// Topics whose routes `start` looks up. See [`ProducerBuilder::topics`].
     #[serde(deserialize_with = "values::names")]
     pub topics: Option<Vec<String>>,
-    /// The timeout of a send, with all retries. See [`ProducerBuilder::timeout`].
+    /// The send timeout, including all retries. See [`ProducerBuilder::timeout`].
     #[serde(deserialize_with = "values::duration")]
     pub timeout: Option<Duration>,
-    /// The most requests of a send. See [`ProducerBuilder::attempts`].
+    /// The maximum number of attempts per send. See [`ProducerBuilder::attempts`].
     pub attempts: Option<u32>,
-    /// How long an attempt runs alone, before another broker is asked too. See [`ProducerBuilder::attempt_timeout`].
+    /// How long to wait for a response before sending a hedged request to another broker. See
+    /// [`ProducerBuilder::attempt_timeout`].
     #[serde(deserialize_with = "values::duration")]
     pub attempt_timeout: Option<Duration>,
     /// `allow` or `forbid` a retry after an unknown outcome. See [`ProducerBuilder::duplicates`].
@@ -111,15 +127,15 @@ pub struct ProducerConfig {
     /// `wait` or `fail` if no broker accepts connections. See [`ProducerBuilder::when_unreachable`].
     #[serde(deserialize_with = "values::text")]
     pub when_unreachable: Option<WhenUnreachable>,
-    /// The largest body. See [`ProducerBuilder::max_message_size`].
+    /// The maximum body size. See [`ProducerBuilder::max_message_size`].
     #[serde(deserialize_with = "values::size")]
     pub max_message_size: Option<usize>,
     /// Backpressure: a table with `requests` and `bytes`, beyond which sends wait. See [`ProducerBuilder::max_in_flight`].
     #[serde(deserialize_with = "values::limit")]
     pub max_in_flight: Option<Limit>,
-    /// `true`, a format (`zlib` by default, `lz4`, or `zstd` with that feature), or a table with `format` and `min_bytes` (`4KiB`). See
-    /// [`ProducerBuilder::compression`]. `false` leaves the builder as it is.
-    /// Go and Python consumers read only zlib.
+    /// `true`, a format (`zlib` by default, `lz4`, or `zstd` with the `zstd` feature), or a table with
+    /// `format` and `min_bytes` (`4KiB`). See [`ProducerBuilder::compression`]. `false` leaves the builder as
+    /// it is. Go and Python consumers read only zlib.
     #[serde(deserialize_with = "values::compression")]
     pub compression: Option<Compression>,
     /// `true`, or a table with `max_delay` (`0s`), `max_bytes` (`128KiB`) and `max_messages` (256). See [`ProducerBuilder::auto_batch`].
@@ -129,8 +145,8 @@ pub struct ProducerConfig {
     /// A table with `requests` (messages) and `bytes`, beyond which `submit` waits. See [`ProducerBuilder::max_submitted`].
     #[serde(deserialize_with = "values::limit")]
     pub max_submitted: Option<Limit>,
-    /// Send a delay by time as hosted services of version 4 expect it. See [`ProducerBuilder::start_deliver_time`]. `false` leaves the builder
-    /// as it is.
+    /// Send time-based delays in the form that hosted 4.x services expect. See
+    /// [`ProducerBuilder::start_deliver_time`]. `false` leaves the builder as it is.
     pub start_deliver_time: bool,
     /// Which queue a sharding key selects: `java-string`, `java-integer`, `java-long`, `go`, `go-sorted` or `jump-hash`.
     /// See [`ProducerBuilder::queue_selector`].
@@ -139,7 +155,10 @@ pub struct ProducerConfig {
 }
 
 impl ProducerBuilder {
-    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
+    /// validates them.
+    ///
+    /// Requires the `serde` feature.
     pub fn config(self, config: &ProducerConfig) -> Self {
         let builder = set(self, config.topics.clone(), Self::topics);
         let builder = set(builder, config.timeout, Self::timeout);
@@ -162,7 +181,10 @@ macro_rules! consumer_config {
     ($(#[$doc:meta])* $config:ident for $builder:ident { $($own:tt)* }) => {
         $(#[$doc])*
         ///
-        /// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as `4096` or `"16MiB"`.
+        /// All keys are optional, and unknown keys are errors. Durations are written as `"3s"`, sizes as
+        /// `4096` or `"16MiB"`.
+        ///
+        /// Requires the `serde` feature.
         #[derive(Clone, Debug, Default, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         #[non_exhaustive]
@@ -171,22 +193,22 @@ macro_rules! consumer_config {
             /// Wait for a missing topic instead of failing. `false` leaves the builder as it is.
             #[doc = concat!("See [`", stringify!($builder), "::wait_for_topic`].")]
             pub wait_for_topic: bool,
-            /// How long a broker without messages holds a request; at most 30 s.
+            /// The long-poll time: how long a broker holds a request while it has no messages. At most 30 s.
             #[doc = concat!("See [`", stringify!($builder), "::poll_time`].")]
             #[serde(deserialize_with = "values::duration")]
             pub poll_time: Option<Duration>,
-            /// Prefetch, in messages.
+            /// The prefetch limit, in messages.
             #[doc = concat!("See [`", stringify!($builder), "::max_buffered`].")]
             pub max_buffered: Option<usize>,
-            /// Prefetch, in bytes.
+            /// The prefetch limit, in bytes.
             #[doc = concat!("See [`", stringify!($builder), "::max_buffered_bytes`].")]
             #[serde(deserialize_with = "values::size")]
             pub max_buffered_bytes: Option<usize>,
-            /// The largest body after decompression.
+            /// The maximum body size after decompression.
             #[doc = concat!("See [`", stringify!($builder), "::max_body_bytes`].")]
             #[serde(deserialize_with = "values::size")]
             pub max_body_bytes: Option<usize>,
-            /// The most messages that are delivered in a second.
+            /// The maximum number of messages delivered per second.
             #[doc = concat!("See [`", stringify!($builder), "::max_rate`].")]
             pub max_rate: Option<u32>,
         }
@@ -210,17 +232,21 @@ consumer_config!(
         /// Where a new group begins: `earliest` or `latest`. See [`PopConsumerBuilder::start`].
         #[serde(deserialize_with = "values::text")]
         pub start: Option<StartPosition>,
-        /// Receive each queue in its order. See [`PopConsumerBuilder::ordered`]. `false` leaves the builder as it is.
+        /// Receive each queue's messages in order. See [`PopConsumerBuilder::ordered`]. `false` leaves the
+        /// builder as it is.
         pub ordered: bool,
-        /// How long a delivered message is kept from other consumers; 5 s to 3 days. See [`PopConsumerBuilder::invisible_time`].
+        /// How long a delivered message is hidden from other consumers; 5 s to 3 days. See
+        /// [`PopConsumerBuilder::invisible_time`].
         #[serde(deserialize_with = "values::duration")]
         pub invisible_time: Option<Duration>,
         /// The timeout of an ack. See [`PopConsumerBuilder::ack_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub ack_timeout: Option<Duration>,
-        /// The attempt from which a failure makes a dead letter. See [`PopConsumerBuilder::max_attempts`].
+        /// The number of delivery attempts before a message goes to the dead-letter queue. See
+        /// [`PopConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,
-        /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`PopConsumerBuilder::retry_delays`].
+        /// The backoff after handler errors, as a list such as `["1s", "1m"]`. See
+        /// [`PopConsumerBuilder::retry_delays`].
         #[serde(deserialize_with = "values::durations")]
         pub retry_delays: Option<Vec<Duration>>,
         /// How long a handler may take. See [`PopConsumerBuilder::process_timeout`].
@@ -233,7 +259,10 @@ consumer_config!(
 );
 
 impl PopConsumerBuilder {
-    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
+    /// validates them.
+    ///
+    /// Requires the `serde` feature.
     pub fn config(self, config: &ConsumerConfig) -> Self {
         let builder = set(self, config.start, Self::start);
         let builder = if config.ordered { builder.ordered() } else { builder };
@@ -254,18 +283,21 @@ consumer_config!(
         /// [`PullConsumerBuilder::start`].
         #[serde(deserialize_with = "values::position")]
         pub start: Option<QueuePosition>,
-        /// If a queue lacks the next offset: `earliest`, `latest` or `fail`. See [`PullConsumerBuilder::invalid_offset`].
+        /// What to do if the next offset is out of range: `earliest`, `latest` or `fail`. See
+        /// [`PullConsumerBuilder::invalid_offset`].
         #[serde(deserialize_with = "values::text")]
         pub invalid_offset: Option<InvalidOffset>,
         /// How often offsets are committed. See [`PullConsumerBuilder::commit_interval`].
         #[serde(deserialize_with = "values::duration")]
         pub commit_interval: Option<Duration>,
-        /// Deliver a message only when those before it in its queue are settled. See [`PullConsumerBuilder::ordered`]. `false` leaves the
-        /// builder as it is.
+        /// Deliver a message only when all earlier messages in its queue are finished. See
+        /// [`PullConsumerBuilder::ordered`]. `false` leaves the builder as it is.
         pub ordered: bool,
-        /// The attempt whose failure makes a dead letter. See [`PullConsumerBuilder::max_attempts`].
+        /// The number of delivery attempts before a message goes to the dead-letter queue. See
+        /// [`PullConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,
-        /// The backoff after errors of a handler, as a list such as `["1s", "1m"]`. See [`PullConsumerBuilder::retry_delays`].
+        /// The backoff after handler errors, as a list such as `["1s", "1m"]`. See
+        /// [`PullConsumerBuilder::retry_delays`].
         #[serde(deserialize_with = "values::durations")]
         pub retry_delays: Option<Vec<Duration>>,
         /// How long a handler may take. See [`PullConsumerBuilder::process_timeout`].
@@ -274,13 +306,16 @@ consumer_config!(
         /// Which messages are received. See [`PullConsumerBuilder::filter`].
         #[serde(deserialize_with = "values::text")]
         pub filter: Option<MessageFilter>,
-        /// The most pulls of one queue in flight. See [`PullConsumerBuilder::max_pulls_per_queue`].
+        /// The maximum number of in-flight pulls per queue. See [`PullConsumerBuilder::max_pulls_per_queue`].
         pub max_pulls_per_queue: Option<usize>,
     }
 );
 
 impl PullConsumerBuilder {
-    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
+    /// validates them.
+    ///
+    /// Requires the `serde` feature.
     pub fn config(self, config: &PullConsumerConfig) -> Self {
         let builder = set(self, config.start, Self::start);
         let builder = set(builder, config.invalid_offset, Self::invalid_offset);
@@ -310,18 +345,20 @@ consumer_config!(
         /// See [`GroupConsumerBuilder::strategy`].
         #[serde(deserialize_with = "values::text")]
         pub strategy: Option<Allocation>,
-        /// Process each queue in its order. See [`GroupConsumerBuilder::ordered`]. `false` leaves the builder as it is.
+        /// Process each queue's messages in order. See [`GroupConsumerBuilder::ordered`]. `false` leaves the
+        /// builder as it is.
         pub ordered: bool,
-        /// Process each sharding key in its order; `ordered` takes precedence.
-        /// See [`GroupConsumerBuilder::ordered_by_key`]. `false` leaves the builder as it is.
+        /// Process messages with the same sharding key in order; `ordered` takes precedence. See
+        /// [`GroupConsumerBuilder::ordered_by_key`]. `false` leaves the builder as it is.
         pub ordered_by_key: bool,
         /// Receive all messages, and keep the offsets in the file with this path. See [`GroupConsumerBuilder::broadcast`].
         /// `false` and `off` leave the builder as it is.
         #[serde(deserialize_with = "values::file")]
         pub broadcast: Option<PathBuf>,
-        /// How often a message that fails is delivered. See [`GroupConsumerBuilder::max_attempts`].
+        /// The maximum number of delivery attempts per message. See [`GroupConsumerBuilder::max_attempts`].
         pub max_attempts: Option<u32>,
-        /// One delay for all attempts of a failed message; `retry_delays` takes precedence. See [`GroupConsumerBuilder::retry_delay`].
+        /// A fixed delay between delivery attempts; `retry_delays` takes precedence. See
+        /// [`GroupConsumerBuilder::retry_delay`].
         #[serde(deserialize_with = "values::duration")]
         pub retry_delay: Option<Duration>,
         /// The backoff after failures, as a list such as `["1s", "1m"]`. See [`GroupConsumerBuilder::retry_delays`].
@@ -330,10 +367,12 @@ consumer_config!(
         /// How long a handler may take. See [`GroupConsumerBuilder::process_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub process_timeout: Option<Duration>,
-        /// How long a queue that moves waits for running handlers. See [`GroupConsumerBuilder::handover_timeout`].
+        /// How long a queue's hand-over waits for running handlers. See
+        /// [`GroupConsumerBuilder::handover_timeout`].
         #[serde(deserialize_with = "values::duration")]
         pub handover_timeout: Option<Duration>,
-        /// How often the queues are divided without a notice from a broker. See [`GroupConsumerBuilder::rebalance_interval`].
+        /// How often to rebalance when there is no notification from a broker. See
+        /// [`GroupConsumerBuilder::rebalance_interval`].
         #[serde(deserialize_with = "values::duration")]
         pub rebalance_interval: Option<Duration>,
         /// How often offsets are committed. See [`GroupConsumerBuilder::commit_interval`].
@@ -341,13 +380,17 @@ consumer_config!(
         pub commit_interval: Option<Duration>,
         /// How far a queue is read beyond its lowest unfinished offset. See [`GroupConsumerBuilder::max_span`].
         pub max_span: Option<u32>,
-        /// The most pulls of one queue in flight. See [`GroupConsumerBuilder::max_pulls_per_queue`].
+        /// The maximum number of in-flight pulls per queue. See
+        /// [`GroupConsumerBuilder::max_pulls_per_queue`].
         pub max_pulls_per_queue: Option<usize>,
     }
 );
 
 impl GroupConsumerBuilder {
-    /// Applies the settings that `config` has, and leaves the others as they are. [`build`](Self::build) checks them.
+    /// Applies the settings present in `config`, and leaves the rest unchanged. [`build`](Self::build)
+    /// validates them.
+    ///
+    /// Requires the `serde` feature.
     pub fn config(self, config: &GroupConsumerConfig) -> Self {
         let subscriptions = config.subscribe.iter();
         let builder = subscriptions

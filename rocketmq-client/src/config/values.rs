@@ -1,4 +1,4 @@
-//! The forms that values have in configuration files.
+//! Deserializers for the values in configuration files.
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, str::FromStr, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
     producer::AutoBatch,
 };
 
-/// A value by its `FromStr`.
+/// Deserializes a string and parses it with `FromStr`.
 pub(super) fn text<'de, D: Deserializer<'de>, T: FromStr<Err: fmt::Display>>(
     input: D,
 ) -> Result<Option<T>, D::Error> {
@@ -55,11 +55,13 @@ pub(super) fn url<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>,
 }
 
 pub(super) fn namespace<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
-    // `no`, `on`, `0` and `1` are also the names of regions and tenants, whose topics must not move.
+    // `no`, `on`, `0` and `1` can be region or tenant names. Reading them as switches would silently select
+    // different topics.
     text_or_off(input, "a namespace, or \"off\"", |text| if text.len() > 2 { is_on(text) } else { None })
 }
 
-/// A text that turns something on, or a word for off. A word for on is an error, since it lacks the value.
+/// Reads an optional string setting. Words such as `off` disable it. Words such as `on` are an error, because
+/// the setting needs a value.
 fn text_or_off<'de, D: Deserializer<'de>>(
     input: D,
     expected: &'static str,
@@ -92,7 +94,7 @@ pub(super) fn addresses<'de, D: Deserializer<'de>>(input: D) -> Result<Option<St
     Ok(addresses.map(|addresses| addresses.into_list().join(";")))
 }
 
-/// The same, or a table from the announced addresses to the reachable ones.
+/// Like [`addresses`], but also accepts a table that maps announced addresses to reachable ones.
 pub(super) fn address_map<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
     let expected = "`announced=reachable`, a list of such entries, or a table";
     let entries =
@@ -117,7 +119,7 @@ pub(super) fn subscriptions<'de, D: Deserializer<'de>>(
         None => BTreeMap::new(),
     };
     let subscription = |(topic, text): (String, String)| match text.parse() {
-        // mqadmin compares the members of a group by the exact text.
+        // Keep the spelling, because mqadmin compares members' subscriptions as text.
         Ok(MessageFilter::Tags(_)) if !text.contains(':') => Ok((topic, MessageFilter::TagExpression(text))),
         Ok(filter) => Ok((topic, filter)),
         Err(error) => Err(Error::custom(format_args!("the filter of {topic:?}: {error}"))),

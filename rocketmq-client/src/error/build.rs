@@ -1,4 +1,4 @@
-//! Why a client, a producer or a consumer cannot be built.
+//! The error that builders return.
 
 use std::path::PathBuf;
 
@@ -8,35 +8,35 @@ use rocketmq_transport::{ConfigError, PeerError};
 
 use crate::{address::AddressMapError, message::MessageError};
 
-/// Why a client, a producer or a consumer cannot be built.
+/// An error from building a client, a producer or a consumer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {
-    /// The group is empty or blank.
+    /// The producer group is empty or blank.
     #[error("the producer group is blank")]
     GroupBlank,
-    /// The group is longer than brokers accept.
+    /// The producer group is longer than brokers accept.
     #[error("the producer group has {length} characters, at most {MAX_GROUP} are allowed")]
     GroupTooLong {
         /// Its length in characters.
         length: usize,
     },
-    /// The group contains a character that is not allowed.
+    /// The producer group contains a character that is not allowed.
     #[error("the producer group holds {character:?}; letters, digits, %, |, _ and - are allowed")]
     GroupCharacter {
         /// The first such character.
         character: char,
     },
-    /// The group is the reserved one.
+    /// The producer group is `DEFAULT_PRODUCER`, which is reserved.
     #[error("the producer group {DEFAULT_GROUP} is reserved")]
     GroupReserved,
-    /// The consumer group is the reserved one.
+    /// The consumer group is `DEFAULT_CONSUMER`, which is reserved.
     #[error("the consumer group {DEFAULT_CONSUMER_GROUP} is reserved")]
     ConsumerGroupReserved,
     /// The name of the consumer group is invalid.
     #[error("the consumer group is invalid: it has 1 to 255 letters, digits, %, |, _ and -")]
     ConsumerGroup,
-    /// The client has another consumer of the group that selects other messages of the topic, or receives them in another order.
+    /// The client already has a consumer for this group and topic, with a different filter or ordering.
     #[error(
         "the client has a consumer of the group with another filter or order for the topic: all must have the same"
     )]
@@ -47,10 +47,13 @@ pub enum BuildError {
     /// The address of a name server is invalid.
     #[error("a name server cannot be used: {0}")]
     NameServer(PeerError),
-    /// The environment does not have the variable with the name servers.
+    /// The environment variable that should list the name servers is not set.
     #[error("the environment variable {0} is not set")]
     NoVariable(&'static str),
-    /// The URL of the name servers is invalid. The text is the reason; the URL is not in it, because it may contain a secret.
+    /// The name server URL is invalid. The string gives the reason. It omits the URL, which may contain a
+    /// secret.
+    ///
+    /// Requires the `http-discovery` feature.
     #[cfg(feature = "http-discovery")]
     #[error("the URL of the name servers cannot be used: {0}")]
     NameServerUrl(Box<str>),
@@ -65,27 +68,30 @@ pub enum BuildError {
     Setting {
         /// The name of the setting.
         setting: &'static str,
-        /// The range.
+        /// The rule that the value violates.
         reason: &'static str,
     },
-    /// A setting of the transport is out of range.
+    /// A transport setting is out of range.
     #[error(transparent)]
     Transport(#[from] ConfigError),
-    /// The settings of TLS cannot be used. The error names the file.
+    /// The TLS configuration is invalid. If a file is at fault, the error names it.
+    ///
+    /// Requires the `tls` feature.
     #[cfg(feature = "tls")]
     #[error("TLS cannot be used: {0}")]
     Tls(TlsConfigError),
-    /// A setting of the connections is set on a producer of an existing [`Client`](crate::Client). Set it on the
-    /// client's builder.
+    /// A client setting was set on a producer that uses an existing [`Client`](crate::Client). Set it on the
+    /// client's builder instead.
     #[error("{setting} is a setting of the client, which exists already")]
     ClientSetting {
         /// The name of the setting.
         setting: &'static str,
     },
-    /// The client has a [`GroupConsumer`](crate::GroupConsumer) and another consumer of the same group. Brokers know one member per connection.
+    /// A [`GroupConsumer`](crate::GroupConsumer) would share its group with another consumer of the same
+    /// client. Brokers track only one group member per connection.
     #[error("a GroupConsumer must be the only consumer of its group in a client: use another client")]
     GroupMemberExists,
-    /// The file with the offsets of a broadcasting consumer cannot be used. It was not changed.
+    /// A broadcasting consumer's offsets file cannot be used. The file was not modified.
     #[error("the offsets file {} cannot be used: {reason}", path.display())]
     #[non_exhaustive]
     OffsetFile {
@@ -104,8 +110,8 @@ impl BuildError {
     }
 }
 
-/// The maximum length of a group (`Validators`).
+/// The maximum length of a producer group name (Java's `Validators`).
 pub(crate) const MAX_GROUP: usize = 120;
-/// The groups that stand for none (`MixAll`).
+/// Reserved placeholder names that mean "no group" (Java's `MixAll`).
 pub(crate) const DEFAULT_GROUP: &str = "DEFAULT_PRODUCER";
 pub(crate) const DEFAULT_CONSUMER_GROUP: &str = "DEFAULT_CONSUMER";

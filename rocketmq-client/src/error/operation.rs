@@ -1,4 +1,4 @@
-//! Why an operation failed at a peer.
+//! Errors from a request to a single broker or name server.
 
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
@@ -13,7 +13,9 @@ use crate::{
     message::validate::is_name_character,
 };
 
-/// Why a broker or a name server did not carry out an operation. Its text includes the causes, so it has no source.
+/// An error from a request to a broker or name server.
+///
+/// The `Display` output includes the underlying causes, so `source` returns `None`.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum OperationError {
@@ -23,32 +25,32 @@ pub enum OperationError {
     /// The peer responded with a status other than success. A name server without a route responds with code 17.
     #[error("answered {code}{}{}{}", if remark.is_empty() { "" } else { ": " }, Excerpt::text(remark), long_group_hint(*code, remark))]
     Answer {
-        /// The status.
+        /// The status code.
         code: Code,
-        /// An [`Excerpt`] of the peer's text.
+        /// An [`Excerpt`] of the peer's error message.
         remark: Arc<str>,
     },
-    /// The peer responded with content that cannot be read.
+    /// The peer's response could not be decoded.
     #[error("answered an unreadable {content}: {}", Excerpt::text(reason))]
     Unreadable {
-        /// The content, such as `route` or `record`.
+        /// What was being decoded, such as `route` or `record`.
         content: &'static str,
-        /// Why it cannot be read.
+        /// The decoding error.
         reason: Arc<dyn Error + Send + Sync>,
     },
-    /// The URL of the name servers has returned no list of them.
+    /// The name server URL did not return a list of name servers.
     #[error("returned no list of name servers: {}", ErrorChain::new(reason))]
     NoNameServerList {
         /// The cause.
         reason: Arc<dyn Error + Send + Sync>,
     },
-    /// The peer had not responded by the deadline of the caller.
+    /// The peer did not respond before the caller's deadline.
     #[error("silent for {} ms", elapsed.as_millis())]
     Silent {
-        /// The time since the request.
+        /// How long the caller waited.
         elapsed: Duration,
     },
-    /// The broker has no queue for a retry or a dead letter of the consumer group.
+    /// The broker has no queue in which to store the consumer group's retry or dead letter.
     #[error(
         "broker {} cannot store a failed message of the group: it has retryQueueNums=0, or its retry topic has too few queues or is not writable",
         Excerpt::name(broker)
@@ -58,10 +60,10 @@ pub enum OperationError {
         /// The name of the broker.
         broker: Arc<str>,
     },
-    /// The version of the peer lacks the operation. Nothing was sent.
+    /// The peer does not support the operation. Nothing was sent.
     #[error("{} {}", .0.code_id(), .0)]
     Unsupported(UnsupportedFeature),
-    /// The peer that was given as a name server is a proxy in local mode, whose routes lead to its port for gRPC.
+    /// The configured name server is really a proxy in local mode, whose routes point to its gRPC port.
     #[error(
         "is a proxy in local mode, whose routes name its gRPC port {announced}: use the name server (usually port 9876) instead"
     )]
@@ -72,7 +74,8 @@ pub enum OperationError {
     },
 }
 
-/// Names the length limit if `remark` reports a missing group that exceeds it. Brokers do not say why.
+/// Returns a hint if `remark` reports a missing group whose name is too long. Brokers do not say why they did
+/// not create the group.
 fn long_group_hint(code: Code, remark: &str) -> String {
     const SUBSCRIPTION_GROUP_NOT_EXIST: Code = Code(26);
     let mut names = remark.split(|character| !is_name_character(character));
@@ -84,13 +87,14 @@ fn long_group_hint(code: Code, remark: &str) -> String {
 }
 
 impl OperationError {
-    /// Whether a repetition at the same peer fails in the same way until a certificate, a setting or the server is changed.
+    /// Whether retries to the same peer will keep failing until a certificate, a setting or the server
+    /// changes.
     pub(crate) fn is_permanent(&self) -> bool {
         matches!(self, Self::Transport(error) if error.kind().is_permanent())
             || matches!(self, Self::Unsupported(_) | Self::LocalProxy { .. })
     }
 
-    /// Whether the peer does not have the operation, by its version or by its response.
+    /// Whether the peer's version or response shows that it does not support the operation.
     pub(crate) const fn is_unsupported(&self) -> bool {
         matches!(self, Self::Unsupported(_) | Self::Answer { code: Code::REQUEST_CODE_NOT_SUPPORTED, .. })
     }
@@ -108,7 +112,8 @@ impl OperationError {
         }
     }
 
-    /// The stage in which the request ended. For [`Silent`](Self::Silent), the last one that it may have reached.
+    /// The stage in which the request failed. For [`Silent`](Self::Silent), this is the furthest stage that
+    /// it may have reached.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match self {
@@ -123,7 +128,7 @@ impl OperationError {
     }
 }
 
-/// Where the time went, if it has run out.
+/// Formats the time spent in each stage if `error` is a timeout. Empty otherwise.
 fn times(error: &TransportError) -> String {
     match error.kind() {
         TransportErrorKind::DeadlineExpired => error.stage_clock().in_brackets().to_string(),
@@ -143,22 +148,22 @@ impl From<UnsupportedFeature> for OperationError {
     }
 }
 
-/// The reason may quote what the peer sent.
+/// Not derived, because the reason may quote untrusted text from the peer.
 impl fmt::Debug for OperationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "OperationError({:?})", ErrorChain::new(self))
     }
 }
 
-/// A peer at which an operation failed.
+/// An [`OperationError`], together with the broker or name server at which it occurred.
 #[derive(Clone)]
 pub struct PeerFailure {
     broker: Option<Arc<str>>,
     peer: Peer,
     error: OperationError,
-    /// The address, if the broker should announce another one.
+    /// The broker's announced address, if it is probably unreachable from this network.
     announced: Option<AnnouncedAddress>,
-    /// The certainty over the requests before the last one.
+    /// Whether the attempts before the last one may have taken effect.
     pub(crate) earlier: Certainty,
 }
 
@@ -185,7 +190,7 @@ impl PeerFailure {
         }
     }
 
-    /// Adds whether the broker should announce another address.
+    /// Records the broker's announced address if it is the likely cause of the failure.
     pub(crate) fn with_addresses(mut self, addresses: &AddressTranslation) -> Self {
         if let OperationError::Transport(error) = &self.error {
             self.announced = addresses.announced(error);
@@ -221,7 +226,7 @@ impl PeerFailure {
         self.error.code_id()
     }
 
-    /// The stage in which the last request ended.
+    /// The stage in which the last request failed.
     #[must_use]
     pub fn stage(&self) -> Stage {
         self.error.stage()

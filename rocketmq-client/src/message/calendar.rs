@@ -1,6 +1,6 @@
 //! The start of the month, from which message ids count their time.
 
-/// The start of the month (UTC) that has `time_ms`. Both are milliseconds since the Unix epoch.
+/// The start of the month (UTC) that contains `time_ms`. Both are milliseconds since the Unix epoch.
 pub(super) const fn start_of_month(time_ms: u64) -> u64 {
     let days = time_ms / MILLIS_A_DAY;
     (days - day_of_month(days)) * MILLIS_A_DAY

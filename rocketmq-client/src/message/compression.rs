@@ -14,8 +14,8 @@ pub(crate) use self::{
 
 /// Which bodies a producer compresses ([`ProducerBuilder::compression`](crate::ProducerBuilder::compression)), and how.
 ///
-/// The default is what the Java client does: zlib for bodies from 4 KiB on. Go and Python consumers
-/// [cannot read the other formats](CompressionFormat).
+/// The default matches the Java client: zlib for bodies of 4 KiB or more. Go and Python consumers [cannot
+/// read the other formats](CompressionFormat).
 ///
 /// # Examples
 ///
@@ -33,7 +33,7 @@ pub(crate) use self::{
 pub struct Compression {
     /// The format. Default zlib.
     pub format: CompressionFormat,
-    /// The length in bytes from which a body is compressed. Default 4,096, as in the Java client.
+    /// The minimum body size to compress, in bytes. Default 4,096, as in the Java client.
     pub min_bytes: usize,
 }
 

@@ -1,29 +1,29 @@
-//! When a message is delivered.
+//! Delayed delivery.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::properties::{DELAY, TIMER_DELAY_MS, TIMER_DELIVER_MS};
 
-/// When consumers can receive a message.
+/// The delay before consumers can receive a message.
 ///
-/// Brokers of version 4 have levels only, so a message with [`After`](Self::After) or [`Until`](Self::Until) is
-/// [not sent](crate::SendErrorKind::Unsupported) to them. Brokers of version 5 deliver these
-/// with a precision of a second, and refuse delays of more than three days by default.
-/// Hosted services of version 4 need [`start_deliver_time`](crate::ProducerBuilder::start_deliver_time) for them.
+/// 4.x brokers only support delay levels, so a message with [`After`](Self::After) or [`Until`](Self::Until)
+/// is [not sent](crate::SendErrorKind::Unsupported) to them. 5.x brokers deliver such messages with a
+/// precision of one second, and by default reject delays longer than three days. Hosted 4.x services support
+/// them through [`start_deliver_time`](crate::ProducerBuilder::start_deliver_time).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Delay {
-    /// The delay of a level. By default, levels 1 to 18 are 1, 5, 10 and 30 seconds, 1 to 10, 20 and 30 minutes, 1 and 2 hours. A higher level is
-    /// the highest one, and 0 is no delay.
+    /// One of the broker's delay levels. By default, levels 1 to 18 are 1, 5, 10 and 30 seconds, 1 to 10, 20
+    /// and 30 minutes, 1 and 2 hours. Higher levels are treated as the highest level, and 0 means no delay.
     Level(u8),
-    /// This long after the broker has stored the message.
+    /// Deliver this long after the broker stores the message.
     After(Duration),
-    /// At this time by the clock of the broker.
+    /// Deliver at this time, according to the broker's clock.
     Until(SystemTime),
 }
 
 impl Delay {
-    /// The property that brokers read it from, and its value.
+    /// The name and value of the property that carries this delay.
     pub(super) fn property(self) -> (&'static str, String) {
         match self {
             Self::Level(level) => (DELAY, level.to_string()),

@@ -1,4 +1,4 @@
-//! The parts of message ids.
+//! Parsing message ids.
 
 use std::{
     fmt,
@@ -12,11 +12,11 @@ use rocketmq_transport::Excerpt;
 
 use super::calendar::{MILLIS_A_DAY, start_of_month};
 
-/// The parts of the id that a client has given a message: which process has sent it, and when.
+/// A parsed client-assigned message id, which tells which process sent the message, and when.
 ///
-/// It is the text of [`SendReceipt::message_id`](crate::SendReceipt::message_id) and
-/// [`ReceivedMessage::message_id`](crate::ReceivedMessage::message_id): 32 hexadecimal digits, or 56 with an IPv6 address. Brokers accept
-/// any other text as well, so a message of an unusual client may have an id that cannot be parsed.
+/// Parse it from [`SendReceipt::message_id`](crate::SendReceipt::message_id) or
+/// [`ReceivedMessage::message_id`](crate::ReceivedMessage::message_id): 32 hexadecimal digits, or 56 with an
+/// IPv6 address. Brokers accept any string as an id, so ids from unusual clients may fail to parse.
 ///
 /// # Examples
 ///
@@ -30,23 +30,25 @@ use super::calendar::{MILLIS_A_DAY, start_of_month};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct MessageId {
-    /// The address of the machine.
+    /// The sender's IP address.
     pub address: IpAddr,
-    /// The last 16 bits of the process id.
+    /// The low 16 bits of the process id.
     pub process: u16,
     /// Distinguishes the producers of a process.
     pub generator: u32,
     /// The time since the start of the month, in milliseconds.
     pub since_month_ms: u32,
-    /// Counts the ids of a producer.
+    /// The producer's sequence number for this id.
     pub counter: u16,
 }
 
 impl MessageId {
-    /// The time at which the client has created the id, by its clock. An id does not contain the month, so `near` has to be a time less than
-    /// a month later, such as the one at which the broker has stored the message.
+    /// Returns when the client created the id, according to the client's clock. An id does not contain the
+    /// month, so `near` must be less than a month after the creation. The message's store time is a good
+    /// choice.
     ///
-    /// Months begin in UTC here, and in the local time of Java clients. So the time of their ids differs by the offset of their time zone.
+    /// This crate counts from the start of the month in UTC, but Java clients use local time. For their ids,
+    /// the result is off by their time zone offset.
     #[must_use]
     pub fn created_at(&self, near: SystemTime) -> SystemTime {
         let near = near.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -81,10 +83,11 @@ impl FromStr for MessageId {
     }
 }
 
-/// The parts of the id that a broker has given a message: where it is stored.
+/// A parsed broker-assigned message id, which tells where the message is stored.
 ///
-/// It is the text of [`SendReceipt::offset_message_id`](crate::SendReceipt::offset_message_id), with as many digits as a [`MessageId`]. The id
-/// of a client is almost never a valid id of a broker, because the port would be too large.
+/// Parse it from [`SendReceipt::offset_message_id`](crate::SendReceipt::offset_message_id), which has as many
+/// digits as a [`MessageId`]. A client-assigned id almost never parses as this type, because the port would
+/// be too large.
 ///
 /// # Examples
 ///
@@ -100,7 +103,7 @@ impl FromStr for MessageId {
 pub struct OffsetMessageId {
     /// The address of the broker.
     pub store_host: SocketAddr,
-    /// The position in the commit log of the broker, in bytes.
+    /// The position in the broker's commit log, in bytes.
     pub log_offset: i64,
 }
 
@@ -132,7 +135,7 @@ impl FromStr for OffsetMessageId {
     }
 }
 
-/// A text is not a message id. The error names the text and the reason.
+/// An error from parsing a message id. It quotes the input and gives the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a message id: {reason}")]
 pub struct MessageIdError {

@@ -1,11 +1,11 @@
-//! Namespaces, which separate the topics and groups of several users of a cluster.
+//! Namespaces, which separate the topics and groups of a cluster's tenants.
 
 use std::{borrow::Cow, sync::Arc};
 
 use super::queue::{DEAD_LETTER_PREFIX, RETRY_PREFIX};
 
-/// The namespace of a client (`NamespaceUtil`). Brokers have it in the names of topics and groups. The client and the application use names
-/// without it, so it is added to the names in requests, and removed from those in responses.
+/// A client's namespace (Java's `NamespaceUtil`). On brokers, it prefixes topic and group names. The client
+/// and the application use unprefixed names, so the prefix is added in requests and stripped from responses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Namespace {
     /// The namespace and the separator behind it. `None` if the client has no namespace.
@@ -32,7 +32,7 @@ impl Namespace {
         }
     }
 
-    /// The name of a topic of a broker as the application knows it. `None` if the topic belongs to another namespace.
+    /// Strips the namespace from a broker-side topic name. `None` if the topic belongs to another namespace.
     pub(crate) fn strip<'a>(&self, topic: &'a str) -> Option<Cow<'a, str>> {
         let Some(prefix) = &self.prefix else { return Some(Cow::Borrowed(topic)) };
         let (kind, name) = split(topic);
@@ -68,7 +68,7 @@ fn is_shared(name: &str) -> bool {
 
 const SEPARATOR: char = '%';
 const SHARED_PREFIXES: [&str; 2] = ["rmq_sys_", "CID_RMQ_SYS_"];
-/// The end of the topic with which brokers pass on the replies to requests. The name of their cluster precedes it.
+/// The suffix of the topic through which brokers forward replies. The cluster name precedes it.
 const REPLY_TOPIC: &str = "_REPLY_TOPIC";
 const SHARED_TOPICS: [&str; 10] = [
     "BenchmarkTest",

@@ -17,7 +17,7 @@ pub(crate) const TAGS: &str = "TAGS";
 pub(crate) const DELAY: &str = "DELAY";
 /// The property for the delay of a message in milliseconds.
 pub(crate) const TIMER_DELAY_MS: &str = "TIMER_DELAY_MS";
-/// The same in seconds, which only other clients send.
+/// The property for a delay in seconds, which only other clients send.
 pub(crate) const TIMER_DELAY_SEC: &str = "TIMER_DELAY_SEC";
 /// The property for the delivery time of a message, in milliseconds since the Unix epoch.
 pub(crate) const TIMER_DELIVER_MS: &str = "TIMER_DELIVER_MS";
@@ -37,13 +37,13 @@ pub(crate) const LITE_TOPIC: &str = "__LITE_TOPIC";
 pub(crate) const DISPATCH: [&str; 4] = [PRIORITY, LITE_TOPIC, LIGHT_QUEUES, START_DELIVER_TIME];
 /// The property for the key by which a producer has selected the queue.
 pub(crate) const SHARDING_KEY: &str = "__SHARDINGKEY";
-/// The same in the messages of Apache's Go client. It has no meaning to brokers.
+/// The sharding key property of Apache's Go client. Brokers ignore it.
 pub(crate) const GO_SHARDING_KEY: &str = "SHARDING_KEY";
 /// The property that marks the half message of a transaction.
 pub(crate) const HALF_MESSAGE: &str = "TRAN_MSG";
 /// The property for the group of the producer of a half message.
 pub(crate) const PRODUCER_GROUP: &str = "PGROUP";
-/// The property for the seconds in which a broker does not ask about a half message.
+/// The property for how many seconds a broker waits before it checks a half message's transaction.
 pub(crate) const CHECK_IMMUNITY: &str = "CHECK_IMMUNITY_TIME_IN_SECONDS";
 /// The property for the kind of a message, if it is a [`REPLY`].
 pub(crate) const MESSAGE_TYPE: &str = "MSG_TYPE";
@@ -61,11 +61,12 @@ pub(crate) const CLUSTER: &str = "CLUSTER";
 pub(crate) const UNIQ_KEY: &str = "UNIQ_KEY";
 /// The property for the namespace of the producer.
 pub(crate) const INSTANCE_ID: &str = "INSTANCE_ID";
-/// The encoded property with which a broker waits for its disk and its replicas, if it is set to. That is also the default.
+/// The encoded property that makes a broker wait for its disk flush and replicas, if it is configured to.
+/// Brokers also wait if the property is absent.
 pub(crate) const WAIT_FOR_STORE: &str = "WAIT\u{1}true\u{2}";
 /// The property for the original topic of a message in a retry topic.
 pub(crate) const RETRY_TOPIC: &str = "RETRY_TOPIC";
-/// The property for the broker's id of the first record of a message that was retried.
+/// The property in which a retried message keeps the broker-assigned id of its original record.
 pub(crate) const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
 /// The property for the region of the broker. Only brokers set it.
 pub(crate) const MSG_REGION: &str = "MSG_REGION";
@@ -88,7 +89,8 @@ pub(crate) fn push<'v>(text: &mut String, name: &str, values: impl IntoIterator<
     text.push(VALUE_END);
 }
 
-/// Appends an entry to the properties of any client. Those of versions before 5.2.0 do not end their last entry.
+/// Appends an entry to the properties of any client. Clients older than 5.2.0 do not terminate their last
+/// entry.
 #[cfg(any(test, feature = "embedded-broker"))]
 pub(crate) fn append(text: &mut String, name: &str, value: &str) {
     if !text.is_empty() && !text.ends_with(VALUE_END) {
@@ -97,7 +99,8 @@ pub(crate) fn append(text: &mut String, name: &str, value: &str) {
     push(text, name, [value]);
 }
 
-/// The keys in the value of [`KEYS`], as brokers index them. Those of other clients may contain any white space but the separator.
+/// The keys in the value of [`KEYS`], as brokers index them. Keys from other clients may contain any white
+/// space but the separator.
 pub(crate) fn keys(value: &str) -> impl Iterator<Item = &str> {
     value.split(KEY_SEPARATOR).filter(|key| !key.is_empty())
 }
@@ -111,7 +114,7 @@ pub(crate) fn decode(text: &str) -> impl Iterator<Item = (&str, &str)> {
 
 /// The value of property `name`. If there are several, it is the last one, as in Java.
 pub(crate) fn get<'a>(text: &'a str, name: &str) -> Option<&'a str> {
-    // Each received message is searched for properties that few have. This saves decoding its entries.
+    // Fast path: every received message is searched for properties that few messages have.
     if !text.contains(name) {
         return None;
     }

@@ -4,12 +4,13 @@ use std::{fmt, sync::Arc};
 
 use rocketmq_transport::Excerpt;
 
-/// The start of the name of a retry topic, from which a consumer group receives messages again (`MixAll`).
+/// The prefix of retry topics, through which failed messages are redelivered to a consumer group (`MixAll`).
 pub(crate) const RETRY_PREFIX: &str = "%RETRY%";
-/// The prefix of the topics with messages that a consumer group could not process. The name of the group follows.
+/// The prefix of dead-letter topics. The group name follows.
 pub(crate) const DEAD_LETTER_PREFIX: &str = "%DLQ%";
 
-/// One queue of a topic at one broker. Cheap to clone. Its `Display` text has both names as an [`Excerpt`].
+/// One queue of a topic on one broker, comparable to a Kafka partition. Cheap to clone. `Display` prints the
+/// topic and broker names as [`Excerpt`]s.
 ///
 /// # Examples
 ///
@@ -33,8 +34,8 @@ struct Names {
 }
 
 impl MessageQueue {
-    /// Creates a value for queue `id` of `topic` at the broker named `broker`. Whether the queue exists is checked when
-    /// it is used.
+    /// Identifies queue `id` of `topic` on the broker named `broker`. The queue's existence is only checked
+    /// when it is used. For a name in a `&String`, pass `name.as_str()`.
     pub fn new(topic: impl Into<Arc<str>>, broker: impl Into<Arc<str>>, id: u32) -> Self {
         Self { names: Arc::new(Names { topic: topic.into(), broker: broker.into() }), id }
     }
@@ -57,7 +58,7 @@ impl MessageQueue {
         &self.names.broker
     }
 
-    /// The number of the queue among those of the topic at this broker, from 0.
+    /// The queue's index among the topic's queues on this broker, starting at 0.
     #[must_use]
     pub const fn id(&self) -> u32 {
         self.id

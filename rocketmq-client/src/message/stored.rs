@@ -44,7 +44,7 @@ pub(crate) struct StoredRecord<Body = Bytes, Text = String> {
     pub(crate) properties: Text,
 }
 
-/// A record that refers to the bytes that it was read from. Its texts are not checked.
+/// A record that borrows from its input. Its strings are not validated as UTF-8.
 pub(crate) type BorrowedRecord<'a> = StoredRecord<&'a [u8], &'a [u8]>;
 
 /// The records of a body, in order.
@@ -99,7 +99,7 @@ impl StoredRecord {
 }
 
 impl<Body: AsRef<[u8]>, Text> StoredRecord<Body, Text> {
-    /// Checks the body against the checksum in `record`, the bytes that it was read from, if they have one.
+    /// Verifies the body against the checksum in the raw `record`, if there is one.
     pub(crate) fn check(&self, record: &[u8]) -> Result<(), RecordError> {
         let stored = record.get(CHECKSUM_AT..).unwrap_or_default().try_get_u32()?;
         match checksum(self.body.as_ref()) {
@@ -233,7 +233,7 @@ fn checksum(body: &[u8]) -> u32 {
     crc32fast::hash(body) & 0x7FFF_FFFF
 }
 
-/// Where a record has its checksum.
+/// The checksum's byte offset in a record.
 const CHECKSUM_AT: usize = 8;
 /// The bits of `sysFlag` for IPv6 hosts (`MessageSysFlag`).
 const BORN_HOST_V6: i32 = 0x10;

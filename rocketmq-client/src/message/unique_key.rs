@@ -58,8 +58,8 @@ impl fmt::Debug for UniqueKey {
 /// counter, in a format that Java's tools can parse.
 #[derive(Debug)]
 pub(crate) struct UniqueKeys {
-    /// Has the digits of the address (4 bytes), the process id (2) and the generator (4). Those of time and counter are
-    /// zero.
+    /// The template for ids, with the address (4 bytes), process id (2) and generator (4) filled in. The time
+    /// and counter are zero.
     pattern: UniqueKey,
     /// Milliseconds since the Unix epoch at `started`. Later times come from the monotonic clock, so that a wall clock
     /// that is set back does not repeat an id.

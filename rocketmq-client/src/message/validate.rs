@@ -1,4 +1,5 @@
-//! The rules for messages, checked before anything is sent. No error shows a body, a key or a value.
+//! Message validation, which runs before anything is sent. Errors never quote a body, a key or a property
+//! value.
 
 use rocketmq_transport::Excerpt;
 
@@ -17,9 +18,9 @@ pub enum MessageError {
     /// The topic is longer than brokers accept.
     #[error("the topic has {length} characters, at most {limit} are allowed")]
     TopicTooLong {
-        /// Its length in characters, with the namespace of the client.
+        /// The length in characters, including the client's namespace.
         length: usize,
-        /// The limit: 127, or 255 for the retry topic and the dead letters of a group.
+        /// The limit: 127, or 255 for a group's retry and dead-letter topics.
         limit: usize,
     },
     /// The topic contains a character that is not allowed.
@@ -79,10 +80,10 @@ pub enum MessageError {
         /// The reserved name.
         name: &'static str,
     },
-    /// A batch has no message.
+    /// The batch is empty.
     #[error("the batch is empty")]
     BatchEmpty,
-    /// A message of a batch is invalid by itself.
+    /// A message in the batch would also be invalid on its own.
     #[error("message {index} of the batch: {reason}")]
     BatchMessage {
         /// The index of the message, from 0.
@@ -98,10 +99,10 @@ pub enum MessageError {
         /// The rule.
         reason: &'static str,
     },
-    /// The message of a transaction has a delay.
+    /// A transactional message has a delay.
     #[error("the message of a transaction cannot have a delay ({property})")]
     TransactionDelay {
-        /// The property of the delay.
+        /// The property that sets the delay.
         property: &'static str,
     },
     /// A message cannot be replied to, because it was not sent as a request.
@@ -125,7 +126,8 @@ pub enum MessageError {
     /// The name of a light message queue in the property `INNER_MULTI_DISPATCH` contains `/` or `\`. Brokers use it as the name of a folder.
     #[error("a name in the property {LIGHT_QUEUES} holds a slash or a backslash")]
     LightQueueName,
-    /// The producer's [selector](crate::ProducerBuilder::queue_selector) has no queue for the sharding key.
+    /// The producer's [selector](crate::ProducerBuilder::queue_selector) could not select a queue for the
+    /// sharding key.
     #[error("no queue for the sharding key: {reason}")]
     #[non_exhaustive]
     QueueSelection {
@@ -185,7 +187,8 @@ pub(crate) fn topic(topic: &str) -> Result<(), MessageError> {
     }
 }
 
-/// Checks the name of a topic for other operations than sends. Brokers also have routes and offsets of the topics that are reserved for them.
+/// Checks a topic name for operations other than sends. Reserved topics are allowed, because they have routes
+/// and offsets too.
 pub(crate) fn existing_topic(name: &str) -> Result<(), MessageError> {
     match topic(name) {
         Err(MessageError::TopicForbidden { .. }) => Ok(()),
@@ -233,7 +236,7 @@ pub(crate) enum GroupDefect {
     Character(char),
 }
 
-/// Checks the name of a group, which brokers know as `qualified` and allow `max` characters.
+/// Checks a group name. `qualified` is the name with its namespace, which is limited to `max` characters.
 pub(crate) fn group_defect(group: &str, qualified: &str, max: usize) -> Option<GroupDefect> {
     match qualified.chars().count() {
         _ if is_blank(group) => Some(GroupDefect::Blank),
@@ -257,7 +260,7 @@ fn check(holds: bool, error: MessageError) -> Result<(), MessageError> {
 
 /// The longest consumer group that brokers accept (`Validators`).
 const MAX_CONSUMER_GROUP: usize = 255;
-/// The longest topic that brokers accept, and the longest one for a group.
+/// The longest topic names that brokers accept: for ordinary topics, and for retry and dead-letter topics.
 const MAX_TOPIC: usize = 127;
 const MAX_TOPIC_OF_GROUP: usize = 255;
 /// The longest properties that brokers accept (32,767 bytes), less 512 bytes for those they add: region, trace switch,

@@ -11,7 +11,7 @@ pub(crate) fn compress(body: &[u8], format: CompressionFormat) -> Option<Vec<u8>
     let compressed = match format {
         CompressionFormat::Zlib => zlib(body),
         CompressionFormat::Lz4 => lz4::compress(body),
-        // The body can be sent as it is, whatever the error is.
+        // On any error, the body is sent uncompressed.
         #[cfg(feature = "zstd")]
         CompressionFormat::Zstd => zstd::bulk::compress(body, zstd::DEFAULT_COMPRESSION_LEVEL).ok(),
     };
@@ -30,7 +30,8 @@ fn zlib(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 thread_local! {
-    /// About 300 KiB for each thread that compresses. To allocate them for each body takes longer than to compress a short one.
+    /// The reused encoder, about 300 KiB per thread that compresses. Allocating it takes longer than
+    /// compressing a short body.
     static ZLIB: RefCell<Compress> = RefCell::new(Compress::new(Compression::new(ZLIB_LEVEL), true));
 }
 

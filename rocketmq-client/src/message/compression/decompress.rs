@@ -22,7 +22,7 @@ pub(crate) enum DecompressError {
     Corrupt { format: &'static str, source: io::Error },
 }
 
-/// Returns the original of a compressed `body`, which may have at most `max` bytes.
+/// Decompresses `body`. Fails if the result exceeds `max` bytes.
 pub(crate) fn decompress(body: &[u8], sys_flag: i32, max: usize) -> Result<Bytes, DecompressError> {
     let (format, original) = match type_of(sys_flag) {
         UNNAMED_ZLIB | ZLIB => ("zlib", read_to_limit(ZlibDecoder::new(body), body.len(), max)),
@@ -37,8 +37,8 @@ pub(crate) fn decompress(body: &[u8], sys_flag: i32, max: usize) -> Result<Bytes
     }
 }
 
-/// Joins the originals of consecutive frames, as the Java client does, until there are more than `max` bytes. A rest that does not
-/// begin as a frame is ignored, as it is with zlib.
+/// Decompresses and concatenates consecutive frames, as the Java client does, until the output exceeds `max`
+/// bytes. Trailing bytes that do not start a frame are ignored, as they are with zlib.
 fn frames(
     mut body: &[u8],
     magic: u32,
@@ -67,9 +67,9 @@ fn skip_metadata(body: &mut &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads one frame, for which `rest` of the `max` bytes of the body are left.
+/// Decompresses one frame. `rest` is what remains of the body's limit of `max` bytes.
 fn zstd(body: &mut &[u8], rest: usize, max: usize) -> io::Result<Vec<u8>> {
-    // The frame may be one of many small ones.
+    // Cap the size hint, because `body` may consist of many small frames.
     let compressed = body.len().min(16 << 10);
     // The decoder keeps a window of the output in memory.
     let window = u64::try_from(max).unwrap_or(u64::MAX).max(MIN_ZSTD_WINDOW);

@@ -1,6 +1,7 @@
 //! The formats, and the bits of `sysFlag` that name them (`MessageSysFlag`).
 
-/// The format of compressed bodies. Consumers read it from the message, and decompress the body.
+/// A compression format for message bodies. The format is recorded in the message, so consumers decompress
+/// the body automatically.
 ///
 /// Use zlib if the topic has consumers in languages other than Rust and Java. Apache's Go client delivers
 /// LZ4 and Zstandard bodies still compressed, without an error, and its Python client aborts the process.
@@ -9,10 +10,13 @@
 pub enum CompressionFormat {
     /// zlib with level 5, the default of the Java client. Every consumer reads it.
     Zlib,
-    /// LZ4, the fastest format, with the largest result. Java consumers read it since version 4.9.4.
+    /// LZ4, the fastest format, with the lowest compression ratio. Java consumers read it since version
+    /// 4.9.4.
     Lz4,
-    /// Zstandard with level 3, which is faster than zlib and has a result of about the same size. Java consumers read it since
-    /// version 4.9.4.
+    /// Zstandard at level 3, which is faster than zlib at about the same compression ratio. Java consumers
+    /// read it since version 4.9.4.
+    ///
+    /// Requires the `zstd` feature. Receiving such messages does not.
     #[cfg(feature = "zstd")]
     Zstd,
 }
@@ -39,7 +43,7 @@ pub(super) const fn type_of(sys_flag: i32) -> i32 {
 pub(crate) const COMPRESSED: i32 = 0x1;
 const TYPE_SHIFT: i32 = 8;
 const TYPE_MASK: i32 = 7;
-/// The type of clients that know zlib only.
+/// The type sent by older clients, which only support zlib.
 pub(super) const UNNAMED_ZLIB: i32 = 0;
 pub(super) const LZ4: i32 = 1;
 pub(super) const ZSTD: i32 = 2;

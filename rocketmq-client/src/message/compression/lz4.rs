@@ -1,7 +1,7 @@
 //! The frame format of LZ4.
 //!
-//! The decoder of `lz4_flex` for frames reads an empty body as an empty frame, and takes memory for the largest possible blocks, of 4 MiB, for
-//! each message.
+//! Frames are parsed here because the `lz4_flex` frame decoder accepts an empty body as an empty frame, and
+//! allocates for the largest possible block (4 MiB) for each message.
 
 use std::io::{self, Write};
 
@@ -11,7 +11,8 @@ use lz4_flex::{
     frame::{BlockMode, FrameEncoder, FrameInfo},
 };
 
-/// Returns a frame with `body`. Its blocks do not refer to each other, because the Java client refuses others.
+/// Compresses `body` into one frame. Its blocks are independent, because the Java client rejects linked
+/// blocks.
 pub(super) fn compress(body: &[u8]) -> Option<Vec<u8>> {
     let info = FrameInfo::new().block_mode(BlockMode::Independent);
     let mut encoder = FrameEncoder::with_frame_info(info, Vec::with_capacity(body.len() / 2));
@@ -19,7 +20,7 @@ pub(super) fn compress(body: &[u8]) -> Option<Vec<u8>> {
     encoder.finish().ok()
 }
 
-/// Reads one frame and returns its original. It ends before `max` bytes are exceeded by more than one block.
+/// Decompresses one frame. Stops once the output exceeds `max` bytes, which it does by at most one block.
 pub(super) fn decompress(frame: &mut &[u8], max: usize) -> io::Result<Vec<u8>> {
     let header = Header::read(frame)?;
     let mut original = Vec::new();
@@ -51,7 +52,7 @@ struct Header {
     max_block: usize,
     /// Blocks refer to earlier ones.
     linked: bool,
-    /// They are not checked, because the record has a checksum of its own.
+    /// Whether blocks carry checksums. They are not verified, because the record has its own checksum.
     block_checksums: bool,
     content_checksum: bool,
 }
@@ -80,7 +81,8 @@ impl Header {
         })
     }
 
-    /// Appends the original of a block. Its length is not known, so the room for it grows until it is enough.
+    /// Decompresses a block and appends it to `original`. The output length is unknown, so the buffer grows
+    /// until the block fits.
     fn decompress_block(&self, block: &[u8], original: &mut Vec<u8>) -> io::Result<()> {
         let start = original.len();
         let mut room = (4 * block.len()).min(self.max_block);

@@ -1,7 +1,7 @@
-//! Messages that stay in their response until they are handed out.
+//! Lazy decoding: messages stay in their response's buffer until they are delivered.
 //!
-//! A receiver that allocates a message itself reuses the memory of its previous one. That costs a fraction of allocating all
-//! messages of a response at once, and freeing them on another thread.
+//! If the receiving task allocates each message itself, it reuses the memory of the previous message. That is
+//! much cheaper than allocating a whole response's messages at once and freeing them on another thread.
 
 use std::{fmt, net::SocketAddr, sync::Arc, time::SystemTime};
 
@@ -22,7 +22,8 @@ use crate::message::{
 #[derive(Debug)]
 pub(crate) enum BufferedMessage {
     Packed(PackedMessage),
-    /// The messages of a response must leave the buffer in their order, because the last one counts for the memory of all.
+    /// A message that is not decoded yet. A response's messages must leave the buffer in order, because the
+    /// whole response's memory is charged to the last one.
     InResponse(CheckedRecord),
 }
 
@@ -41,10 +42,12 @@ struct Response {
 }
 
 impl BufferedMessage {
-    /// The messages in `body`, a response to a pull of `queue`, whose topic has the name `stored_topic` at brokers.
+    /// Splits `body`, a pull response for `queue`, into messages. `stored_topic` is the topic's name on the
+    /// broker.
     ///
-    /// `None` if [`decode_packed`](super::decode_packed) has to read them: they are few, or one is corrupt, compressed, a batch, a retry, out
-    /// of place, or has encoded properties that `accepts` rejects.
+    /// Returns `None` if [`decode_packed`](super::decode_packed) must decode them instead: there are too few,
+    /// or a record is corrupt, compressed, a batch, a retry, out of place, or has encoded properties that
+    /// `accepts` rejects.
     pub(crate) fn in_response(
         body: &Bytes,
         queue: &MessageQueue,
@@ -107,7 +110,7 @@ impl BufferedMessage {
         }
     }
 
-    /// The message with memory of its own.
+    /// Decodes the message, so that it no longer refers to the response.
     pub(crate) fn into_packed(self) -> PackedMessage {
         match self {
             Self::Packed(message) => message,
@@ -115,7 +118,7 @@ impl BufferedMessage {
         }
     }
 
-    /// The message with its original body.
+    /// Returns the message with its body decompressed.
     pub(crate) fn unpack(self) -> Result<ReceivedMessage, CorruptMessage> {
         match self {
             Self::Packed(message) => message.unpack(),
@@ -150,7 +153,7 @@ impl fmt::Debug for CheckedRecord {
     }
 }
 
-/// `None` if one has an impossible length.
+/// Returns `None` if a record's length is invalid.
 fn count_records(mut body: &[u8]) -> Option<usize> {
     let mut count = 0;
     while !body.is_empty() {

@@ -27,7 +27,8 @@ use crate::{
 pub struct ReceivedMessageBuilder(Content);
 
 impl ReceivedMessageBuilder {
-    /// `encode` returns the properties with a unique key, unless that is the only one.
+    /// `encode` returns the encoded properties including the unique key, or `None` if that key is the only
+    /// property.
     pub(crate) fn new(
         topic: Arc<str>,
         body: Bytes,
@@ -61,7 +62,7 @@ impl ReceivedMessageBuilder {
     ///
     /// # Panics
     ///
-    /// The id is blank, or contains U+0001 or U+0002.
+    /// Panics if the id is blank, or contains U+0001 or U+0002.
     #[track_caller]
     pub fn message_id(mut self, id: impl Into<String>) -> Self {
         let id = id.into();
@@ -74,7 +75,8 @@ impl ReceivedMessageBuilder {
         self
     }
 
-    /// Sets the queue, which can be one of a retry topic. Default: queue 0 of the message's topic at `broker-0`.
+    /// Sets the queue, which may belong to a retry topic. Default: queue 0 of the message's topic at
+    /// `broker-0`.
     pub fn queue(mut self, queue: MessageQueue) -> Self {
         self.0.queue = queue;
         self
@@ -86,11 +88,11 @@ impl ReceivedMessageBuilder {
         self
     }
 
-    /// Sets the number of the delivery. Default 1.
+    /// Sets the delivery attempt number. Default 1.
     ///
     /// # Panics
     ///
-    /// The number is 0.
+    /// Panics if `attempt` is 0.
     #[track_caller]
     pub const fn attempt(mut self, attempt: u32) -> Self {
         assert!(attempt > 0, "the first attempt has the number 1");

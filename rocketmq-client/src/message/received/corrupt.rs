@@ -10,9 +10,10 @@ use crate::message::{
     stored::{RecordError, RecordPosition},
 };
 
-/// A message that cannot be read. Its source says why.
+/// The error for a message that cannot be decoded. Its `source` gives the reason.
 ///
-/// The other messages of the response are not affected, see [`CorruptMessageKind::Length`] for the exception. Cheap to clone.
+/// Other messages in the same response are not affected, except with [`CorruptMessageKind::Length`]. Cheap to
+/// clone.
 #[derive(Clone, thiserror::Error)]
 #[error("a message of {}{} cannot be read", Excerpt::name(.broker), place(.position))]
 pub struct CorruptMessage {
@@ -34,15 +35,16 @@ impl fmt::Debug for CorruptMessage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum CorruptMessageKind {
-    /// Its length is impossible. The messages after it, in the same response or batch, cannot be found.
+    /// The length field is invalid. The messages after it, in the same response or batch, cannot be found.
     Length,
-    /// A field is impossible.
+    /// Another field is invalid.
     Field,
     /// The body does not match its checksum.
     Checksum,
     /// The body cannot be decompressed.
     Compression,
-    /// The body is longer than the limit after its decompression, see [`PopConsumerBuilder::max_body_bytes`](crate::PopConsumerBuilder::max_body_bytes).
+    /// The decompressed body exceeds the limit. See
+    /// [`PopConsumerBuilder::max_body_bytes`](crate::PopConsumerBuilder::max_body_bytes).
     TooLarge,
 }
 
@@ -51,7 +53,7 @@ impl CorruptMessage {
         Self { broker: Arc::clone(broker), position, header: None, cause: Arc::new(cause) }
     }
 
-    /// The error of a message of which everything but the body is known.
+    /// Creates the error for a message whose header is intact but whose body is not.
     pub(super) fn of(header: ReceivedMessage, cause: Corruption) -> Self {
         Self::with_shared_cause(header, Arc::new(cause))
     }
@@ -82,13 +84,13 @@ impl CorruptMessage {
         self.header.as_ref().map(ReceivedMessage::message_id)
     }
 
-    /// The name of the broker that has the message.
+    /// The name of the broker that stores the message.
     #[must_use]
     pub fn broker(&self) -> &str {
         &self.broker
     }
 
-    /// The number of the queue. `None` if it cannot be read either.
+    /// The queue id. `None` if it cannot be read either.
     #[must_use]
     pub fn queue_id(&self) -> Option<u32> {
         self.position.and_then(|position| position.queue_id.try_into().ok())

@@ -1,4 +1,4 @@
-//! From the body of a response to its messages.
+//! Decoding a response body into messages.
 
 use std::{
     mem,
@@ -32,11 +32,11 @@ impl Default for DecodeLimits {
     }
 }
 
-/// Reads the messages in `body`, the body of a response of `broker`. They are in its order, and those of a batch are
-/// separate.
+/// Decodes the messages in a response `body` from `broker`, in order. Batch records are split into their
+/// messages.
 ///
-/// A message is only read when it is requested, and only then takes memory of its own. A corrupt one is an error and does
-/// not affect the others, unless its length is corrupt: then those after it, in the response or the batch, are lost.
+/// Messages are decoded and allocated lazily. A corrupt message yields an error and does not affect the
+/// others, unless its length is corrupt: then the rest of the response or batch cannot be found.
 pub(crate) fn decode(
     body: Bytes,
     broker: &Arc<str>,
@@ -57,7 +57,7 @@ pub(crate) fn decode_packed(body: Bytes, broker: &Arc<str>, limits: DecodeLimits
     }
 }
 
-/// Reads a message that `broker` has sent in a frame of its own, and not in the format of its store.
+/// Decodes a message that `broker` pushed in its own frame, rather than in the storage format.
 pub(crate) fn decode_single(
     record: StoredRecord,
     broker: &Arc<str>,
@@ -150,7 +150,8 @@ impl ReceivedMessages {
                 body: packed,
             }));
         }
-        // The properties of its messages are in the body, so a batch is decompressed twice.
+        // The messages' properties are inside the body, so a batch is decompressed twice: now, and again on
+        // delivery.
         let corrupt = |cause| CorruptMessage::of(ReceivedMessage::new(content.clone()), cause);
         let entries = compressed.as_ref().map_or(Ok(body), CompressedBody::decompress);
         let entries = entries.map_err(|error| corrupt(error.into()))?;

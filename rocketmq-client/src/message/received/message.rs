@@ -16,8 +16,8 @@ use crate::message::{
 
 /// A message that a consumer has received. Cheap to clone.
 ///
-/// A message that is kept does not keep the other messages of its response in memory: its body is a copy, unless it is at
-/// least half of the response. `Debug` shows neither the body nor any property.
+/// Holding on to a message does not pin the whole broker response in memory: the body is copied out, unless
+/// it makes up at least half of the response. The `Debug` output omits the body and the properties.
 #[derive(Clone)]
 pub struct ReceivedMessage(Arc<Content>);
 
@@ -28,7 +28,7 @@ pub(super) struct Content {
     pub(super) original_topic: Option<Arc<str>>,
     pub(super) queue: MessageQueue,
     pub(super) queue_offset: i64,
-    /// The offset of the record that has the message, which differs from `queue_offset` within a batch.
+    /// The offset of the record that contains the message, which differs from `queue_offset` within a batch.
     pub(super) record_offset: i64,
     pub(super) log_offset: i64,
     pub(super) storage: Storage,
@@ -46,7 +46,7 @@ pub(super) struct Content {
     pub(super) body: Bytes,
     /// Set if the body cannot be read, and `body` is empty for that reason.
     pub(super) unreadable_body: Option<Arc<StoredBody>>,
-    /// The id from the broker. It is built when it is first used, because most messages have an id from their producer.
+    /// The broker-assigned id. It is built lazily, because most messages have an id from their producer.
     pub(super) offset_message_id: OnceLock<String>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct StoredBody {
     pub(crate) sys_flag: i32,
 }
 
-/// What a broker has at the log offset of a message.
+/// The kind of record that the broker stores at a message's log offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Storage {
     OwnRecord,
@@ -131,7 +131,8 @@ impl ReceivedMessage {
         self.0.properties.len()
     }
 
-    /// The same message in `queue` of a static topic, where its offset is `delta` later than in the store of the broker.
+    /// Relocates the message to a static topic's logical `queue`, whose offsets are `delta` higher than the
+    /// physical ones.
     pub(crate) fn located(mut self, queue: &MessageQueue, delta: i64) -> Self {
         let content = Arc::make_mut(&mut self.0);
         content.queue = queue.clone();
@@ -140,8 +141,8 @@ impl ReceivedMessage {
         self
     }
 
-    /// The topic to which the message was sent. If it was delivered through a retry topic, this is still the original
-    /// topic, and that of [`queue`](Self::queue) is the retry topic.
+    /// The topic to which the message was sent. If it was delivered through a retry topic, this is still the
+    /// original topic, while [`queue`](Self::queue) names the retry topic.
     #[must_use]
     pub fn topic(&self) -> &str {
         self.0.original_topic.as_deref().unwrap_or_else(|| self.0.queue.topic())
@@ -164,9 +165,10 @@ impl ReceivedMessage {
         self.property(properties::KEYS).into_iter().flat_map(properties::keys)
     }
 
-    /// The key that has selected its queue: see [`Message::with_sharding_key`](crate::Message::with_sharding_key).
+    /// The key that selected the message's queue. See
+    /// [`Message::with_sharding_key`](crate::Message::with_sharding_key).
     ///
-    /// Without one, it is the property `SHARDING_KEY`, which Go's producers set.
+    /// Falls back to the `SHARDING_KEY` property, which Go producers set.
     #[must_use]
     pub fn sharding_key(&self) -> Option<&str> {
         self.property(properties::SHARDING_KEY).or_else(|| self.property(properties::GO_SHARDING_KEY))
@@ -178,7 +180,7 @@ impl ReceivedMessage {
         self.property(properties::PRIORITY)?.parse().ok()
     }
 
-    /// The value of property `name`. Tag, keys and values from clients and brokers are properties too.
+    /// The value of property `name`. The tag, the keys and system properties can be read this way too.
     ///
     /// Bytes that are not UTF-8 are replaced by U+FFFD, as in the Java client.
     #[must_use]
@@ -191,8 +193,9 @@ impl ReceivedMessage {
         properties::decode(&self.0.properties)
     }
 
-    /// The id of the message: the unique key that its producer has given it, or else the id from the broker, which tells
-    /// where it is stored. A message that is delivered again, or was sent twice by its producer, has the same unique key.
+    /// The message id: the unique key assigned by the producer or, if there is none, the [broker-assigned
+    /// id](Self::offset_message_id). The unique key stays the same when the message is redelivered, or when
+    /// the producer retries its send.
     #[must_use]
     pub fn message_id(&self) -> &str {
         self.property(properties::UNIQ_KEY).unwrap_or_else(|| {
@@ -201,7 +204,8 @@ impl ReceivedMessage {
         })
     }
 
-    /// The id from the broker, which tells where this copy is stored. Each retry has another one.
+    /// The broker-assigned id, which tells where this copy is stored. Each copy in a retry topic has a
+    /// different id.
     #[must_use]
     pub fn offset_message_id(&self) -> OffsetMessageId {
         OffsetMessageId::new(self.0.store_host, self.0.log_offset)
@@ -219,13 +223,13 @@ impl ReceivedMessage {
         self.0.queue_offset
     }
 
-    /// When the message was sent, by the clock of its producer, in milliseconds.
+    /// When the message was sent, according to the producer's clock, with millisecond precision.
     #[must_use]
     pub fn born_at(&self) -> SystemTime {
         time(self.0.born_timestamp)
     }
 
-    /// When the message was stored, by the clock of the broker, in milliseconds.
+    /// When the message was stored, according to the broker's clock, with millisecond precision.
     #[must_use]
     pub fn stored_at(&self) -> SystemTime {
         time(self.0.store_timestamp)
@@ -237,19 +241,20 @@ impl ReceivedMessage {
         self.0.born_host
     }
 
-    /// The number of this delivery to the consumer group: 1 for the first, 2 for the first retry.
+    /// The delivery attempt for this consumer group: 1 for the first delivery, 2 for the first retry.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.0.attempt
     }
 
-    /// The application's own flag.
+    /// The application-defined flag.
     #[must_use]
     pub fn flag(&self) -> i32 {
         self.0.flag
     }
 
-    /// The offset of the record that has the message. Messages of one batch are in one record, which has one handle.
+    /// The offset of the record that contains the message. The messages in a batch record share one offset
+    /// and one receipt handle.
     pub(crate) fn record_offset(&self) -> i64 {
         self.0.record_offset
     }
@@ -268,12 +273,13 @@ impl ReceivedMessage {
         self.0.check_point.as_deref()
     }
 
-    /// Sets the number of this delivery, which the response to an ordered receive has outside of its messages.
+    /// Sets the delivery attempt. An ordered POP response reports it in its header rather than in the
+    /// messages.
     pub(crate) fn set_attempt(&mut self, attempt: u32) {
         Arc::make_mut(&mut self.0).attempt = attempt;
     }
 
-    /// Sets the original topic, which retries of old brokers do not have.
+    /// Sets the original topic, which old brokers do not record in retries.
     pub(crate) fn set_topic(&mut self, topic: Arc<str>) {
         Arc::make_mut(&mut self.0).original_topic = Some(topic);
     }
@@ -306,7 +312,7 @@ impl fmt::Debug for ReceivedMessage {
     }
 }
 
-/// The Unix epoch, if the time is before it or the platform cannot represent it.
+/// Converts a millisecond timestamp. Negative or unrepresentable times become the Unix epoch.
 pub(super) fn time(timestamp: i64) -> SystemTime {
     let since_epoch = Duration::from_millis(u64::try_from(timestamp).unwrap_or_default());
     UNIX_EPOCH.checked_add(since_epoch).unwrap_or(UNIX_EPOCH)

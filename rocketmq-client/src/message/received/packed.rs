@@ -14,8 +14,8 @@ use super::{
 };
 use crate::message::compression::{DecompressError, decompress};
 
-/// A message whose body is still compressed, if it is stored so. A body can be a thousand times as long after its decompression, so
-/// buffers hold this form, and [`unpack`](Self::unpack) a message when they hand it out.
+/// A message whose body has not been decompressed yet. Decompression can expand a body a thousandfold, so
+/// buffers hold this form, and [`unpack`](Self::unpack) a message on delivery.
 #[derive(Clone)]
 pub(crate) struct PackedMessage {
     /// The message, with an empty body if that is compressed. Not for the application.
@@ -43,7 +43,7 @@ pub(super) struct CompressedBody {
 pub(super) struct CompressedBatch {
     pub(super) body: CompressedBody,
     pub(super) original_len: usize,
-    /// Kept from the first to the last message that is unpacked.
+    /// The decompressed batch, cached from the first message that is unpacked until the last.
     pub(super) original: OnceLock<Bytes>,
 }
 
@@ -78,7 +78,7 @@ impl PackedMessage {
         body + self.header.properties_len()
     }
 
-    /// The message with its original body.
+    /// Returns the message with its body decompressed.
     pub(crate) fn unpack(self) -> Result<ReceivedMessage, CorruptMessage> {
         let body = match self.body {
             PackedBody::Plain => return Ok(self.header),
@@ -124,8 +124,8 @@ impl fmt::Debug for PackedMessage {
     }
 }
 
-/// Copies `body` if it is less than half of the memory that it shares with others, so that a message that is kept does not
-/// keep a whole response.
+/// Copies `body` if it is less than half of the buffer that it points into, so that holding on to one message
+/// does not pin a whole response.
 pub(super) fn release_shared(body: Bytes, shared_len: usize) -> Bytes {
     if body.len() < shared_len.div_ceil(2) { Bytes::copy_from_slice(&body) } else { body }
 }

@@ -7,7 +7,7 @@ use super::{
     fields::{counted, encoded_properties, lossy_text},
 };
 
-/// One message in the body of a batch. What is missing here is the same for all of them, and in the record.
+/// One message in a batch record's body. Fields that all messages share are stored in the record instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BatchEntry {
     /// The application's own flag.
@@ -18,7 +18,7 @@ pub(crate) struct BatchEntry {
 }
 
 impl BatchEntry {
-    /// Where an entry has its body.
+    /// The body's byte offset in an entry.
     pub(crate) const BODY_AT: usize = 20;
     /// Brokers count the entries of a record in 16 bits (`INNER_NUM`). A small compressed body could have millions.
     pub(crate) const MAX_COUNT: usize = i16::MAX as usize;

@@ -17,7 +17,7 @@ impl RecordSlices {
 impl Iterator for RecordSlices {
     type Item = Result<Bytes, RecordError>;
 
-    /// An impossible length is an error and the end.
+    /// An invalid length yields an error and ends the iteration.
     fn next(&mut self) -> Option<Self::Item> {
         let Self(body) = self;
         if body.is_empty() {
