@@ -1,7 +1,8 @@
 //! Managing topics and consumer groups, inspecting brokers, and finding messages.
 //!
-//! [`Client::admin`](crate::Client::admin) returns the handle, [`Admin`]. The other types are its arguments and results. A call to several
-//! brokers returns a [`BrokerOutcome`] for each, so one that fails hides nothing of the others.
+//! [`Client::admin`](crate::Client::admin) returns an [`Admin`] handle. The other types are its arguments and
+//! results. A call to several brokers returns a [`BrokerOutcome`] for each, so one broker's failure does not
+//! hide the other results.
 
 mod brokers;
 mod dead_letters;

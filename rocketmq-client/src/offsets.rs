@@ -1,6 +1,7 @@
 //! Reading and committing the offsets of many queues.
 //!
-//! [`Client::offsets`](crate::Client::offsets) returns the handle, [`Offsets`]. Its [`OffsetResults`] have an offset or an error for each queue.
+//! [`Client::offsets`](crate::Client::offsets) returns an [`Offsets`] handle. Its methods return
+//! [`OffsetResults`], which hold an offset or an error for each queue.
 
 mod brokers;
 mod error;
@@ -44,15 +45,17 @@ use crate::{
     runtime::futures::{BoxFuture, boxed},
 };
 
-/// Reads and commits the offsets of many queues, each call under one deadline. A handle is cheap to clone.
+/// A handle for reading and committing the offsets of many queues. One deadline covers each whole call. Cheap
+/// to clone.
 ///
-/// Each queue has a result of its own, in the order of the queues. A queue or a broker that does not respond delays no other queue; at
-/// the deadline its result is [`OffsetError::DeadlineExpired`], with the stage that it had reached. Reads that fail are repeated until the
-/// deadline, also at the new address of a broker that has moved.
+/// A call returns one result per queue, in input order. An unresponsive queue or broker does not delay the
+/// other queues. At the deadline, its result is [`OffsetError::DeadlineExpired`], with the stage that it
+/// reached. Failed reads are retried until the deadline, and follow a broker that moves to a new address.
 ///
-/// At most 8 reads are in flight at each broker, over all calls of the client
-/// ([`ClientBuilder::max_reads_per_broker`](crate::ClientBuilder::max_reads_per_broker)), and one of each queue. A read whose caller has
-/// stopped waiting counts until its broker responds or the connection ends, for up to 30 s.
+/// Across all of a client's calls, at most one read per queue and by default 8 per broker are in flight (see
+/// [`ClientBuilder::max_reads_per_broker`](crate::ClientBuilder::max_reads_per_broker)). A read that its
+/// caller has abandoned still counts against these limits until the broker responds or the connection closes,
+/// for up to 30 s (5 s at a proxy).
 ///
 /// # Examples
 ///
@@ -75,9 +78,10 @@ use crate::{
 #[derive(Clone)]
 pub struct Offsets {
     client: Arc<ClientCore>,
-    /// The group whose consumers make the calls, if any. It has a limit of reads of its own.
+    /// The group whose consumers make the calls, if any. Each group has its own read limit.
     group: Reader,
-    /// What the calls of one consumer know together. Any other call begins with no such knowledge.
+    /// The topics with a confirmed commit, shared by one consumer's calls. Other calls start with an empty
+    /// set.
     committed: Option<CommittedTopics>,
     address_check: OptionalAddressCheck,
     limits: CallLimits,
@@ -88,7 +92,7 @@ pub struct Offsets {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Logging {
     Each,
-    /// One a minute for each broker, because the caller repeats them.
+    /// At most one line per minute and broker, because the caller retries.
     Repeated,
     /// None, because the caller reports their failures.
     Never,
@@ -104,19 +108,20 @@ impl Offsets {
         Self { client, group: None, committed: None, address_check: None, limits, logging: Logging::Each }
     }
 
-    /// For calls that the client makes by itself. They have no deadline, and last while their brokers respond.
+    /// A handle for the client's own calls. They have no fixed deadline, and continue as long as the brokers
+    /// keep responding.
     pub(crate) const fn internal(client: Arc<ClientCore>) -> Self {
         let mut offsets = Self::new(client);
         offsets.limits.time = TimeLimit::Silence;
         offsets
     }
 
-    /// For a caller that repeats its calls until they succeed.
+    /// Rate-limits the failure log, for a caller that retries until it succeeds.
     pub(crate) fn repeated(self) -> Self {
         Self { logging: Logging::Repeated, ..self }
     }
 
-    /// For a caller that reports failures itself.
+    /// Disables the failure log, for a caller that reports failures itself.
     pub(crate) fn unlogged(self) -> Self {
         Self { logging: Logging::Never, ..self }
     }
@@ -129,34 +134,36 @@ impl Offsets {
 
     /// Makes the calls for the consumers of `group`, so that they do not wait for the calls of other groups.
     pub(crate) fn for_consumers_of(mut self, group: &Arc<str>, address_check: OptionalAddressCheck) -> Self {
-        // Without its last commit, the next owner of a queue would repeat messages.
+        // Also reach brokers that have left the route: without the final commit, a queue's next owner would
+        // redeliver messages.
         self.limits.servers.unlisted = true;
-        // The group has a limit of its own, so a call need leave none of it to other callers.
+        // The group has its own limit, so a call may use all of it.
         self.limits.concurrency = self.client.reads.max();
         Self { group: Some(Arc::clone(group)), committed: Some(Arc::default()), address_check, ..self }
     }
 
-    /// Sets the time limit of a call, which includes the lookup of routes. Default 5 s. [`Duration::MAX`] means no limit.
+    /// Sets the timeout for each call, including route lookups. Default 5 s. [`Duration::MAX`] means no
+    /// limit.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.limits.time = TimeLimit::Call(timeout);
         self
     }
 
-    /// Sets the number of queues that a call reads at each broker at the same time. Default 4.
+    /// Sets how many queues a call reads concurrently on each broker. Default 4.
     ///
-    /// A read that takes longer than 250 ms does not count, so that the other queues are read meanwhile.
+    /// A read stops counting after 250 ms, so that slow queues do not starve the others.
     #[must_use]
     pub const fn concurrency(mut self, concurrency: NonZeroUsize) -> Self {
         self.limits.concurrency = concurrency;
         self
     }
 
-    /// Returns the readable queues of `topic`, ordered by broker and number.
+    /// Returns the readable queues of `topic`, ordered by broker and queue id.
     ///
     /// # Errors
     ///
-    /// The route was not found within the timeout, or the name of the topic is invalid.
+    /// Fails if the topic name is invalid, or its route is not found within the timeout.
     ///
     /// # Cancel safety
     ///
@@ -171,16 +178,17 @@ impl Offsets {
         Ok(readable_queues(&topic, &route))
     }
 
-    /// Returns the offset of the first message that each queue still has. 0 for a queue that never had one.
+    /// Returns the offset of the oldest message still stored in each queue, or 0 if the queue never had a
+    /// message.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, requests that were not started are withdrawn.
+    /// If the future is dropped, requests that have not been written yet are cancelled.
     pub async fn earliest(&self, queues: impl IntoIterator<Item = MessageQueue>) -> OffsetResults<i64> {
         self.run(OffsetOperation::Earliest, queues, position).await
     }
 
-    /// Returns the offset that the next message of each queue will have.
+    /// Returns each queue's end offset, which is the offset that its next message will get.
     ///
     /// # Cancel safety
     ///
@@ -189,11 +197,12 @@ impl Offsets {
         self.run(OffsetOperation::Latest, queues, position).await
     }
 
-    /// Returns the offset of the message of each queue that was stored at `time`; `boundary` says which one if there is none or more than
-    /// one. 0 for a queue that never had a message.
+    /// Returns, for each queue, the offset of the message stored at `time`. `boundary` selects the message if
+    /// there is no exact match, or more than one. The offset is 0 if the queue never had a message.
     ///
-    /// Brokers before 5.1.1, and before 5.1.4 for the upper boundary, only name a message near the time. Single messages around it are then
-    /// read as the group `TOOLS_CONSUMER`. If that is refused, there is a warning, and the lower boundary may be too early.
+    /// Brokers older than 5.1.1 (5.1.4 for the upper boundary) only return a message near the time. The
+    /// client then refines the result by reading neighbouring messages as the `TOOLS_CONSUMER` group. If the
+    /// broker rejects those reads, a warning is logged and the lower boundary may be too early.
     ///
     /// # Cancel safety
     ///
@@ -207,7 +216,8 @@ impl Offsets {
         self.run(OffsetOperation::at_time(time, boundary), queues, position).await
     }
 
-    /// Returns an offset of each queue that is not past the end that it had at `time`. Behind a proxy, one message of each is read as `group`.
+    /// Returns, for each queue, an offset no greater than the queue's end offset at `time`. Behind a proxy,
+    /// this reads one message per queue as `group`.
     pub(crate) async fn end_before(
         &self,
         time: Instant,
@@ -219,8 +229,9 @@ impl Offsets {
 
     /// Returns the offset that the consumer `group` has committed for each queue. `None` if it has committed none, or does not exist.
     ///
-    /// Brokers before 5.0 may name 0 in place of none, so an offset of 0 takes up to two more requests there. If the broker refuses or ignores them, or
-    /// the queue is not writable, the result is 0 and there is a warning.
+    /// Brokers before 5.0 may report 0 when nothing is committed, so the client verifies a 0 with up to two
+    /// more requests. If the broker refuses or ignores them, or the queue is not writable, the result is 0
+    /// and a warning is logged.
     ///
     /// # Cancel safety
     ///
@@ -242,14 +253,16 @@ impl Offsets {
         self.run(OffsetOperation::Committed { group: group.into(), otherwise }, queues, |offset| offset).await
     }
 
-    /// Commits the next offset that the consumer `group` will read, for each queue. If a queue is passed in more than once, the last offset
-    /// counts. Brokers also accept an offset after the latest one.
+    /// Commits the next offset that the consumer `group` will read, for each queue. If a queue is passed in
+    /// more than once, the last offset wins. Brokers also accept an offset past the end of the queue.
     ///
-    /// The group must exist at the broker, which creates it when its first consumer connects. Otherwise the result is an
-    /// [`OffsetError::Operation`] with status 26. Brokers of version 4 accept commits of any group.
+    /// The group must exist at the broker, which creates it when its first consumer connects. Otherwise the
+    /// result is an [`OffsetError::Operation`] with status 26. 4.x brokers accept commits for any group.
     ///
-    /// At each broker, the first commit of a call to a topic is sent alone, over all calls of the client: a broker can lose one of a group's
-    /// first two if it handles them at the same time. A commit whose outcome is unknown is not repeated, because it could replace a later one.
+    /// A broker can lose one of a group's first two commits to a topic if it handles them concurrently. So
+    /// each call sends its first commit per topic and broker on its own, and these first commits are
+    /// serialized across the client. A commit with an unknown outcome is not retried, because the retry could
+    /// overwrite a later commit.
     ///
     /// # Cancel safety
     ///
@@ -265,8 +278,9 @@ impl Offsets {
         self.run(OffsetOperation::Commit { group: group.into(), offsets }, queues, |_| ()).await
     }
 
-    /// The offsets at which `group` continues after `resets`, which a broker has passed on. Those that it has only found near their time are
-    /// corrected, unless the search fails, which is logged. Cancel safe.
+    /// Returns the offsets at which `group` resumes after a broker has forwarded `resets`. Offsets from an
+    /// old broker's approximate time search are corrected. If the exact search fails, that is logged and they
+    /// are kept. Cancel safe.
     pub(crate) fn after_resets<'a>(
         &'a self,
         group: &'a str,
@@ -284,7 +298,8 @@ impl Offsets {
                 );
                 for ((queue, exact), (_, committed)) in exact.into_iter().zip(committed) {
                     let (Ok(exact), Some(named)) = (exact, offsets.get_mut(&queue)) else { continue };
-                    // The nearest message is at most one too early. A reset that may only go back names the committed offset instead.
+                    // The nearest message is at most one offset too early. But for a rewind-only reset the
+                    // broker may return the committed offset, which must not be advanced.
                     let is_one_early =
                         exact - 1 == *named && committed.is_ok_and(|offset| offset != Some(*named));
                     if exact < *named || is_one_early {
@@ -320,7 +335,8 @@ impl Offsets {
             Logging::Never => false,
         };
         let results = OffsetResults::new(self.limits.time.time(), outcomes, value);
-        // After a reset, a broker ignores the commits of a consumer until that consumer has followed. The move gets a line of its own.
+        // After a reset, the broker ignores a consumer's commits until the consumer has applied the reset.
+        // That is expected, and the reset is logged separately.
         let is_reset = self.group.is_some()
             && results.iter().filter_map(|(_, result)| result.err()).all(OffsetError::is_ignored_commit);
         if !is_reset {

@@ -10,10 +10,11 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BrokerSelection {
-    /// All brokers that the name server has, of all clusters. A new topic leaves out those without a running master. Default.
+    /// All registered brokers, in all clusters. Topic creation skips brokers without a running master. This
+    /// is the default.
     #[default]
     All,
-    /// The brokers of the cluster with this name. A new topic leaves out those without a running master.
+    /// The brokers in the named cluster. Topic creation skips brokers without a running master.
     Cluster(String),
     /// The brokers with these names.
     Named(Vec<String>),

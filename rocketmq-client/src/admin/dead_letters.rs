@@ -19,17 +19,19 @@ use crate::message::{
     received::ReceivedMessage,
 };
 
-/// Which dead letters [`Admin::dead_letters`] returns. Times are those at which messages became dead letters, by the broker's clock.
+/// Selects the dead letters that [`Admin::dead_letters`] returns. Times refer to when a message entered the
+/// dead-letter queue, according to the broker's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetterFilter {
-    /// Only those of this time or later. Default: from the first one.
+    /// The start of the time range, inclusive. Default: unbounded.
     pub from: Option<SystemTime>,
-    /// Only those before this time. Default: up to the last one.
+    /// The end of the time range, exclusive. Default: unbounded.
     pub until: Option<SystemTime>,
-    /// Only those with one of these [ids](ReceivedMessage::message_id). The others of the period are read, too. Default: empty, for all.
+    /// The [message ids](ReceivedMessage::message_id) to return. The whole time range is still scanned.
+    /// Default: empty, which matches all ids.
     pub ids: BTreeSet<String>,
-    /// The maximum number per broker. Default 1,000.
+    /// The maximum number of dead letters per broker. Default 1,000.
     pub limit: usize,
 }
 
@@ -40,14 +42,16 @@ impl Default for DeadLetterFilter {
 }
 
 impl Admin {
-    /// Returns the dead letters of `group`, each with the topic that it was sent to. They are read as by
-    /// [`read_queue`](Self::read_queue). A dead letter stays until its broker deletes old messages, also after it was
-    /// [resent](Self::resend_dead_letters).
+    /// Returns the messages in `group`'s dead-letter queue, each with its original topic.
+    ///
+    /// They are read in the same way as by [`read_queue`](Self::read_queue). A dead letter stays until the
+    /// broker's retention deletes it, even after it has been [resent](Self::resend_dead_letters).
     ///
     /// # Errors
     ///
-    /// [`AdminError::TopicNotFound`] if no running broker has ever had a dead letter of the group. The name is invalid, or no name server
-    /// has responded. The failure of a broker is in its outcome.
+    /// Returns [`AdminError::TopicNotFound`] if no running broker has ever stored a dead letter for the
+    /// group. Also fails if the group name is invalid, or no name server responds. A broker's failure is
+    /// reported in its [`BrokerOutcome`].
     ///
     /// # Cancel safety
     ///
@@ -115,7 +119,7 @@ impl DeadLetterFilter {
     }
 }
 
-/// The topic that a dead letter of `group` was sent to, both as brokers know them.
+/// The original topic of a dead letter. Both `group` and the result include the namespace.
 pub(super) fn original_topic<'a>(letter: &'a ReceivedMessage, group: &str) -> &'a str {
     let topic = letter.property(RETRY_TOPIC).unwrap_or(letter.topic());
     // After a POP retry, the broker records the retry topic.

@@ -23,13 +23,13 @@ use crate::{
     runtime::futures::join_all,
 };
 
-/// The messages that a queue stores.
+/// The range of offsets that a queue stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueRange {
     /// The queue.
     pub queue: MessageQueue,
-    /// Their offsets.
+    /// The offsets of the stored messages.
     pub offsets: Range<i64>,
 }
 
@@ -38,7 +38,7 @@ pub struct QueueRange {
 #[non_exhaustive]
 #[must_use = "some servers may still have the topic"]
 pub struct TopicDeletion {
-    /// The brokers of the topic, ordered by name.
+    /// The outcome for each of the topic's brokers, ordered by name.
     pub brokers: Vec<BrokerOutcome<()>>,
     /// The name servers that were asked to delete the route, and have not confirmed it.
     pub name_server_failures: Vec<PeerFailure>,
@@ -69,8 +69,10 @@ impl Admin {
             .await)
     }
 
-    /// Deletes `topic` and its messages at all its masters, in all clusters. If all have confirmed that, it deletes the route at the name
-    /// servers. So a call that has failed somewhere can be repeated.
+    /// Deletes `topic` and its messages on all of its masters, in all clusters.
+    ///
+    /// The route is only deleted from the name servers once every master has confirmed, so a partly failed
+    /// call can be retried.
     ///
     /// A broker that is down and has left the route keeps the topic, and one with `autoCreateTopicEnable` creates it again at the next
     /// send. Brokers before 5.0 keep the offsets of consumer groups.
@@ -86,12 +88,13 @@ impl Admin {
         self.delete_topic_of(topic, None).await
     }
 
-    /// The same in one cluster. Other clusters keep the topic, its messages and its route.
+    /// Like [`delete_topic`](Self::delete_topic), but only in `cluster`. Other clusters keep the topic, its
+    /// messages and its route.
     ///
     /// # Errors
     ///
-    /// As for [`route`](Self::route); the cluster does not have the topic; or another cluster has it, and a name server is older than 4.9.4.
-    /// Nothing was deleted.
+    /// As for [`route`](Self::route). Also fails if the topic does not exist in the cluster, or if it exists
+    /// in another cluster too and a name server is older than 4.9.4. Nothing is deleted in these cases.
     ///
     /// # Cancel safety
     ///
@@ -131,7 +134,8 @@ impl Admin {
         Ok(TopicDeletion { brokers, name_server_failures })
     }
 
-    /// Fails if a name server would delete the route in all clusters. Those that have just `failed` are not asked.
+    /// Fails if a name server is so old that it would delete the route for all clusters. Skips the name
+    /// servers in `failed`.
     async fn require_cluster_deletion(
         &self,
         failed: &[PeerFailure],
@@ -160,8 +164,8 @@ async fn delete_at(broker: BrokerCaller, topic: &str) -> Result<(), AdminError> 
 }
 
 impl BrokerCaller {
-    /// The queues of `topic`, whose name has the namespace: those that the broker lists, and at least the first `queues`. Before 5.3, it lists
-    /// only those for sending.
+    /// The offset ranges of `topic` (including its namespace), for the queues that the broker lists and at
+    /// least the first `queues`. Brokers before 5.3 only list write queues.
     pub(super) async fn queue_ranges(&self, topic: &str, queues: u32) -> Result<Vec<QueueRange>, AdminError> {
         let listed = self.read("list of offsets", &GetTopicStats { topic }).await?.offset_table.0;
         let mut ranges = listed

@@ -20,15 +20,15 @@ pub struct BrokerDescription {
     pub cluster: String,
     /// The name, which a master and its replicas share.
     pub name: String,
-    /// 0 for the master.
+    /// The broker id, which is 0 for the master.
     pub id: i64,
     /// The address that it announces, before any translation.
     pub address: String,
-    /// What it reports about itself.
+    /// The broker's runtime statistics, or the error from requesting them.
     pub status: Result<BrokerRuntimeInfo, AdminError>,
 }
 
-/// What a broker reports about itself. A value that it leaves out is `None`.
+/// A broker's runtime statistics. Values that the broker does not report are `None`.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct BrokerRuntimeInfo {
@@ -38,9 +38,9 @@ pub struct BrokerRuntimeInfo {
     pub stored_per_second: Option<f64>,
     /// Messages delivered per second, over the last 10 s.
     pub delivered_per_second: Option<f64>,
-    /// The used part of the disk that has the messages, from 0 to 1.
+    /// The used fraction of the commit log's disk, from 0 to 1.
     pub disk_used: Option<f64>,
-    /// All values under the broker's names, as `mqadmin brokerStatus` prints them.
+    /// All reported values under their original keys, as `mqadmin brokerStatus` prints them.
     pub properties: BTreeMap<String, String>,
 }
 
@@ -49,7 +49,8 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// No name server has returned a broker. The failure of a broker is its [`status`](BrokerDescription::status).
+    /// Fails if no name server returns a broker. A broker's failure is reported in its
+    /// [`status`](BrokerDescription::status).
     ///
     /// # Cancel safety
     ///
@@ -84,12 +85,12 @@ impl Admin {
 
 async fn status(broker: BrokerCaller) -> Result<BrokerRuntimeInfo, AdminError> {
     let properties = broker.read("status", &GetRuntimeInfo).await?.table;
-    // A rate is a list of three, over 10 s, 1 min and 10 min.
+    // Each rate lists three averages: over 10 s, 1 min and 10 min.
     let number = |name| properties.get(name)?.split(' ').next()?.parse().ok().filter(|it: &f64| *it >= 0.0);
     Ok(BrokerRuntimeInfo {
         version: properties.get("brokerVersionDesc").map(|it| it.trim_start_matches('V').replace('_', ".")),
         stored_per_second: number("putTps"),
-        // Version 4 has the second spelling.
+        // 4.x brokers misspell the key.
         delivered_per_second: number("getTransferredTps").or_else(|| number("getTransferedTps")),
         disk_used: number("commitLogDiskRatio"),
         properties,

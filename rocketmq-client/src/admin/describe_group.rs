@@ -47,13 +47,15 @@ use crate::{
 impl Admin {
     /// Returns the members of `group`, and its offsets, lag and owner in each queue. It neither creates nor joins the group.
     ///
-    /// All masters are asked, and each member through one of them. The parts are read at slightly different times, so a queue that is
-    /// changing its owner may have none, or two. The offsets of static topics are those of the physical queues.
+    /// The call queries all masters, and reaches each member through one of them. The parts are read at
+    /// slightly different times, so a queue in the middle of a hand-over may show no owner, or two. For
+    /// static topics, offsets refer to the physical queues.
     ///
     /// # Errors
     ///
-    /// The name is invalid, or no master is known. [`AdminError::GroupNotFound`] if all brokers have responded, and none has the group.
-    /// Failures of single brokers and members are part of the description.
+    /// Fails if the group name is invalid, or no master is known. Returns [`AdminError::GroupNotFound`] if
+    /// all brokers respond and none knows the group. Failures of individual brokers and members are reported
+    /// in the description.
     ///
     /// # Cancel safety
     ///
@@ -118,7 +120,7 @@ impl Admin {
 
 /// The state of one call.
 struct GroupReader {
-    /// With the namespace.
+    /// The group name, including the namespace.
     group: String,
     /// By id. A member is asked through the first broker that lists it, so that a silent broker delays none.
     members: ReadOnce<MemberDescription>,
@@ -126,7 +128,7 @@ struct GroupReader {
     routes: ReadOnce<Result<Vec<TopicBroker>, AdminError>>,
 }
 
-/// Values that the first of the brokers reads for all.
+/// A cache shared by the per-broker reads. The first read that needs a value fetches it.
 type ReadOnce<T> = Mutex<BTreeMap<String, Arc<OnceCell<T>>>>;
 
 fn cell<T>(cells: &ReadOnce<T>, key: &str) -> Arc<OnceCell<T>> {
@@ -138,7 +140,7 @@ impl GroupReader {
         let group = &*self.group;
         let connections = broker.call(&GetConsumerConnections { group }).await?;
         let members = join_all(connections.connection_set.iter().map(|member| self.ask(&broker, member)));
-        // The request for the settings of one group would create it.
+        // List all groups, because requesting one group's settings would create the group.
         let (groups, queues, dead_letters, _) = tokio::join!(
             broker.call(&GetAllGroups),
             self.queues(&broker, &connections),
@@ -213,7 +215,8 @@ impl GroupReader {
         Ok((queues, consume_tps))
     }
 
-    /// The queues in the route of `topic` that are not among the `listed` ones. A broker lists only those for reading.
+    /// The queues in the route of `topic` that are not among the `listed` ones. A broker lists only its read
+    /// queues.
     async fn unlisted(
         &self,
         broker: &BrokerCaller,
@@ -247,7 +250,8 @@ impl BrokerCaller {
         self.read("list of offsets", &GetConsumeStats { group, topic }).await
     }
 
-    /// A failed request gives `None` and no error, since a user who may describe the group may lack the right on the dead-letter topic.
+    /// A failed request gives `None` and no error, since a user who may describe the group may lack
+    /// permission for the dead-letter topic.
     async fn count_dead_letters(&self, group: &str) -> Option<DeadLetterCount> {
         let topic = &format!("{DEAD_LETTER_PREFIX}{group}");
         let queues = self.read("list of offsets", &GetTopicStats { topic }).await.ok()?.offset_table.0;
@@ -261,7 +265,8 @@ impl BrokerCaller {
         Some(queues.values().map(of_queue).fold(DeadLetterCount::default(), DeadLetterCount::merge))
     }
 
-    /// A broker has the times only of the queues for sending. In the others, the next message is read.
+    /// Fills in `lag_time`. Brokers only report times for write queues, so for other queues this reads the
+    /// next message.
     async fn add_lag_times(
         &self,
         group: &str,
@@ -282,7 +287,7 @@ impl BrokerCaller {
         self.try_all(reads.collect()).await.map(drop)
     }
 
-    /// `None` if the message cannot be read, for example because the user may not.
+    /// `None` if the message cannot be read, for example for lack of permission.
     async fn age_at(&self, queue: &MessageQueue, offset: i64) -> Option<Duration> {
         let page = self.page(queue, offset).await.ok()?;
         let stored_at = page.messages.first()?.as_ref().ok()?.stored_at();

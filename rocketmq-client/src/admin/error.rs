@@ -1,4 +1,4 @@
-//! Why an administrative call has failed.
+//! The error of admin calls.
 
 use std::{fmt, slice, sync::Arc};
 
@@ -12,7 +12,9 @@ use crate::{
     protocol::code,
 };
 
-/// Why an administrative call has failed. Its text includes the causes, so it has no source.
+/// An error from an [`Admin`](crate::Admin) call.
+///
+/// The `Display` output includes the underlying causes, so `source` returns `None`.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
@@ -33,10 +35,11 @@ pub enum AdminError {
     Incomplete {
         /// The names of the brokers that have created the topic.
         created: Vec<Arc<str>>,
-        /// The other brokers.
+        /// The failures at the other brokers.
         failures: Vec<PeerFailure>,
     },
-    /// The address is not that of a name server. Apache's proxy serves routes, but not the lists of topics and brokers.
+    /// The configured address is a proxy or a broker rather than a name server. Apache's proxy serves routes,
+    /// but not the lists of topics and brokers.
     #[error(
         "{peer} is a proxy or a broker: this call needs the address of a name server (a proxy serves routes, offsets, sends, and pull and group consumers)"
     )]
@@ -51,19 +54,21 @@ pub enum AdminError {
     /// The consumer group does not exist. The text is its name, or `NAME at broker NAME`.
     #[error("consumer group not found: {0}")]
     GroupNotFound(String),
-    /// A [reset of one queue](crate::ResetPoint::Offset) names no single queue, or an offset that the queue does not have. Nothing was changed.
+    /// A [reset of one queue](crate::ResetPoint::Offset) does not identify exactly one queue, or its offset
+    /// is out of range. Nothing was changed.
     #[error("the reset is not possible: {0}")]
     InvalidReset(String),
     /// A request to one broker has failed.
     #[error("{}{}", List(slice::from_ref(.0)), hint(.0))]
     Broker(Box<PeerFailure>),
-    /// A broker before 5.2 has not told the running members of the [reset of this queue](crate::ResetPoint::Offset), so their commits undo it.
+    /// A broker before 5.2 did not notify the running members of the [reset of this
+    /// queue](crate::ResetPoint::Offset), so their commits undo it.
     #[error("the commits of running members undo the reset of {0}: stop the members, and repeat it")]
     ResetUndone(MessageQueue),
 }
 
 impl AdminError {
-    /// The error of a list that no name server has returned.
+    /// The error for a listing that every name server failed to return.
     pub(super) fn of_list(failures: Vec<PeerFailure>) -> Self {
         match failures.iter().find(|failure| has_status(failure, Code::REQUEST_CODE_NOT_SUPPORTED)) {
             Some(failure) => Self::NotNameServer { peer: failure.peer().clone() },
@@ -71,20 +76,20 @@ impl AdminError {
         }
     }
 
-    /// The error of the route of `topic`, which no name server has returned. The name of the topic is valid.
+    /// The error for a valid `topic` whose route no name server returned.
     pub(super) fn of_route(topic: &str, failures: Vec<PeerFailure>) -> Self {
         let mut responses = failures.iter().filter_map(|failure| match failure.error() {
             OperationError::Answer { code, .. } => Some(*code),
             _ => None,
         });
-        // Name servers that are down do not matter, because one with brokers knows their topics.
+        // Ignore name servers that are down: any name server that knows the brokers also knows their topics.
         let is_unknown = responses.next().is_some_and(|first| {
             first == code::TOPIC_NOT_EXIST && responses.all(|code| code == code::TOPIC_NOT_EXIST)
         });
         if is_unknown { Self::TopicNotFound(topic.to_owned()) } else { Self::NameServers(failures) }
     }
 
-    /// `None` in place of what a broker has not told in its response.
+    /// Turns a broker's rejection or undecodable response into `Ok(None)`. Other errors are passed on.
     pub(super) fn unless_answered<T>(self) -> Result<Option<T>, Self> {
         use OperationError::{Answer, Unreadable};
         match &self {
@@ -113,7 +118,8 @@ impl AdminError {
         }
     }
 
-    /// The furthest stage of the failed requests to brokers. [`Stage::Route`] if the call ended before them.
+    /// The furthest stage that a failed broker request reached, or [`Stage::Route`] if the call failed
+    /// without one.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match self {
@@ -133,7 +139,8 @@ impl AdminError {
         }
     }
 
-    /// Whether a broker may have made the change. [`Certainty::Unknown`] also if only some have made it.
+    /// Whether a broker may have made the change. A change that only some brokers made is also reported as
+    /// [`Certainty::Unknown`].
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         match self {
@@ -164,7 +171,7 @@ const fn name_servers(failures: &[PeerFailure]) -> FailureList<'_> {
     FailureList { name_servers: failures, brokers: &[] }
 }
 
-/// A proxy refuses most requests of operators as unknown.
+/// A proxy rejects most admin requests as unsupported.
 fn hint(failure: &PeerFailure) -> &'static str {
     if has_status(failure, Code::REQUEST_CODE_NOT_SUPPORTED) {
         "; if this is a proxy, use the name servers behind it"
@@ -180,7 +187,7 @@ fn have_not(failures: &[PeerFailure]) -> &'static str {
     if failures.iter().any(is_unanswered) { "have not confirmed that they" } else { "have not" }
 }
 
-/// Failures separated by commas, and the reason if a broker should announce another address.
+/// Displays comma-separated failures, followed by advice if an announced address looks unreachable.
 struct List<'a>(&'a [PeerFailure]);
 
 impl fmt::Display for List<'_> {

@@ -29,9 +29,10 @@ use crate::{
 pub struct FoundMessages {
     /// The messages, the oldest first.
     pub messages: Vec<ReceivedMessage>,
-    /// Records that cannot be read, and may be among those that were asked for. A body may have 32 MiB.
+    /// Records that may match but cannot be decoded, including those whose decompressed body exceeds 32 MiB.
     pub unreadable: Vec<CorruptMessage>,
-    /// Whether the broker may have more. The result has reached the limit of its call, 64 MiB of bodies, or what fits into one response.
+    /// Whether the broker may have more matches. Results are truncated at the call's limit, at 64 MiB of
+    /// bodies, or at the maximum response size.
     pub is_truncated: bool,
     bytes: usize,
 }
@@ -63,20 +64,25 @@ impl FoundMessages {
 }
 
 impl Admin {
-    /// Returns the copies of the message with `id`, the latest 32 of each broker of `topic`. The id is that of the producer, as in
-    /// [`SendError::message_id`](crate::SendError::message_id), or an [`OffsetMessageId`] with the address of one of these brokers. Then
-    /// only that broker is asked.
+    /// Returns the stored copies of the message with `id`, up to the latest 32 from each of `topic`'s
+    /// brokers.
     ///
-    /// Brokers index a message shortly after they have stored it, so they are asked for up to a second until one has it. Unlike other requests of
-    /// `Admin`, this query is also repeated if a broker is busy or cannot be reached.
+    /// `id` is either the producer-assigned id, as in
+    /// [`SendError::message_id`](crate::SendError::message_id), or an [`OffsetMessageId`] that contains one
+    /// of these brokers' addresses. In the second case, only that broker is queried.
     ///
-    /// **An empty result does not prove that the message is not stored.** A broker that hung may still store it, and one that is down may
-    /// have left the route. The index may lag or be turned off. It has a delayed message only once that is due, and that of a transaction
-    /// only after the commit. Old messages are deleted.
+    /// Brokers index a message shortly after storing it, so they are polled for up to a second until one
+    /// finds it. Unlike other `Admin` requests, this query is also retried if a broker is busy or
+    /// unreachable.
+    ///
+    /// **An empty result does not prove that the message is not stored.** A broker that hung may still store
+    /// it, and one that is down may have left the route. The index may lag or be turned off. A delayed
+    /// message is only indexed once it is due, and a transactional message once it is committed. Old messages
+    /// are deleted.
     ///
     /// # Errors
     ///
-    /// As for [`route`](Self::route). The failure of a broker is in its outcome.
+    /// As for [`route`](Self::route). A broker's failure is reported in its [`BrokerOutcome`].
     ///
     /// # Cancel safety
     ///
@@ -88,7 +94,8 @@ impl Admin {
     ) -> Result<Vec<BrokerOutcome<FoundMessages>>, AdminError> {
         let deadline = RequestDeadline::after(self.timeout);
         let brokers = self.route_until(topic, deadline).await?.into_entries();
-        // Both kinds of ids have the same form. An address in an id is never dialled, since ids come from anywhere.
+        // Both kinds of ids have the same form. An address in an id is never dialled, since ids are untrusted
+        // input.
         if let Ok(id) = id.parse::<OffsetMessageId>()
             && let Some(broker) = brokers.iter().find(|broker| announces(broker, id.store_host))
         {
@@ -100,16 +107,18 @@ impl Admin {
             .await)
     }
 
-    /// Returns the messages with `key`, the latest 64 of each broker of `topic`. An empty result proves as little as that of
-    /// [`messages_by_id`](Self::messages_by_id).
+    /// Returns the messages with `key`, up to the latest 64 from each of `topic`'s brokers. As with
+    /// [`messages_by_id`](Self::messages_by_id), an empty result does not prove that no such message is
+    /// stored.
     ///
-    /// A response has to fit into [`max_frame_bytes`](rocketmq_transport::TransportConfig::max_frame_bytes), 16 MiB by default. So both calls
-    /// ask for a few messages, and then for as many more as fit if each had 4 MiB. The result is [truncated](FoundMessages::is_truncated)
-    /// from about 12 MiB on.
+    /// A response has to fit into [`max_frame_bytes`](rocketmq_transport::TransportConfig::max_frame_bytes),
+    /// 16 MiB by default. Both methods therefore request a few messages first, and then as many more as would
+    /// fit at 4 MiB each. The result is [truncated](FoundMessages::is_truncated) once it reaches about
+    /// 12 MiB.
     ///
     /// # Errors
     ///
-    /// As for [`route`](Self::route). The failure of a broker is in its outcome.
+    /// As for [`route`](Self::route). A broker's failure is reported in its [`BrokerOutcome`].
     ///
     /// # Cancel safety
     ///
@@ -125,12 +134,15 @@ impl Admin {
         Ok(self.fan_out(targets, deadline, |broker| search(broker, &query)).await)
     }
 
-    /// Returns the message with `id` from `broker`, which may have moved since it issued the id, or announce a host name. The message has
-    /// the topic under which it is stored, which is one of the broker's own if it was sent with a delay or in a transaction.
+    /// Returns the message with `id` from the named `broker`. This works even if the broker has moved since
+    /// it issued the id, or announces a host name.
+    ///
+    /// The result carries the topic under which the record is stored. For a delayed or transactional message,
+    /// that is one of the broker's system topics.
     ///
     /// # Errors
     ///
-    /// As for [`route`](Self::route). The failure of the broker is in its outcome.
+    /// As for [`route`](Self::route). The broker's failure is reported in the [`BrokerOutcome`].
     ///
     /// # Cancel safety
     ///
@@ -161,7 +173,8 @@ impl Admin {
     }
 }
 
-/// A replica counts, too: it may have been the master, and the logs have the same positions.
+/// Whether `address` belongs to `broker`. Replicas count too: a replica may have been the master, and log
+/// offsets are the same on both.
 fn announces(broker: &TopicBroker, address: SocketAddr) -> bool {
     // Java writes an IPv6 address with or without brackets.
     let mut announced = broker.master.iter().chain(&broker.replicas).filter_map(|text| text.rsplit_once(':'));
@@ -178,7 +191,7 @@ async fn view(broker: BrokerCaller, topic: &str, id: OffsetMessageId) -> Result<
 
 async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages, AdminError> {
     let topic = broker.admin.qualify(&query.topic);
-    // The index has one hash for the topic and the key together.
+    // The index only stores a hash of the topic and key, so filter out collisions.
     let is_wanted = |message: &ReceivedMessage| {
         broker.admin.qualify(message.queue().topic()) == topic
             && match query.key_kind {
@@ -196,7 +209,7 @@ async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages,
         found.is_truncated |= RecordSlices::new(body.clone()).count() >= asked.into();
         Ok((found.len() > 0 || found.is_truncated).then_some((found, body.len())))
     };
-    // A broker ignores the number in a query for a unique key.
+    // Query as for an ordinary key, because brokers ignore the maximum count in a unique-key query.
     let ask =
         |asked| move |peer| async move { read(query.send(&peer, KeyKind::Unspecified, asked).await?, asked) };
     let mut asked = fitting(0).clamp(1, limit);
@@ -215,7 +228,7 @@ async fn search(broker: BrokerCaller, query: &KeyQuery) -> Result<FoundMessages,
     let (mut found, mut bytes) = first.unwrap_or_default();
     while found.is_truncated && asked < limit && fitting(bytes) > 0 {
         asked = asked.saturating_add(fitting(bytes)).min(limit);
-        // After a failure, the messages so far stand, as a truncated result.
+        // On failure, return the messages found so far as a truncated result.
         let Ok(Some(more)) = retry.run(ask(asked)).await else { break };
         (found, bytes) = more;
     }

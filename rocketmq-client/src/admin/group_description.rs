@@ -14,7 +14,7 @@ pub struct GroupDescription {
     /// The members that at least one broker knows, ordered by id. Brokers do not know consumers behind a proxy, nor those that send no
     /// heartbeats. [`GroupAtBroker::delivered_per_second`] shows whether such consumers receive messages.
     pub members: Vec<MemberDescription>,
-    /// What each broker has of the group, ordered by name.
+    /// The group's state on each broker, ordered by broker name.
     pub brokers: Vec<BrokerOutcome<GroupAtBroker>>,
 }
 
@@ -24,14 +24,14 @@ impl GroupDescription {
         self.brokers.iter().flat_map(|outcome| &outcome.result).flat_map(|broker| &broker.queues)
     }
 
-    /// Those of them that the members subscribe to, or all if no subscription is known. Brokers keep the offsets of topics that a group has
-    /// given up.
+    /// The [`queues`](Self::queues) of the topics that members subscribe to, or all queues if no subscription
+    /// is known. The two differ because brokers keep offsets for topics that a group no longer consumes.
     pub fn subscribed_queues(&self) -> impl Iterator<Item = &GroupQueue> {
         let topics = self.subscribed_topics();
         self.queues().filter(move |it| topics.is_empty() || topics.contains(it.queue.topic()))
     }
 
-    /// The dead letters at the brokers that have told. `None` if none has.
+    /// The total over all brokers that reported their dead letters. `None` if no broker did.
     #[must_use]
     pub fn dead_letters(&self) -> Option<DeadLetterCount> {
         let brokers = self.brokers.iter().flat_map(|outcome| &outcome.result);
@@ -47,19 +47,20 @@ impl GroupDescription {
             .flatten()
     }
 
-    /// Why brokers that have described the group could not be checked for stranded retries.
+    /// The errors from brokers that described the group but could not be checked for stranded retries.
     pub fn stranded_retries_errors(&self) -> impl Iterator<Item = &AdminError> {
         let brokers = self.brokers.iter().flat_map(|outcome| &outcome.result);
         brokers.filter_map(|broker| broker.stranded_retries.as_ref().err())
     }
 
-    /// The place of the member with this id in [`members`](Self::members), from 1. `rmq` prints it in place of the long id.
+    /// The position of the member with this id in [`members`](Self::members), starting at 1. `rmq` prints it
+    /// in place of the long id.
     #[must_use]
     pub fn member_number(&self, id: &str) -> Option<usize> {
         Some(self.members.iter().position(|member| member.id == id)? + 1)
     }
 
-    /// Whether `queue` has an owner, and that one [keeps its order](MemberReport::keeps_queue_order).
+    /// Whether `queue` is owned by a member that [processes it in order](MemberReport::keeps_queue_order).
     #[must_use]
     pub fn is_read_in_order(&self, queue: &MessageQueue) -> bool {
         let mut reports = self.members.iter().flat_map(|member| &member.report);
@@ -82,7 +83,7 @@ impl GroupDescription {
     }
 }
 
-/// What one broker has of a consumer group.
+/// A consumer group's state on one broker.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct GroupAtBroker {
@@ -100,19 +101,21 @@ pub struct GroupAtBroker {
     pub queues: Vec<GroupQueue>,
     /// The messages per second that the broker has delivered to the group, over the last minute. It is updated every 10 s.
     pub delivered_per_second: f64,
-    /// The dead letters that it stores for the group. `None` if it does not tell, for example because the user may not ask.
+    /// The group's dead letters on this broker. `None` if the query failed, for example for lack of
+    /// permission.
     pub dead_letters: Option<DeadLetterCount>,
     /// The retries that the group's consumers do not read. An error if the retry topics cannot be queried,
-    /// for example because the user lacks that right.
+    /// for example because the user lacks permission.
     pub stranded_retries: Result<Vec<StrandedRetries>, AdminError>,
 }
 
-/// Unread messages in the retry topic of a kind of consumer that the group does not use.
+/// Retries that nobody consumes, because they are in the retry topic of a consumer kind that the group does
+/// not use.
 ///
-/// A [`PopConsumer`](crate::PopConsumer) and a [`GroupConsumer`](crate::GroupConsumer) each read only their own
-/// retry topic. Running members show which kind a group uses. Without members, a group that has ever had a
-/// `GroupConsumer` counts as that kind. [`Admin::recover_retries`](super::Admin::recover_retries) moves the
-/// messages. `Display` gives one line.
+/// A [`PopConsumer`](crate::PopConsumer) and a [`GroupConsumer`](crate::GroupConsumer) each read only their
+/// own retry topic. Running members show which kind a group uses. Without members, a group that has ever had
+/// a `GroupConsumer` counts as that kind. [`Admin::recover_retries`](super::Admin::recover_retries) moves the
+/// messages to the right topic. `Display` prints one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StrandedRetries {
@@ -120,7 +123,7 @@ pub struct StrandedRetries {
     pub queue: MessageQueue,
     /// The offsets of the unread messages.
     pub offsets: Range<i64>,
-    /// The topic whose POP retries these are. `None` for the retries of group consumers.
+    /// For POP retries, the original topic. `None` for a group consumer's retries.
     pub pop_topic: Option<String>,
 }
 
@@ -139,13 +142,13 @@ impl fmt::Display for StrandedRetries {
     }
 }
 
-/// The stored dead letters of a consumer group, including those that were resent. `Display` gives one line.
+/// The stored dead letters of a consumer group, including those that were resent. `Display` prints one line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadLetterCount {
-    /// Their number.
+    /// The number of dead letters.
     pub count: u64,
-    /// The age of the newest, by the local clock. `None` without any.
+    /// The age of the newest dead letter, according to the local clock. `None` if there are none.
     pub newest_age: Option<Duration>,
 }
 
@@ -182,8 +185,9 @@ pub struct GroupQueue {
     pub committed: Option<i64>,
     /// The offset that the next message will have.
     pub latest: i64,
-    /// The age of the oldest stored message that is not committed, by the clock of the broker, or by the local one if the queue is
-    /// only for reading. Zero without a lag. `None` without a committed offset, or if the broker has no time for the queue.
+    /// The age of the oldest stored message that is not yet committed, or zero if there is no lag. It is
+    /// measured by the broker's clock, or by the local clock for a read-only queue. `None` if there is no
+    /// committed offset, or the broker reports no time for the queue.
     pub lag_time: Option<Duration>,
     /// The ids of the members that report the queue as theirs. Members that use POP own no queues.
     pub owners: Vec<String>,
@@ -203,11 +207,12 @@ impl GroupQueue {
 pub struct MemberDescription {
     /// The client id.
     pub id: String,
-    /// The address from which it is connected to one of the brokers.
+    /// The address from which the member connects, as one of the brokers sees it.
     pub address: String,
     /// The language that its client declares, such as `JAVA`.
     pub language: String,
-    /// What the member reports about itself. An error if it is silent, or is a kind of consumer that reports nothing.
+    /// What the member reports about itself. An error if it does not respond, or is a kind of consumer that
+    /// reports nothing.
     pub report: Result<MemberReport, AdminError>,
 }
 
@@ -217,20 +222,23 @@ pub struct MemberDescription {
 pub struct MemberReport {
     /// Its subscriptions, including that of the retry topic, ordered by topic.
     pub subscriptions: Vec<GroupSubscription>,
-    /// `CLUSTERING` or `BROADCASTING`, if it reports that.
+    /// `CLUSTERING` or `BROADCASTING`, if reported.
     pub message_model: Option<String>,
-    /// As [`GroupAtBroker::consume_type`], if it reports that.
+    /// The consume type, if reported. See [`GroupAtBroker::consume_type`].
     pub consume_type: Option<String>,
-    /// Whether it processes each queue in order, if it reports that.
+    /// Whether the member consumes in order, if reported.
     pub is_ordered: Option<bool>,
-    /// Whether it reports that no message of a queue overtakes another. `false` for an order by key, where other keys overtake.
+    /// Whether the member reports strict ordering within each queue. `false` for per-key ordering, where
+    /// messages with different keys can overtake each other.
     pub keeps_queue_order: bool,
     /// The queues that it owns.
     pub queues: Vec<MessageQueue>,
-    /// The queues of its share whose lock it has not got yet. Only a [`GroupConsumer`](crate::GroupConsumer) reports them.
+    /// The queues that are assigned to the member, but whose locks it has not acquired yet. Only a
+    /// [`GroupConsumer`](crate::GroupConsumer) reports them.
     pub awaited_queues: Vec<MessageQueue>,
-    /// What limits it. For the members of other clients, this is derived from their averages of the last minute, which only show failures
-    /// and Java's busy threads. `None` if it reports no figures.
+    /// The member's load and bottleneck. For members that use other client libraries, this is derived from
+    /// their one-minute averages, which only reveal failures and Java's busy threads. `None` if the member
+    /// reports no statistics.
     pub load: Option<ConsumerLoad>,
 }
 
@@ -242,6 +250,6 @@ pub struct GroupSubscription {
     pub topic: String,
     /// `TAG` or `SQL92`.
     pub expression_type: String,
-    /// The filter, as the member has written it. `*` passes all messages.
+    /// The filter, as the member has written it. `*` matches all messages.
     pub expression: String,
 }

@@ -1,13 +1,15 @@
-//! How fast messages arrive for a consumer group, and how fast it passes them.
+//! A consumer group's incoming and outgoing message rates.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use super::group_description::GroupQueue;
 
-/// The change of a group's queues between two of its [descriptions](super::Admin::describe_group). `Display` gives one line.
+/// A group's incoming and outgoing message rates between two [descriptions](super::Admin::describe_group).
+/// `Display` prints one line.
 ///
-/// It follows from offsets, so it includes the messages that a filter excludes, and a failed message counts as passed once it is in the retry
-/// topic. Java's members commit every 5 s, so the rate out of a shorter period means little.
+/// The rates are derived from offsets. They therefore include messages that a filter excludes, and a failed
+/// message counts as consumed once it is in the retry topic. Java members commit every 5 s, so the outgoing
+/// rate is unreliable over shorter periods.
 ///
 /// # Examples
 ///
@@ -26,11 +28,12 @@ use super::group_description::GroupQueue;
 pub struct GroupFlow {
     /// The time between the descriptions.
     pub period: Duration,
-    /// The messages that were stored in that time.
+    /// The number of messages stored during the period.
     pub arrived: u64,
-    /// The messages that the committed offsets have passed in that time. A move back counts as none.
+    /// How far the committed offsets advanced during the period. An offset that moved backward counts as
+    /// zero.
     pub passed: u64,
-    /// The lag at the end.
+    /// The lag at the end of the period.
     pub lag: u64,
 }
 
@@ -58,19 +61,19 @@ impl GroupFlow {
         flow
     }
 
-    /// The messages that have arrived in a second.
+    /// Messages stored per second.
     #[must_use]
     pub fn rate_in(&self) -> f64 {
         self.per_second(self.arrived)
     }
 
-    /// The messages that the group has passed in a second.
+    /// Messages consumed per second.
     #[must_use]
     pub fn rate_out(&self) -> f64 {
         self.per_second(self.passed)
     }
 
-    /// When the lag will be gone at these rates. `None` if it does not shrink.
+    /// The time until the lag reaches zero at these rates. `None` if the lag is not shrinking.
     #[must_use]
     pub fn time_to_catch_up(&self) -> Option<Duration> {
         if self.lag == 0 {

@@ -2,7 +2,7 @@
 
 use crate::protocol::admin::group_config::SubscriptionGroup;
 
-/// The settings that a broker has for a consumer group.
+/// A consumer group's settings on a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupOptions {
@@ -14,7 +14,8 @@ pub struct GroupOptions {
     pub is_ordered: bool,
     /// The number of queues of the retry topic. With 0, the broker discards the messages that Java's consumers send back. Default 1, at most `i32::MAX`.
     pub retry_queues: u32,
-    /// How often a message is retried for consumers that have no limit of their own. Default 16, at most `i32::MAX`.
+    /// How many times a message is retried for consumers that have no limit of their own. Default 16, at most
+    /// `i32::MAX`.
     pub max_retries: u32,
 }
 
@@ -36,8 +37,8 @@ impl GroupOptions {
     }
 }
 
-/// The settings that [`Admin::update_group`](crate::Admin::update_group) changes. Each has the meaning that it has in [`GroupOptions`]. Those
-/// that are `None`, as all are by default, stay.
+/// The settings that [`Admin::update_group`](crate::Admin::update_group) changes. [`GroupOptions`] describes
+/// each field. `None`, the default, leaves a setting unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupChange {
@@ -49,7 +50,7 @@ pub struct GroupChange {
     pub is_ordered: Option<bool>,
     /// The number of queues of the retry topic.
     pub retry_queues: Option<u32>,
-    /// How often a message is retried for consumers that have no limit of their own.
+    /// How many times a message is retried for consumers that have no limit of their own.
     pub max_retries: Option<u32>,
 }
 
@@ -69,7 +70,7 @@ impl GroupChange {
     /// The body of the request that makes this change to `group`.
     pub(super) fn apply(self, mut group: SubscriptionGroup) -> SubscriptionGroup {
         let number = |new: Option<u32>, old| new.map_or(old, |new| new.try_into().unwrap_or(i32::MAX));
-        // In a request, attributes are changes. Without any, the broker keeps its own.
+        // A request's attributes are interpreted as changes. Sending none keeps the current ones.
         group.others.remove("attributes");
         SubscriptionGroup {
             consume_enable: self.is_enabled.unwrap_or(group.consume_enable),

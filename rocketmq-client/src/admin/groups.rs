@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// A consumer group in the list of a broker.
+/// An entry in a broker's list of consumer groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupListing {
@@ -44,23 +44,25 @@ impl GroupListing {
     }
 }
 
-/// What [`Admin::update_group`] has done at one broker.
+/// The result of [`Admin::update_group`] on one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupUpdate {
     /// The earlier settings. `None` if the group was created.
     pub before: Option<GroupOptions>,
-    /// The settings now.
+    /// The new settings.
     pub after: GroupOptions,
 }
 
 impl Admin {
-    /// Returns the consumer groups of each master of `brokers`, in alphabetical order. With a namespace, those of the client's namespace.
-    /// It takes one request per group and broker, eight at a time.
+    /// Returns the consumer groups of each master of `brokers`, in alphabetical order. If the client has a
+    /// namespace, other namespaces' groups are omitted. The call makes one request per group and broker,
+    /// eight at a time.
     ///
     /// # Errors
     ///
-    /// No name server has responded, a named broker has no master, or no broker has one.
+    /// Fails if no name server responds, a named broker has no master, or none of the selected brokers has
+    /// one.
     ///
     /// # Cancel safety
     ///
@@ -73,15 +75,18 @@ impl Admin {
         Ok(self.fan_out(self.targets(brokers, deadline).await?, deadline, list).await)
     }
 
-    /// Creates `group` at the masters of `brokers`. If it exists, it gets all settings of `options`. It keeps its offsets, and
-    /// other settings such as a retry policy, unless the user may not read them. [`update_group`](Self::update_group) changes single settings.
+    /// Creates `group` at the masters of `brokers`. If the group already exists, `options` overwrites its
+    /// settings. Its offsets are kept. So are settings outside `options`, such as a retry policy, provided
+    /// that the user has permission to read them. [`update_group`](Self::update_group) changes individual
+    /// settings.
     ///
     /// An existing retry topic with fewer queues than [`GroupOptions::retry_queues`] is enlarged first, because brokers would store retries
     /// in queues that nobody reads. That needs the permission to create topics. A broker that refuses it keeps the old settings.
     ///
     /// # Errors
     ///
-    /// The name is invalid, or as for [`groups`](Self::groups). No broker was asked.
+    /// Fails if the group name is invalid, or for the same reasons as [`groups`](Self::groups). No broker is
+    /// contacted in these cases.
     ///
     /// # Cancel safety
     ///
@@ -103,11 +108,13 @@ impl Admin {
         Ok(self.fan_out(targets, deadline, create).await)
     }
 
-    /// Changes the settings of `group` that `change` has, and keeps all others. Returns the earlier and the new ones of each broker.
+    /// Applies the settings present in `change` to `group`, and keeps the rest. Returns each broker's old and
+    /// new settings.
     ///
-    /// [`BrokerSelection::All`] stands for the brokers that have the group, and those that cannot be asked. A broker that is selected by its
-    /// name or cluster gets the group if it lacks it. The retry topic is enlarged as by [`create_group`](Self::create_group). A change by
-    /// someone else between this call's read and its write is lost.
+    /// With [`BrokerSelection::All`], the result covers the brokers on which the group exists, and those that
+    /// could not be queried. A broker selected by name or cluster creates the group if it is missing. The
+    /// retry topic is enlarged as in [`create_group`](Self::create_group). The update is not atomic: a
+    /// concurrent change between its read and its write is lost.
     ///
     /// # Errors
     ///
@@ -137,14 +144,16 @@ impl Admin {
         if outcomes.is_empty() { Err(AdminError::GroupNotFound(group.to_owned())) } else { Ok(outcomes) }
     }
 
-    /// Deletes the settings and the offsets of `group` at the masters of `brokers`. It also succeeds at those that do not have the group.
+    /// Deletes the settings and the offsets of `group` at the masters of `brokers`. It also succeeds on
+    /// brokers where the group does not exist.
     ///
     /// Stop its consumers first, because their requests create the group again. Its retry topics and dead letters stay;
     /// [`delete_topic`](Self::delete_topic) deletes them.
     ///
     /// # Errors
     ///
-    /// The name is invalid, or as for [`groups`](Self::groups). No broker was asked.
+    /// Fails if the group name is invalid, or for the same reasons as [`groups`](Self::groups). No broker is
+    /// contacted in these cases.
     ///
     /// # Cancel safety
     ///
@@ -177,16 +186,17 @@ impl Admin {
     }
 }
 
-/// A change of the settings of a group. A broker replaces all of them, so it reads them first.
+/// A read-modify-write of a group's settings. The read is needed because a broker replaces all settings at
+/// once.
 struct GroupWrite<'a> {
-    /// With the namespace.
+    /// The group name, including the namespace.
     name: &'a str,
     change: GroupChange,
     retry_topic: Vec<TopicBroker>,
 }
 
 impl GroupWrite<'_> {
-    /// The request for the settings of one group would create it.
+    /// Lists all groups, because requesting one group's settings would create the group.
     async fn read(&self, broker: &BrokerCaller) -> Result<Option<SubscriptionGroup>, AdminError> {
         Ok(broker.call(&GetAllGroups).await?.remove(self.name))
     }

@@ -1,4 +1,4 @@
-//! The handle, its lists of topics and routes, and the requests to name servers that all calls share.
+//! The `Admin` handle, topic and route listings, and the name server requests that all admin calls share.
 
 use std::{borrow::Cow, cmp::Reverse, fmt, sync::Arc, time::Duration};
 
@@ -29,10 +29,12 @@ use crate::{
     runtime::time::until,
 };
 
-/// Inspects brokers, manages topics and consumer groups, and finds messages. A handle is cheap to clone.
+/// A handle for inspecting brokers, managing topics and consumer groups, and finding messages. Cheap to
+/// clone.
 ///
-/// Name servers are asked at the same time, and their responses are merged, because one that has restarted may lack brokers. After the
-/// first response that is not empty, the others get a second. Those that fail are logged. Only queries for messages are repeated.
+/// All name servers are queried concurrently and their responses are merged, because a restarted name server
+/// may not know every broker yet. After the first non-empty response, the others get up to one more second.
+/// Name server failures are logged, or returned in a [`Listing`]. Only message queries are retried.
 ///
 /// # Examples
 ///
@@ -61,22 +63,23 @@ impl Admin {
         Self { client, timeout: DEFAULT_TIMEOUT }
     }
 
-    /// Sets the time limit of a call. Default 5 s. [`Duration::MAX`] means no limit.
+    /// Sets the timeout for each call. Default 5 s. [`Duration::MAX`] means no limit.
     ///
-    /// Where a call makes a request for each queue, group, page or dead letter, the limit begins anew after each of them. So a call can
-    /// take longer at a broker that keeps responding.
+    /// If a call makes one request per queue, group, page or dead letter, the timeout restarts after each
+    /// request. Such a call can exceed the timeout as long as the broker keeps responding.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Returns the names of all topics in alphabetical order, including those that brokers create for themselves. With a namespace, those
-    /// of the client's namespace.
+    /// Returns the names of all topics in alphabetical order, including the brokers' system topics. If the
+    /// client has a namespace, other namespaces' topics are omitted.
     ///
     /// # Errors
     ///
-    /// No name server has returned them within the timeout, or those that responded know no broker. A proxy does not serve the request.
+    /// Fails if no name server returns the list within the timeout, or if the responding name servers know no
+    /// broker. Proxies do not support this request.
     ///
     /// # Cancel safety
     ///
@@ -85,7 +88,7 @@ impl Admin {
         self.topic_listing().await.map(Listing::into_entries)
     }
 
-    /// As [`topics`](Self::topics), with the name servers that could not be asked.
+    /// Like [`topics`](Self::topics), but also returns the name servers that failed.
     ///
     /// # Errors
     ///
@@ -116,12 +119,12 @@ impl Admin {
         Ok(Listing { entries, failures, response_time })
     }
 
-    /// Returns the brokers that serve `topic`, ordered by name, as the name servers have them now. The addresses are those that the
-    /// brokers announce, before any translation.
+    /// Returns the brokers that serve `topic`, ordered by name, from a fresh name server lookup. The
+    /// addresses are those that the brokers announce, before any translation.
     ///
     /// # Errors
     ///
-    /// The topic does not exist, its name is invalid, or no name server has responded within the timeout.
+    /// Fails if the topic does not exist, its name is invalid, or no name server responds within the timeout.
     ///
     /// # Cancel safety
     ///
@@ -130,7 +133,7 @@ impl Admin {
         self.route_listing(topic).await.map(Listing::into_entries)
     }
 
-    /// As [`route`](Self::route), with the name servers that could not be asked.
+    /// Like [`route`](Self::route), but also returns the name servers that failed.
     ///
     /// # Errors
     ///
@@ -151,7 +154,8 @@ impl Admin {
         validate::existing_topic(topic).map_err(AdminError::InvalidTopic)?;
         let servers = self.name_servers(deadline).await.map_err(AdminError::NameServers)?;
         let requests = self.send_to_all(&servers, RouteRequest { topic: self.qualify(topic) }, deadline);
-        // At the same time, because a silent name server leaves no time for it afterwards.
+        // List the brokers concurrently, because an unresponsive name server would leave no time for that
+        // afterwards.
         let are_empty =
             async { servers.all().len() > 1 && knows_no_broker(&self.brokers(&servers, deadline).await) };
         let (Listing { entries: routes, mut failures, response_time }, are_empty) =
@@ -225,12 +229,12 @@ impl Admin {
         self.client.routes.namespace().strip(topic).unwrap_or(topic.into()).into_owned()
     }
 
-    /// The same for a queue.
+    /// Converts a broker-side queue name, stripping the namespace.
     pub(super) fn queue(&self, queue: &QueueName) -> MessageQueue {
         MessageQueue::new(self.strip(&queue.topic), &*queue.broker_name, queue.queue_id.cast_unsigned())
     }
 
-    /// The brokers that the name servers have together.
+    /// The merged broker lists of all name servers.
     pub(super) async fn cluster(&self, deadline: RequestDeadline) -> Result<ClusterInfo, AdminError> {
         let lists = self.broker_lists(deadline).await?;
         Ok(lists.into_entries().into_iter().fold(ClusterInfo::default(), ClusterInfo::merge))

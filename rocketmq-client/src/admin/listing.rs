@@ -1,4 +1,5 @@
-//! Collecting the responses of all name servers. One that has restarted knows only the brokers that have registered since.
+//! Collecting the responses of all name servers. A restarted name server knows only the brokers that have
+//! registered since.
 
 use std::time::Duration;
 
@@ -12,13 +13,13 @@ use crate::{
     runtime::time::until,
 };
 
-/// What the name servers know together, and which of them could not be asked.
+/// The merged responses of all name servers, and the name servers that failed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing<T> {
-    /// The entries that at least one name server has, ordered by name.
+    /// The entries that at least one name server returned, ordered by name.
     pub entries: Vec<T>,
-    /// The name servers without a usable response. Entries that only they have are missing.
+    /// The name servers without a usable response. Entries that only they know are missing.
     pub failures: Vec<PeerFailure>,
     /// The time until the first usable response.
     pub response_time: Duration,
@@ -58,7 +59,7 @@ impl<T: Send + 'static> Listing<T> {
         Self { entries, failures, response_time: response_time.unwrap_or_default() }
     }
 
-    /// The entries, for a caller that is not told about the failures. They are logged.
+    /// Logs the failures and returns the entries, for calls that do not return the failures.
     pub(super) fn into_entries(self) -> Vec<T> {
         if !self.failures.is_empty() {
             let failures = FailureList { name_servers: &self.failures, brokers: &[] };
@@ -68,5 +69,6 @@ impl<T: Send + 'static> Listing<T> {
     }
 }
 
-/// How long the other name servers may take after the first one.
+/// How long to wait for the other name servers after the first non-empty response, so that a dead one does
+/// not use up the call's timeout.
 const GRACE: Duration = Duration::from_secs(1);

@@ -19,15 +19,15 @@ use crate::{
     runtime::{futures::join_all, sync::Mutex},
 };
 
-/// What a call has found or done at one broker. A broker that fails does not affect the others.
+/// A call's result on one broker. One broker's failure does not affect the others.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 #[must_use = "the call may have failed at this broker"]
 pub struct BrokerOutcome<T> {
     /// The name of the broker.
     pub broker: Arc<str>,
-    /// After a failure, [`AdminError::certainty`] says whether the broker may have made a change. A broker whose master is not running
-    /// fails with [`AdminError::NoMaster`].
+    /// The broker's result. After a failure, [`AdminError::certainty`] says whether the broker may have made
+    /// a change. A broker whose master is not running fails with [`AdminError::NoMaster`].
     pub result: Result<T, AdminError>,
 }
 
@@ -35,7 +35,7 @@ pub struct BrokerOutcome<T> {
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     pub(super) name: Arc<str>,
-    /// As announced. `None` if no master is running.
+    /// The master's announced address. `None` if no master is running.
     pub(super) address: Option<String>,
     /// The number of its queues in the route, if the call is about a topic.
     pub(super) queues: u32,
@@ -123,7 +123,7 @@ impl BrokerCaller {
         *self.deadline.lock()
     }
 
-    /// Gives the next requests the whole timeout, after a step of work that grows with the data.
+    /// Restarts the timeout. Called after each step of work whose number of steps grows with the data.
     pub(super) fn renew(&self) {
         *self.deadline.lock() = RequestDeadline::after(self.admin.timeout);
     }
@@ -155,7 +155,7 @@ impl BrokerCaller {
         version.await.map_err(|error| self.failure(error.into()))
     }
 
-    /// A queue of `topic`, which has the namespace.
+    /// A queue of `topic`, whose name includes the namespace.
     pub(super) fn queue<'a>(&'a self, topic: &'a str, queue_id: i32) -> QueueOffsets<'a> {
         let (client, options) = (&self.admin.client, self.options());
         let (transport, log) = (&client.transport, &client.log);
@@ -221,5 +221,6 @@ impl BrokerCaller {
     }
 }
 
-/// Half of the threads with which a broker serves such requests by default.
+/// The maximum number of concurrent reads per broker: half of the threads that a broker uses for admin
+/// requests by default.
 const MAX_READS: usize = 8;

@@ -31,20 +31,22 @@ pub struct QueuePage {
     pub messages: Vec<Result<ReceivedMessage, CorruptMessage>>,
     /// The offset of the next page. It is above the requested offset, unless that is at or past the end of the queue.
     pub next_offset: i64,
-    /// The offsets that the queue has now. The broker has deleted earlier messages.
+    /// The offsets currently stored in the queue. The broker has deleted earlier messages.
     pub offsets: Range<i64>,
 }
 
 impl Admin {
-    /// Reads messages of `queue` from `offset` on, and does not wait for new ones. A page has up to 32 stored records, and ends early at
-    /// 64 MiB of bodies. A body may have 32 MiB.
+    /// Reads one page of messages from `queue`, starting at `offset`, without waiting for new messages. A
+    /// page contains up to 32 stored records, and ends early at 64 MiB of bodies. Each decompressed body is
+    /// limited to 32 MiB.
     ///
-    /// No group is joined or created, and no offset is committed. The request names `TOOLS_CONSUMER`, the group that every broker has for
-    /// `mqadmin`, so access control must allow that group.
+    /// No group is joined or created, and no offset is committed. The request uses `TOOLS_CONSUMER`, the
+    /// brokers' built-in group for `mqadmin`, so access control must allow that group.
     ///
     /// # Errors
     ///
-    /// The queue does not exist or is closed for reading, or its master has not responded within the timeout.
+    /// Fails if the queue does not exist or is not readable, or if its master does not respond within the
+    /// timeout.
     ///
     /// # Cancel safety
     ///
@@ -91,7 +93,7 @@ impl BrokerCaller {
             page.fill(self.decode(body.clone()).map(|message| Ok(message?.located(queue, delta))));
         }
         if page.messages.is_empty() && offset < page.offsets.end {
-            // A reset of the tools' group names an offset that has nothing to do with this request.
+            // If the tools group has a pending reset, the returned offset is unrelated to this request.
             if response.next_offset <= offset || status == PullStatus::OffsetReset {
                 return Err(
                     self.unreadable(format!("it has no message, though the queue has offset {offset}"))
@@ -110,7 +112,7 @@ impl BrokerCaller {
         }
     }
 
-    /// The messages of a response, with the names of the client's namespace.
+    /// Decodes a response's messages, and strips the namespace from their topics.
     pub(super) fn decode(
         &self,
         body: Bytes,
@@ -135,7 +137,7 @@ impl QueuePage {
             let (offset, size) = message.as_ref().map_or((self.next_offset, MAX_BYTES), |message| {
                 (message.queue_offset(), message.body().len())
             });
-            // A batch that is one record is returned whole.
+            // Brokers return a batch record whole, so skip its messages before the requested offset.
             if offset >= self.next_offset {
                 self.next_offset = offset.saturating_add(1);
                 self.messages.push(message);
@@ -150,7 +152,7 @@ impl QueuePage {
 
 /// Brokers return no more by default (`maxTransferCountOnMessageInMemory`).
 const PAGE_RECORDS: i32 = 32;
-/// The result of one broker ends with the message that takes its bodies to this size.
+/// One broker's result is cut off once its bodies reach this total size.
 pub(super) const MAX_BYTES: usize = 64 << 20;
 
 #[cfg(test)]

@@ -22,17 +22,19 @@ use crate::{
 };
 
 impl Admin {
-    /// Moves `retries`, which are from a fresh [`describe_group`](Self::describe_group), to the retry topic
-    /// of the other kind of consumer. They reach only `group`, with their id, topic, body and properties.
+    /// Moves stranded `retries` to the retry topic that the group's consumers read. Take `retries` from a
+    /// fresh [`describe_group`](Self::describe_group) call. The messages keep their id, topic, body and
+    /// properties, and are delivered only to `group`.
     ///
-    /// Each message is copied, and then the group's offset moves past it. The timeout applies to each one.
-    /// A move to POP has the requirements of [`ResendMode::Pop`](super::ResendMode::Pop).
+    /// Each message is copied, and then the group's offset moves past it. The timeout applies to each
+    /// message. A move to POP has the requirements of [`ResendMode::Pop`](super::ResendMode::Pop).
     ///
     /// # Errors
     ///
-    /// The name is invalid, or no master is known for a broker; nothing was moved. A broker whose outcome is
-    /// an error may have moved some messages, and a new description lists the rest. Nothing is lost, but
-    /// the message that failed may arrive twice. Brokers refuse a copy while an ordered member holds a lock.
+    /// Fails without moving anything if the group name is invalid, or a broker has no known master. A broker
+    /// whose outcome is an error may have moved some messages, and another `describe_group` call lists the
+    /// rest. Nothing is lost, but the message that failed may arrive twice. Brokers refuse a copy while an
+    /// ordered member holds a queue lock.
     ///
     /// # Cancel safety
     ///
@@ -61,7 +63,7 @@ impl Admin {
 /// The move of one queue.
 struct Recovery<'a> {
     broker: &'a BrokerCaller,
-    /// With the namespace.
+    /// The group name, including the namespace.
     group: &'a str,
     retries: &'a StrandedRetries,
 }

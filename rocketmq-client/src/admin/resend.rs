@@ -1,7 +1,9 @@
-//! Delivering dead letters to their group again.
+//! Resending dead letters to their consumer group.
 //!
-//! The broker makes the copy, by a send-back, unless it would lose it or copy another one. A send to the retry topic is the second choice, because it
-//! becomes a dead letter again whenever the group holds a queue lock. A send to the original topic would reach every group.
+//! The preferred way is a send-back request, which makes the broker copy the message. If the broker would
+//! lose that copy, or copy the wrong record, the client sends a copy to the retry topic itself. That is only
+//! the fallback, because the broker dead-letters such a copy whenever the group holds a queue lock. Sending
+//! to the original topic is not an option, since it would reach every group.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -30,7 +32,8 @@ use crate::{
     protocol::consume::send_back::SendBack,
 };
 
-/// How a group receives its retries. Brokers cannot tell, and a copy in the wrong retry topic is not delivered.
+/// The retry topic through which dead letters are resent. It must match the group's kind of consumer: brokers
+/// cannot detect the kind, and a copy in the wrong retry topic is not delivered.
 ///
 /// Pull consumers, broadcasting members and ordered POP consumers read no retry topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,44 +43,49 @@ pub enum ResendMode {
     Group,
     /// Through `%RETRY%<group>_<topic>`: for [`PopConsumer`](crate::PopConsumer).
     ///
-    /// Brokers copy to that topic only in the name of a group `<group>_<topic>`, which they create. With
-    /// `autoCreateSubscriptionGroup=false`, create it first. With `enableRetryTopicV2`, brokers must keep the default of
-    /// `retrieveMessageFromPopRetryTopicV1`.
+    /// Brokers copy to that topic only on behalf of a group named `<group>_<topic>`, which they create. With
+    /// `autoCreateSubscriptionGroup=false`, create it first. With `enableRetryTopicV2`, brokers must keep the
+    /// default of `retrieveMessageFromPopRetryTopicV1`.
     Pop,
 }
 
-/// What one broker has done with its dead letters.
+/// The result of resending one broker's dead letters.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ResentLetters {
     /// Each dead letter with its result. After a failure, [`AdminError::certainty`] says whether it may have been resent.
     pub letters: Vec<(ReceivedMessage, Result<(), AdminError>)>,
-    /// Whether the broker has shown the settings of the group. False if it has refused to, as the proxy does. It then confirms copies that
-    /// never arrive if `retryQueueNums` is 0, or more than the retry topic has.
+    /// Whether the group's retry queues could be verified. `false` if the server refused to return the
+    /// group's settings, as the proxy does. In that case, confirmed copies never arrive if `retryQueueNums`
+    /// is 0 or exceeds the retry topic's queue count.
     pub has_checked_retry_queues: bool,
 }
 
 impl Admin {
-    /// Delivers `letters`, which are from [`dead_letters`](Self::dead_letters), to `group` again and to no other group.
+    /// Redelivers `letters`, as returned by [`dead_letters`](Self::dead_letters), to `group` only.
     ///
-    /// They arrive after the first delay level of the broker, a second by default, with their id, body and properties. The count of
-    /// attempts goes on, so one that has used them up becomes a dead letter again at its next failure. The dead letters stay, and each
-    /// call makes another copy. No request is repeated.
+    /// The messages arrive after the broker's first delay level (one second by default), with their original
+    /// id, body and properties. The attempt count is not reset, so a message that has used up its attempts
+    /// returns to the dead-letter queue on its next failure. The dead letters are not removed, and each call
+    /// makes another copy. Requests are not retried.
     ///
-    /// The letters of a broker are resent one at a time, so that they keep their order. The timeout applies to each. After one that has
-    /// timed out, the others of that broker fail as [`NotSent`](rocketmq_transport::Certainty::NotSent).
+    /// The letters of a broker are resent one at a time, so that they keep their order. The timeout applies
+    /// to each letter. If one times out, that broker's remaining letters fail as
+    /// [`NotSent`](rocketmq_transport::Certainty::NotSent).
     ///
-    /// If a POP consumer has dropped the last attempt of a message that another one has then made a dead
-    /// letter, the first consumer makes the resent copy a dead letter, too. Resend it again.
+    /// If one POP consumer dropped a message on its last attempt, and another consumer then dead-lettered it,
+    /// the first consumer dead-letters the resent copy too. In that case, resend it again.
     ///
     /// # Errors
     ///
-    /// As for [`dead_letters`](Self::dead_letters); nothing was resent. Nor has a broker whose outcome is an error resent anything.
+    /// As for [`dead_letters`](Self::dead_letters). Nothing is resent in these cases. Likewise, a broker
+    /// whose outcome is an error has resent nothing.
     ///
-    /// If `retryQueueNums` is 0, or more than the retry topic has, the client sends the copies itself. So it does for a letter that the
-    /// broker has moved out of its log. A letter then fails with
-    /// [`OperationError::NoRetryQueues`] if the topic has no queue, or if an ordered member holds a queue lock at a broker of version 5,
-    /// which makes the copy another dead letter. [`create_group`](Self::create_group) repairs both.
+    /// If `retryQueueNums` is 0 or exceeds the retry topic's queue count, the client sends the copies itself.
+    /// It does the same for a letter that the broker has moved out of its commit log. A letter then fails
+    /// with [`OperationError::NoRetryQueues`] if the topic has no queue, or if an ordered member holds a
+    /// queue lock on a 5.x broker, which dead-letters the copy again. [`create_group`](Self::create_group)
+    /// fixes both cases.
     ///
     /// # Cancel safety
     ///
@@ -110,8 +118,8 @@ impl Admin {
         self.resend_dead_letters_with_progress(group, letters, mode, |_, _| ()).await
     }
 
-    /// As [`resend_dead_letters`](Self::resend_dead_letters), and calls `progress` with the result of each letter as soon as it is known.
-    /// It is not called for the letters of a broker whose outcome is an error.
+    /// Like [`resend_dead_letters`](Self::resend_dead_letters), but calls `progress` with the result of each
+    /// letter as soon as it is known. It is not called for the letters of a broker whose outcome is an error.
     ///
     /// # Errors
     ///
@@ -119,7 +127,7 @@ impl Admin {
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, one letter of each broker may be resent that `progress` was not called for.
+    /// If the future is dropped, up to one letter per broker may be resent without a call to `progress`.
     pub async fn resend_dead_letters_with_progress(
         &self,
         group: &str,
@@ -141,7 +149,7 @@ impl Admin {
     }
 }
 
-/// Resends those of `letters` that `broker` has, one at a time, so that they keep their order.
+/// Resends the `letters` that are stored on `broker`, one at a time, so that they keep their order.
 async fn resend(
     broker: BrokerCaller,
     group: &str,
@@ -212,8 +220,9 @@ async fn safety(broker: &BrokerCaller, group: &str) -> Result<SendBackSafety, Ad
     Ok(queues.safety(topic.map(|topic| i32::try_from(topic.read_queues).unwrap_or(i32::MAX))))
 }
 
-/// Whether the broker shows that `letter` is not at its position in the log, as when it comes from tiered storage. If the broker does not
-/// tell, a send-back is still the better choice: it loses nothing, since the letter stays.
+/// Whether the broker shows that `letter` is not at its position in the log, as when it comes from tiered
+/// storage. If the broker cannot be queried, a send-back is still the better choice: it loses nothing, since
+/// the letter stays.
 async fn is_elsewhere(broker: &BrokerCaller, letter: &ReceivedMessage) -> bool {
     let client = &broker.admin.client;
     let namespace = client.routes.namespace();

@@ -1,4 +1,5 @@
-//! Moving the offsets of a consumer group, and checking that its members follow.
+//! Resetting a consumer group's offsets, and checking that its members follow the reset, that is, resume at
+//! the new offsets.
 
 mod check;
 mod evidence;

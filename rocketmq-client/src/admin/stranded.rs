@@ -18,7 +18,7 @@ use crate::{
 
 /// A retry topic that no consumer of the group is known to read.
 struct UnreadTopic {
-    /// With the namespace.
+    /// The topic name, including the namespace.
     name: String,
     /// As [`StrandedRetries::pop_topic`].
     pop_topic: Option<String>,
@@ -53,7 +53,8 @@ impl Admin {
     fn unread_retry_topics(&self, group: &str, found: &GroupDescription) -> Vec<UnreadTopic> {
         let group_retries = format!("{RETRY_PREFIX}{group}");
         let is_running = !found.members.is_empty();
-        // Only consumers that pull own queues, or commit an offset in the group's own retry topic.
+        // Only pulling consumers own queues or commit offsets in the group's retry topic. POP consumers do
+        // neither.
         let has_pulled = found.queues().any(|it| it.queue.topic() == group_retries && it.committed.is_some());
         let pulled = found.queues().filter(|it| if is_running { !it.owners.is_empty() } else { has_pulled });
         let pulled: BTreeSet<_> = pulled.map(|it| it.queue.topic()).collect();

@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 
 use crate::protocol::{admin::topic_config::TopicConfigBody, route::TopicRoute};
 
-/// The settings of a new topic. A number of queues can be used instead, if the topic is to be read and written.
+/// The settings of a new topic. A queue count converts into the options for a readable and writable topic.
 ///
 /// # Examples
 ///
@@ -33,7 +33,8 @@ impl From<NonZeroU16> for TopicOptions {
     }
 }
 
-/// The settings that [`Admin::update_topic`](crate::Admin::update_topic) changes. Those that are `None`, as all are by default, stay.
+/// The settings that [`Admin::update_topic`](crate::Admin::update_topic) changes. `None`, the default, leaves
+/// a setting unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicChange {
@@ -51,7 +52,7 @@ impl From<TopicOptions> for TopicChange {
     }
 }
 
-/// The settings that one broker has for a topic.
+/// A topic's settings on one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicSettings {
@@ -61,7 +62,7 @@ pub struct TopicSettings {
     pub write_queues: u32,
     /// What clients may do. `None` if they may neither send nor read.
     pub permission: Option<TopicPermission>,
-    /// The kind of messages that the topic is for, if one is set that this client knows.
+    /// The topic's message type. `None` if it is not set, or unknown to this client.
     pub message_type: Option<TopicMessageType>,
 }
 
@@ -90,16 +91,17 @@ impl TopicSettings {
     }
 }
 
-/// What clients may do with a topic. Clients follow it, and brokers do not check it: a client that has an older route can still send.
+/// What clients may do with a topic. Clients enforce the permission, not brokers, so a client with a stale
+/// route can still send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TopicPermission {
     /// Send and receive messages. Default.
     #[default]
     ReadWrite,
-    /// Receive the messages that the topic has.
+    /// Only receive messages.
     Read,
-    /// Send messages.
+    /// Only send messages.
     Write,
 }
 
@@ -114,23 +116,25 @@ impl TopicPermission {
     }
 }
 
-/// The kind of messages that a topic is for: its attribute `message.type`.
+/// The kind of messages that a topic is for: its `message.type` attribute.
 ///
-/// Apache's proxy refuses other messages. Brokers do not check it, and version 4 and the embedded broker do not store it.
+/// Apache's proxy rejects messages of other kinds. Brokers do not enforce the type, and 4.x brokers and the
+/// embedded broker do not store it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum TopicMessageType {
     /// Messages without a delay or a transaction.
     Normal,
-    /// The same, each with a [sharding key](crate::Message::with_sharding_key).
+    /// Like `Normal`, but each message has a [sharding key](crate::Message::with_sharding_key).
     Fifo,
     /// Messages with a delay.
     Delay,
-    /// Messages of transactions.
+    /// Transactional messages.
     Transaction,
     /// All messages. Brokers need `enableMixedMessageType=true`.
     Mixed,
-    /// Messages with a [priority](crate::Message::with_priority), of which there are as many as queues. Brokers need version 5.4.0.
+    /// Messages with a [priority](crate::Message::with_priority). There is one priority level per queue.
+    /// Requires brokers of version 5.4.0 or later.
     Priority,
 }
 

@@ -1,6 +1,7 @@
 //! Creating a topic, and changing its settings.
 //!
-//! A broker replaces all settings of a topic with those of the request. So each change reads them first, and sends back those that stay.
+//! A request replaces all of a topic's settings, so each change reads them first and sends the unchanged ones
+//! back.
 
 use std::{num::NonZeroU16, sync::Arc};
 
@@ -24,30 +25,34 @@ use crate::{
     },
 };
 
-/// What [`Admin::update_topic`] has done at one broker.
+/// The result of [`Admin::update_topic`] on one broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicUpdate {
     /// The earlier settings. `None` if the topic was created.
     pub before: Option<TopicSettings>,
-    /// The settings now.
+    /// The new settings.
     pub after: TopicSettings,
-    /// The number of stored messages that could be read before, and cannot now. The broker keeps them, so the earlier settings bring them
-    /// back. `None` if queues were closed for reading, and their messages could not be counted.
+    /// The number of stored messages that the change made unreadable. The broker keeps them, so restoring the
+    /// old settings brings them back. `None` if queues were closed for reading, and their messages could not
+    /// be counted.
     pub unreadable: Option<u64>,
 }
 
 impl Admin {
-    /// Creates `topic` at the masters of `brokers`. `options` is a number of queues, or [`TopicOptions`]. Returns the names of the brokers.
-    /// Clients find the topic once the brokers have told the name servers, usually within a second.
+    /// Creates `topic` at the masters of `brokers`. `options` is a number of queues, or [`TopicOptions`].
+    /// Returns the names of the brokers. Clients find the topic once the brokers have registered it with the
+    /// name servers, usually within a second.
     ///
-    /// If the topic exists, it gets the number of queues and the permission of `options`. A warning is logged if messages can no longer be
-    /// read then. [`update_topic`](Self::update_topic) changes single settings.
+    /// If the topic already exists, `options` overwrites its queue count and permission. A warning is logged
+    /// if that makes stored messages unreadable. [`update_topic`](Self::update_topic) changes individual
+    /// settings.
     ///
     /// # Errors
     ///
-    /// [`AdminError::Incomplete`] if some brokers have not confirmed the topic; [`PeerFailure::certainty`](crate::PeerFailure::certainty)
-    /// says whether one may have created it all the same. Other errors mean that no broker was asked.
+    /// [`AdminError::Incomplete`] if some brokers have not confirmed the topic;
+    /// [`PeerFailure::certainty`](crate::PeerFailure::certainty) says whether such a broker may have created
+    /// it anyway. Other errors mean that no broker was contacted.
     ///
     /// # Cancel safety
     ///
@@ -62,7 +67,7 @@ impl Admin {
         validate::topic(topic).map_err(AdminError::InvalidTopic)?;
         let (deadline, name) = (RequestDeadline::after(self.timeout), &*self.qualify(topic));
         let create = |broker: BrokerCaller| async move {
-            // A user may have the right to create a topic, and none to read its settings.
+            // A user may have permission to create a topic, but not to read its settings.
             let before = broker.topic_config(name).await.or_else(AdminError::unless_answered)?;
             broker.change_topic(name, before, change).await
         };

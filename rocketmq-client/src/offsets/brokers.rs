@@ -1,4 +1,4 @@
-//! Finding the brokers of the queues of a call.
+//! Finding the broker for each queue of an offset call.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -41,8 +41,8 @@ struct TopicQueues {
     queues: Vec<MessageQueue>,
 }
 
-/// Groups `queues` by broker, for those that have no outcome yet. Looks up the routes of all topics at the same time. A queue without a
-/// broker gets its outcome.
+/// Groups the `queues` that have no outcome yet by broker, looking up all routes concurrently. A queue
+/// without a broker gets an error in `outcomes`.
 pub(super) async fn find_brokers(
     routes: &Routes,
     queues: &[MessageQueue],
@@ -80,7 +80,8 @@ pub(super) async fn find_brokers(
     brokers.into_values().collect()
 }
 
-/// The queues without an outcome, by topic. Those with an invalid topic get their outcome.
+/// Groups the queues that have no outcome yet by topic. A queue with an invalid topic gets an error in
+/// `outcomes`.
 fn by_topic(queues: &[MessageQueue], outcomes: &mut [Option<QueueOutcome>]) -> Vec<TopicQueues> {
     let mut topics: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, queue) in queues.iter().enumerate().filter(|(index, _)| outcomes[*index].is_none()) {
@@ -103,7 +104,7 @@ fn by_topic(queues: &[MessageQueue], outcomes: &mut [Option<QueueOutcome>]) -> V
 }
 
 impl TopicQueues {
-    /// Looks up the route, again if the cached one lacks a queue.
+    /// Looks up the route, refreshing it if the cached route lacks one of the queues.
     async fn look_up(
         self,
         routes: &Routes,

@@ -1,4 +1,4 @@
-//! Why the offset of a queue is missing.
+//! Per-queue errors of offset calls.
 
 use std::fmt;
 
@@ -14,11 +14,13 @@ use crate::{
     protocol::status::is_rejection,
 };
 
-/// Why the operation on one queue has failed. Its text includes the causes, so it has no source.
+/// An error from reading or committing one queue's offset.
+///
+/// The `Display` output includes the underlying causes, so `source` returns `None`.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OffsetError {
-    /// The deadline of the call passed first.
+    /// The call timed out before this queue's operation completed.
     #[error("deadline expired: {0}")]
     DeadlineExpired(OffsetStage),
     /// The broker refused the operation, or could not be reached.
@@ -27,7 +29,7 @@ pub enum OffsetError {
     /// The route of the topic was not found.
     #[error("{0}")]
     Route(RouteError),
-    /// The topic has no queue with this number at the broker.
+    /// The topic has no queue with this id on the broker.
     #[error("the topic has no such queue at this broker")]
     NoSuchQueue,
     /// The broker is not in the route of the topic, or has no master.
@@ -45,16 +47,17 @@ pub enum OffsetError {
 }
 
 impl OffsetError {
-    /// Whether the broker has ignored a commit, because it has a reset for the queue that no pull has been told of.
+    /// Whether the broker ignored a commit because of a pending offset reset, which it has not yet reported
+    /// in a pull response.
     pub(crate) const fn is_ignored_commit(&self) -> bool {
         matches!(self, Self::Operation(OperationError::Answer { code: Code::SUCCESS, .. }))
     }
 
-    /// Whether the broker may have stored the offset of a failed commit all the same.
+    /// Whether the broker may have stored the offset even though the commit failed.
     #[must_use]
     pub fn certainty(&self) -> Certainty {
         match self {
-            // No commit follows one whose outcome is unknown, so the last error decides.
+            // A commit with an unknown outcome is never retried, so the last error decides.
             Self::Operation(error) => certainty(error),
             Self::DeadlineExpired(OffsetStage::Reading) => Certainty::Unknown,
             Self::DeadlineExpired(OffsetStage::NotStarted | OffsetStage::Queued)
@@ -67,7 +70,8 @@ impl OffsetError {
         }
     }
 
-    /// Whether waiting alone does not help: an argument is invalid, the topic or queue does not exist, or the broker rejects the request.
+    /// Whether retrying later cannot help: an argument is invalid, the topic or queue does not exist, or the
+    /// broker rejects the request.
     #[must_use]
     pub fn is_permanent(&self) -> bool {
         match self {
@@ -93,8 +97,8 @@ impl OffsetError {
         }
     }
 
-    /// The stage in which the last request ended. [`Stage::Route`] if no broker was asked.
-    /// For an expired deadline, the last of the stages that its [`OffsetStage`] covers.
+    /// The stage in which the last request failed, or [`Stage::Route`] if no broker was contacted. For a
+    /// timeout, this is the furthest stage that its [`OffsetStage`] covers.
     #[must_use]
     pub fn stage(&self) -> Stage {
         match self {
@@ -112,14 +116,15 @@ impl OffsetError {
     }
 }
 
-/// How far the operation on a queue was when the deadline of the call passed.
+/// How far a queue's operation had progressed when the call timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum OffsetStage {
-    /// It had not begun, because other queues of the broker came first, or the route was not known.
+    /// The operation had not started: it was waiting for the route, or behind the broker's other queues.
     NotStarted,
-    /// It waited for a permit, a connection, or the queue of the connection. The broker was not asked.
+    /// The request was waiting for a permit, for a connection, or in the connection's write queue. Nothing
+    /// was sent.
     Queued,
-    /// The broker was asked and had not responded.
+    /// The request was sent, but the broker had not responded.
     Reading,
 }
 

@@ -1,4 +1,4 @@
-//! One operation on many queues, under one time limit.
+//! Running one offset operation on many queues concurrently, under one time limit.
 
 use std::{
     num::NonZeroUsize,
@@ -50,11 +50,11 @@ pub(super) struct Outcomes {
     /// The time that the lookup of the routes took.
     pub(super) route: Duration,
     pub(super) elapsed: Duration,
-    /// The address of a broker that could not be connected to, if the broker should announce another one.
+    /// An announced broker address that is probably unreachable from this network, for the error message.
     pub(super) announced: Option<AnnouncedAddress>,
 }
 
-/// Carries out `operation` on `queues`. Ends at the time limit, or earlier if every queue has an outcome.
+/// Runs `operation` on `queues`. Returns when every queue has an outcome, or at the time limit.
 ///
 /// If the future is dropped, requests that were not started are withdrawn.
 pub(super) fn run(
@@ -75,7 +75,7 @@ pub(super) fn run(
         let servers = Servers { replicas: limits.servers.replicas && operation.is_read(), ..limits.servers };
         let brokers = find_brokers(&client.routes, &queues, servers, limits.time, &mut outcomes).await;
         let route = began.elapsed();
-        // The time for a broker's silence does not include that of the name server.
+        // Time spent waiting for the name server must not count as the broker's silence.
         let since = if limits.time == TimeLimit::Silence { began + route } else { began };
         let reader = QueueReader {
             client: Arc::clone(client),
@@ -113,15 +113,15 @@ struct FanOut {
     brokers: Vec<Mutex<BrokerQueues>>,
 }
 
-/// A message of a worker.
+/// A worker's report to the call that spawned it.
 enum Progress {
     Ended(usize, QueueOutcome),
-    /// The read of a worker at this broker takes long. Another worker takes its place.
+    /// A worker's read on this broker is slow, so a replacement worker is needed.
     Slow(usize),
 }
 
 impl FanOut {
-    /// Runs up to `concurrency` workers for each broker, besides those whose read takes long.
+    /// Runs up to `concurrency` workers for each broker, not counting workers that are stuck in a slow read.
     async fn run(self: &Arc<Self>, concurrency: usize, outcomes: &mut [Option<QueueOutcome>]) {
         if self.queues.len() == 1 && self.brokers.len() == 1 {
             outcomes[0] = Arc::clone(self).run_single().await;
@@ -157,14 +157,15 @@ impl FanOut {
         }
     }
 
-    /// A consumer starts each of its queues with such calls. The task frees the permit also if the caller stops polling.
+    /// The fast path for one queue, which a consumer takes for each queue that it starts. The read is spawned
+    /// so that its permit is released even if the caller stops polling.
     async fn run_single(self: Arc<Self>) -> Option<QueueOutcome> {
         let (peer, index) = self.next(0)?;
         let read = tokio::spawn(boxed(async move { self.reader.run(peer, &self.queues[index]).await }));
         joined(AbortOnDropHandle::new(read).await)
     }
 
-    /// Reads queues of a broker until none is left, the deadline passes, or a read takes long.
+    /// Reads queues of a broker until none is left, the deadline passes, or a read turns out slow.
     async fn work(self: Arc<Self>, broker: usize, progress: mpsc::UnboundedSender<Progress>) {
         while let Some((peer, index)) = self.next(broker) {
             let mut read = pin!(self.reader.run(peer, &self.queues[index]));
@@ -198,7 +199,8 @@ impl FanOut {
     }
 }
 
-/// How long a read may take before another queue is read beside it.
+/// How long a read counts against its call's concurrency. After that, another worker starts, so that slow
+/// queues do not starve the rest.
 const SLOW: Duration = Duration::from_millis(250);
-/// The commits of a consumer at each broker, besides those that take long.
+/// A consumer's maximum number of concurrent commits per broker, not counting slow ones.
 const CONCURRENT_COMMITS: usize = 64;

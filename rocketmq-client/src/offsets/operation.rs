@@ -1,4 +1,4 @@
-//! What a call does with its queues.
+//! The operations that an offset call can apply to its queues.
 
 use std::{
     collections::HashMap,
@@ -14,14 +14,15 @@ use crate::{
     protocol::offsets::committed_offset::Uncommitted,
 };
 
-/// Which of several messages is meant by a time.
+/// Selects which message a search by time returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum TimeBoundary {
-    /// The first message that was stored at the time or later. After the last message, it is the latest offset, which no message has yet.
-    /// Default.
+    /// The first message stored at or after the time. If there is none, the result is the queue's end offset.
+    /// This is the default.
     #[default]
     Lower,
-    /// The last message that was stored at the time or earlier. Before the first message, it is the earliest offset.
+    /// The last message stored at or before the time. If there is none, the result is the queue's earliest
+    /// offset.
     Upper,
 }
 

@@ -1,4 +1,4 @@
-//! Which queues are read at which broker, and in which order. Pure.
+//! Which queues are read at which broker, and in which order. Does no I/O.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -7,7 +7,7 @@ use rocketmq_transport::Peer;
 use super::error::OffsetError;
 use crate::{message::queue::MessageQueue, protocol::route::TopicRoute};
 
-/// The queues of one call, each once.
+/// The queues of one call, deduplicated.
 #[derive(Debug, Default)]
 pub(super) struct DistinctQueues {
     pub(super) queues: Vec<MessageQueue>,
@@ -37,7 +37,8 @@ pub(super) struct BrokerQueues {
 }
 
 impl BrokerQueues {
-    /// Moves the starting point by `offset` queues. Queues that `is_read` by another call come last, because their read may never end.
+    /// Rotates the queues by `offset`. Queues that another call is reading (`is_read`) go last, because that
+    /// read may never complete.
     pub(super) fn arrange(&mut self, offset: usize, is_read: impl Fn(&Peer, usize) -> bool) {
         let count = self.pending.len();
         self.pending.rotate_left(offset % count.max(1));

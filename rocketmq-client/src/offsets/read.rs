@@ -1,4 +1,4 @@
-//! The operation on one queue, until its outcome is final.
+//! Running an offset operation on one queue, including its permits and retries.
 
 use std::{
     collections::BTreeMap,
@@ -53,15 +53,16 @@ pub(super) struct QueueReader {
     pub(super) group: Reader,
     pub(super) operation: OffsetOperation,
     pub(super) limit: TimeLimit,
-    /// From when on the limit counts.
+    /// When the time limit started.
     pub(super) since: Instant,
-    /// The address of a broker that could not be connected to, if the broker should announce another one.
+    /// An announced broker address that is probably unreachable from this network, for the error message.
     pub(super) announced: OnceLock<AnnouncedAddress>,
     pub(super) committed: CommittedTopics,
     pub(super) address_check: OptionalAddressCheck,
 }
 
-/// Queue 0 of each topic and broker at which a commit of one group was confirmed, with the latest address that has confirmed one.
+/// The topic and broker pairs for which one group has a confirmed commit. Each is keyed by its queue 0, and
+/// maps to the address that last confirmed a commit.
 pub(super) type CommittedTopics = Arc<Mutex<BTreeMap<MessageQueue, Peer>>>;
 
 impl QueueReader {
@@ -74,20 +75,21 @@ impl QueueReader {
         self.limit != TimeLimit::Silence && self.deadline().is_expired(Instant::now())
     }
 
-    /// These commits do not count toward the limit of reads. A broker keeps offsets in memory, and the next owner of a queue waits for them.
+    /// A consumer's commits bypass the read limit. They are cheap, since brokers keep offsets in memory, and
+    /// a queue's next owner waits for them.
     pub(super) const fn is_commit_of_consumer(&self) -> bool {
         self.group.is_some() && !self.operation.is_read()
     }
 
-    /// Carries out the operation on `queue`, whose broker is at `peer`. Repeats it until the deadline if that cannot do harm, and follows
-    /// a broker that moves.
+    /// Carries out the operation on `queue`, whose broker is at `peer`. Retries until the deadline when that
+    /// is safe, and follows a broker that moves.
     ///
     /// If the future is dropped, a request that was not started is withdrawn.
     pub(super) async fn run(&self, peer: Peer, queue: &MessageQueue) -> QueueOutcome {
         let (routes, topic) = (&self.client.routes, queue.shared_topic());
         let mut retry = BrokerRetry::new(routes, topic, queue.broker(), peer, self.deadline());
         if !self.operation.is_read() {
-            // A repeated commit could replace a later one.
+            // A retried commit could overwrite a later one.
             retry = retry.at_most_once();
         }
         let request = |peer| async move {
@@ -137,7 +139,7 @@ impl QueueReader {
             let own = reads.reserve(peer, &self.group, Exclusive::Read(queue.clone())).await;
             return reads.acquire(peer, &self.group, [Some(own), None]).await;
         };
-        // The commits of a group wait for each other, whoever makes them.
+        // A group's commits to a queue are serialized across all callers.
         let owner = Some(Arc::clone(group));
         let own = reads.reserve(peer, &owner, Exclusive::Commit(queue.clone())).await;
         let topic = queue.clone().with_id(0);
@@ -154,10 +156,11 @@ impl QueueReader {
         reads.acquire(peer, &self.group, [Some(own), first]).await
     }
 
-    /// Whether the broker of `queue` has left the route, and its connection to `peer` has ended. A new one could reach another broker.
+    /// Whether the broker of `queue` has left the route, and its connection to `peer` has closed. A new
+    /// connection could reach a different broker.
     fn has_lost(&self, queue: &MessageQueue, peer: &Peer) -> bool {
         let (routes, topic, broker) = (&self.client.routes, queue.topic(), queue.broker());
-        // Only the calls of consumers go to brokers that no route has.
+        // Only consumers call brokers that have left the route.
         self.group.is_some()
             && routes.reader(topic, broker, BrokerData::MASTER).is_none()
             && routes.unlisted_master(topic, broker).as_ref() != Some(peer)
@@ -170,7 +173,7 @@ impl QueueReader {
         permit: ReadPermit,
     ) -> Result<Option<i64>, OperationError> {
         let (namespace, sent) = (self.client.routes.namespace(), Instant::now());
-        // Only a request without a response shares the permit, so no other allocates for it.
+        // The permit is only shared if the request gets no response, so allocate the `Arc` lazily.
         let permit = LazyLock::new(|| Arc::new(permit));
         let options = self.limit.apply(call_options(self.deadline()));
         let hold = |late| self.hold(Arc::clone(&permit), peer, queue, late, sent);
@@ -209,7 +212,8 @@ impl QueueReader {
         }
     }
 
-    /// The broker is still busy with a request that has ended here. So its permit is held until the response or the end of the connection.
+    /// Keeps an abandoned request's permit in a background task, because the broker is still working on the
+    /// request. The task releases it when the response arrives, the connection closes, or the wait times out.
     fn hold(
         &self,
         permit: Arc<ReadPermit>,
@@ -272,7 +276,10 @@ impl QueueReader {
     }
 }
 
-/// How long the permit of a read without a response is held.
+/// How long an abandoned request keeps its permit while it waits for a late response. Keeping the permit
+/// stops reads from piling up at a stalled broker. The limit stops a lost response from blocking the queue
+/// forever.
 const MAX_HOLD: Duration = Duration::from_secs(30);
-/// The same at a proxy, from the start of the request. It gives up after 3 s, and then never responds.
+/// Replaces [`LATE_RESPONSE_WAIT`] at a proxy, measured from the start of the request. A proxy gives up on
+/// its broker after 3 s and then never responds, so a longer wait is pointless.
 const PROXY_HOLD: Duration = Duration::from_secs(5);

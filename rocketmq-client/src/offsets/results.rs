@@ -28,7 +28,8 @@ impl<T> OffsetResults<T> {
         Self { results: queues.map(|(queue, outcome)| (queue, outcome.map(&value))).collect(), failures }
     }
 
-    /// Logs one line if some queues have failed and `is_logged` is true of the broker of the first one.
+    /// Logs one line if some queues have failed and `is_logged` returns true for the first failed queue's
+    /// broker.
     pub(super) fn log(&self, operation: &'static str, is_logged: impl Fn(&str) -> bool) {
         let Some(failures) = &self.failures else { return };
         if failures.0.sample.first().is_none_or(|(queue, _)| is_logged(queue.broker())) {
@@ -57,7 +58,7 @@ impl<T> OffsetResults<T> {
     ///
     /// # Errors
     ///
-    /// Some queues have no value. The error says how many, and why.
+    /// Fails if any queue failed. The error says how many did, and why.
     pub fn into_complete(self) -> Result<Vec<(MessageQueue, T)>, OffsetsError> {
         match self.failures {
             Some(failures) => Err(failures),
@@ -79,9 +80,9 @@ impl<T> IntoIterator for OffsetResults<T> {
     }
 }
 
-/// Some queues of a call have failed. Cheap to clone.
+/// A summary of the queues that failed in one call. Cheap to clone.
 ///
-/// Its text includes the causes of the first failures, so it has no source.
+/// The `Display` output includes the causes of the first five failures, so `source` returns `None`.
 #[derive(Clone)]
 pub struct OffsetsError(Arc<Summary>);
 
@@ -141,7 +142,7 @@ impl OffsetsError {
         }
     }
 
-    /// The number of queues that failed for another reason than the deadline.
+    /// The number of queues that failed for a reason other than a timeout.
     #[must_use]
     pub fn failed(&self) -> usize {
         self.0.failed
@@ -171,7 +172,7 @@ impl OffsetsError {
         "RMQ-C20"
     }
 
-    /// The furthest stage of the failed queues.
+    /// The furthest stage that any failed queue reached.
     #[must_use]
     pub fn stage(&self) -> Stage {
         self.0.stage
@@ -213,5 +214,5 @@ impl fmt::Debug for OffsetsError {
 
 impl Error for OffsetsError {}
 
-/// The number of queues that a text names.
+/// The maximum number of queues listed in an error message.
 const SAMPLE: usize = 5;

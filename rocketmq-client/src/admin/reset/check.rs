@@ -1,6 +1,7 @@
 //! Resetting the offsets of a consumer group, and watching its members until they have followed.
 //!
-//! A broker tells a reset to one pull, whose response nobody may read. So the reset is repeated for each queue whose owner has missed it.
+//! A broker reports a reset in a single pull response, which may never be read. The reset is therefore
+//! reissued for each queue whose owner missed it.
 
 use std::time::Duration;
 
@@ -30,8 +31,8 @@ use crate::{
 pub struct ResetCheckOptions {
     /// The brokers at which the offsets are reset. Default: all.
     pub brokers: BrokerSelection,
-    /// How long members may take to follow. Default: 60 s; an idle Java member needs about 20 s, and before 5.2 up to 10 s more for each broker.
-    /// With zero, no member is asked.
+    /// How long to wait for members to apply the reset. Default 60 s. An idle Java member needs about 20 s,
+    /// plus up to 10 s per broker before 5.2. Zero skips the check.
     pub wait: Duration,
 }
 
@@ -42,18 +43,22 @@ impl Default for ResetCheckOptions {
 }
 
 impl Admin {
-    /// Does the same as [`reset_offsets`](Self::reset_offsets), and waits until the running members have followed.
+    /// Like [`reset_offsets`](Self::reset_offsets), but also waits until the running members have followed
+    /// the reset, that is, resumed at the new offsets.
     ///
-    /// Members are asked for their offsets before the reset, and then five times a second until they have followed or
-    /// [`wait`](ResetCheckOptions::wait) is over. The timeout applies to the reset, and to each of these requests. Members that cannot be
-    /// asked are [`Unchecked`](crate::ResetStatus::Unchecked), and are not waited for. Consumers that are not registered are not seen.
+    /// Members are asked for their offsets before the reset, and then five times a second until they have
+    /// followed or [`wait`](ResetCheckOptions::wait) expires. The timeout applies to the reset, and to each
+    /// of these requests. Members that cannot be queried are [`Unchecked`](crate::ResetStatus::Unchecked),
+    /// and are not waited for. Consumers that are not registered are not seen.
     ///
-    /// Every 5 s, the reset is repeated for the queues whose owners report that they have missed it. Only members of this crate do.
-    /// At a broker before 5.2, that can also make the other queues repeat messages.
+    /// Every 5 s, the reset is reissued for queues whose owners report that they missed it. Only members that
+    /// use this crate report that. On a broker before 5.2, reissuing can also cause redeliveries in the other
+    /// queues.
     ///
     /// # Errors
     ///
-    /// As for [`reset_offsets`](Self::reset_offsets). A member that has not followed is no error: see [`CheckedReset::not_followed`].
+    /// As for [`reset_offsets`](Self::reset_offsets). A member that has not followed is not an error: see
+    /// [`CheckedReset::not_followed`].
     ///
     /// # Cancel safety
     ///
@@ -110,7 +115,8 @@ impl Check<'_> {
             }
             if Instant::now() >= next_repeat {
                 if let Err(error) = self.reset.move_each(&self.caller(), &watch.missed()).await {
-                    // The first reset stands, and the result names those who have not followed it.
+                    // The first reset remains in effect, and the result lists the members that have not
+                    // followed it.
                     tracing::warn!(%error, "a reset that a member has missed was not repeated");
                 }
                 next_repeat = Instant::now() + REPEAT_INTERVAL;
@@ -121,7 +127,7 @@ impl Check<'_> {
         Ok(CheckedReset { queues, members })
     }
 
-    /// Asks the members once more. If the broker fails, what is known of the members stays.
+    /// Polls the members once. If the broker fails, the earlier observations are kept.
     async fn look(&self, watch: &mut Watch<'_>, began: Instant) {
         if let Ok(ids) = self.member_ids().await {
             watch.set_members(&ids);
@@ -168,7 +174,9 @@ impl Check<'_> {
     }
 }
 
-/// A member that has a reset pending notices it with its next commit, by default within this time.
+/// How often a missed reset is reissued. A member notices a pending reset at its next commit, which by
+/// default happens within this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
-/// Shorter than the 500 ms for which a Java member of version 5 stays at the new offset before it pulls.
+/// How often members are polled. Shorter than the 500 ms for which a 5.x Java member stays at the new offset
+/// before it pulls.
 const INTERVAL: Duration = Duration::from_millis(200);

@@ -9,7 +9,7 @@ use crate::protocol::{
     json::QueueName,
 };
 
-/// What a member reports about a queue that it has.
+/// What a member reports about a queue that it holds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sample {
     /// The offset that it would commit. -1 if it has none.
@@ -101,7 +101,7 @@ impl Evidence {
         self.last.is_some()
     }
 
-    /// The conclusion once the time is up. `stats` are the latest of the broker.
+    /// The conclusion once the time is up. `stats` are the broker's latest offsets.
     pub(super) fn conclusion(&self, stats: Option<QueueStats>) -> Conclusion {
         if self.has_followed {
             return Conclusion::Followed;
@@ -115,8 +115,9 @@ impl Evidence {
         }
     }
 
-    /// Whether another reset would repeat nothing twice. Only a member that reports its resets shows that: Java waits 10 s before it
-    /// follows one, and would follow each repeat afterwards.
+    /// Whether the reset can be reissued without replaying messages twice. That is only certain for a member
+    /// that reports its resets: Java waits 10 s before it applies a reset, and would then apply every
+    /// reissued one too.
     pub(super) fn is_missed(&self) -> bool {
         self.last.is_some_and(|last| last.reports_resets) && self.is_behind()
     }
@@ -128,7 +129,7 @@ impl Evidence {
             return false;
         }
         if self.repeats_nothing() {
-            // It is still before the new offset.
+            // The member has not reached the new offset yet.
             return true;
         }
         // A new owner may have begun at the new offset, and caught up.
@@ -137,12 +138,14 @@ impl Evidence {
         would_report || !last.has_consumed_since(&before)
     }
 
-    /// Behind an unfinished message at the new offset there may be finished ones, which the reset repeats.
+    /// Whether the reset redelivers nothing. A reset to the current offset can still redeliver finished
+    /// messages that follow an unfinished one.
     fn repeats_nothing(&self) -> bool {
         self.old < self.to || self.old == self.to && !self.before.is_some_and(|it| it.has_unfinished)
     }
 
-    /// Signs of a move back that remain when a member that reports no resets has caught up.
+    /// Whether there are signs of a rewind by a member that does not report resets and has already caught up
+    /// again.
     fn has_restarted(&self, sample: &Sample, stats: Option<QueueStats>) -> bool {
         if sample.reports_resets {
             // Its own report is better evidence.

@@ -9,7 +9,7 @@ use crate::{admin::error::AdminError, message::queue::MessageQueue};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CheckedReset {
-    /// The moves of the offsets.
+    /// The old and new offset of each queue.
     pub queues: Vec<QueueReset>,
     /// The registered members that read these queues or may do so, ordered by id.
     pub members: Vec<MemberReset>,
@@ -22,7 +22,7 @@ impl CheckedReset {
     }
 }
 
-/// What is known of one member after a reset at one broker.
+/// One member's status after a reset on one broker.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MemberReset {
@@ -34,15 +34,15 @@ pub struct MemberReset {
     pub queues: Vec<MessageQueue>,
 }
 
-/// Whether a member has followed a reset.
+/// Whether a member has followed (applied) an offset reset.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum ResetStatus {
-    /// It has continued at the new offsets.
+    /// The member resumed at the new offsets.
     Followed,
-    /// It had not done so when the time was up. It may follow later, or never.
+    /// The member had not applied the reset when the wait expired. It may do so later, or never.
     NotFollowed,
-    /// It may or may not have followed.
+    /// It is unknown whether the member applied the reset.
     Unchecked(UncheckedReason),
 }
 
@@ -50,15 +50,16 @@ pub enum ResetStatus {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum UncheckedReason {
-    /// The time to wait was zero, so it was not asked.
+    /// The wait was zero, so the member was not queried.
     NotAsked,
-    /// It reports no queues, as POP and pull consumers do.
+    /// The member does not report its queues. POP and pull consumers never do.
     NoReport,
-    /// The request for its state has failed.
+    /// The request for the member's state failed.
     Failed(AdminError),
-    /// It has left the group before it was seen to follow.
+    /// The member left the group before it was seen to apply the reset.
     Left,
-    /// It was never seen before its old offset, but has processed messages. It may have caught up between two requests.
+    /// The member has processed messages, but was never seen below its old offset. It may have rewound and
+    /// caught up between two polls.
     Inconclusive,
 }
 

@@ -34,22 +34,25 @@ pub enum ResetPoint {
     Latest,
     /// At the first message that was stored at this time or later.
     ///
-    /// At brokers before 5.1.1, running members of other clients may begin with the last message or batch before the time.
+    /// At brokers before 5.1.1, running members that use other client libraries may begin with the last
+    /// message or batch before the time.
     Time(SystemTime),
     /// At an offset of one queue, such as the one after a message that cannot be processed. The other queues keep their offsets.
     ///
-    /// Exactly one broker of the topic has to be selected. A broker before 5.2 can only tell running members of all its queues, so the
-    /// others go back to their committed offsets, and may repeat the messages since then. A member that commits at that moment makes it
-    /// fail with [`AdminError::ResetUndone`].
+    /// Exactly one of the topic's brokers must be selected. A broker before 5.2 can only notify running
+    /// members about all of its queues at once, so the other queues rewind to their committed offsets, and
+    /// may redeliver messages. If a member commits at that moment, the reset fails with
+    /// [`AdminError::ResetUndone`].
     Offset {
         /// The id of the queue at that broker.
         queue_id: u32,
-        /// The next offset that the group reads, from the first stored message to the end of the queue.
+        /// The next offset that the group reads. It must lie between the first stored message and the end of
+        /// the queue.
         offset: i64,
     },
 }
 
-/// The move of the offset of a consumer group in one queue.
+/// A consumer group's offset in one queue, before and after a reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueReset {
@@ -84,17 +87,20 @@ impl Admin {
         Ok(self.fan_out(targets, deadline, |broker| async move { reset.plan(&broker).await }).await)
     }
 
-    /// Moves the offsets of `group` in the queues of `topic` at `brokers`, backward or forward. Running members follow later;
-    /// [`reset_and_check`](Self::reset_and_check) also waits for that.
+    /// Moves the offsets of `group` in the queues of `topic` at `brokers`, backward or forward. Running
+    /// members apply the reset later; [`reset_and_check`](Self::reset_and_check) also waits for that.
     ///
-    /// A broker before 5.2 only passes the reset on to the members, so this call also commits the offsets there, for queues that have no
-    /// owner at the moment. Stop consumers that are not registered there, because they overwrite it. Members that broadcast keep their own
-    /// offsets, and may miss a reset. Static topics need [`Offsets::commit`](crate::Offsets::commit).
+    /// A broker before 5.2 only forwards the reset to the members, so this call also commits the offsets
+    /// there, for queues that have no owner at the moment. Stop consumers that are not registered there,
+    /// because their commits overwrite the reset. Members that broadcast keep their own offsets, and may miss
+    /// a reset. Static topics need [`Offsets::commit`](crate::Offsets::commit).
     ///
     /// # Errors
     ///
-    /// A name is invalid, the selected brokers do not have the topic, several are selected for one queue, or as for [`route`](Self::route). No broker was asked. The outcome
-    /// of a broker that does not have the group is [`AdminError::GroupNotFound`].
+    /// Fails if a name is invalid, the topic does not exist on the selected brokers, several brokers are
+    /// selected for a single-queue reset, or for the same reasons as [`route`](Self::route). No broker is
+    /// contacted in these cases. A broker that does not know the group reports [`AdminError::GroupNotFound`]
+    /// in its outcome.
     ///
     /// # Cancel safety
     ///
@@ -139,7 +145,7 @@ impl Admin {
     }
 }
 
-/// The arguments of a reset. The names have the namespace.
+/// The arguments of a reset. The names include the namespace.
 pub(super) struct Reset {
     pub(super) group: String,
     pub(super) topic: String,
@@ -162,7 +168,8 @@ impl Reset {
         // Version 4 accepts a reset if there is any member, even one that does not read the topic and so ignores it.
         let is_ignored =
             !members.connection_set.is_empty() && !members.subscription_table.contains_key(topic);
-        // An old broker names the message nearest to the time. Our members correct that. The others must not get one past the time.
+        // An old broker picks the message nearest to the time. This crate's members correct that themselves.
+        // For other members, search 1 ms earlier so that they do not skip a message.
         let is_nearest =
             matches!(self.to, ResetPoint::Time(_)) && broker.version().await?.lacks(Feature::EXACT_SEARCH);
         let ids = members.member_ids();
@@ -198,7 +205,8 @@ impl Reset {
         Ok(queues)
     }
 
-    /// Resets the only one of `queues`. If a commit comes in between, it tries again, unless that would make other clients replay.
+    /// Resets the single queue in `queues`. If a concurrent commit undoes the reset, retries once, unless
+    /// that would make members of other client libraries replay messages.
     async fn move_one(&self, broker: &BrokerCaller, queues: &[QueueReset]) -> Result<(), AdminError> {
         let moved = self.move_each(broker, queues).await;
         if matches!(moved, Err(AdminError::ResetUndone(_)))
@@ -219,7 +227,8 @@ impl Reset {
         broker: &BrokerCaller,
         queues: &[QueueReset],
     ) -> Result<(), AdminError> {
-        // A broker that only passes resets on can be told the offsets in no other way.
+        // A broker that only forwards resets sends its committed offsets to the members, so commit the
+        // targets first.
         self.commit(broker, queues).await?;
         for QueueReset { queue, to, .. } in queues {
             let only = Some((queue.id().cast_signed(), *to));
@@ -227,7 +236,7 @@ impl Reset {
                 RequestReset { group: &self.group, topic: &self.topic, timestamp: self.timestamp(), only };
             let told = match broker.call(&request).await? {
                 ResetResponse::Accepted(offsets) => offsets,
-                // The broker tells nobody while another queue has no offset.
+                // The broker notifies no member while any other queue lacks a committed offset.
                 ResetResponse::NoOffset if !self.member_ids(broker).await?.is_empty() => {
                     return Err(AdminError::ResetUndone(queue.clone()));
                 }
@@ -241,7 +250,7 @@ impl Reset {
                 return Err(AdminError::ResetUndone(undone.queue.clone()));
             }
             if told.len() != 1 {
-                // The broker has taken the request as one for all queues.
+                // The broker applied the request to all queues.
                 break;
             }
             broker.renew();
@@ -249,8 +258,9 @@ impl Reset {
         Ok(())
     }
 
-    /// The `queues` whose committed offset shows nothing of the reset. A broker that leaves a reset to the members stores nothing, so a
-    /// queue without a live owner would lose it. The others are not committed, because that could set back a member that has followed.
+    /// The `queues` whose committed offset does not reflect the reset. A broker that leaves a reset to the
+    /// members stores nothing, so a queue without a live owner would lose it. The others are not committed,
+    /// because that could rewind a member that has followed.
     async fn unmoved(
         &self,
         broker: &BrokerCaller,
@@ -312,7 +322,8 @@ impl Reset {
         Ok(QueueReset { from: broker.committed(&self.group, &self.topic, queue_id).await?, queue, to })
     }
 
-    /// One queue after the other, because a broker can lose one of the first two commits of a group if they overlap.
+    /// Commits sequentially, because a broker can lose one of the first two commits of a group if they
+    /// overlap.
     async fn commit(&self, broker: &BrokerCaller, queues: &[QueueReset]) -> Result<(), AdminError> {
         for QueueReset { queue, to, .. } in queues {
             let (group, topic, queue_id) =
@@ -332,7 +343,8 @@ impl Reset {
     fn timestamp(&self) -> i64 {
         match self.to {
             ResetPoint::Earliest => 0,
-            // A broker that ignores the queue of a request names the committed offset of each, since none is later than this time.
+            // An old broker ignores the request's queue. With this timestamp it sends every queue's committed
+            // offset, since none is later.
             ResetPoint::Latest | ResetPoint::Offset { .. } => RequestReset::LATEST,
             ResetPoint::Time(time) => {
                 time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis().try_into().unwrap_or(i64::MAX)

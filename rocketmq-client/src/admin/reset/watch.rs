@@ -20,12 +20,12 @@ pub(super) type Reports = Vec<(String, Result<RunningInfo, UncheckedReason>)>;
 
 /// What is known of the members at one broker.
 pub(super) struct Watch<'a> {
-    /// With the namespace.
+    /// The topic name, including the namespace.
     topic: &'a str,
     queues: Vec<WatchedQueue<'a>>,
     /// By id.
     members: BTreeMap<String, WatchedMember>,
-    /// The latest figures of the broker. Empty if it has not given any.
+    /// The broker's latest offsets. Empty if the request for them failed.
     pub(super) stats: BTreeMap<QueueName, QueueStats>,
 }
 
@@ -91,7 +91,8 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// The members that are behind. While an open queue has no owner, all members, because any of them may take it.
+    /// The members that have yet to follow. If such a member has released its queue, returns all members,
+    /// because any of them may take it over.
     pub(super) fn to_ask(&self) -> Vec<String> {
         let is_moving = |member| self.open(member).any(|evidence| !evidence.is_owned());
         let all = self.members.values().any(is_moving);
