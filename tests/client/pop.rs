@@ -6,6 +6,7 @@ mod choices;
 pub(crate) mod embedded;
 mod handlers;
 mod memory;
+mod old_names;
 mod order;
 mod ordered_backlog;
 mod outcomes;
