@@ -71,6 +71,7 @@ documents! {
     Simulation = "docs/maintainers/simulation.md",
     Matrix = "docs/maintainers/matrix.md",
     Errors = "docs/errors.md",
+    Glossary = "docs/glossary.md",
     Tests = "tests/README.md",
     Networks = "docs/networks.md",
     Observability = "docs/observability.md",
