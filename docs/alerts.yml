@@ -7,7 +7,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: Sends fail
+          summary: Sends are failing
       - alert: RocketMQReceivesFail
         expr: sum by (messaging_destination_name, error_type) (rate(messaging_client_operation_duration_count{messaging_operation_name=~"receive|ack", error_type!=""}[5m])) > 0
         for: 5m
@@ -19,13 +19,13 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The application does not process its messages
+          summary: Message handlers are failing
       - alert: RocketMQGroupFallsBehind
         expr: sum by (messaging_consumer_group_name) (rocketmq_group_lag) > 10000
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A group falls behind
+          summary: A consumer group is falling behind
       - alert: RocketMQGroupUnstable
         expr: increase(rocketmq_group_rebalances[15m]) > 30
         for: 5m
@@ -55,21 +55,21 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A socket does not accept the requests
+          summary: Requests are waiting to be written to a socket
       - alert: RocketMQRequestsRefused
         expr: rate(rocketmq_transport_refusals[5m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The limits of this client are too small, or a broker lets its requests pile up
+          summary: The client's admission limits are too low, or requests to a broker are piling up
       - alert: RocketMQResponsesLate
         expr: rate(rocketmq_transport_lateness_count[5m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Responses arrive after their time limits
+          summary: Responses arrive after their requests have timed out
       - alert: RocketMQCollateralFailure
         expr: increase(rocketmq_transport_collateral[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: One request has harmed others, which is a fault of this client
+          summary: One request has caused others to fail, which is a bug in this client
