@@ -67,7 +67,7 @@ documents! {
     ReferenceProducer = "docs/reference/producer.md",
     ReferenceRmq = "docs/reference/rmq.md",
     Architecture = "docs/maintainers/architecture.md",
-    Proofs = "docs/maintainers/proofs.md",
+    Verification = "docs/maintainers/verification.md",
     Simulation = "docs/maintainers/simulation.md",
     Matrix = "docs/maintainers/matrix.md",
     Errors = "docs/errors.md",
