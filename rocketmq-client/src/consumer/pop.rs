@@ -535,8 +535,9 @@ impl PopShared {
         poller.running.close();
         poller.settler.deliveries.lost_acks.disable();
         let returned = async {
-            let short_poll = Some(poller.settings.common.poll_time).filter(|time| *time <= MAX_AWAITED_POLL);
-            let wait = RESPONSE_WAIT + short_poll.unwrap_or_default();
+            let poll_time = poller.settings.common.poll_time;
+            // A short poll is worth waiting for. A long poll is abandoned.
+            let wait = if poll_time <= MAX_AWAITED_POLL { RESPONSE_WAIT + poll_time } else { RESPONSE_WAIT };
             let arrived =
                 timeout(bound / 4 * 3, async { tokio::join!(sleep(wait), self.responses_arrived()) });
             tokio::select! {

@@ -12,11 +12,7 @@ use std::{
 use tokio::{sync::futures::Notified, task::coop::consume_budget, time::Instant};
 use tracing::Instrument;
 
-use super::{
-    handler::supervisor::Supervisor,
-    state::DeliveryState,
-    waiting_batches::{BatchId, WaitingBatch},
-};
+use super::{handler::supervisor::Supervisor, state::DeliveryState, waiting_batches::BatchId};
 use crate::{
     consumer::error::ReceiveError,
     message::received::ReceivedMessage,
@@ -99,7 +95,11 @@ impl BatchLimit {
     /// Only the first message of a batch waits for the `rate`, so a batch has at most the messages of one
     /// second.
     fn max_at(self, rate: Option<NonZeroU32>) -> NonZeroUsize {
-        rate.and_then(|rate| rate.try_into().ok()).map_or(self.max, |rate| self.max.min(rate))
+        match rate.map(NonZeroUsize::try_from) {
+            Some(Ok(rate)) => self.max.min(rate),
+            // No rate limit, or a limit that no batch can reach.
+            None | Some(Err(_)) => self.max,
+        }
     }
 }
 
@@ -174,9 +174,15 @@ impl<'a, S: DeliverySource> Filling<'a, S> {
             // The rate may have changed during a wait.
             batch.max = limit.max_at(source.max_rate());
             let changed = source.changed();
-            let may_grow =
-                source.fill(batch) && !batch.is_full() && deadline.is_none_or(|at| Instant::now() < at);
-            if !may_grow || batch.deliveries.is_empty() {
+            let may_grow = source.fill(batch);
+            if !may_grow || batch.is_full() {
+                break;
+            }
+            if deadline.is_some_and(|at| Instant::now() >= at) {
+                break;
+            }
+            if batch.deliveries.is_empty() {
+                // `fill` has put all messages back, for example because their queue was revoked.
                 break;
             }
             self.wait(deadline, changed).await;
@@ -195,15 +201,12 @@ impl<'a, S: DeliverySource> Filling<'a, S> {
     }
 
     fn withdraw(&mut self) {
-        if let Some(id) = self.deposited.take() {
-            self.batch.deliveries = self
-                .source
-                .deliveries()
-                .waiting_batches
-                .withdraw(id)
-                .map(WaitingBatch::into_deliveries)
-                .unwrap_or_default();
-        }
+        let Some(id) = self.deposited.take() else { return };
+        self.batch.deliveries = match self.source.deliveries().waiting_batches.withdraw(id) {
+            Some(batch) => batch.into_deliveries(),
+            // The consumer was closed during the wait, and has taken the messages back.
+            None => Vec::new(),
+        };
     }
 }
 
@@ -242,7 +245,11 @@ pub(crate) async fn receive_batch<S: DeliverySource>(
     if let Ok(batch) = &mut received {
         batch.iter_mut().for_each(|delivery| lend(source, delivery));
     }
-    end_receive(source, receiving, received.as_deref().ok().and_then(<[_]>::first), &received);
+    let first = match &received {
+        Ok(batch) => batch.first(),
+        Err(_) => None,
+    };
+    end_receive(source, receiving, first, &received);
     received
 }
 

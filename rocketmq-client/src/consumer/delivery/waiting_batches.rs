@@ -28,7 +28,10 @@ impl WaitingBatches {
     /// Takes the messages out of `batch`, unless the consumer is closed.
     pub(crate) fn deposit<D: Send + 'static>(&self, batch: &mut Vec<D>) -> Option<BatchId> {
         let mut state = self.0.lock();
-        let id = (!state.is_closed).then_some(BatchId(state.next_id))?;
+        if state.is_closed {
+            return None;
+        }
+        let id = BatchId(state.next_id);
         state.next_id += 1;
         state.batches.insert(id, WaitingBatch(Box::new(mem::take(batch))));
         Some(id)

@@ -30,7 +30,10 @@ use self::{
 use super::{builder::QueueHook, member::Member};
 use crate::{
     consumer::{
-        fetch::{buffer::QueueLease, commit, puller},
+        fetch::{
+            buffer::{LOCK_LIFE, QueueLease},
+            commit, puller,
+        },
         settings::guarded,
     },
     message::queue::MessageQueue,
@@ -84,13 +87,18 @@ impl BrokerAssignment {
                 self.apply(more);
             }
             let idle = IdleReceivers::of(&self.member);
-            self.owned.values_mut().for_each(|owned| owned.advance(idle, Instant::now()));
+            for owned in self.owned.values_mut() {
+                owned.advance(idle, Instant::now());
+            }
             self.remove_released();
             if is_closed {
-                mem::take(&mut self.pending).into_keys().for_each(|queue| self.locks.abandon(queue));
-            }
-            if is_closed && self.owned.is_empty() {
-                return self.locks.close().await;
+                // A lock request may have been granted without a response, so pending queues are unlocked too.
+                for queue in mem::take(&mut self.pending).into_keys() {
+                    self.locks.abandon(queue);
+                }
+                if self.owned.is_empty() {
+                    return self.locks.close().await;
+                }
             }
             self.locks.unlock().await;
             if !is_closed || self.owned.values().any(QueueOwnership::is_in_use) {
@@ -144,7 +152,7 @@ impl BrokerAssignment {
         let steps = self.owned.values().filter_map(QueueOwnership::next_step);
         steps
             .chain(self.pending.values().map(|pending| pending.next_attempt))
-            .fold(Instant::now() + CHECK_INTERVAL, Instant::min)
+            .fold(Instant::now() + LOCK_CHECK_INTERVAL, Instant::min)
     }
 
     /// Removes the queues that are released and committed, and marks their locks for the next unlock.
@@ -159,8 +167,9 @@ impl BrokerAssignment {
         self.owned.retain(|queue, owned| {
             let Some(removed) = owned.remove_if_over(now) else { return true };
             uncommitted += usize::from(removed.lacks_commit);
-            // While an ordered message may still run, its lock is left to expire.
-            if !(member.needs_locks() && removed.has_running_message) {
+            if member.needs_locks() && removed.has_running_message {
+                // Let the lock expire, so that the next owner does not start while this ordered message is still being processed.
+            } else {
                 self.locks.abandon(queue.clone());
             }
             if owned.is_wanted && !member.fetcher.closing.is_cancelled() {
@@ -182,8 +191,12 @@ impl BrokerAssignment {
     async fn renew(&mut self) {
         let connection =
             self.locks.master().and_then(|master| self.member.client.transport.generation(&master));
-        let is_new = mem::replace(&mut self.connection, connection) != connection;
-        if self.member.is_broadcast() || (!is_new && Instant::now() < self.next_renewal) {
+        let has_reconnected = mem::replace(&mut self.connection, connection) != connection;
+        if self.member.is_broadcast() {
+            // A broadcasting member holds no locks.
+            return;
+        }
+        if !has_reconnected && Instant::now() < self.next_renewal {
             return;
         }
         let queues =
@@ -194,23 +207,28 @@ impl BrokerAssignment {
         let lease = QueueLease::begin();
         let wanted = queues.len();
         let locked = self.locks.lock(queues).await;
-        let is_final = match &locked {
-            // A queue may have been taken despite the lock of a dead member. Once that lock has expired, the next owner would get it
-            // without waiting for this member.
-            Ok(locked) => locked.len() == wanted,
-            Err(error) => error.is_permanent(),
+        let interval = match &locked {
+            Ok(locked) if locked.len() == wanted => RENEWAL_INTERVAL,
+            // A queue may have been taken while a dead member still held its lock. Get that lock as soon as it expires, or the next owner would not wait for this member.
+            Ok(_) => LOCK_CHECK_INTERVAL,
+            // An early retry would fail the same way.
+            Err(error) if error.is_permanent() => RENEWAL_INTERVAL,
+            Err(_) => LOCK_CHECK_INTERVAL,
         };
-        self.next_renewal = Instant::now() + if is_final { RENEWAL_INTERVAL } else { CHECK_INTERVAL };
+        self.next_renewal = Instant::now() + interval;
         for (queue, owned) in self.owned.iter_mut() {
-            match locked.as_ref().map(|locked| locked.contains(queue)) {
-                Ok(false) if owned.is_locked => owned.lose("another member has its lock"),
-                Err(_) if self.member.needs_locks() => {}
-                // An unordered member only loses its lease if its process was stopped.
-                granted => {
-                    owned.is_locked |= matches!(granted, Ok(true));
-                    owned.queue.update(|state| state.renew(lease, Instant::now()));
+            match &locked {
+                Ok(locked) if locked.contains(queue) => owned.is_locked = true,
+                Ok(_) if owned.is_locked => {
+                    owned.lose("another member has its lock");
+                    continue;
                 }
+                // An ordered member needs a confirmed lock. `QueueOwnership::advance` gives the queue up once its lease expires.
+                Err(_) if self.member.needs_locks() => continue,
+                // An unordered member can work without the lock, so its lease expires only if its process is suspended.
+                Ok(_) | Err(_) => {}
             }
+            owned.queue.update(|state| state.renew(lease, Instant::now()));
         }
     }
 
@@ -222,22 +240,30 @@ impl BrokerAssignment {
         self.break_locks().await;
         let lease = QueueLease::begin();
         let queues = self.pending.keys().cloned();
-        let locked = match self.member.is_broadcast() {
-            true => Ok(queues.collect::<BTreeSet<_>>()),
-            false => self.locks.lock(queues.collect()).await,
+        let locked = if self.member.is_broadcast() {
+            // A broadcasting member reads every queue, without locks.
+            Ok(queues.collect::<BTreeSet<_>>())
+        } else {
+            self.locks.lock(queues.collect()).await
         };
         let member = &self.member;
         let rounds = (self.pending.len() + self.owned.len()) / member.client.reads.max();
         let mut taken = Vec::new();
         let mut pulls = Vec::new();
         self.pending.retain(|name, pending| {
-            let is_locked = locked.as_ref().is_ok_and(|locked| locked.contains(name));
-            if locked.is_ok() {
-                pending.answered(lease.began.elapsed(), rounds);
-            }
-            let may_take = is_locked || pending.not_locked(member, locked.as_ref().err());
-            if !may_take {
-                return true;
+            let is_locked = match &locked {
+                Ok(locked) => {
+                    pending.answered(lease.began.elapsed(), rounds);
+                    locked.contains(name)
+                }
+                Err(_) => false,
+            };
+            if !is_locked {
+                let may_take_anyway = pending.not_locked(member, locked.as_ref().err());
+                if !may_take_anyway {
+                    // The queue stays pending until its next attempt.
+                    return true;
+                }
             }
             if member.client.routes.reader(name.topic(), name.broker(), BrokerData::MASTER).is_none() {
                 pending.lacks_server();
@@ -281,11 +307,17 @@ impl BrokerAssignment {
     /// The broker is asked again: a member with a new connection is missing for a moment, and its return may come without a notice.
     async fn departed(&self) -> Vec<String> {
         let siblings = self.member.state().siblings.clone();
-        let is_suspect = |(id, left): &(String, Option<Instant>)| {
-            left.is_some_and(|at| at.elapsed() >= RECONNECTION)
-                && self.pending.values().any(|pending| pending.may_be_held_by(id))
-        };
-        let mut ids = Vec::from_iter(siblings.into_iter().filter(is_suspect).map(|(id, _)| id));
+        let mut ids = Vec::new();
+        for (id, left_at) in siblings {
+            let Some(left_at) = left_at else { continue };
+            if left_at.elapsed() < RECONNECTION {
+                // The member may only be reconnecting.
+                continue;
+            }
+            if self.pending.values().any(|pending| pending.may_be_held_by(&id)) {
+                ids.push(id);
+            }
+        }
         if ids.is_empty() {
             return ids;
         }
@@ -296,23 +328,33 @@ impl BrokerAssignment {
             // Its queues are waited for as those of any sibling, until the next division gives them back.
             let mut state = self.member.state();
             state.siblings.insert(id.clone(), None);
-            state.notices.get(&master).inspect(|notice| notice.notify_one());
+            if let Some(notice) = state.notices.get(&master) {
+                // Makes the membership task read the list now.
+                notice.notify_one();
+            }
         }
-        // A list without this member may lack others as well.
-        ids.retain(|id| listed.contains(&self.member.id) && !listed.contains(id));
+        if !listed.contains(&self.member.id) {
+            // A list that lacks this member may lack other live members too.
+            return Vec::new();
+        }
+        ids.retain(|id| !listed.contains(id));
         ids
     }
 
     fn announce(&self, event: &str, hook: Option<&QueueHook>, queues: &[MessageQueue]) {
         if !queues.is_empty() {
             tracing::debug!(group = %self.member.group, event, ?queues, "the assignment of a member has changed");
-            hook.and_then(|hook| guarded(event, || hook(queues)));
+            if let Some(hook) = hook {
+                guarded(event, || hook(queues));
+            }
         }
     }
 }
 
+/// How often locks are renewed. A [`QueueLease`] lasts half of [`LOCK_LIFE`], and must survive a missed renewal.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+const _: () = assert!(2 * RENEWAL_INTERVAL.as_millis() < LOCK_LIFE.as_millis() / 2);
 /// How often leases and the connection are checked, and failed requests repeated.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member may be missing from the list because it has a new connection.
 const RECONNECTION: Duration = Duration::from_secs(1);

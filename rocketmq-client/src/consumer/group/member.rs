@@ -206,8 +206,12 @@ impl Member {
         let after = |time: Duration| Instant::now() + time.min(FOR_EVER);
         // The tasks release queues as soon as they see the time, and only a closed buffer counts them for the report. So it is closed first.
         self.fetcher.update(|buffer| buffer.close(Phase::Draining));
-        self.stop_at
-            .send_modify(|at| *at = time.map(after).or(*at).or(Some(after(self.settings.handover_timeout))));
+        self.stop_at.send_modify(|at| match time {
+            Some(time) => *at = Some(after(time)),
+            None if at.is_none() => *at = Some(after(self.settings.handover_timeout)),
+            // An earlier close or shutdown has set the deadline.
+            None => {}
+        });
         self.fetcher.close();
         self.running.close();
         if self.running.is_empty() {

@@ -22,7 +22,7 @@ use self::differences::Comparison;
 use super::member::{LATE_REQUEST, Member, with_second_attempt};
 use crate::{
     address::identity::takes_a_share,
-    consumer::long_poll::{MIN_PAUSE, POLL_PAUSES},
+    consumer::long_poll::{MAX_PAUSE, MIN_PAUSE, POLL_PAUSES},
     core::control_options,
     error::operation::OperationError,
     protocol::{
@@ -196,11 +196,14 @@ impl Membership {
         }
         let is_listed = members.contains(&self.member.id);
         self.was_listed |= is_listed;
-        Ok(match is_listed {
-            true if Instant::now() >= self.complete_at => Listing::Members(members),
-            false if self.is_current() => Listing::NoSuchGroup,
-            _ => Listing::Incomplete,
-        })
+        if is_listed && Instant::now() >= self.complete_at {
+            Ok(Listing::Members(members))
+        } else if !is_listed && self.is_current() {
+            // The server accepted a heartbeat on this connection, but did not register the member.
+            Ok(Listing::NoSuchGroup)
+        } else {
+            Ok(Listing::Incomplete)
+        }
     }
 
     /// Warns that the server has `listed` the group without this member, if there are others that may have divided its queues.
@@ -264,7 +267,7 @@ impl Membership {
 /// Brokers remove a member after 120 s without a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 const CONNECTION_CHECK: Duration = Duration::from_millis(250);
-/// The longest pause of our members between two attempts to reach a server, and some time for the attempt.
-const RETURN_OF_MEMBERS: Duration = Duration::from_secs(4);
+/// How long the other members may need to register again at a server that has forgotten them: their longest backoff, plus a second for the attempt.
+const RETURN_OF_MEMBERS: Duration = MAX_PAUSE.saturating_add(Duration::from_secs(1));
 /// How long a member that leaves waits for the other users of a retired connection, and for the server to notice its end.
 const END_OF_CONNECTION: Duration = Duration::from_secs(3);

@@ -77,14 +77,15 @@ impl OptionalRequests {
 
 impl RequestHistory {
     fn error_during_pause(&self, peer: &Peer) -> Option<OperationError> {
-        self.paused.get(peer).filter(|pause| Instant::now() < pause.until).map(|pause| pause.error.clone())
+        let pause = self.paused.get(peer)?;
+        if Instant::now() < pause.until { Some(pause.error.clone()) } else { None }
     }
 
     /// Begins the next pause of `peer`. Returns whether the warning is due.
     fn pause(&mut self, peer: &Peer, error: &OperationError) -> bool {
         let now = Instant::now();
         // A server that was not asked again for so long has left the routes.
-        self.paused.retain(|_, pause| now < pause.until + MAX_PAUSE);
+        self.paused.retain(|_, pause| now < pause.until + MAX_UNSERVED_PAUSE);
         let mut lengths = self.paused.remove(peer).map_or(PAUSES, |pause| pause.lengths);
         self.paused
             .insert(peer.clone(), ServerPause { until: now + lengths.next(), error: error.clone(), lengths });
@@ -93,6 +94,6 @@ impl RequestHistory {
 }
 
 /// The first pause is short, because the server may only have been slow.
-const PAUSES: Backoff = Backoff::new(Duration::from_secs(2), MAX_PAUSE);
+const PAUSES: Backoff = Backoff::new(Duration::from_secs(2), MAX_UNSERVED_PAUSE);
 /// After this time at the latest, a member uses a right that an operator has granted.
-const MAX_PAUSE: Duration = Duration::from_secs(600);
+const MAX_UNSERVED_PAUSE: Duration = Duration::from_secs(600);

@@ -95,7 +95,8 @@ impl AckQueue {
             waiting if waiting >= enough && !self.is_flush_due => Role::Extra,
             _ => return None,
         };
-        (self.has_flush, self.is_flush_due) = (true, true);
+        self.has_flush = true;
+        self.is_flush_due = true;
         Some(role)
     }
 }
@@ -217,8 +218,11 @@ impl AckQueues {
             AckResult::Separate(earlier) => {
                 // Boxed, so that the future of an ack that shares a request is small.
                 let result = boxed(self.send_one(broker, handle, deadline)).await;
-                let may_be_done = |earlier: &OperationError| certainty(earlier) == Certainty::Unknown;
-                result.map_err(|error| earlier.filter(may_be_done).unwrap_or(error))
+                result.map_err(|error| match earlier {
+                    // The batch request may have acked the message, so the outcome stays unknown.
+                    Some(earlier) if certainty(&earlier) == Certainty::Unknown => earlier,
+                    _ => error,
+                })
             }
         }
     }

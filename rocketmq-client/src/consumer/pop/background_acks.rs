@@ -47,9 +47,10 @@ impl BackgroundAcks {
     }
 
     fn weight(len: usize) -> usize {
-        len.max(MAX_BYTES / MAX_ACKS)
+        len.max(MAX_BYTES / MAX_UNCONFIRMED)
     }
 }
 
-const MAX_ACKS: usize = 4_096;
+/// Deliveries stop while this many background acks are unconfirmed, or their bodies total [`MAX_BYTES`].
+const MAX_UNCONFIRMED: usize = 4_096;
 const MAX_BYTES: usize = 16 << 20;

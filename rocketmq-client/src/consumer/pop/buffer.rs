@@ -201,6 +201,11 @@ impl Window<LeaseBuffer> {
             }
             None
         });
-        (next.map(Ok).or_else(|| self.take_failure().map(Err)), expired.len())
+        let next = match next {
+            Some(leased) => Some(Ok(leased)),
+            // Buffered messages are delivered before an error is reported.
+            None => self.take_failure().map(Err),
+        };
+        (next, expired.len())
     }
 }

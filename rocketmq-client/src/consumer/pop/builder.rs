@@ -5,7 +5,10 @@ use std::{fmt, sync::Arc, time::Duration};
 use rocketmq_transport::Excerpt;
 use tracing::Span;
 
-use super::{settle::MAX_INVISIBLE_TIME, source::DeliveryOrder};
+use super::{
+    settle::{MAX_INVISIBLE_TIME, MIN_INVISIBLE_TIME},
+    source::DeliveryOrder,
+};
 use crate::{
     cluster::time_limit::TimeLimit,
     consumer::{
@@ -272,7 +275,7 @@ impl PopConsumerBuilder {
         self.common.check(validate::topic)?;
         let is_retry = self.common.topic.starts_with(RETRY_PREFIX);
         check("topic", !is_retry, "must be no retry topic, which only a pull consumer can receive")?;
-        let invisible_times = Duration::from_secs(5)..=MAX_INVISIBLE_TIME;
+        let invisible_times = MIN_INVISIBLE_TIME..=MAX_INVISIBLE_TIME;
         check("invisible_time", invisible_times.contains(&self.invisible_time), "must be 5 s to 3 days")?;
         self.retry.check()?;
         check("ack_timeout", !self.ack_limit.time().is_zero(), "must be longer than zero")

@@ -72,8 +72,11 @@ impl AttemptLimit {
 
     /// Whether an earlier delivery of this message has failed as the last attempt.
     pub(super) fn is_exhausted(&self, message: &ReceivedMessage) -> bool {
-        let hash = (message.attempt() > self.max).then(|| self.hash(message));
-        hash.is_some_and(|hash| self.exhausted.lock().contains(&hash))
+        if message.attempt() <= self.max {
+            return false;
+        }
+        let hash = self.hash(message);
+        self.exhausted.lock().contains(&hash)
     }
 
     /// Each delivery has other offsets, and not every message has a unique key.

@@ -146,11 +146,12 @@ impl Handlers {
                 let message_id = delivery.message_id();
                 tracing::warn!(message_id, %error, "the invisible time of a message was not extended");
             }
-            if delivery.invisible_for().is_some_and(|left| left.is_zero())
-                && !std::mem::replace(is_reported, true)
-                && let Some(stop) = &self.on_expired
-            {
-                stop(delivery.message());
+            let has_expired = delivery.invisible_for() == Some(Duration::ZERO);
+            if has_expired && !*is_reported {
+                *is_reported = true;
+                if let Some(stop) = &self.on_expired {
+                    stop(delivery.message());
+                }
             }
         }
     }

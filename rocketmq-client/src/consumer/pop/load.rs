@@ -39,7 +39,7 @@ pub(super) async fn run(poller: Poller, offsets: Offsets) {
     };
     let measure = async {
         loop {
-            sleep(INTERVAL).await;
+            sleep(LAG_INTERVAL).await;
             // It takes two requests for each queue, which a healthy consumer is spared.
             let is_limited = poller.monitor.load().lock().bottleneck != Bottleneck::Nothing;
             let measured = if is_limited { lag_of_group(&poller, &offsets).await } else { None };
@@ -86,6 +86,7 @@ async fn lag_of_group(poller: &Poller, offsets: &Offsets) -> Option<u64> {
     Some(lag)
 }
 
-const INTERVAL: Duration = Duration::from_secs(10);
+/// How often a consumer with a bottleneck measures its group's lag.
+const LAG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the number of messages that a broker had left counts.
 const REST_LIFE: Duration = Duration::from_secs(5);

@@ -17,6 +17,7 @@ use super::{
     poller::{Poll, Poller, Popped},
     progress::SourceProgress,
     renewal::Renewal,
+    settle::MIN_INVISIBLE_TIME,
 };
 use crate::{
     consumer::{
@@ -289,8 +290,9 @@ impl Drop for OrderedQueue<'_> {
     }
 }
 
-/// A response should be processed in this time, which is a fifth of the shortest invisible time.
+/// A response is sized to be processed in this time, well within the shortest invisible time.
 const PREFETCH_TIME: Duration = Duration::from_secs(1);
+const _: () = assert!(5 * PREFETCH_TIME.as_millis() <= MIN_INVISIBLE_TIME.as_millis());
 /// How often the queue is asked while it waits for a retry, or after it was left to others.
 const RECHECK: Duration = Duration::from_secs(3);
 /// After so many empty responses, the long one is used after all.

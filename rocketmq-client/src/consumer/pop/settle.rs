@@ -316,11 +316,18 @@ impl Settler {
         record: &LeasedRecord,
         mut result: Result<(), SettleError>,
     ) -> Result<(), SettleError> {
-        while let Err(error) = &result
-            && retry_after(error.error()).is_some()
-            && record.is_valid(Instant::now() + ACK_PAUSE)
-            && self.closing.run_until_cancelled(sleep(ACK_PAUSE)).await.is_some()
-        {
+        while let Err(error) = &result {
+            if retry_after(error.error()).is_none() {
+                // The error is not retriable.
+                break;
+            }
+            if !record.is_valid(Instant::now() + ACK_PAUSE) {
+                // The ack would come too late to prevent a redelivery.
+                break;
+            }
+            if self.closing.run_until_cancelled(sleep(ACK_PAUSE)).await.is_none() {
+                break;
+            }
             let earlier = error.certainty();
             result = self.ack(record, &record.outcome().0).await.map_err(|error| {
                 SettleError::new(error.error().clone(), combined(earlier, error.certainty()))
@@ -409,5 +416,7 @@ const RELEASE_AFTER: Duration = Duration::from_millis(1);
 /// The same while the broker could deliver them to a request that this consumer has abandoned. By then the process has closed the
 /// connection, which ends the request. Or it goes on, and releases them once more.
 const RELEASE_AFTER_EXIT: Duration = Duration::from_secs(1);
-/// Brokers cannot store the end of a longer one (`timerMaxDelaySec`), and deliver the message at once if the time overflows.
+/// The shortest invisible time that the builder accepts.
+pub(super) const MIN_INVISIBLE_TIME: Duration = Duration::from_secs(5);
+/// Brokers cannot schedule the end of a longer invisible time (`timerMaxDelaySec`), and redeliver the message at once if the time overflows.
 pub(super) const MAX_INVISIBLE_TIME: Duration = Duration::from_secs(3 * 24 * 60 * 60);

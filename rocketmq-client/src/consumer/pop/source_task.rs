@@ -204,7 +204,12 @@ impl Poller {
                     drop(credit);
                     self.settings.prefetched.notify_one();
                 }
-                Some((Err(error), ..)) => result = result.and(Err(error)),
+                Some((Err(error), ..)) => {
+                    // Keep the first error, and go on collecting the other responses.
+                    if result.is_ok() {
+                        result = Err(error);
+                    }
+                }
                 None => return result,
             }
         }
@@ -222,12 +227,19 @@ impl Poller {
         // Many handlers take their first messages at once, however slow they are.
         let proven = settler.state.finished.load(Relaxed) / MAX_BATCH;
         let depth = backlog.depth.requests().min(proven).min(MAX_IN_FLIGHT);
-        let helps =
-            depth > in_flight.max(1) && in_flight * MAX_BATCH < backlog.rest && !poll.source.is_ordered();
-        if !helps
-            || self.closing.is_cancelled()
-            || settler.routes.master(&settler.topic, &poll.source.broker).as_ref() != peer
-        {
+        if depth <= in_flight.max(1) {
+            // The pipeline is full. At a depth of 1, the loop in `run` makes the requests.
+            return None;
+        }
+        if in_flight * MAX_BATCH >= backlog.rest {
+            // The requests in flight cover the broker's backlog.
+            return None;
+        }
+        if poll.source.is_ordered() || self.closing.is_cancelled() {
+            return None;
+        }
+        if settler.routes.master(&settler.topic, &poll.source.broker).as_ref() != peer {
+            // The master has changed. The loop in `run` picks up the new address.
             return None;
         }
         // Responses can arrive together, so the buffer may have as much as is in flight.

@@ -41,7 +41,7 @@ pub(crate) async fn run(monitor: &Monitor, routes: &Routes, observe: impl Fn() -
     let mut reporter = Reporter { settings: &monitor.settings, counted: None, warned: None };
     let mut load = ConsumerLoad::default();
     loop {
-        sleep(INTERVAL).await;
+        sleep(LOAD_INTERVAL).await;
         let mut observation = observe();
         let failing = monitor.failing_brokers();
         let missing = backlogs.update(&observation.backlogs, |queue| {
@@ -119,5 +119,7 @@ impl Reporter<'_> {
 }
 
 /// It is no divisor of a second or a minute, so that the samples do not keep step with periodic traffic.
-const INTERVAL: Duration = Duration::from_millis(1_070);
+const LOAD_INTERVAL: Duration = Duration::from_millis(1_070);
+// The documented period of a load is 30 s.
+const _: () = assert!((LOAD_INTERVAL.as_millis() * history::PERIOD as u128).abs_diff(30_000) < 500);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);

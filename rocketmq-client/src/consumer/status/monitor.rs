@@ -491,7 +491,14 @@ impl SourceMonitor {
             source.is_idle = false;
             true
         });
-        is_permanent && (!is_refusal || self.monitor.consumer.state.borrow().is_refused_by_all())
+        if !is_permanent {
+            return false;
+        }
+        if is_refusal {
+            // The consumer continues as long as another broker serves it.
+            return self.monitor.consumer.state.borrow().is_refused_by_all();
+        }
+        true
     }
 
     /// Records that the route has had no address of the broker for the time `absence`.

@@ -95,8 +95,14 @@ impl Locks {
 
     /// Releases those locks of `queues` that `holder` has. Returns false if another request may be needed.
     pub(super) async fn unlock_for(&self, holder: &str, queues: &[MessageQueue]) -> bool {
-        queues.is_empty()
-            || self.call(Unlock, holder, queues).await.err().is_none_or(|error| error.is_permanent())
+        if queues.is_empty() {
+            return true;
+        }
+        match self.call(Unlock, holder, queues).await {
+            Ok(_) => true,
+            // Retrying cannot help after a permanent error.
+            Err(error) => error.is_permanent(),
+        }
     }
 
     async fn call<O: Operation>(

@@ -48,8 +48,10 @@ impl IdleReceivers {
             return None;
         }
         member.fetcher.window.read(|buffer| {
-            let is_idle = buffer.queues().all(|queue| queue.lifecycle.in_progress() == 0);
-            is_idle.then(|| Self { finished: buffer.queues().map(|state| state.lifecycle.finished()).sum() })
+            if buffer.queues().any(|queue| queue.lifecycle.in_progress() > 0) {
+                return None;
+            }
+            Some(Self { finished: buffer.queues().map(|state| state.lifecycle.finished()).sum() })
         })
     }
 }
@@ -155,7 +157,9 @@ impl QueueOwnership {
         let queue = &self.queue.name;
         if offset != self.standing.0 || in_progress == 0 {
             self.standing = (offset, now);
-        } else if now - self.standing.1 >= STUCK && self.member.client.log.is_due(&format!("stuck {group}")) {
+        } else if now - self.standing.1 >= STALL_WARNING
+            && self.member.client.log.is_due(&format!("stuck {group}"))
+        {
             let age_ms = (now - self.standing.1).as_millis();
             tracing::warn!(%group, %queue, offset, age_ms, "a message is not finished and holds the offset of its queue");
         }
@@ -237,4 +241,4 @@ const STOP_LIMIT: Duration = Duration::from_millis(100);
 /// How long the last commit is repeated if it fails.
 const COMMIT_LIMIT: Duration = Duration::from_secs(2);
 /// After this time, a message that holds the offset is logged.
-const STUCK: Duration = Duration::from_secs(60);
+const STALL_WARNING: Duration = Duration::from_secs(60);

@@ -37,7 +37,7 @@ pub(in crate::consumer::group) async fn watch(member: Arc<Member>, topic: usize)
                 break;
             }
         }
-        sleep(INTERVAL).await;
+        sleep(MODE_CHECK_INTERVAL).await;
     }
 }
 
@@ -63,4 +63,5 @@ async fn mode_at(member: &Member, topic: &str, peer: &Peer) -> Option<RequestMod
     optional_requests.call(OptionalRequest::RequestMode, peer, call, warn).await.ok().flatten()
 }
 
-const INTERVAL: Duration = Duration::from_secs(60);
+/// How often the mode is checked, which also limits the warning to one a minute.
+const MODE_CHECK_INTERVAL: Duration = Duration::from_secs(60);

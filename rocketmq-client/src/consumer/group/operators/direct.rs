@@ -39,7 +39,10 @@ pub(super) async fn consume(member: &Member, request: &Command) -> Result<Consum
             .and_then(|packed| packed.unpack())
             .map_err(|error| ErrorChain::new(&error).to_string())?;
         let processed = member.fetcher.closing.run_until_cancelled(process(member, message)).await;
-        result = Some(result.unwrap_or(Ok(())).and(processed.ok_or("the member is shutting down")??));
+        let outcome = processed.ok_or("the member is shutting down")??;
+        if !matches!(result, Some(Err(_))) {
+            result = Some(outcome);
+        }
     }
     let remark = result.ok_or("the request has no message")?.err();
     Ok(ConsumedDirectly {

@@ -18,7 +18,7 @@ pub(in crate::consumer::group) async fn run(member: Arc<Member>) {
 async fn sample_topics(member: &Member) {
     let mut gauges = Vec::from_iter(member.metrics.iter().map(|metrics| metrics.lag()));
     loop {
-        sleep(INTERVAL).await;
+        sleep(STATISTICS_INTERVAL).await;
         for (index, (topic, gauge)) in member.fetcher.topics.iter().zip(&mut gauges).enumerate() {
             topic.statistics.sample();
             let missing = member.fetcher.monitor().load().lock().missing_lag(&topic.name);
@@ -32,4 +32,5 @@ async fn sample_topics(member: &Member) {
     }
 }
 
-const INTERVAL: Duration = Duration::from_secs(5);
+/// How often the statistics and the lag gauges are updated.
+const STATISTICS_INTERVAL: Duration = Duration::from_secs(5);

@@ -93,8 +93,11 @@ async fn uncommitted_pulls(
     let request = GetConsumeStats { group: &group, topic: Some(&topic) };
     let options = optional_call();
     let stats = operation::call(&store.client.transport, peer, &request, Bytes::new(), options).await;
-    // The list is empty if the group has members that subscribe only to other topics.
-    let listed = Some(stats.ok()?.ok()?.offset_table.0).filter(|listed| !listed.is_empty())?;
+    let listed = stats.ok()?.ok()?.offset_table.0;
+    if listed.is_empty() {
+        // This says nothing: the list is also empty if the group's members subscribe only to other topics.
+        return None;
+    }
     let ahead = listed.into_iter().filter(|(_, stats)| stats.pull_offset > stats.consumer_offset.max(0));
     ahead
         .map(|(name, stats)| {

@@ -115,7 +115,7 @@ impl History {
 }
 
 /// The samples of 30 s.
-const PERIOD: usize = 28;
+pub(super) const PERIOD: usize = 28;
 /// Fewer samples show nothing.
 const MIN_SAMPLES: usize = 5;
 /// A lag has grown if it is this many messages above its lowest, and as many as the consumer handles in [`NOISE`].
